@@ -6,35 +6,35 @@ import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
 const setUp = () => {
   let nowMs = 0;
   const written: AuditEvent[] = [];
-  const repeats = new EventAggregator(
+  const aggregator = new EventAggregator(
     () => nowMs,
     (event) => written.push(event),
   );
   const advance = (ms: number): void => {
     nowMs += ms;
   };
-  return { repeats, written, advance };
+  return { aggregator, written, advance };
 };
 
 test('the first event is written at once, and repeats are counted for ten seconds', () => {
-  const { repeats, written, advance } = setUp();
+  const { aggregator, written, advance } = setUp();
   for (let count = 0; count < 1000; count++) {
-    repeats.add('x', { event: 'denied', user: 'x', requestId: String(count) });
+    aggregator.add('x', { event: 'denied', user: 'x', requestId: String(count) });
   }
-  repeats.flush();
+  aggregator.flush();
   assert.deepEqual(written, [{ event: 'denied', user: 'x', requestId: '0' }]);
   advance(10_000);
-  repeats.flush();
+  aggregator.flush();
   assert.deepEqual(written[1], { event: 'denied', user: 'x', repeated: 999 });
-  repeats.add('x', { event: 'denied', user: 'x' });
+  aggregator.add('x', { event: 'denied', user: 'x' });
   assert.equal(written.length, 3, 'the next event starts a new window');
 });
 
 test('with too many distinct events, the oldest is flushed early', () => {
-  const { repeats, written } = setUp();
-  for (const key of ['first', 'first']) repeats.add(key, { event: 'login', user: key });
+  const { aggregator, written } = setUp();
+  for (const key of ['first', 'first']) aggregator.add(key, { event: 'login', user: key });
   for (let count = 0; count < 10_000; count++) {
-    repeats.add(`k${count}`, { event: 'login', user: `k${count}` });
+    aggregator.add(`k${count}`, { event: 'login', user: `k${count}` });
   }
   assert.deepEqual(
     written.filter(({ repeated }) => repeated !== undefined),
@@ -43,21 +43,21 @@ test('with too many distinct events, the oldest is flushed early', () => {
 });
 
 test('pending counts are written at shutdown', () => {
-  const { repeats, written } = setUp();
-  for (const user of ['x', 'x', 'x']) repeats.add('x', { event: 'denied', user });
-  repeats.flush(true);
+  const { aggregator, written } = setUp();
+  for (const user of ['x', 'x', 'x']) aggregator.add('x', { event: 'denied', user });
+  aggregator.flush(true);
   assert.equal(written[1]?.repeated, 2);
 });
 
 test('AUD-09 denials from many addresses are bounded and counted, and do not hide real users', () => {
-  const { repeats, written, advance } = setUp();
+  const { aggregator, written, advance } = setUp();
   for (let round = 0; round < 2; round++) {
     for (let n = 0; n < 5000; n++) {
-      repeats.add(`k${n}`, { event: 'denied', address: `a${n}`, action: 'x'.repeat(8000) });
+      aggregator.add(`k${n}`, { event: 'denied', address: `a${n}`, action: 'x'.repeat(8000) });
     }
-    repeats.add('ada', { event: 'denied', user: 'ada' });
+    aggregator.add('ada', { event: 'denied', user: 'ada' });
     advance(10_000);
-    repeats.flush();
+    aggregator.flush();
     const lines = written.splice(0);
     assert.equal(lines.length, 23);
     assert.ok(JSON.stringify(lines).length < 8000);

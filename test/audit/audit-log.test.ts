@@ -13,30 +13,30 @@ import { threadIdleMs } from '#io/start-thread.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
-const opened = (context: TestContext) => {
+const setUp = (context: TestContext) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-audit-log-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
   const path = join(directory, 'audit.log');
   const log = createLogger('silent', 'json', { node: 'n1', part: 'node' });
-  const prepared = (): AuditLog =>
+  const create = (): AuditLog =>
     new AuditLog({ path, node: 'n1', fileBytes: 1_000_000, filesMax: 3 }, log);
   const open = (): AuditLog => {
-    const audit = prepared();
+    const audit = create();
     audit.begin();
     return audit;
   };
   const lines = (): readonly string[] => readFileSync(path, 'utf8').split('\n').slice(0, -1);
-  return { path, prepared, open, lines, log };
+  return { path, create, open, lines, log };
 };
 
-const recorded = (audit: AuditLog, user: string): Promise<boolean> =>
+const recordLogin = (audit: AuditLog, user: string): Promise<boolean> =>
   new Promise((resolve) => audit.record([{ event: 'login', user }], resolve));
 
 test('an event reported as durable is in the file', async (context) => {
-  const { path, open, lines } = opened(context);
+  const { path, open, lines } = setUp(context);
   const audit = open();
   const results = await Promise.all(
-    Array.from({ length: 500 }, (_, at) => recorded(audit, `user-${at}`)),
+    Array.from({ length: 500 }, (_, at) => recordLogin(audit, `user-${at}`)),
   );
   assert.ok(results.every(Boolean));
   assert.equal(lines().length, 500);
@@ -46,11 +46,11 @@ test('an event reported as durable is in the file', async (context) => {
 });
 
 test('events recorded before the thread starts are written first', async (context) => {
-  const { prepared, lines } = opened(context);
-  const audit = prepared();
-  const early = recorded(audit, 'early');
+  const { create, lines } = setUp(context);
+  const audit = create();
+  const early = recordLogin(audit, 'early');
   audit.begin();
-  const late = recorded(audit, 'late');
+  const late = recordLogin(audit, 'late');
   assert.deepEqual(await Promise.all([early, late]), [true, true]);
   const users = lines().map((line) => (JSON.parse(line) as { user: string }).user);
   assert.deepEqual(users, ['early', 'late']);
@@ -58,8 +58,8 @@ test('events recorded before the thread starts are written first', async (contex
 });
 
 test('events are written even if the node stops before the thread starts', async (context) => {
-  const { prepared, lines } = opened(context);
-  const audit = prepared();
+  const { create, lines } = setUp(context);
+  const audit = create();
   audit.record([{ event: 'start' }]);
   await audit.close({ event: 'stop' });
   assert.deepEqual(
@@ -69,18 +69,19 @@ test('events are written even if the node stops before the thread starts', async
 });
 
 test('AUD-04 a failed write is not reported as durable, and no event is missing after recovery', async (context) => {
-  const { path, open, lines } = opened(context);
+  const { path, open, lines } = setUp(context);
   // A directory in place of the file fails every write, like a full or broken disk.
   mkdirSync(path);
   const audit = open();
-  assert.equal(await recorded(audit, 'first'), false);
-  assert.equal(await recorded(audit, 'second'), false);
+  assert.equal(await recordLogin(audit, 'first'), false);
+  assert.equal(await recordLogin(audit, 'second'), false);
   const failing = audit.state;
   assert.deepEqual([failing.fault, failing.lines, failing.lost], ['EISDIR', 0, 0]);
   rmdirSync(path);
-  while (!(await recorded(audit, 'third'))) await new Promise((resolve) => setTimeout(resolve, 20));
-  const { fault, lines: written, hash, waiting } = audit.state;
-  assert.deepEqual([fault, written, waiting], ['', lines().length, 0]);
+  while (!(await recordLogin(audit, 'third')))
+    await new Promise((resolve) => setTimeout(resolve, 20));
+  const { fault, lines: lineCount, hash, waiting } = audit.state;
+  assert.deepEqual([fault, lineCount, waiting], ['', lines().length, 0]);
   assert.ok(lines().at(-1)?.includes(hash), 'the hash of the last line');
   const users = lines().map((line) => (JSON.parse(line) as { user: string }).user);
   assert.deepEqual(users.slice(0, 2), ['first', 'second']);
@@ -89,19 +90,19 @@ test('AUD-04 a failed write is not reported as durable, and no event is missing 
 });
 
 test('a failing or removed log raises an alarm, and delayed events keep their timestamps', async (context) => {
-  const { path, open, lines, log } = opened(context);
+  const { path, open, lines, log } = setUp(context);
   const alarms = new Alarms(log, () => 0);
   const active = (): readonly string[] => alarms.active.map(({ name }) => name);
   const audit = open();
   audit.attachAlarms(alarms);
-  await recorded(audit, 'first');
+  await recordLogin(audit, 'first');
   rmSync(dirname(path), { recursive: true });
   writeFileSync(dirname(path), '');
-  assert.equal(await recorded(audit, 'waits'), false);
+  assert.equal(await recordLogin(audit, 'waits'), false);
   const failedMs = Date.now();
   assert.ok(active().includes('audit_failed'));
   rmSync(dirname(path));
-  assert.equal(await recorded(audit, 'later'), true);
+  assert.equal(await recordLogin(audit, 'later'), true);
   assert.deepEqual(active(), ['audit_changed']);
   assert.ok(Date.parse((JSON.parse(lines()[0] ?? '') as { time: string }).time) <= failedMs);
   await audit.close({ event: 'stop' });
@@ -109,12 +110,15 @@ test('a failing or removed log raises an alarm, and delayed events keep their ti
 
 test('an idle thread exits; the next one continues the chain and notices changes', async (context) => {
   context.mock.timers.enable({ apis: ['setInterval'] });
-  const { path, open, lines, log } = opened(context);
+  const { path, open, lines, log } = setUp(context);
   const alarms = new Alarms(log, () => 0);
   const audit = open();
   audit.attachAlarms(alarms);
   const recordInNewThread = async (user: string): Promise<void> => {
-    const [[thread], durable] = await Promise.all([once(process, 'worker'), recorded(audit, user)]);
+    const [[thread], durable] = await Promise.all([
+      once(process, 'worker'),
+      recordLogin(audit, user),
+    ]);
     assert.ok(durable);
     context.mock.timers.tick(threadIdleMs);
     await once(thread, 'exit');

@@ -45,7 +45,7 @@ const setUp = (context: TestContext, fileBytes = 1_000_000, filesMax = 3) => {
   return { path, open, lines, verify };
 };
 
-const written = (context: TestContext) => {
+const setUpWithEvents = (context: TestContext) => {
   const audit = setUp(context);
   const writer = audit.open();
   for (const user of ['a', 'b', 'c', 'd', 'e']) writer.append([event(user)]);
@@ -54,7 +54,7 @@ const written = (context: TestContext) => {
 };
 
 test('AUD-01 a line records event, user and time, and the chain verifies', (context) => {
-  const { path, lines, verify, head } = written(context);
+  const { path, lines, verify, head } = setUpWithEvents(context);
   const fields = JSON.parse(lines()[1] ?? '') as Record<string, unknown>;
   assert.deepEqual(Object.keys(fields), [
     'v',
@@ -81,7 +81,7 @@ test('AUD-01 a line records event, user and time, and the chain verifies', (cont
 });
 
 test('AUD-06 a changed, removed, inserted or swapped line is detected and located', (context) => {
-  const { path, lines, verify } = written(context);
+  const { path, lines, verify } = setUpWithEvents(context);
   const [one = '', two = '', three = '', four = '', five = ''] = lines();
   for (const [changed, line, reason] of [
     [[one, two.replace('"b"', '"x"'), three, four, five], 2, /changed/],
@@ -107,7 +107,7 @@ test('AUD-06 a changed, removed, inserted or swapped line is detected and locate
 });
 
 test('AUD-06 truncation is detected against an externally recorded line', (context) => {
-  const { path, lines, verify, head } = written(context);
+  const { path, lines, verify, head } = setUpWithEvents(context);
   const all = lines();
   writeFileSync(path, `${all.slice(0, 3).join('\n')}\n`);
   assert.equal(verify().fault, undefined, 'a truncated log verifies without an external reference');
@@ -119,7 +119,7 @@ test('AUD-06 truncation is detected against an externally recorded line', (conte
 });
 
 test('a reopened log continues its chain', (context) => {
-  const { open, verify } = written(context);
+  const { open, verify } = setUpWithEvents(context);
   const writer = open();
   writer.append([event('f'), event('g')]);
   assert.equal(writer.head.sequence, 7);
@@ -134,7 +134,7 @@ test('a reopened log continues its chain', (context) => {
 });
 
 test('a partial line left by a crash is reported but is not damage', (context) => {
-  const { path, open, lines, verify } = written(context);
+  const { path, open, lines, verify } = setUpWithEvents(context);
   appendFileSync(path, '{"v":1,"seq":6,"nod');
   assert.equal(verify().tornBytes, 19);
   const writer = open();
@@ -145,7 +145,7 @@ test('a partial line left by a crash is reported but is not damage', (context) =
 });
 
 test('AUD-05 logging continues with a note after the file is removed, truncated or changed', (context) => {
-  const { path, open, lines, verify } = written(context);
+  const { path, open, lines, verify } = setUpWithEvents(context);
   const writer = open();
   writer.append([event('f')]);
   rmSync(path);
@@ -204,11 +204,11 @@ test('AUD-05 a file that was replaced by a copy receives no more lines', (contex
   assert.match(lines().at(-1) ?? '', /"user":"b".*the file was changed/);
 });
 
-for (const left of ['', '{"v":1,"se']) {
-  test(`a node that stopped with ${left.length} bytes in a new file continues with its chain`, (context) => {
-    const { path, open, verify } = written(context);
+for (const partialLine of ['', '{"v":1,"se']) {
+  test(`a node that stopped with ${partialLine.length} bytes in a new file continues with its chain`, (context) => {
+    const { path, open, verify } = setUpWithEvents(context);
     renameSync(path, rotatedPath(path, 1));
-    writeFileSync(path, left);
+    writeFileSync(path, partialLine);
     open().append([event('f')]);
     const { fault, first, head, isBeginningCut } = verify();
     assert.deepEqual([fault, first, head.sequence, isBeginningCut], [undefined, 1, 6, false]);

@@ -11,35 +11,37 @@ import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
-const taken: UsersReply = {
+const reloadedReply: UsersReply = {
   kind: 'reloaded',
   reload: { added: [], removed: [], changed: [], revoked: [], newPasswords: [], granted: [] },
   cutOff: 0,
 };
 
 const setUp = (context: TestContext) => {
-  const directory = mkdtempSync(join(tmpdir(), 'stockade-supervisor-'));
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-watcher-'));
   const path = join(directory, 'auth.json');
   const write = (text: string): void => writeFileSync(path, text, { mode: 0o600 });
   write('first');
-  /** Texts passed to the API servers, which refuse those containing `bad`. */
+  /** Texts passed to the API servers, which refuse those containing `error`. */
   const applied: string[] = [];
-  const supervisor = new AuthFileWatcher({
+  const watcher = new AuthFileWatcher({
     path,
     read: () => readPrivateText(path, systemFiles),
     apply: (text) => {
       applied.push(text);
-      const bad = text.includes('bad') ? new CodedError('auth_file_invalid', 'line 1') : undefined;
-      return Promise.resolve(bad === undefined ? taken : failedReload(bad));
+      const error = text.includes('bad')
+        ? new CodedError('auth_file_invalid', 'line 1')
+        : undefined;
+      return Promise.resolve(error === undefined ? reloadedReply : failedReload(error));
     },
     onReloaded: () => {},
     log: createLogger('silent', 'json', { node: 'n1', part: 'node' }),
   });
   context.after(() => {
-    supervisor.close();
+    watcher.close();
     rmSync(directory, { recursive: true, force: true });
   });
-  return { path, write, applied, supervisor };
+  return { path, write, applied, watcher };
 };
 
 const until = async (condition: () => boolean): Promise<void> => {
@@ -47,47 +49,50 @@ const until = async (condition: () => boolean): Promise<void> => {
 };
 
 test('a changed or renamed-over file is reloaded automatically', async (context) => {
-  const { path, write, applied, supervisor } = setUp(context);
-  supervisor.watch();
+  const { path, write, applied, watcher } = setUp(context);
+  watcher.watch();
   write('second');
-  await until(() => supervisor.text === 'second');
+  await until(() => watcher.text === 'second');
   writeFileSync(`${path}.new`, 'third', { mode: 0o600 });
   renameSync(`${path}.new`, path);
-  await until(() => supervisor.text === 'third');
+  await until(() => watcher.text === 'third');
   assert.deepEqual(applied, ['second', 'third']);
 });
 
 test('AUTH-10 an invalid file is tried once, and the last valid text stays in use', async (context) => {
-  const { write, applied, supervisor } = setUp(context);
-  supervisor.watch();
+  const { write, applied, watcher } = setUp(context);
+  watcher.watch();
   write('bad');
   await until(() => applied.length === 1);
   write('good again');
-  await until(() => supervisor.text === 'good again');
+  await until(() => watcher.text === 'good again');
   assert.deepEqual(applied, ['bad', 'good again'], 'the invalid file is not retried on every poll');
 });
 
 test('PERM-04 a world-readable or missing file is refused', async (context) => {
-  const { path, write, applied, supervisor } = setUp(context);
+  const { path, write, applied, watcher } = setUp(context);
   write('second');
   chmodSync(path, 0o644);
-  const open = await supervisor.reload('test');
-  assert.ok(open.kind === 'kept' && open.code === 'file_permissions', JSON.stringify(open));
+  const worldReadable = await watcher.reload('test');
+  assert.ok(
+    worldReadable.kind === 'kept' && worldReadable.code === 'file_permissions',
+    JSON.stringify(worldReadable),
+  );
   rmSync(path);
-  const gone = await supervisor.reload('test');
-  assert.ok(gone.kind === 'kept' && gone.code === 'config_invalid', JSON.stringify(gone));
-  assert.equal(supervisor.text, 'first');
+  const missing = await watcher.reload('test');
+  assert.ok(missing.kind === 'kept' && missing.code === 'config_invalid', JSON.stringify(missing));
+  assert.equal(watcher.text, 'first');
   assert.deepEqual(applied, []);
 });
 
 test('reloads are serialized, and each reads the current text', async (context) => {
-  const { write, applied, supervisor } = setUp(context);
+  const { write, applied, watcher } = setUp(context);
   write('second');
-  const replies = await Promise.all([supervisor.reload('a'), supervisor.reload('b')]);
+  const replies = await Promise.all([watcher.reload('a'), watcher.reload('b')]);
   assert.deepEqual(
     replies.map(({ kind }) => kind),
     ['reloaded', 'reloaded'],
   );
   assert.deepEqual(applied, ['second', 'second']);
-  assert.equal(supervisor.text, 'second');
+  assert.equal(watcher.text, 'second');
 });

@@ -8,7 +8,7 @@ import { CodedError } from '#errors.ts';
 const password = 'correct horse';
 const hash = hashPassword(password, 10);
 
-interface Opened {
+interface Fixture {
   readonly auth: Auth;
   /** Replaces the file's text. */
   readonly write: (text: string) => void;
@@ -20,8 +20,8 @@ const fileOf = (...users: readonly object[]): string => JSON.stringify(users);
 const root = { username: 'root', password: hash, perms: ['all'] };
 const ada = { username: 'ada', password: hash, perms: ['query'] };
 
-const setUp = async (context: TestContext, first = fileOf(root, ada)): Promise<Opened> => {
-  let text = first;
+const setUp = async (context: TestContext, initialText = fileOf(root, ada)): Promise<Fixture> => {
+  let text = initialText;
   let nowMs = 0;
   const auth = openAuth({
     readText: () => text,
@@ -153,8 +153,8 @@ test('BF-01 after five failures the source is throttled, but other addresses are
 test('BF-08 during a pause only the connection that proved the password recognizes it', async (context) => {
   const { auth } = await setUp(context);
   const header = basic('ada', password);
-  const own = { destroyed: false };
-  await new Promise((resolve) => auth.authenticate(header, '192.0.2.1', resolve, own));
+  const connection = { destroyed: false };
+  await new Promise((resolve) => auth.authenticate(header, '192.0.2.1', resolve, connection));
   for (const address of ['192.0.2.1', '192.0.2.2']) {
     for (let n = 0; n < 5; n++) await authenticate(auth, basic('ada', `wrong ${n}`), address);
     assert.equal(auth.authenticateCached(header, address, { destroyed: false }), undefined);
@@ -163,7 +163,7 @@ test('BF-08 during a pause only the connection that proved the password recogniz
       await authenticate(auth, basic('ada', 'wrong 0'), address),
     );
   }
-  assert.equal(auth.authenticateCached(header, '192.0.2.1', own)?.principal.name, 'ada');
+  assert.equal(auth.authenticateCached(header, '192.0.2.1', connection)?.principal.name, 'ada');
 });
 
 test('BF-08 only five guesses of a burst are checked, even if the right one is cached or pending', async (context) => {
@@ -209,9 +209,9 @@ test('BF-10 repeating a wrong password is one guess, and it works once it become
 
 test('AUD-08 the authentication result never contains an unknown user name', async (context) => {
   const { auth } = await setUp(context);
-  for (const sent of ['', 'a', 'b', 'c', 'd', 'e', 'throttled']) {
+  for (const guess of ['', 'a', 'b', 'c', 'd', 'e', 'throttled']) {
     assert.doesNotMatch(
-      JSON.stringify(await authenticate(auth, basic('my-secret', sent))),
+      JSON.stringify(await authenticate(auth, basic('my-secret', guess))),
       /my-secret/,
     );
   }
@@ -272,7 +272,7 @@ test('plaintext passwords work if enabled, and must match exactly', async (conte
 test('BF-06 BF-07 rejecting an unknown or passwordless user takes as long as rejecting a known one', async (context) => {
   const bot = { username: 'bot', password: null, perms: ['query'] };
   const { auth } = await setUp(context, fileOf(root, ada, bot));
-  const took = async (user: string, count: number): Promise<number> => {
+  const measureRejection = async (user: string, count: number): Promise<number> => {
     // CPU time, which other load on the machine does not affect.
     const started = process.cpuUsage();
     const address = `192.0.2.${count + 10}`;
@@ -280,18 +280,18 @@ test('BF-06 BF-07 rejecting an unknown or passwordless user takes as long as rej
     const { user: userTime, system } = process.cpuUsage(started);
     return userTime + system;
   };
-  await took('warm-up', 0);
+  await measureRejection('warm-up', 0);
   const known: number[] = [];
   const unknown: number[] = [];
-  const without: number[] = [];
+  const passwordless: number[] = [];
   const ratios = (): readonly number[] =>
-    [unknown, without].map((times) => Math.min(...times) / Math.min(...known));
+    [unknown, passwordless].map((times) => Math.min(...times) / Math.min(...known));
   const isSimilar = (ratio: number): boolean => ratio > 0.6 && ratio < 1.7;
   // A busy machine needs more samples to reach the minimum.
   for (let count = 1; count <= 9 || (count <= 100 && !ratios().every(isSimilar)); count++) {
-    known.push(await took('ada', count));
-    unknown.push(await took('nobody', count));
-    without.push(await took('bot', count));
+    known.push(await measureRejection('ada', count));
+    unknown.push(await measureRejection('nobody', count));
+    passwordless.push(await measureRejection('bot', count));
   }
   // Compares the minimums. Without the dummy hash the ratio is near zero.
   for (const ratio of ratios()) assert.ok(isSimilar(ratio), `ratio ${ratio}`);

@@ -4,8 +4,8 @@ import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import { Hasher, type HashResult } from '#auth/hasher.ts';
 
-const right = 'correct horse';
-const hash = hashPassword(right, 10);
+const correctPassword = 'correct horse';
+const hash = hashPassword(correctPassword, 10);
 
 /**
  * A hasher that treats addresses starting with `bad` as having failures, and its results in order.
@@ -14,31 +14,31 @@ const setUp = (context: TestContext) => {
   const hasher = new Hasher((address) => address.startsWith('bad'));
   context.after(() => hasher.close());
   const order: string[] = [];
-  const ask = (address: string, password = 'wrong'): Promise<HashResult> =>
+  const compare = (address: string, password = 'wrong'): Promise<HashResult> =>
     new Promise((resolve) => {
       hasher.compare(address, password, hash, (result) => {
         order.push(`${address} ${result}`);
         resolve(result);
       });
     });
-  return { ask, order };
+  return { compare, order };
 };
 
 test('BF-04 addresses without failures are served first', async (context) => {
-  const { ask, order } = setUp(context);
-  const guesses = Array.from({ length: 12 }, (_none, count) => ask(`bad${count}`));
-  const login = ask('good', right);
+  const { compare, order } = setUp(context);
+  const guesses = Array.from({ length: 12 }, (_none, count) => compare(`bad${count}`));
+  const login = compare('good', correctPassword);
   assert.equal(await login, 'match');
   assert.ok(order.length <= 2, `only the running job precedes it: ${order.join()}`);
   await Promise.all(guesses);
 });
 
 test('BF-04 a full queue evicts a guess only for an address without failures', async (context) => {
-  const { ask, order } = setUp(context);
+  const { compare, order } = setUp(context);
   // One runs, 64 wait.
-  const guesses = Array.from({ length: 65 }, (_none, count) => ask(`bad${count}`));
-  const late = ask('bad-late');
-  const login = ask('good', right);
+  const guesses = Array.from({ length: 65 }, (_none, count) => compare(`bad${count}`));
+  const late = compare('bad-late');
+  const login = compare('good', correctPassword);
   assert.equal(await late, 'busy');
   assert.equal(await login, 'match');
   assert.deepEqual(
@@ -50,19 +50,21 @@ test('BF-04 a full queue evicts a guess only for an address without failures', a
 });
 
 test('a stream of new addresses does not starve one that mistyped a password', async (context) => {
-  const { ask, order } = setUp(context);
-  const stream = Array.from({ length: 8 }, (_none, count) => ask(`good${count}`));
-  const mistyped = ask('bad-once', right);
+  const { compare, order } = setUp(context);
+  const stream = Array.from({ length: 8 }, (_none, count) => compare(`good${count}`));
+  const mistyped = compare('bad-once', correctPassword);
   assert.equal(await mistyped, 'match');
   assert.ok(order.length <= 5, `it is served within four turns: ${order.join()}`);
   await Promise.all(stream);
 });
 
 test('closing the hasher completes all waiting jobs', async (context) => {
-  const { ask } = setUp(context);
-  const pending = [ask('a'), ask('b'), ask('b')];
+  const { compare } = setUp(context);
+  const pending = [compare('a'), compare('b'), compare('b')];
   const hasher = new Hasher(() => false);
-  const late = new Promise<HashResult>((resolve) => hasher.compare('c', right, hash, resolve));
+  const late = new Promise<HashResult>((resolve) =>
+    hasher.compare('c', correctPassword, hash, resolve),
+  );
   await hasher.close();
   assert.equal(await late, 'failed');
   assert.deepEqual(await Promise.all(pending), ['mismatch', 'mismatch', 'mismatch']);

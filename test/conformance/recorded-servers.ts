@@ -14,13 +14,13 @@ export interface RecordedServer {
   readonly nodes: number;
   readonly portOf: (at: number) => number;
   /** Sends as the administrator by default. An undefined user sends no credentials. */
-  readonly ask: (at: number, path: string, options: RequestOptions) => Promise<HttpResponse>;
+  readonly send: (at: number, path: string, options: RequestOptions) => Promise<HttpResponse>;
   /** Transfers leadership to a node unless it is already the leader. */
-  readonly letLead: (at: number) => Promise<void>;
+  readonly transferLeadership: (at: number) => Promise<void>;
   readonly remove: () => Promise<void>;
 }
 
-type Ask = RecordedServer['ask'];
+type Send = RecordedServer['send'];
 
 interface RecordedUser {
   readonly username: string;
@@ -47,7 +47,7 @@ export const startRecorded = (configuration: string): Promise<RecordedServer> =>
     case 'replica':
       return startWithReplica();
     case 'no-leader':
-      return startAlone();
+      return startWithoutQuorum();
     default:
       throw new Error(`no such configuration: ${configuration}`);
   }
@@ -57,28 +57,28 @@ const startCluster = async (
   nodes: number,
   users: readonly RecordedUser[] | undefined,
 ): Promise<RecordedServer> => {
-  // The recordings depend on which node leads.
+  // The recordings depend on which node is the leader.
   const cluster = nodes === 3 ? await Cluster.startSteady() : await Cluster.start(nodes);
   if (users !== undefined) await addUsers(cluster, users);
-  const ask: Ask = (at, path, options) => cluster.request(at, path, options);
-  await letLead(ask, 0);
+  const send: Send = (at, path, options) => cluster.request(at, path, options);
+  await transferLeadership(send, 0);
   return {
     nodes,
     portOf: (at) => cluster.portBase + 10 * at,
-    ask,
-    letLead: (at) => letLead(ask, at),
+    send,
+    transferLeadership: (at) => transferLeadership(send, at),
     remove: () => cluster.remove(),
   };
 };
 
 /** Checks only that node, because others may have been removed. */
-const letLead = async (ask: Ask, wanted: number): Promise<void> => {
-  await eventually(`node ${wanted} leads`, async () => {
-    const { json } = await ask(wanted, '/status?key=store.leader.node_id', {});
+const transferLeadership = async (send: Send, target: number): Promise<void> => {
+  await eventually(`node ${target} is the leader`, async () => {
+    const { json } = await send(target, '/status?key=store.leader.node_id', {});
     if (typeof json !== 'string' || json === '') return false;
-    if (json === `n${wanted + 1}`) return true;
-    const body = JSON.stringify({ id: `n${wanted + 1}` });
-    await ask(Number(json.slice(1)) - 1, '/leader?wait', { body });
+    if (json === `n${target + 1}`) return true;
+    const body = JSON.stringify({ id: `n${target + 1}` });
+    await send(Number(json.slice(1)) - 1, '/leader?wait', { body });
     return false;
   });
 };
@@ -104,15 +104,15 @@ const formedServer = (cluster: FormedCluster, nodes: number): RecordedServer => 
   const password = readFileSync(join(directory, 'admin.password'), 'utf8').trim();
   const ca = readFileSync(join(directory, 'certs', 'client-ca.crt'));
   const agent = new Agent({ ca, keepAlive: true });
-  const ask: Ask = (at, path, options) => {
+  const send: Send = (at, path, options) => {
     const user = { name: 'admin', password };
     return sendRequest(agent, cluster.portBase + 10 * at, path, { user, ...options });
   };
   return {
     nodes,
     portOf: (at) => cluster.portBase + 10 * at,
-    ask,
-    letLead: (at) => letLead(ask, at),
+    send,
+    transferLeadership: (at) => transferLeadership(send, at),
     remove: async () => {
       agent.destroy();
       await cluster.remove();
@@ -129,12 +129,12 @@ const startWithReplica = async (): Promise<RecordedServer> => {
 };
 
 /** One member of three, with the other two stopped. */
-const startAlone = async (): Promise<RecordedServer> => {
+const startWithoutQuorum = async (): Promise<RecordedServer> => {
   const cluster = await Cluster.start(3);
   const { config } = cluster.file.nodes[0] ?? { config: '' };
   const ca = readFileSync(cluster.file.ca);
   await cluster.stop();
-  const alone = new RunningCommand(['run', '--config', config]);
+  const node = new RunningCommand(['run', '--config', config]);
   const agent = new Agent({ ca, keepAlive: true });
   const user = { name: 'admin', password: cluster.password };
   await eventually('the node is serving', async () => {
@@ -146,12 +146,13 @@ const startAlone = async (): Promise<RecordedServer> => {
   return {
     nodes: 1,
     portOf: (at) => cluster.portBase + 10 * at,
-    ask: (at, path, options) =>
+    send: (at, path, options) =>
       sendRequest(agent, cluster.portBase + 10 * at, path, { user, ...options }),
-    letLead: () => Promise.reject(new Error('it cannot lead')),
+    transferLeadership: () =>
+      Promise.reject(new Error('a node without a quorum cannot become the leader')),
     remove: async () => {
       agent.destroy();
-      await alone.stop();
+      await node.stop();
       await cluster.remove();
     },
   };

@@ -73,12 +73,12 @@ const comparedHeaders = [
   'allow',
 ];
 
-function memoized<Result>(make: (text: string) => Result): (text: string) => Result {
-  const made = new Map<string, Result>();
+function memoize<Result>(compute: (text: string) => Result): (text: string) => Result {
+  const cache = new Map<string, Result>();
   return (text) => {
-    const known = made.get(text) ?? make(text);
-    made.set(text, known);
-    return known;
+    const result = cache.get(text) ?? compute(text);
+    cache.set(text, result);
+    return result;
   };
 }
 
@@ -87,10 +87,10 @@ const read = (path: string): unknown => JSON.parse(readFileSync(path, 'utf8'));
 const scenarios = readdirSync(directory)
   .flatMap((area) => readdirSync(join(directory, area)).map((file) => join(directory, area, file)))
   .map((path) => read(path) as Scenario);
-const meant = read(
+const expectedDifferences = read(
   join(import.meta.dirname, 'expected-differences.json'),
 ) as readonly IntendedDifference[];
-const used = new Set<IntendedDifference>();
+const usedRules = new Set<IntendedDifference>();
 const advertised = '127.0.0.1:4001';
 
 interface RecordedUser {
@@ -108,7 +108,7 @@ const configurations = read(join(import.meta.dirname, 'configurations.json')) as
   Record<string, Configuration>
 >;
 
-const hashed = memoized((password: string) => hashPassword(password, 10));
+const cachedHash = memoize((password: string) => hashPassword(password, 10));
 
 /** The recorded auth file with hashed passwords. The user `*` gets no password. */
 const authFileOf = (users: readonly RecordedUser[]): string =>
@@ -116,7 +116,7 @@ const authFileOf = (users: readonly RecordedUser[]): string =>
     users.map(({ username, password, perms }) =>
       username === '*' || password === undefined
         ? { username, perms }
-        : { username, password: hashed(password), perms },
+        : { username, password: cachedHash(password), perms },
     ),
   );
 
@@ -145,10 +145,10 @@ const openApiServer = (
 
 /** The view of a single-node cluster. */
 const actAsSingleNode = (backend: LocalBackend): void => {
-  const alone = { name: '1', apiUrl: `https://${advertised}`, peerAddress: '127.0.0.1:4002' };
+  const node = { name: '1', apiUrl: `https://${advertised}`, peerAddress: '127.0.0.1:4002' };
   backend.cluster = [
     {
-      ...alone,
+      ...node,
       version: '9.9.9',
       voter: true,
       reachable: true,
@@ -159,8 +159,8 @@ const actAsSingleNode = (backend: LocalBackend): void => {
   ];
   backend.stepDown = (to) => {
     const self = to === '1';
-    const known = self ? 'cannot step down to the current Leader' : 'node not found in cluster';
-    const message = to === '' ? 'cannot find peer' : known;
+    const reason = self ? 'cannot step down to the current Leader' : 'node not found in cluster';
+    const message = to === '' ? 'cannot find peer' : reason;
     const code = to === '' ? 'unreachable' : 'bad_request';
     return Promise.resolve({ kind: 'refused', code, message, applied: 'no' });
   };
@@ -174,8 +174,8 @@ const credentials = (
   const users = configurations[configuration]?.authFile;
   if (users === undefined) return { user: 'admin' };
   if (request.user === undefined) return { user: undefined };
-  const known = users.find(({ username }) => username === request.user)?.password;
-  return { user: request.user, password: request.password ?? known ?? '' };
+  const recordedPassword = users.find(({ username }) => username === request.user)?.password;
+  return { user: request.user, password: request.password ?? recordedPassword ?? '' };
 };
 
 /** Extends short waits for queued writes to a minute, so that a slow machine does not fail them. */
@@ -186,9 +186,9 @@ const send = (apiServer: TestApiServer, scenario: Scenario, step: Step): Promise
   const { request } = step;
   const { text, base64 } = request.body ?? {};
   const body = base64 === undefined ? text : Buffer.from(base64, 'base64');
-  const sent = { ...credentials(scenario, step), headers: request.headers ?? {} };
+  const options = { ...credentials(scenario, step), headers: request.headers ?? {} };
   const path = pathOf(request);
-  return apiServer.send(request.method, path, body === undefined ? sent : { ...sent, body });
+  return apiServer.send(request.method, path, body === undefined ? options : { ...options, body });
 };
 
 const headerOf = (response: TestResponse, name: string): string | null => {
@@ -199,9 +199,9 @@ const headerOf = (response: TestResponse, name: string): string | null => {
 };
 
 const differencesOf = (step: Step, response: TestResponse): readonly Difference[] => {
-  const found: Difference[] = [];
-  const compare = (what: string, recorded: Difference['recorded'], actual: typeof recorded) => {
-    if (recorded !== actual) found.push({ what, recorded, actual });
+  const differences: Difference[] = [];
+  const compare = (label: string, recorded: Difference['recorded'], actual: typeof recorded) => {
+    if (recorded !== actual) differences.push({ what: label, recorded, actual });
   };
   compare('status', step.response.status, response.status);
   for (const name of comparedHeaders) {
@@ -212,37 +212,37 @@ const differencesOf = (step: Step, response: TestResponse): readonly Difference[
     '"{{leader}}"',
   );
   if (step.compare === undefined) compare('body', step.response.body.text, actual);
-  return found;
+  return differences;
 };
 
 /** Sends a step, retrying until it matches or its time is up. */
-const differencesIn = async (
+const replayStep = async (
   apiServer: TestApiServer,
   scenario: Scenario,
   step: Step,
 ): Promise<readonly Difference[]> => {
-  const until = performance.now() + (step.eventuallyMs ?? 0);
+  const deadlineMs = performance.now() + (step.eventuallyMs ?? 0);
   for (;;) {
     // Always try once after the deadline, in case this process was paused.
-    const isLast = performance.now() >= until;
-    const found = differencesOf(step, await send(apiServer, scenario, step));
-    if (!found.some(({ what }) => what === 'body') || isLast) return found;
+    const isLast = performance.now() >= deadlineMs;
+    const differences = differencesOf(step, await send(apiServer, scenario, step));
+    if (!differences.some(({ what: label }) => label === 'body') || isLast) return differences;
   }
 };
 
-const isOf = (rule: IntendedDifference, scenario: string): boolean =>
+const appliesToScenario = (rule: IntendedDifference, scenario: string): boolean =>
   rule.scenario.endsWith('*')
     ? scenario.startsWith(rule.scenario.slice(0, -1))
     : rule.scenario === scenario;
 
-const fits = (
+const matchesRule = (
   rule: IntendedDifference,
   scenario: string,
   step: number,
   request: string,
   difference: Difference,
 ): boolean =>
-  isOf(rule, scenario) &&
+  appliesToScenario(rule, scenario) &&
   (rule.requestPattern === undefined || new RegExp(rule.requestPattern, 'u').test(request)) &&
   (rule.step === undefined || rule.step === step) &&
   rule.what === difference.what &&
@@ -258,10 +258,12 @@ for (const scenario of scenarios) {
     const unexpected: object[] = [];
     for (const [at, step] of scenario.steps.entries()) {
       const request = `${step.request.method} ${step.request.path}`;
-      for (const difference of await differencesIn(apiServer, scenario, step)) {
-        const rule = meant.find((entry) => fits(entry, scenario.name, at + 1, request, difference));
+      for (const difference of await replayStep(apiServer, scenario, step)) {
+        const rule = expectedDifferences.find((entry) =>
+          matchesRule(entry, scenario.name, at + 1, request, difference),
+        );
         if (rule === undefined) unexpected.push({ step: at + 1, ...difference });
-        else used.add(rule);
+        else usedRules.add(rule);
       }
     }
     assert.deepEqual(unexpected, []);
@@ -269,9 +271,11 @@ for (const scenario of scenarios) {
 }
 
 test('every expected difference occurs and has a reason', () => {
-  const idle = meant.filter((rule) => !used.has(rule) && rule.byChance !== true);
-  assert.deepEqual(idle, []);
-  assert.ok(meant.every(({ reason }) => reason.length > 10));
+  const unusedRules = expectedDifferences.filter(
+    (rule) => !usedRules.has(rule) && rule.byChance !== true,
+  );
+  assert.deepEqual(unusedRules, []);
+  assert.ok(expectedDifferences.every(({ reason }) => reason.length > 10));
   assert.equal(
     scenarios.reduce((sum, { steps }) => sum + steps.length, 0),
     1465,

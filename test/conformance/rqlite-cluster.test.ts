@@ -43,13 +43,13 @@ interface Scenario {
 }
 
 /** Status, Location and body. */
-type Seen = readonly [number, string | null, string];
+type ResponseSummary = readonly [number, string | null, string];
 
 interface Difference {
   readonly step: number;
   readonly request: string;
-  readonly recorded: Seen;
-  readonly actual: Seen;
+  readonly recorded: ResponseSummary;
+  readonly actual: ResponseSummary;
 }
 
 /** An intended difference, for one step or for all matching requests. */
@@ -58,8 +58,8 @@ interface IntendedDifference {
   readonly step?: number;
   /** A pattern for the request, matched against "METHOD path?query". */
   readonly requestPattern?: string;
-  readonly recorded?: Seen;
-  readonly actual?: Seen;
+  readonly recorded?: ResponseSummary;
+  readonly actual?: ResponseSummary;
   /** An alternative to `actual`: a status and a pattern for the body. */
   readonly actualPattern?: readonly [number, string];
   readonly reason: string;
@@ -68,20 +68,23 @@ interface IntendedDifference {
 const directory = join(import.meta.dirname, 'rqlite-cluster');
 const read = (path: string): unknown => JSON.parse(readFileSync(path, 'utf8'));
 const scenarios = readdirSync(directory).map((file) => read(join(directory, file)) as Scenario);
-const meant = read(
+const expectedDifferences = read(
   join(import.meta.dirname, 'expected-cluster-differences.json'),
 ) as readonly IntendedDifference[];
-const used = new Set<IntendedDifference>();
+const usedRules = new Set<IntendedDifference>();
 
 /** Node indexes by current role. A node without a leader also fills the leader role. */
-const rolesOf = async ({ nodes, ask }: RecordedServer): Promise<Readonly<Record<Role, number>>> => {
+const rolesOf = async ({
+  nodes,
+  send,
+}: RecordedServer): Promise<Readonly<Record<Role, number>>> => {
   const all = Array.from({ length: nodes }, (_, at) => at);
   const leader = await eventually('all nodes know the same leader', async () => {
-    const seen = await Promise.all(
-      all.map(async (at) => (await ask(at, '/status?key=store.leader.node_id', {})).text),
+    const leaderIds = await Promise.all(
+      all.map(async (at) => (await send(at, '/status?key=store.leader.node_id', {})).text),
     );
-    const [first = ''] = seen;
-    if (!seen.every((one) => one === first)) return undefined;
+    const [first = ''] = leaderIds;
+    if (!leaderIds.every((one) => one === first)) return undefined;
     return { at: nodes === 1 ? 0 : Number(/\d+/.exec(first)?.[0] ?? 'NaN') - 1 };
   });
   assert.ok(leader.at >= 0);
@@ -126,9 +129,11 @@ const locationOf = ({ headers }: HttpResponse): string | null =>
 const userOf = ({ configuration }: Scenario, { request }: Step): Pick<RequestOptions, 'user'> => {
   const users = usersOf(configuration);
   if (users === undefined) return {};
-  const known = users.find(({ username }) => username === request.user);
+  const recordedUser = users.find(({ username }) => username === request.user);
   if (request.user === undefined) return { user: undefined };
-  return { user: { name: request.user, password: request.password ?? known?.password ?? '' } };
+  return {
+    user: { name: request.user, password: request.password ?? recordedUser?.password ?? '' },
+  };
 };
 
 const send = (
@@ -145,7 +150,7 @@ const send = (
         ? undefined
         : fillPlaceholders(text, roles, server)
       : Buffer.from(base64, 'base64');
-  return server.ask(roles[step.role], fillPlaceholders(request.path, roles, server), {
+  return server.send(roles[step.role], fillPlaceholders(request.path, roles, server), {
     ...userOf(scenario, step),
     method: request.method,
     headers: { ...request.headers, 'content-length': String(Buffer.byteLength(body ?? '')) },
@@ -153,15 +158,15 @@ const send = (
   });
 };
 
-const same = (one: unknown, other: unknown): boolean =>
+const isSameJson = (one: unknown, other: unknown): boolean =>
   JSON.stringify(one) === JSON.stringify(other);
 
 /** A transient refusal from a busy node, with nothing applied. */
-const isOnlyLate = ({ status, text }: HttpResponse): boolean =>
+const isTransientRefusal = ({ status, text }: HttpResponse): boolean =>
   (status === 429 || status >= 503) && !/"applied":"(?:yes|unknown)"/.test(text);
 
 /** Sends a step, retrying until it matches or its time is up. */
-const differenceIn = async (
+const replayStep = async (
   server: RecordedServer,
   scenario: Scenario,
   at: number,
@@ -170,56 +175,64 @@ const differenceIn = async (
   const step = scenario.steps[at];
   assert.ok(step !== undefined);
   const { request, response } = step;
-  const recorded: Seen = [
+  const recorded: ResponseSummary = [
     response.status,
     response.headers['location'] ?? null,
     step.compare === undefined ? response.body.text : '',
   ];
-  const since = performance.now();
+  const startedMs = performance.now();
   for (;;) {
     const response = await send(server, scenario, step, roles);
     const location = locationOf(response);
-    const actual: Seen = [
+    const actual: ResponseSummary = [
       response.status,
       location === null ? null : normalize(location, roles, server),
       bodyOf(step, normalize(response.text, roles, server)),
     ];
-    if (same(actual, recorded)) return undefined;
-    const place = { step: at + 1, request: `${request.method} ${request.path}` };
-    const difference: Difference = { ...place, recorded, actual };
+    if (isSameJson(actual, recorded)) return undefined;
+    const position = { step: at + 1, request: `${request.method} ${request.path}` };
+    const difference: Difference = { ...position, recorded, actual };
     // Allow ten times the recorded time, unless a difference is expected.
-    const isIntended = meant.some((rule) => fits(rule, scenario.name, difference));
+    const isIntended = expectedDifferences.some((rule) =>
+      matchesRule(rule, scenario.name, difference),
+    );
     const toWaitMs = (step.eventuallyMs ?? 0) * (isIntended ? 1 : 10);
-    const isLate = !isIntended && isOnlyLate(response);
-    if (performance.now() - since >= (isLate ? timeoutMs : toWaitMs)) return difference;
+    const isTransient = !isIntended && isTransientRefusal(response);
+    if (performance.now() - startedMs >= (isTransient ? timeoutMs : toWaitMs)) return difference;
     await setTimeout(100);
   }
 };
 
-const fits = (rule: IntendedDifference, scenario: string, difference: Difference): boolean => {
+const matchesRule = (
+  rule: IntendedDifference,
+  scenario: string,
+  difference: Difference,
+): boolean => {
   const { step, request, recorded, actual } = difference;
   if (rule.scenario !== scenario && rule.scenario !== '*') return false;
   if (rule.step !== undefined && rule.step !== step) return false;
   if (rule.requestPattern !== undefined && !new RegExp(rule.requestPattern, 'u').test(request)) {
     return false;
   }
-  if (rule.recorded !== undefined && !same(rule.recorded, recorded)) return false;
-  if (rule.actual !== undefined && !same(rule.actual, actual)) return false;
+  if (rule.recorded !== undefined && !isSameJson(rule.recorded, recorded)) return false;
+  if (rule.actual !== undefined && !isSameJson(rule.actual, actual)) return false;
   const [status, pattern] = rule.actualPattern ?? [actual[0], ''];
   return status === actual[0] && new RegExp(pattern, 'su').test(actual[2]);
 };
 
 /** Also restores the recorded leader if an election has changed it. */
-const differenceUnderLeader: typeof differenceIn = async (server, scenario, at, roles) => {
-  const difference = await differenceIn(server, scenario, at, roles);
-  const isIntended = meant.some((rule) => difference && fits(rule, scenario.name, difference));
+const replayStepWithLeader: typeof replayStep = async (server, scenario, at, roles) => {
+  const difference = await replayStep(server, scenario, at, roles);
+  const isIntended = expectedDifferences.some(
+    (rule) => difference && matchesRule(rule, scenario.name, difference),
+  );
   const step = scenario.steps[at];
   const mayMove = step?.changesLeader || step?.request.method === 'DELETE';
   if (difference === undefined || isIntended || mayMove) return difference;
   const { leader } = await rolesOf(server);
   if (leader === roles.leader) return difference;
-  await server.letLead(roles.leader);
-  return differenceIn(server, scenario, at, roles);
+  await server.transferLeadership(roles.leader);
+  return replayStep(server, scenario, at, roles);
 };
 
 /** Runs steps in sequence, or concurrently if each only waits for a missing leader. */
@@ -230,18 +243,19 @@ const replay = async (
   let roles = await rolesOf(server);
   const all = scenario.steps.map((_step, at) => at);
   if (scenario.configuration === 'no-leader') {
-    const found = all.map((at) => differenceIn(server, scenario, at, roles));
-    return (await Promise.all(found)).filter((difference) => difference !== undefined);
+    const differences = all.map((at) => replayStep(server, scenario, at, roles));
+    return (await Promise.all(differences)).filter((difference) => difference !== undefined);
   }
-  const found: Difference[] = [];
+  const differences: Difference[] = [];
   for (const at of all) {
-    const difference = await differenceUnderLeader(server, scenario, at, roles);
-    if (difference !== undefined) found.push(difference);
+    const difference = await replayStepWithLeader(server, scenario, at, roles);
+    if (difference !== undefined) differences.push(difference);
     if (scenario.steps[at]?.changesLeader) roles = await rolesOf(server);
     // The node that removes a member takes over leadership, so transfer it back.
-    if (scenario.steps[at]?.request.method === 'DELETE') await server.letLead(roles.leader);
+    if (scenario.steps[at]?.request.method === 'DELETE')
+      await server.transferLeadership(roles.leader);
   }
-  return found;
+  return differences;
 };
 
 for (const scenario of scenarios) {
@@ -250,9 +264,11 @@ for (const scenario of scenarios) {
     context.after(() => server.remove());
     const unexpected: Difference[] = [];
     for (const difference of await replay(server, scenario)) {
-      const rule = meant.find((entry) => fits(entry, scenario.name, difference));
+      const rule = expectedDifferences.find((entry) =>
+        matchesRule(entry, scenario.name, difference),
+      );
       if (rule === undefined) unexpected.push(difference);
-      else used.add(rule);
+      else usedRules.add(rule);
     }
     assert.deepEqual(unexpected, []);
   });
@@ -260,8 +276,8 @@ for (const scenario of scenarios) {
 
 test('every expected cluster difference occurs and has a reason', () => {
   assert.deepEqual(
-    meant.filter((rule) => !used.has(rule)),
+    expectedDifferences.filter((rule) => !usedRules.has(rule)),
     [],
   );
-  assert.ok(meant.every(({ reason }) => reason.length > 10));
+  assert.ok(expectedDifferences.every(({ reason }) => reason.length > 10));
 });

@@ -4,7 +4,7 @@
 /** Maps JSON pointers to kinds of value. `*` matches one segment, and '' the whole text. */
 export type VolatileRules = Readonly<Record<string, string>>;
 
-interface Located {
+interface ScalarLocation {
   readonly pointer: string;
   readonly start: number;
   readonly end: number;
@@ -18,9 +18,9 @@ const scalar = /"(?:[^"\\]|\\.)*"|[^\s,\]}:]+/y;
 
 /** Replaces volatile values with `"$kind"`. A value of an unexpected kind is kept. */
 export const withoutVolatile = (text: string, rules: VolatileRules): string => {
-  const whole = rules[''];
-  if (whole?.startsWith('pattern:') === true && new RegExp(whole.slice(8), 'su').test(text)) {
-    return `$${whole}`;
+  const rootRule = rules[''];
+  if (rootRule?.startsWith('pattern:') === true && new RegExp(rootRule.slice(8), 'su').test(text)) {
+    return `$${rootRule}`;
   }
   const entries = Object.entries(rules).filter(([pointer]) => pointer !== '');
   if (entries.length === 0) return text;
@@ -37,10 +37,11 @@ export const withoutVolatile = (text: string, rules: VolatileRules): string => {
 };
 
 const matches = (rule: string, pointer: string): boolean => {
-  const wanted = rule.split('/');
-  const given = pointer.split('/');
+  const ruleSegments = rule.split('/');
+  const segments = pointer.split('/');
   return (
-    wanted.length === given.length && wanted.every((part, at) => part === '*' || part === given[at])
+    ruleSegments.length === segments.length &&
+    ruleSegments.every((part, at) => part === '*' || part === segments[at])
   );
 };
 
@@ -68,8 +69,8 @@ const isOfKind = (kind: string, isString: boolean, raw: string): boolean => {
 };
 
 /** The scalar values of a JSON text with their pointers. Keys are skipped. */
-const scalarsOf = (text: string): readonly Located[] => {
-  const found: Located[] = [];
+const scalarsOf = (text: string): readonly ScalarLocation[] => {
+  const scalars: ScalarLocation[] = [];
   const path: (string | number)[] = [];
   let key: string | undefined;
   for (let at = 0; at < text.length; ) {
@@ -79,19 +80,19 @@ const scalarsOf = (text: string): readonly Located[] => {
     else if (character === '}' || character === ']') path.pop();
     else if (character === ':') path[path.length - 1] = key ?? '';
     else if (character === ',') {
-      const place = path.at(-1);
-      if (typeof place === 'number') path[path.length - 1] = place + 1;
+      const segment = path.at(-1);
+      if (typeof segment === 'number') path[path.length - 1] = segment + 1;
     } else if (!/\s/.test(character)) {
       scalar.lastIndex = at;
       const raw = scalar.exec(text)?.[0] ?? character;
       const end = at + raw.length;
       const isString = character === '"';
       if (isString && /^\s*:/.test(text.slice(end, end + 8))) key = String(JSON.parse(raw));
-      else found.push({ pointer: `/${path.join('/')}`, start: at, end, isString });
+      else scalars.push({ pointer: `/${path.join('/')}`, start: at, end, isString });
       at = end;
       continue;
     }
     at += 1;
   }
-  return found;
+  return scalars;
 };

@@ -36,10 +36,10 @@ const { testcases } = JSON.parse(
 const expected = JSON.parse(readFileSync(join(directory, 'expected.json'), 'utf8')) as {
   readonly refusedForNameOnly: Readonly<Record<string, string>>;
 };
-const cases = testcases.filter((one) => typeof one.peer_certificate_key === 'string');
+const cases = testcases.filter((limboCase) => typeof limboCase.peer_certificate_key === 'string');
 
 /** The check that rejects a case, or `name` if only the name check does. */
-type Stop = 'not shown' | 'chain' | 'certificate' | 'name' | 'nothing';
+type RejectionStage = 'not presented' | 'chain' | 'certificate' | 'name' | 'accepted';
 
 const nameReasons = new Set(['not_one_uri', 'uri_malformed', 'other_cluster', 'other_kind']);
 const certificateReasons = new Set([
@@ -50,27 +50,27 @@ const certificateReasons = new Set([
   'names_unreadable',
 ]);
 
-const stopOf = (reason: string): Stop => {
+const stageOf = (reason: string): RejectionStage => {
   if (nameReasons.has(reason)) return 'name';
   return certificateReasons.has(reason) ? 'certificate' : 'chain';
 };
 
 /** Disables local restrictions, so that weak keys are presented as an attacker would. */
-const certificatesOf = (one: LimboCase): ConnectionOptions => ({
-  cert: [one.peer_certificate, ...one.untrusted_intermediates].join('\n'),
-  key: one.peer_certificate_key ?? '',
+const certificatesOf = (limboCase: LimboCase): ConnectionOptions => ({
+  cert: [limboCase.peer_certificate, ...limboCase.untrusted_intermediates].join('\n'),
+  key: limboCase.peer_certificate_key ?? '',
   ciphers: 'DEFAULT:@SECLEVEL=0',
   minVersion: 'TLSv1.3',
 });
 
 /** An empty string would select the system CAs. */
-const trustOf = (one: LimboCase): string =>
-  one.trusted_certs.length === 0 ? materialOf('n9').ca : one.trusted_certs.join('\n');
+const trustOf = (limboCase: LimboCase): string =>
+  limboCase.trusted_certs.length === 0 ? materialOf('n9').ca : limboCase.trusted_certs.join('\n');
 
-const dial = (one: LimboCase, port: number, alpn: string): TLSSocket | undefined => {
+const dial = (limboCase: LimboCase, port: number, alpn: string): TLSSocket | undefined => {
   try {
     const socket = connect({
-      ...certificatesOf(one),
+      ...certificatesOf(limboCase),
       host: '127.0.0.1',
       port,
       rejectUnauthorized: false,
@@ -84,10 +84,10 @@ const dial = (one: LimboCase, port: number, alpn: string): TLSSocket | undefined
   }
 };
 
-const atPeerPort = async (one: LimboCase): Promise<Stop> => {
+const presentToPeerPort = async (limboCase: LimboCase): Promise<RejectionStage> => {
   const refused: string[] = [];
   let authenticated = false;
-  const material = { ...materialOf('n1'), ca: trustOf(one) };
+  const material = { ...materialOf('n1'), ca: trustOf(limboCase) };
   const listener = await openPeerListener({
     host: '127.0.0.1',
     port: 0,
@@ -100,44 +100,44 @@ const atPeerPort = async (one: LimboCase): Promise<Stop> => {
     onRefused: (_address, reason) => refused.push(reason),
     storeId: '',
   });
-  const socket = dial(one, listener.port, 'stockade-peer/1');
-  if (socket !== undefined) await until(one.id, () => authenticated || refused.length > 0);
+  const socket = dial(limboCase, listener.port, 'stockade-peer/1');
+  if (socket !== undefined) await until(limboCase.id, () => authenticated || refused.length > 0);
   socket?.destroy();
   await listener.close();
-  if (socket === undefined) return 'not shown';
-  return authenticated ? 'nothing' : stopOf(refused[0] ?? '');
+  if (socket === undefined) return 'not presented';
+  return authenticated ? 'accepted' : stageOf(refused[0] ?? '');
 };
 
-const atApi = async (one: LimboCase): Promise<Stop> => {
+const presentToApi = async (limboCase: LimboCase): Promise<RejectionStage> => {
   const { certificate, key } = materialOf('n1');
-  const options = httpsServerOptions({ certificate, key, clientCa: trustOf(one) });
-  let stop: Stop | undefined;
+  const options = httpsServerOptions({ certificate, key, clientCa: trustOf(limboCase) });
+  let stage: RejectionStage | undefined;
   const server = createHttps(options);
   server.on('secureConnection', (socket: TLSSocket) => {
     const identity = identifyUser(socket, cluster);
-    if (identity.kind === 'user') stop = 'nothing';
-    else if (identity.kind === 'unnamed') stop = 'name';
-    else if (identity.kind === 'none') stop = 'not shown';
-    else stop = identity.reason === 'not_authorized' ? 'chain' : stopOf(identity.reason);
+    if (identity.kind === 'user') stage = 'accepted';
+    else if (identity.kind === 'unnamed') stage = 'name';
+    else if (identity.kind === 'none') stage = 'not presented';
+    else stage = identity.reason === 'not_authorized' ? 'chain' : stageOf(identity.reason);
   });
   server.on('tlsClientError', () => {
-    stop = 'chain';
+    stage = 'chain';
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const socket = dial(one, (server.address() as AddressInfo).port, 'http/1.1');
-  if (socket === undefined) stop = 'not shown';
-  await until(one.id, () => stop !== undefined);
+  const socket = dial(limboCase, (server.address() as AddressInfo).port, 'http/1.1');
+  if (socket === undefined) stage = 'not presented';
+  await until(limboCase.id, () => stage !== undefined);
   socket?.destroy();
   server.close();
-  return stop ?? 'nothing';
+  return stage ?? 'accepted';
 };
 
-const atDialer = async (one: LimboCase): Promise<Stop> => {
-  const material = { ...materialOf('n1'), ca: trustOf(one) };
+const presentToDialer = async (limboCase: LimboCase): Promise<RejectionStage> => {
+  const material = { ...materialOf('n1'), ca: trustOf(limboCase) };
   let received = 0;
   let server: ReturnType<typeof createTls>;
   try {
-    const { cert, key, ciphers, minVersion } = certificatesOf(one);
+    const { cert, key, ciphers, minVersion } = certificatesOf(limboCase);
     const options = { cert, key, ciphers, minVersion, ALPNProtocols: ['stockade-peer/1'] };
     server = createTls(options, (socket) => {
       socket.on('error', () => undefined);
@@ -146,47 +146,50 @@ const atDialer = async (one: LimboCase): Promise<Stop> => {
       });
     });
   } catch {
-    return 'not shown';
+    return 'not presented';
   }
   server.on('tlsClientError', (_error, socket) => socket.destroy());
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const node = await openNode('n1', { material: () => material });
   const { port } = server.address() as AddressInfo;
   node.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
-  await until(one.id, () => node.links.length > 0);
+  await until(limboCase.id, () => node.links.length > 0);
   await node.transport.close();
   server.close();
-  assert.equal(received, 0, `${one.id}: no data is sent`);
+  assert.equal(received, 0, `${limboCase.id}: no data is sent`);
   const [output = ''] = node.links;
-  return output.startsWith('n2 down: ') ? stopOf(output.slice('n2 down: '.length)) : 'nothing';
+  return output.startsWith('n2 down: ') ? stageOf(output.slice('n2 down: '.length)) : 'accepted';
 };
 
-for (const [where, show] of [
-  ['the peer port', atPeerPort],
-  ['the API', atApi],
-  ['the peer dialer', atDialer],
+for (const [endpoint, present] of [
+  ['the peer port', presentToPeerPort],
+  ['the API', presentToApi],
+  ['the peer dialer', presentToDialer],
 ] as const) {
-  test(`TLS-16 TLS-20 TLS-21 TLS-24 x509-limbo at ${where}: no case is accepted, and unlisted invalid paths fail before the name check`, async (t) => {
-    const stops = new Map<Stop, number>();
-    const forName: string[] = [];
-    for (const one of cases) {
-      const stop = await show(one);
-      stops.set(stop, (stops.get(stop) ?? 0) + 1);
-      assert.notEqual(stop, 'nothing', `${one.id} is accepted`);
-      if (stop === 'name' && one.expected_result === 'FAILURE') forName.push(one.id);
+  test(`TLS-16 TLS-20 TLS-21 TLS-24 x509-limbo at ${endpoint}: no case is accepted, and unlisted invalid paths fail before the name check`, async (t) => {
+    const stageCounts = new Map<RejectionStage, number>();
+    const rejectedByName: string[] = [];
+    for (const limboCase of cases) {
+      const stage = await present(limboCase);
+      stageCounts.set(stage, (stageCounts.get(stage) ?? 0) + 1);
+      assert.notEqual(stage, 'accepted', `${limboCase.id} is accepted`);
+      if (stage === 'name' && limboCase.expected_result === 'FAILURE')
+        rejectedByName.push(limboCase.id);
     }
-    t.diagnostic(`${where}: ${[...stops].map(([stop, count]) => `${stop} ${count}`).join(', ')}`);
+    t.diagnostic(
+      `${endpoint}: ${[...stageCounts].map(([stage, count]) => `${stage} ${count}`).join(', ')}`,
+    );
     const listed = new Set(Object.keys(expected.refusedForNameOnly));
     assert.deepEqual(
-      forName.filter((id) => !listed.has(id)),
+      rejectedByName.filter((id) => !listed.has(id)),
       [],
     );
-    for (const id of forName) seen.add(id);
+    for (const id of rejectedByName) allRejectedByName.add(id);
   });
 }
 
-const seen = new Set<string>();
+const allRejectedByName = new Set<string>();
 
 test('every listed case is still rejected only by name on some endpoint', () => {
-  assert.deepEqual([...seen].sort(), Object.keys(expected.refusedForNameOnly).sort());
+  assert.deepEqual([...allRejectedByName].sort(), Object.keys(expected.refusedForNameOnly).sort());
 });

@@ -10,11 +10,11 @@ import { parameterList } from '#http/openapi/parameters.ts';
 import { errorsByStatus, pluginErrors, type RouteInfo } from '#http/openapi/route-schema.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
 import { routes } from '#test/http/route-list.ts';
-import { codeOf, undocumented } from './documented.ts';
+import { codeOf, findUndocumented } from './documented.ts';
 import {
   jsonOf,
   openTestApiServer,
-  type Sent,
+  type SendOptions,
   type TestApiServer,
   type TestResponse,
 } from './test-api-server.ts';
@@ -45,39 +45,40 @@ database.exec('CREATE TABLE t(a)');
 const databaseFile = database.serialize();
 database.close();
 
-let texts = 0;
+let textCount = 0;
 
 /** A successful request, with a text that is not in the authorization cache. */
-const rightFor = (
+const validRequestFor = (
   route: RouteInfo,
   method: string,
-): { readonly query: string; readonly sent: Sent } => {
-  texts += 1;
-  const text = route.accepts === 'file' ? `SELECT ${texts}` : `["SELECT ${texts}"]`;
+): { readonly query: string; readonly options: SendOptions } => {
+  textCount += 1;
+  const text = route.accepts === 'file' ? `SELECT ${textCount}` : `["SELECT ${textCount}"]`;
   const named = route.accepts === 'member' ? '{"id":"n2"}' : text;
   const body = route.path === '/boot' ? databaseFile : named;
-  if (!isBodyless(method)) return { query: '?', sent: { user, body } };
+  if (!isBodyless(method)) return { query: '?', options: { user, body } };
   const takesText = route.parameters.some((name) => name === 'q');
-  return { query: takesText ? `?q=SELECT+${texts}` : '?', sent: { user } };
+  return { query: takesText ? `?q=SELECT+${textCount}` : '?', options: { user } };
 };
 
 /** Lets the backend refuse everything with a code. */
 const refuse = ({ backend }: TestApiServer, code: ErrorCode): void => {
-  backend.refusal = { kind: 'refused', code, message: 'as the test wants it', applied: 'no' };
-  backend.backup = () => Promise.reject(new CodedError(code, 'as the test wants it'));
+  backend.refusal = { kind: 'refused', code, message: 'refused by the test', applied: 'no' };
+  backend.backup = () => Promise.reject(new CodedError(code, 'refused by the test'));
   const { refusal } = backend;
   backend.changes = (_request, done) => setImmediate(() => done(refusal));
   backend.snapshot = () => Promise.resolve(refusal);
   backend.consistency = () => Promise.resolve(refusal);
   backend.kill = () => Promise.resolve(refusal);
-  backend.reloadUsers = () => Promise.resolve({ kind: 'kept', code, message: 'as it was' });
-  const led = code !== 'no_leader';
-  backend.assumed = led ? {} : { role: 'follower', leader: undefined };
-  backend.cluster = led ? [node] : [];
+  backend.reloadUsers = () =>
+    Promise.resolve({ kind: 'kept', code, message: 'refused by the test' });
+  const hasLeader = code !== 'no_leader';
+  backend.viewOverrides = hasLeader ? {} : { role: 'follower', leader: undefined };
+  backend.cluster = hasLeader ? [node] : [];
   if (code === 'not_leader') backend.cluster = [node, { ...node, name: 'n2', leader: false }];
 };
 
-const opened = async (context: TestContext, apiServer = {}): Promise<TestApiServer> => {
+const openServer = async (context: TestContext, apiServer = {}): Promise<TestApiServer> => {
   const open = await openTestApiServer(context, { apiServer });
   open.backend.cluster = [node];
   open.backend.kill = () => Promise.resolve({ kind: 'done' });
@@ -85,22 +86,27 @@ const opened = async (context: TestContext, apiServer = {}): Promise<TestApiServ
   let polls = 0;
   open.backend.changes = (_request, done) => {
     polls += 1;
-    const nothing = { entries: [], through: 0, storedIndex: 0, droppedIndex: 0 };
-    const ends = { code: 'shutting_down', message: 'as the test wants it', applied: 'no' } as const;
-    const reply = polls % 2 === 1 ? { kind: 'changes', ...nothing } : { kind: 'refused', ...ends };
+    const noChanges = { entries: [], through: 0, storedIndex: 0, droppedIndex: 0 };
+    const shutdown = {
+      code: 'shutting_down',
+      message: 'refused by the test',
+      applied: 'no',
+    } as const;
+    const reply =
+      polls % 2 === 1 ? { kind: 'changes', ...noChanges } : { kind: 'refused', ...shutdown };
     setImmediate(() => done(reply as Parameters<typeof done>[0]));
   };
   return open;
 };
 
-type Ask = (route: RouteInfo, method: string) => Promise<TestResponse>;
+type SendRequest = (route: RouteInfo, method: string) => Promise<TestResponse>;
 
 /** Requests that the plugins refuse on any route. */
-const gateRequests = (
+const pluginErrorRequests = (
   apiServer: TestApiServer,
   full: TestApiServer,
   throttled: TestApiServer,
-): Readonly<Record<string, Ask>> => ({
+): Readonly<Record<string, SendRequest>> => ({
   bad_request: (route, method) => apiServer.send(method, `${route.path}?timeout=x`, { user }),
   // Wrong credentials are refused even on anonymous routes.
   unauthenticated: (route, method) =>
@@ -121,7 +127,7 @@ const gateRequests = (
 });
 
 /** The id of a transaction that does not exist. */
-const someId = `a-${'0'.repeat(32)}`;
+const unknownTransactionId = `a-${'0'.repeat(32)}`;
 
 /** Fills in a path with an open transaction or an existing file. */
 const pathFor = async ({ send }: TestApiServer, { path }: RouteInfo): Promise<string> => {
@@ -134,14 +140,14 @@ const pathFor = async ({ send }: TestApiServer, { path }: RouteInfo): Promise<st
 const operations = routes.flatMap((route) => route.methods.map((method) => ({ route, method })));
 
 test('every documented plugin error occurs on every route', async (context) => {
-  const apiServer = await opened(context, { bodyBytesMax: 1000 });
-  const full = await opened(context, { bodyBytesMax: 64 * 1024 * 1024 });
+  const apiServer = await openServer(context, { bodyBytesMax: 1000 });
+  const full = await openServer(context, { bodyBytesMax: 64 * 1024 * 1024 });
   // The clock is frozen, so throttling never ends.
   const throttled = await openTestApiServer(context, { authNowMs: () => 0 });
   for (let attempt = 0; attempt < 8; attempt++) {
     await throttled.send('GET', '/whoami', { user: 'only-ui', password: `no ${attempt}` });
   }
-  const requests = gateRequests(apiServer, full, throttled);
+  const requests = pluginErrorRequests(apiServer, full, throttled);
   for (const { route, method } of operations) {
     for (const code of pluginErrors(route)) {
       // Internal errors and audit failures cannot be requested. See plugins/internal-errors.test.ts
@@ -149,51 +155,51 @@ test('every documented plugin error occurs on every route', async (context) => {
       if (code === 'internal' || code === 'audit_failed') continue;
       if (isBodyless(method) && /body|queue|media/.test(code)) continue;
       const response = await requests[code]?.(route, method);
-      const what = `${method} ${route.path}: ${response?.text}`;
-      assert.equal(response?.status, statusOf(code), what);
-      if (method !== 'HEAD') assert.equal(codeOf(response.text), code, what);
+      const label = `${method} ${route.path}: ${response?.text}`;
+      assert.equal(response?.status, statusOf(code), label);
+      if (method !== 'HEAD') assert.equal(codeOf(response.text), code, label);
     }
   }
 });
 
 test('every documented route error occurs', async (context) => {
-  const refusing = await opened(context);
+  const refusing = await openServer(context);
   for (const { route, method } of operations) {
     for (const code of route.errors) {
       // A file load would retry transient errors for a long time.
       if (route.path === '/boot' && code !== 'no_leader' && code !== 'not_leader') continue;
       refuse(refusing, code);
-      const path = route.path.replace('/transaction/:id', `/transaction/${someId}`);
-      const { query, sent } = rightFor(route, method);
-      const response = await refusing.send(method, `${path}${query}&timeout=20ms`, sent);
-      const what = `${method} ${route.path} ${code}: ${response.text}`;
-      assert.equal(response.status, statusOf(code), what);
-      if (method !== 'HEAD') assert.equal(codeOf(response.text), code, what);
+      const path = route.path.replace('/transaction/:id', `/transaction/${unknownTransactionId}`);
+      const { query, options } = validRequestFor(route, method);
+      const response = await refusing.send(method, `${path}${query}&timeout=20ms`, options);
+      const label = `${method} ${route.path} ${code}: ${response.text}`;
+      assert.equal(response.status, statusOf(code), label);
+      if (method !== 'HEAD') assert.equal(codeOf(response.text), code, label);
     }
   }
 });
 
 test('exactly the documented successes and redirects occur', async (context) => {
-  const apiServer = await opened(context);
-  const follower = await opened(context);
-  follower.backend.assumed = { role: 'follower', leader };
-  const down = await opened(context);
-  down.backend.assumed = { ready: false };
+  const apiServer = await openServer(context);
+  const follower = await openServer(context);
+  follower.backend.viewOverrides = { role: 'follower', leader };
+  const down = await openServer(context);
+  down.backend.viewOverrides = { ready: false };
   for (const { route, method } of operations) {
-    const { query, sent } = rightFor(route, method);
+    const { query, options } = validRequestFor(route, method);
     const { responses, parameters } = route;
     const produced = new Set<number>();
-    const ask = async (from: TestApiServer, path: string, headers = {}): Promise<void> => {
-      produced.add((await from.send(method, path, { ...sent, headers })).status);
+    const recordStatus = async (from: TestApiServer, path: string, headers = {}): Promise<void> => {
+      produced.add((await from.send(method, path, { ...options, headers })).status);
     };
     const path = await pathFor(apiServer, route);
-    await ask(apiServer, `${path}${query}`);
-    if (responses[301] === 'none') await ask(follower, `${path}${query}&redirect`);
-    if (responses[204] !== undefined) await ask(apiServer, route.path);
-    if (responses[304] !== undefined) await ask(apiServer, path, { 'If-None-Match': '*' });
-    if (responses[503] !== undefined) await ask(down, route.path);
+    await recordStatus(apiServer, `${path}${query}`);
+    if (responses[301] === 'none') await recordStatus(follower, `${path}${query}&redirect`);
+    if (responses[204] !== undefined) await recordStatus(apiServer, route.path);
+    if (responses[304] !== undefined) await recordStatus(apiServer, path, { 'If-None-Match': '*' });
+    if (responses[503] !== undefined) await recordStatus(down, route.path);
     if (parameters.some((name) => name === 'queue')) {
-      await ask(apiServer, `${route.path}?queue&wait&timeout=1ms`);
+      await recordStatus(apiServer, `${route.path}?queue&wait&timeout=1ms`);
     }
     const documented = new Set(Object.keys(responses).map(Number));
     assert.deepEqual(produced, documented, `${method} ${route.path}`);
@@ -227,8 +233,8 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     assert.deepEqual(Object.keys(operation.responses), ['200', 'default']);
   }
   const total = operations.length + hrana.length;
-  const there = Object.values(paths).flatMap((methods) => Object.keys(methods)).length;
-  assert.deepEqual([ids.size, there], [total, total]);
+  const operationCount = Object.values(paths).flatMap((methods) => Object.keys(methods)).length;
+  assert.deepEqual([ids.size, operationCount], [total, total]);
 });
 
 test('every reference in /openapi.json resolves', async (context) => {
@@ -242,16 +248,16 @@ test('every reference in /openapi.json resolves', async (context) => {
 
 test('an undocumented key, type or media type is detected', () => {
   const type = 'application/json; charset=utf-8';
-  const asked = (text: string, media = type): string | undefined =>
-    undocumented('GET', '/db/query', { status: 200, text, type: media });
+  const check = (text: string, media = type): string | undefined =>
+    findUndocumented('GET', '/db/query', { status: 200, text, type: media });
   assert.equal(
-    asked('{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}'),
+    check('{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}'),
     undefined,
   );
-  assert.match(asked('{"results":[{"colunms":["1"]}]}') ?? '', /must NOT have additional/);
-  assert.match(asked('{"results":[{"values":[[{}]]}]}') ?? '', /values/);
-  assert.match(asked('{}') ?? '', /results/);
-  assert.match(asked('{"results":[]}', 'text/plain') ?? '', /of type text\/plain/);
+  assert.match(check('{"results":[{"colunms":["1"]}]}') ?? '', /must NOT have additional/);
+  assert.match(check('{"results":[{"values":[[{}]]}]}') ?? '', /values/);
+  assert.match(check('{}') ?? '', /results/);
+  assert.match(check('{"results":[]}', 'text/plain') ?? '', /of type text\/plain/);
 });
 
 test('an unusual method is 405', async (context) => {
@@ -266,25 +272,27 @@ const page = readFileSync(new URL('../../docs/reference/http.md', import.meta.ur
 
 test('docs/reference/http.md has every route with its methods and permissions', () => {
   const rows = [...page.matchAll(/^\| `(\/[^`]*)` \| ([A-Z, ]+) \| ([^|]+) \|/gm)];
-  const written = rows.map(([, path, methods, permission]) => `${path} ${methods}: ${permission}`);
-  const meant = routes.map(({ path, methods, permissions, anonymous }) => {
+  const documented = rows.map(
+    ([, path, methods, permission]) => `${path} ${methods}: ${permission}`,
+  );
+  const registered = routes.map(({ path, methods, permissions, anonymous }) => {
     const needed = permissions.map((name) => `\`${name}\``).join(' and ');
     const none = anonymous ? ', or no credentials' : '';
     return `${path} ${methods.join(', ')}: ${needed === '' ? 'any user' : needed}${none}`;
   });
-  assert.deepEqual(written.sort(), meant.sort());
+  assert.deepEqual(documented.sort(), registered.sort());
 });
 
 test('docs/reference/http.md lists every route parameter', () => {
   const section = page.slice(page.indexOf('### Parameters'), page.indexOf('### Levels'));
-  const written = new Set(
+  const documented = new Set(
     [...section.matchAll(/^\| (`[^|]+) \|/gm)].flatMap(([, names = '']) =>
       [...names.matchAll(/`(\w+)`/g)].map(([, name = '']) => name),
     ),
   );
   const names = Object.keys(parameterList);
   assert.deepEqual(
-    names.filter((name) => !written.has(name)),
+    names.filter((name) => !documented.has(name)),
     [],
   );
   const used = new Set<string>(routes.flatMap((route) => route.parameters));

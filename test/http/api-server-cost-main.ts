@@ -133,11 +133,11 @@ const load = async (sockets: readonly TLSSocket[], untilMs: number): Promise<num
   return responses;
 };
 
-const child = async (variant: Variant, connections: number) => {
-  const process_ = fork(import.meta.filename, ['serve', variant], {
+const startVariant = async (variant: Variant, connections: number) => {
+  const child = fork(import.meta.filename, ['serve', variant], {
     execArgv: ['--disable-warning=ExperimentalWarning', '--max-semi-space-size=8'],
   });
-  const receive = <T>(): Promise<T> => new Promise((resolve) => process_.once('message', resolve));
+  const receive = <T>(): Promise<T> => new Promise((resolve) => child.once('message', resolve));
   const { port } = await receive<{ port: number }>();
   const sockets = await Promise.all(
     Array.from(
@@ -151,11 +151,11 @@ const child = async (variant: Variant, connections: number) => {
     ),
   );
   const cpu = async (): Promise<number> => {
-    process_.send('cpu');
+    child.send('cpu');
     const { user, system } = await receive<NodeJS.CpuUsage>();
     return user + system;
   };
-  return { variant, sockets, cpu, end: () => process_.disconnect() };
+  return { variant, sockets, cpu, end: () => child.disconnect() };
 };
 
 const quartile = (values: readonly number[]): number =>
@@ -165,21 +165,21 @@ if (process.argv[2] === 'serve') {
   await serve(process.argv[3] as Variant);
 } else {
   const [seconds = 1, slices = 6, connections = 64] = process.argv.slice(2).map(Number);
-  const children = await Promise.all(variants.map((variant) => child(variant, connections)));
+  const children = await Promise.all(variants.map((variant) => startVariant(variant, connections)));
   for (const { sockets } of children) await load(sockets, performance.now() + 1500);
-  const figures = new Map<Variant, ResourceSamples>();
-  for (const variant of variants) figures.set(variant, { cpu: [], rate: [] });
+  const measurements = new Map<Variant, ResourceSamples>();
+  for (const variant of variants) measurements.set(variant, { cpu: [], rate: [] });
   for (let slice = 0; slice < slices; slice++) {
     for (const { variant, sockets, cpu } of children) {
       const before = await cpu();
       const startedMs = performance.now();
       const responses = await load(sockets, startedMs + seconds * 1000);
-      const tookMs = performance.now() - startedMs;
-      figures.get(variant)?.cpu.push(((await cpu()) - before) / responses);
-      figures.get(variant)?.rate.push((responses / tookMs) * 1000);
+      const elapsedMs = performance.now() - startedMs;
+      measurements.get(variant)?.cpu.push(((await cpu()) - before) / responses);
+      measurements.get(variant)?.rate.push((responses / elapsedMs) * 1000);
     }
   }
-  for (const [variant, { cpu, rate }] of figures) {
+  for (const [variant, { cpu, rate }] of measurements) {
     process.stdout.write(
       `${variant.padEnd(18)} ${quartile(cpu).toFixed(1).padStart(7)} µs of CPU a request, ${Math.round(Math.max(...rate))} requests/s at best\n`,
     );

@@ -50,8 +50,8 @@ const setUp = (
 test('a certificate authenticates a user with the permissions from the auth file', async (context) => {
   const { send } = await setUp(context);
   const identity = identityOf('only-query');
-  const who = await send('GET', '/whoami', { identity });
-  assert.equal(who.text, '{"user":"only-query","permissions":["query"]}');
+  const whoami = await send('GET', '/whoami', { identity });
+  assert.equal(whoami.text, '{"user":"only-query","permissions":["query"]}');
   assert.equal((await send('GET', '/db/query?q=SELECT+1', { identity })).status, 200);
   const write = await send('POST', '/db/execute', { identity, body: '["SELECT 1"]' });
   assert.equal(write.status, 403);
@@ -103,7 +103,7 @@ test('REV-01 REV-02 a denied certificate is refused even with a password, and it
   const identity = identityOf('admin');
   const agent = new Agent({ ca: certificate.ca, ...identity, keepAlive: true });
   context.after(() => agent.destroy());
-  const ask = (): Promise<number> =>
+  const requestStatus = (): Promise<number> =>
     new Promise((resolve, reject) => {
       const outgoing = get(
         { agent, host: '127.0.0.1', servername: 'localhost', port, path: '/whoami' },
@@ -111,16 +111,16 @@ test('REV-01 REV-02 a denied certificate is refused even with a password, and it
       );
       outgoing.on('error', reject);
     });
-  assert.equal(await ask(), 200);
+  assert.equal(await requestStatus(), 200);
   apiServer.sweepCertificates();
-  assert.equal(await ask(), 200, 'a sweep keeps valid connections');
+  assert.equal(await requestStatus(), 200, 'a sweep keeps valid connections');
   const [idle] = Object.values(agent.freeSockets).flat();
   assert.ok(idle !== undefined);
   denied = true;
-  const cut = new Promise((resolve) => idle.once('close', resolve));
+  const closed = new Promise((resolve) => idle.once('close', resolve));
   apiServer.sweepCertificates();
-  await cut;
-  assert.equal(await ask(), 401);
+  await closed;
+  assert.equal(await requestStatus(), 401);
   // One closed connection and one refused request.
   const refused = apiServer
     .samples()

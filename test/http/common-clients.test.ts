@@ -37,7 +37,7 @@ test('health checks work over HTTP/1.0, with any Host, and with HEAD or OPTIONS'
     [true, 200],
     [false, 503],
   ] as const) {
-    apiServer.backend.assumed = { ready };
+    apiServer.backend.viewOverrides = { ready };
     for (const method of ['GET', 'HEAD', 'OPTIONS']) {
       for (const rest of ['HTTP/1.0', 'HTTP/1.1\r\nHost: upstream_pool']) {
         const client = await openTls(t, apiServer);
@@ -78,11 +78,11 @@ test('CORS-01 JSON is read under any Content-Type except text/plain, but never f
     '',
   ]) {
     for (const path of ['/db/query', '/db/execute', '/db/request', '/db/sql']) {
-      const sent = { user, body: '["SELECT 1"]' };
-      const served = await send('POST', path, { ...sent, headers: { 'Content-Type': type } });
+      const options = { user, body: '["SELECT 1"]' };
+      const served = await send('POST', path, { ...options, headers: { 'Content-Type': type } });
       assert.doesNotMatch(served.text, /error/, `${path} ${type}`);
       const headers = { 'Content-Type': type, Origin: 'https://evil.example' };
-      assert.equal((await send('POST', path, { ...sent, headers })).status, 403);
+      assert.equal((await send('POST', path, { ...options, headers })).status, 403);
     }
   }
 });

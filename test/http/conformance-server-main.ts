@@ -31,8 +31,12 @@ const configurations = JSON.parse(readFileSync(file, 'utf8')) as Record<string, 
 const configuration = configurations[name];
 if (configuration === undefined) throw new Error(`no configuration ${name} in ${file}`);
 
-const own: RecordedUser = { username: 'admin', password: 'recorded responses', perms: ['all'] };
-const users = (configuration.authFile ?? [own]).map((user) => ({
+const defaultUser: RecordedUser = {
+  username: 'admin',
+  password: 'recorded responses',
+  perms: ['all'],
+};
+const users = (configuration.authFile ?? [defaultUser]).map((user) => ({
   ...user,
   password: user.username === '*' ? '' : hashPassword(user.password, 10),
 }));
@@ -52,7 +56,7 @@ const backend = new LocalBackend(directory, {
 const { cert, key, ca } = testCertificate();
 
 // The API server needs its advertised address before it listens, so choose the port first.
-const started = await startOn(await freePort());
+const server = await startOn(await freePort());
 
 /** A port that was free a moment ago. */
 async function freePort(): Promise<number> {
@@ -61,14 +65,14 @@ async function freePort(): Promise<number> {
   return probe.port;
 }
 
-async function startOn(wanted: number) {
+async function startOn(requestedPort: number) {
   const apiServer = await createApiServer({
     tls: { cert, key, minVersion: 'TLSv1.3' },
     auth,
     backend,
     version: '10.0.0',
     readConsoleFile,
-    advertisedAddress: `127.0.0.1:${wanted}`,
+    advertisedAddress: `127.0.0.1:${requestedPort}`,
     peerAddress: '127.0.0.1:4002',
     hosts: undefined,
     requestIdPrefix: 'conformance',
@@ -85,17 +89,17 @@ async function startOn(wanted: number) {
       );
     },
   });
-  const port = await apiServer.listen({ kind: 'address', host: '127.0.0.1', port: wanted });
+  const port = await apiServer.listen({ kind: 'address', host: '127.0.0.1', port: requestedPort });
   return { apiServer, port };
 }
 
-const apiUrl = `https://127.0.0.1:${started.port}`;
+const apiUrl = `https://127.0.0.1:${server.port}`;
 const peerAddress = '127.0.0.1:4002';
-backend.assumed =
+backend.viewOverrides =
   configuration.leaderless === true
     ? { name: '1', role: 'follower', leader: undefined, ready: false }
     : { name: '1', leader: { name: '1', apiUrl, peerAddress } };
-backend.statusPart = {
+backend.nodeStatus = {
   store: {
     node_id: '1',
     leader: { node_id: '1', addr: peerAddress },
@@ -125,16 +129,18 @@ backend.cluster = [
 ];
 
 const user =
-  configuration.authFile === undefined ? { name: own.username, password: own.password } : undefined;
+  configuration.authFile === undefined
+    ? { name: defaultUser.username, password: defaultUser.password }
+    : undefined;
 process.stdout.write(`${JSON.stringify({ bases: [apiUrl], ca, user })}\n`);
 
-const end = async (): Promise<void> => {
-  await started.apiServer.close(0);
+const shutDown = async (): Promise<void> => {
+  await server.apiServer.close(0);
   await auth.close();
   backend.close();
   rmSync(directory, { recursive: true, force: true });
   process.exit(0);
 };
-process.stdin.on('end', () => void end());
+process.stdin.on('end', () => void shutDown());
 process.stdin.resume();
-process.on('SIGTERM', () => void end());
+process.on('SIGTERM', () => void shutDown());

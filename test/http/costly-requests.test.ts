@@ -24,7 +24,7 @@ test('pretty output matches JSON.stringify, and a large result stays compact', a
 });
 
 test('number placeholders preserve the validity and meaning of JSON', () => {
-  const parsed = (text: string, numbers?: readonly string[]): unknown => {
+  const parse = (text: string, numbers?: readonly string[]): unknown => {
     try {
       return JSON.parse(text, (_key, value: unknown) =>
         numbers && typeof value === 'number' && value >= firstPlaceholder
@@ -45,7 +45,7 @@ test('number placeholders preserve the validity and meaning of JSON', () => {
   fc.assert(
     fc.property(texts, (source) => {
       const { text, numbers } = withPlaceholders(source);
-      assert.deepEqual(parsed(text, numbers), parsed(source));
+      assert.deepEqual(parse(text, numbers), parse(source));
     }),
     { numRuns: 10_000 },
   );
@@ -63,8 +63,8 @@ test('a full queue of synchronously refused writes drains', async () => {
     run: (_request, done) =>
       done({ kind: 'error', response: errorResponse('permission_denied', 'no', 'no') }),
   });
-  const who = { user: 'eve', requestId: '', clientAddress: '', tables: undefined };
-  const write = { ...who, texts: [], statements: [], atomic: true, bytes: 1 };
+  const origin = { user: 'eve', requestId: '', clientAddress: '', tables: undefined };
+  const write = { ...origin, texts: [], statements: [], atomic: true, bytes: 1 };
   await Promise.all(
     Array.from(
       { length: depth },
@@ -77,10 +77,10 @@ test('a full queue of synchronously refused writes drains', async () => {
 test('only administrators are shown why a queued statement failed', async (t) => {
   const { send } = await openTestApiServer(t);
   await send('POST', '/db/execute?queue&wait', { user: 'admin', body: `["VALUES (1 'secret')"]` });
-  const shown = async (user: string) =>
+  const queueStatusFor = async (user: string) =>
     (await send('GET', '/status?key=http.queue', { user })).text;
-  assert.match(await shown('admin'), /secret/);
-  assert.doesNotMatch(await shown('only-status'), /secret/);
+  assert.match(await queueStatusFor('admin'), /secret/);
+  assert.doesNotMatch(await queueStatusFor('only-status'), /secret/);
 });
 
 test('a load with a refused statement applies nothing', async (t) => {

@@ -5,12 +5,12 @@ import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { errorsByStatus } from '#http/openapi/route-schema.ts';
 import { routes } from '#test/http/route-list.ts';
 
-const isPathOf = (path: string, asked = ''): boolean => {
-  const parts = asked.split('/');
-  const wanted = path.split('/');
+const isPathOf = (path: string, requestPath = ''): boolean => {
+  const parts = requestPath.split('/');
+  const patternParts = path.split('/');
   return (
-    parts.length === wanted.length &&
-    wanted.every((part, at) => (part === ':id' ? parts[at] !== '' : part === parts[at]))
+    parts.length === patternParts.length &&
+    patternParts.every((part, at) => (part === ':id' ? parts[at] !== '' : part === parts[at]))
   );
 };
 
@@ -27,30 +27,32 @@ export const codeOf = (text: string): string | undefined =>
   /^\{"error":"(?:[^"\\]|\\.)*","code":"(\w+)"/.exec(text)?.[1];
 
 /** The parts of a response that the document describes. */
-export interface Documentable {
+export interface CheckedResponse {
   readonly status: number;
   readonly text: string;
   readonly type: string;
 }
 
 /** Describes what is undocumented about a response, or returns undefined. */
-export const undocumented = (
+export const findUndocumented = (
   method: string,
   path: string,
-  response: Documentable,
+  response: CheckedResponse,
 ): string | undefined => {
   const { status, text } = response;
   const route = routeOf(method, path);
   if (route === undefined) return undefined;
   const code = codeOf(text);
-  const plain = route.responses[status] !== undefined;
-  if (code === undefined && !plain && method !== 'HEAD') {
+  const isDeclaredStatus = route.responses[status] !== undefined;
+  if (code === undefined && !isDeclaredStatus && method !== 'HEAD') {
     return `${method} ${path} returned ${status}: ${text.slice(0, 200)}`;
   }
   const codes = errorsByStatus(route).get(status);
   // A response to HEAD has no body, and so no code.
-  const known = codes?.some((one) => one === code || (method === 'HEAD' && text === '')) === true;
-  if (!known && !plain) return `${method} ${path} returned ${status} ${code ?? ''}`;
+  const isDeclaredError =
+    codes?.some((one) => one === code || (method === 'HEAD' && text === '')) === true;
+  if (!isDeclaredError && !isDeclaredStatus)
+    return `${method} ${path} returned ${status} ${code ?? ''}`;
   return bodyFault(route, method, path, response);
 };
 
@@ -84,26 +86,26 @@ const pointer = (keys: readonly string[]): string =>
 
 const validatorAt = (keys: readonly string[]): ValidateFunction => {
   const at = `document#${pointer(keys)}`;
-  const known = validators.get(at) ?? ajv.compile({ $ref: at });
-  validators.set(at, known);
-  return known;
+  const validator = validators.get(at) ?? ajv.compile({ $ref: at });
+  validators.set(at, validator);
+  return validator;
 };
 
 const bodyFault = (
   route: RouteInfo,
   method: string,
   path: string,
-  { status, text, type }: Documentable,
+  { status, text, type }: CheckedResponse,
 ): string | undefined => {
   const name = route.path.replace(':id', '{id}');
   const content = document.paths[name]?.[method.toLowerCase()]?.responses[String(status)]?.content;
-  const output = `${method} ${path} returned ${status}`;
+  const summary = `${method} ${path} returned ${status}`;
   const media = type.split(';')[0] ?? '';
   if (text === '') return undefined;
-  if (content?.[media] === undefined) return `${output} with a body of type ${type}`;
+  if (content?.[media] === undefined) return `${summary} with a body of type ${type}`;
   if (media !== 'application/json') return undefined;
   const keys = ['paths', name, method.toLowerCase(), 'responses', String(status), 'content'];
   const validate = validatorAt([...keys, media, 'schema']);
   if (validate(JSON.parse(text))) return undefined;
-  return `${output}: ${ajv.errorsText(validate.errors)}: ${text.slice(0, 300)}`;
+  return `${summary}: ${ajv.errorsText(validate.errors)}: ${text.slice(0, 300)}`;
 };

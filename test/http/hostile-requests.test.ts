@@ -55,7 +55,7 @@ const setUp = async (context: TestContext): Promise<TestApiServer> => {
   return apiServer;
 };
 
-const stillServes = async (apiServer: TestApiServer): Promise<void> => {
+const assertStillServing = async (apiServer: TestApiServer): Promise<void> => {
   assert.equal(
     (await apiServer.send('GET', '/db/query?q=SELECT+1', { user: 'admin' })).status,
     200,
@@ -87,14 +87,14 @@ test('SMUG-01..15 ambiguous messages are refused and their connection is closed'
     assert.equal(statusOf(text), 400, JSON.stringify(bytes.slice(-60)));
     assert.match(text, /connection: close/i);
   }
-  await stillServes(apiServer);
+  await assertStillServing(apiServer);
 });
 
 test('DOS-08 a connection that pipelines thousands of requests is closed while others are served', async (context) => {
   const apiServer = await setUp(context);
   const one = `GET /whoami HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`;
   /** Collects status lines until the connection closes or there are `enough`. */
-  const responded = (bytes: string, enough: number): Promise<number> =>
+  const countResponses = (bytes: string, enough: number): Promise<number> =>
     new Promise((resolve) => {
       const { port, certificate } = apiServer;
       const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
@@ -108,12 +108,12 @@ test('DOS-08 a connection that pipelines thousands of requests is closed while o
       socket.on('close', () => resolve(count()));
       socket.write(bytes);
     });
-  assert.equal(await responded(one.repeat(3), 3), 3, 'a few pipelined requests are served');
-  const many = await responded(one.repeat(10_000), 10_000);
+  assert.equal(await countResponses(one.repeat(3), 3), 3, 'a few pipelined requests are served');
+  const many = await countResponses(one.repeat(10_000), 10_000);
   assert.ok(many < 10_000, `${many} of 10,000 were served`);
   const garbage = await exchange(apiServer, `${one}${'\0garbage\r\n'.repeat(1000)}`);
   assert.ok((garbage.match(/HTTP\/1\.1 200/g)?.length ?? 0) <= 1);
-  await stillServes(apiServer);
+  await assertStillServing(apiServer);
   assert.deepEqual(apiServer.faults, []);
 });
 
@@ -129,7 +129,7 @@ test('DOS-07 a half-closed client gets its response before the connection is clo
   socket.end('POST /db/query HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\n[');
   await new Promise<void>((resolve) => socket.once('close', () => resolve()));
   assert.ok([0, 400, 401].includes(statusOf(text)), text);
-  await stillServes(apiServer);
+  await assertStillServing(apiServer);
   assert.deepEqual(apiServer.faults, []);
 });
 
@@ -183,15 +183,15 @@ test('SMUG-18 nothing is served over HTTP/1.1 without a Host, over HTTP/2 bytes,
     `GET /whoami HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n${credentials}\r\n`,
   );
   assert.notEqual(statusOf(upgrade), 101);
-  await stillServes(apiServer);
+  await assertStillServing(apiServer);
 });
 
 test('HOST-01..04 only listed hosts are served, and forwarding headers are ignored', async (context) => {
   const apiServer = await openTestApiServer(context, {
     apiServer: { hosts: (host) => host === 'db.example.com' },
   });
-  const statusFor = async (host: string, more: Record<string, string> = {}): Promise<number> =>
-    (await apiServer.send('GET', '/whoami', { user: 'admin', headers: { Host: host, ...more } }))
+  const statusFor = async (host: string, extra: Record<string, string> = {}): Promise<number> =>
+    (await apiServer.send('GET', '/whoami', { user: 'admin', headers: { Host: host, ...extra } }))
       .status;
   assert.equal(await statusFor('127.0.0.1:4001'), 200);
   assert.equal(await statusFor('DB.example.com'), 200);
@@ -228,8 +228,11 @@ test('CORS-01..04 cross-site pages get no CORS permission and change nothing', a
     assert.equal((await write(headers)).status, 403, JSON.stringify(headers));
   }
   assert.equal(apiServer.backend.calls.propose, 0);
-  const own = { Origin: `https://127.0.0.1:${apiServer.port}`, 'Sec-Fetch-Site': 'same-origin' };
-  assert.equal((await write(own)).status, 200);
+  const sameOrigin = {
+    Origin: `https://127.0.0.1:${apiServer.port}`,
+    'Sec-Fetch-Site': 'same-origin',
+  };
+  assert.equal((await write(sameOrigin)).status, 200);
 });
 
 test('BIG-01 an oversized body is refused, whether announced, chunked or sent with a false length', async (context) => {
@@ -239,9 +242,9 @@ test('BIG-01 an oversized body is refused, whether announced, chunked or sent wi
   const send = (body: string): Promise<{ status: number; text: string }> =>
     apiServer.send('POST', '/db/query', { user: 'admin', body });
   assert.equal((await send(at(1000))).status, 200);
-  const over = await send(at(1001));
-  assert.equal(over.status, 413);
-  assert.equal((JSON.parse(over.text) as { code: string }).code, 'body_too_large');
+  const oversized = await send(at(1001));
+  assert.equal(oversized.status, 413);
+  assert.equal((JSON.parse(oversized.text) as { code: string }).code, 'body_too_large');
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}`;
   const chunk = `200\r\n${'x'.repeat(512)}\r\n`;
   const chunked = await exchange(
@@ -252,7 +255,7 @@ test('BIG-01 an oversized body is refused, whether announced, chunked or sent wi
   assert.match(chunked, /connection: close/i);
   const short = await exchange(apiServer, `${head}Content-Length: 2\r\n\r\n${at(900)}`);
   assert.equal(statusOf(short), 400);
-  await stillServes(apiServer);
+  await assertStillServing(apiServer);
 });
 
 test('bodies that one user announces but never sends do not block others', async (context) => {
@@ -262,7 +265,7 @@ test('bodies that one user announces but never sends do not block others', async
   const write = { user: 'reader-writer', body: '["SELECT 1"]' };
   assert.equal((await apiServer.send('POST', '/db/query', write)).status, 200);
   await apiServer.send('GET', '/whoami', { user: 'admin' });
-  const inWork = (): number =>
+  const inFlightCount = (): number =>
     apiServer.apiServer.samples().find(({ name }) => name === inFlight)?.value ?? 0;
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}`;
   const { port, certificate } = apiServer;
@@ -272,7 +275,7 @@ test('bodies that one user announces but never sends do not block others', async
     context.after(() => socket.destroy());
     socket.on('data', (chunk: Buffer) => responses.push(chunk.toString()));
     socket.write(`${head}Content-Length: ${apiServerInFlightBytesMax / 4}\r\n\r\n[`);
-    while (inWork() < count && responses.length === 0) {
+    while (inFlightCount() < count && responses.length === 0) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
@@ -284,13 +287,13 @@ test('bodies that one user announces but never sends do not block others', async
 test('a body of thousands of one-byte chunks is refused early, and a short one is read', async (context) => {
   const apiServer = await setUp(context);
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Transfer-Encoding: chunked\r\n\r\n`;
-  const inBytes = (text: string): string =>
+  const inOneByteChunks = (text: string): string =>
     `${text.replaceAll(/./g, (one) => `1\r\n${one}\r\n`)}0\r\n\r\n`;
-  const short = await exchange(apiServer, `${head}${inBytes('["SELECT 7"]'.padEnd(900))}`);
+  const short = await exchange(apiServer, `${head}${inOneByteChunks('["SELECT 7"]'.padEnd(900))}`);
   assert.match(short, /"values":\[\[7\]\]/);
-  const refused = await exchange(apiServer, `${head}${inBytes('['.repeat(20_000))}`);
+  const refused = await exchange(apiServer, `${head}${inOneByteChunks('['.repeat(20_000))}`);
   assert.match(refused, /^HTTP\/1\.1 400 .*The body comes in chunks of a few bytes/s);
-  await stillServes(apiServer);
+  await assertStillServing(apiServer);
   assert.deepEqual(apiServer.faults, []);
 });
 
@@ -328,7 +331,7 @@ test('BIG-05..10 headers, paths and queries beyond their limits are refused', as
   assert.equal(statusOf(await get(`/db/query?${keys}`)), 400);
   assert.equal(statusOf(await get('/db/query?q=%zz')), 400);
   assert.equal(statusOf(await get('/%zz')), 400);
-  await stillServes(apiServer);
+  await assertStillServing(apiServer);
 });
 
 test('PP-04 columns with the names of JavaScript’s own properties are data', async (context) => {
@@ -369,7 +372,7 @@ test('a disconnect in the middle of a body affects only that connection', async 
     `POST /db/query HTTP/1.1\r\nHost: a\r\nConnection: close\r\n${credentials}Content-Length: 100\r\n\r\n["SEL`,
     1000,
   );
-  await stillServes(apiServer);
+  await assertStillServing(apiServer);
   assert.deepEqual(apiServer.faults, []);
 });
 

@@ -33,7 +33,7 @@ export class LocalBackend implements Backend {
   #reader: Reader;
   #applied: { readonly appliedIndex: number; readonly schemaIndex: number };
   /** Overrides of the view. */
-  assumed: LocalView = {};
+  viewOverrides: LocalView = {};
   /** The age of the view. */
   leaderSilenceMs = 0;
   readonly electionMs = 600;
@@ -46,11 +46,11 @@ export class LocalBackend implements Backend {
   /** Makes reads time out. */
   readsTimeOut = false;
   /** Maps the real schema index of a read to the reported one. */
-  readsInSchema: ((schemaIndex: number) => number) | undefined;
+  mapReadSchemaIndex: ((schemaIndex: number) => number) | undefined;
   /** The leader's side of forwarding: another API server's `serveForwarded`. */
   leaderApiServer: ((bytes: Buffer, done: (reply: Uint8Array) => void) => void) | undefined;
   cluster: readonly ClusterNode[] = [];
-  statusPart: Record<string, unknown> = {};
+  nodeStatus: Record<string, unknown> = {};
   /** The metrics of this node's API servers. */
   apiServerSamples: () => readonly (readonly Sample[])[] = () => [];
   readersKilled = 0;
@@ -67,7 +67,7 @@ export class LocalBackend implements Backend {
   onRefusal: (() => void) | undefined;
   /** Changes the schema just before every proposal. */
   changesSchemaBeforeWrites = false;
-  #moves = 0;
+  #schemaChanges = 0;
   #snapshotIndex = 0;
   readonly #transactions: Transactions;
   readonly #local: ReturnType<typeof openLocalWrites>;
@@ -105,7 +105,7 @@ export class LocalBackend implements Backend {
       ready: true,
       quarantined: false,
       generation: 0,
-      ...this.assumed,
+      ...this.viewOverrides,
     };
   }
 
@@ -129,9 +129,9 @@ export class LocalBackend implements Backend {
       return;
     }
     if (this.changesSchemaBeforeWrites) {
-      this.#moves += 1;
+      this.#schemaChanges += 1;
       const { schemaIndex } = this.view;
-      const texts = [`CREATE TABLE moved_${this.#moves}(a)`];
+      const texts = [`CREATE TABLE moved_${this.#schemaChanges}(a)`];
       const statements = [{ text: 0, positional: [], named: [] }];
       const common = { transaction: false, changesSchema: true, user: 'other', requestId: '' };
       const command = encodeCommand({ texts, statements, schemaIndex, ...common });
@@ -189,7 +189,7 @@ export class LocalBackend implements Backend {
     }
     setImmediate(() => {
       const rows = this.#readNow(request);
-      const schemaIndex = this.readsInSchema?.(rows.schemaIndex) ?? rows.schemaIndex;
+      const schemaIndex = this.mapReadSchemaIndex?.(rows.schemaIndex) ?? rows.schemaIndex;
       done({ kind: 'rows', ...rows, schemaIndex });
     });
   };
@@ -242,12 +242,12 @@ export class LocalBackend implements Backend {
   nodes: Backend['nodes'] = () => Promise.resolve(this.cluster);
 
   /** Implement listing and killing running requests. */
-  running: () => readonly RunningQuery[] = () => [];
-  end: (id: string) => KillResult = () => 'unknown';
-  queries: Backend['queries'] = () => Promise.resolve(this.running());
+  onListQueries: () => readonly RunningQuery[] = () => [];
+  onKill: (id: string) => KillResult = () => 'unknown';
+  queries: Backend['queries'] = () => Promise.resolve(this.onListQueries());
   kill: Backend['kill'] = (id) => {
     if (this.refusal !== undefined) return Promise.resolve(this.refusal);
-    const result = this.end(id);
+    const result = this.onKill(id);
     if (result === 'killed') return Promise.resolve({ kind: 'done' });
     const code = result === 'unknown' ? 'not_found' : 'not_killable';
     return Promise.resolve({ kind: 'refused', code, message: result, applied: 'no' });
@@ -262,7 +262,7 @@ export class LocalBackend implements Backend {
 
   abandon: Backend['abandon'] = () => undefined;
 
-  status: Backend['status'] = () => Promise.resolve(this.statusPart);
+  status: Backend['status'] = () => Promise.resolve(this.nodeStatus);
 
   #readNow(request: BackendRead): ReturnType<Reader['read']> {
     const { texts, statements, transaction } = decodeCommand(request.command);

@@ -9,7 +9,7 @@ import { routes } from '#test/http/route-list.ts';
 import { codeOf } from './documented.ts';
 import {
   openTestApiServer,
-  type Sent,
+  type SendOptions,
   type TestApiServer,
   type TestResponse,
 } from './test-api-server.ts';
@@ -56,8 +56,8 @@ const setUp = async (context: Parameters<typeof openTestApiServer>[0]): Promise<
   const gone = { kind: 'refused', code: 'changes_off', message: 'off', applied: 'no' } as const;
   apiServer.backend.changes = (_request, done) => setImmediate(() => done(gone));
   // An open transaction holds the writer, and would make the next request wait for its eviction.
-  const send: TestApiServer['send'] = async (method, path, sent) => {
-    const response = await apiServer.send(method, path, sent);
+  const send: TestApiServer['send'] = async (method, path, options) => {
+    const response = await apiServer.send(method, path, options);
     if (path.startsWith('/db/transaction?') && response.status === 200) {
       await apiServer.send('DELETE', `/db/transaction/${JSON.parse(response.text).id}`, { user });
     }
@@ -66,17 +66,17 @@ const setUp = async (context: Parameters<typeof openTestApiServer>[0]): Promise<
   return { ...apiServer, send };
 };
 
-const assertWellFormed = (method: string, what: string, { status, text }: TestResponse): void => {
-  const output = `${method} ${what.slice(0, 200)}: ${status} ${text.slice(0, 200)}`;
+const assertWellFormed = (method: string, label: string, { status, text }: TestResponse): void => {
+  const output = `${method} ${label.slice(0, 200)}: ${status} ${text.slice(0, 200)}`;
   assert.ok(status >= 200 && status !== 500, output);
   // HEAD has no body, and `/readyz` responds in plain text.
   const coded = status < 400 || method === 'HEAD' || codeOf(text) !== undefined;
-  assert.ok(coded || (status === 503 && what.startsWith('/readyz')), output);
+  assert.ok(coded || (status === 503 && label.startsWith('/readyz')), output);
   assert.notEqual(codeOf(text), 'internal', output);
 };
 
 /** A valid body, so that only the tested value is wrong. */
-const bodyFor = (route: RouteInfo, method: string): Sent =>
+const bodyFor = (route: RouteInfo, method: string): SendOptions =>
   isBodyless(method) || route.accepts === 'file'
     ? { user }
     : { user, headers: json, body: '["SELECT 1"]' };
@@ -106,8 +106,12 @@ test('no body causes an internal error', async (context) => {
     for (const body of bodies) {
       for (const headers of [{}, json, { 'Content-Type': 'text/plain' }]) {
         const path = `${route.path.replace(':id', 'x')}?timeout=20ms`;
-        const what = `${path} ${String(body).slice(0, 40)}`;
-        assertWellFormed(method, what, await apiServer.send(method, path, { user, headers, body }));
+        const label = `${path} ${String(body).slice(0, 40)}`;
+        assertWellFormed(
+          method,
+          label,
+          await apiServer.send(method, path, { user, headers, body }),
+        );
       }
     }
   }

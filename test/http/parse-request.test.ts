@@ -9,7 +9,7 @@ import {
 import type { Statement, Value } from '#protocol/command.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
-const read = (body: string | Buffer): Statements => {
+const parse = (body: string | Buffer): Statements => {
   const result = statementsFromJson(Buffer.from(body));
   if ('fault' in result) return assert.fail(result.fault);
   return result;
@@ -20,18 +20,18 @@ const faultOf = (body: string | Buffer): string => {
   return 'fault' in result ? result.fault : assert.fail(`accepted: ${String(body).slice(0, 80)}`);
 };
 
-const only = (body: string): Statement => {
-  const [statement] = read(body).statements;
+const firstStatement = (body: string): Statement => {
+  const [statement] = parse(body).statements;
   return statement ?? assert.fail('no statement');
 };
 
-const bound = (json: string): Value => {
-  const [value] = only(`[["?",${json}]]`).positional;
+const boundValue = (json: string): Value => {
+  const [value] = firstStatement(`[["?",${json}]]`).positional;
   return value === undefined ? assert.fail('nothing bound') : value;
 };
 
 test('texts and parameters may be mixed, and each distinct text is kept once', () => {
-  const { texts, statements } = read('["A",["B",1],["A",2,"x"],["B",null],"A"]');
+  const { texts, statements } = parse('["A",["B",1],["A",2,"x"],["B",null],"A"]');
   assert.deepEqual(texts, ['A', 'B']);
   assert.deepEqual(
     statements.map((statement) => statement.text),
@@ -41,7 +41,7 @@ test('texts and parameters may be mixed, and each distinct text is kept once', (
 });
 
 test('positional and named parameters can be mixed', () => {
-  const { positional, named, places } = only('[["?",1,{"a":2,"b":null},3,{"c":true}]]');
+  const { positional, named, places } = firstStatement('[["?",1,{"a":2,"b":null},3,{"c":true}]]');
   assert.deepEqual(positional, [1n, 3n]);
   assert.deepEqual(places, [1, 4], 'preceding named parameters count toward the position');
   assert.deepEqual(named, [
@@ -53,9 +53,9 @@ test('positional and named parameters can be mixed', () => {
 
 test('positional values before any named one need no explicit positions', () => {
   for (const body of ['[["?",1,2]]', '[["?",1,{"a":2}]]', '[["?",{},1]]', '[["?",{"a":2}]]']) {
-    assert.equal(only(body).places, undefined, body);
+    assert.equal(firstStatement(body).places, undefined, body);
   }
-  assert.deepEqual(only('[["?",{"a":2},1]]').places, [2]);
+  assert.deepEqual(firstStatement('[["?",{"a":2},1]]').places, [2]);
 });
 
 test('BIG-04 an integer literal within 64 bits is an INTEGER, and any other number a REAL', () => {
@@ -78,7 +78,7 @@ test('BIG-04 an integer literal within 64 bits is an INTEGER, and any other numb
     ['0.1234567890123456789', Number('0.1234567890123456789')],
     ['-2.0', -2],
   ];
-  for (const [json, value] of cases) assert.equal(bound(json), value, json);
+  for (const [json, value] of cases) assert.equal(boundValue(json), value, json);
 });
 
 test('a number parses the same whether or not another needs a placeholder', () => {
@@ -92,29 +92,29 @@ test('a number parses the same whether or not another needs a placeholder', () =
     fc.integer().map((value) => [` ${value}`, BigInt(value)]),
   );
   fc.assert(
-    fc.property(scalar, fc.boolean(), ([json, value], beside) => {
-      const extra = beside ? ',9007199254740993' : '';
-      const [first] = only(`[["?",${String(json)}${extra}]]`).positional;
+    fc.property(scalar, fc.boolean(), ([json, value], withPlaceholder) => {
+      const extra = withPlaceholder ? ',9007199254740993' : '';
+      const [first] = firstStatement(`[["?",${String(json)}${extra}]]`).positional;
       assert.equal(first, value);
     }),
   );
 });
 
 test('null, booleans and texts are bound as they are', () => {
-  assert.equal(bound('null'), null);
-  assert.equal(bound('true'), true);
-  assert.equal(bound('"x"'), 'x');
-  assert.equal(bound('"\\u0000"'), '\0');
+  assert.equal(boundValue('null'), null);
+  assert.equal(boundValue('true'), true);
+  assert.equal(boundValue('"x"'), 'x');
+  assert.equal(boundValue('"\\u0000"'), '\0');
 });
 
 test('texts of the form X’hex’ and arrays of bytes are BLOBs', () => {
   for (const json of ['"X\'0aFF\'"', '"x\'0aff\'"', '" x\'0aff\' "', '[10,255]']) {
-    assert.deepEqual(bound(json), Buffer.from([10, 255]), json);
+    assert.deepEqual(boundValue(json), Buffer.from([10, 255]), json);
   }
-  assert.deepEqual(bound('"x\'\'"'), Buffer.alloc(0));
-  assert.deepEqual(bound('[]'), Buffer.alloc(0));
+  assert.deepEqual(boundValue('"x\'\'"'), Buffer.alloc(0));
+  assert.deepEqual(boundValue('[]'), Buffer.alloc(0));
   for (const json of ['"X\'0\'"', '"X\'0g\'"', '"xX\'00\'"', '"X\'00"', '"it\'s\'"']) {
-    assert.equal(typeof bound(json), 'string', json);
+    assert.equal(typeof boundValue(json), 'string', json);
   }
 });
 
@@ -162,7 +162,7 @@ test('BIG-04 bytes that are not UTF-8 are refused, not replaced', () => {
 test('BIG-04 a named parameter given twice is refused, within an object and across two', () => {
   assert.match(faultOf('[["?",{"a":1,"a":2}]]'), /the key "a" is given twice/);
   assert.match(faultOf('[["?",{"a":1},{"a":2}]]'), /the parameter "a" is given twice/);
-  assert.deepEqual(only('[["?",{"a":1}],["?",{"a":2}]]').named, [['a', 1n]]);
+  assert.deepEqual(firstStatement('[["?",{"a":1}],["?",{"a":2}]]').named, [['a', 1n]]);
 });
 
 test('BIG-02 excessive nesting is refused, with and without large numbers', () => {
@@ -175,10 +175,10 @@ test('BIG-02 excessive nesting is refused, with and without large numbers', () =
 test('BIG-02 the depth scan of a long body rejects only excessive nesting', () => {
   const long = 'x'.repeat(20_000);
   for (const text of [`[["${long}",[1]]]`, `["[[[[${'{['.repeat(200)}${long}"]`]) {
-    assert.equal(read(text).texts.length, 1);
+    assert.equal(parse(text).texts.length, 1);
   }
   const escaped = JSON.stringify([`"\\" ${'['.repeat(200)} \\\\" ${long}`]);
-  assert.equal(read(escaped).texts.length, 1);
+  assert.equal(parse(escaped).texts.length, 1);
   const deep = `["${long}",${'["\\"]",'.repeat(65)}1${']'.repeat(66)}`;
   assert.equal(faultOf(deep), 'nested deeper than 64 levels');
   assert.equal(faultOf('['.repeat(500_000)), 'nested deeper than 64 levels');
@@ -186,7 +186,7 @@ test('BIG-02 the depth scan of a long body rejects only excessive nesting', () =
 
 test('BIG-03 counts of statements and parameters are bounded', () => {
   const many = (count: number, item: string): string => Array(count).fill(item).join(',');
-  assert.equal(read(`[${many(10_000, '"a"')}]`).statements.length, 10_000);
+  assert.equal(parse(`[${many(10_000, '"a"')}]`).statements.length, 10_000);
   assert.equal(
     faultOf(`[${many(100_001, '"a"')}]`),
     'more than 100000 statements; split the request, or raise http.limits.bodyBytes',
@@ -197,7 +197,7 @@ test('BIG-03 counts of statements and parameters are bounded', () => {
 });
 
 test('PP-03 names of JavaScript object properties are ordinary parameter names', () => {
-  const { named } = only('[["?",{"__proto__":1,"constructor":2,"toString":3}]]');
+  const { named } = firstStatement('[["?",{"__proto__":1,"constructor":2,"toString":3}]]');
   assert.deepEqual(named, [
     ['__proto__', 1n],
     ['constructor', 2n],
@@ -208,7 +208,7 @@ test('PP-03 names of JavaScript object properties are ordinary parameter names',
 });
 
 test('empty statements are dropped, even with parameters', () => {
-  assert.deepEqual(read('["",["",1]]'), { texts: [], statements: [] });
+  assert.deepEqual(parse('["",["",1]]'), { texts: [], statements: [] });
   assert.deepEqual(statementsFromTextBody(Buffer.alloc(0)), { texts: [], statements: [] });
 });
 
@@ -223,6 +223,6 @@ test('a BLOB is an array of numbers that are written as integers', () => {
   for (const bytes of ['[1.0]', '[1, 1e1]', '[256]', '[-1]', '[null]', '[[1]]']) {
     assert.match(faultOf(`[["SELECT ?", ${bytes}]]`), /^unsupported type/, bytes);
   }
-  const { positional } = only('[["SELECT ?, ?", [0, 255], []]]');
+  const { positional } = firstStatement('[["SELECT ?, ?", [0, 255], []]]');
   assert.deepEqual(positional, [Buffer.from([0, 255]), Buffer.alloc(0)]);
 });

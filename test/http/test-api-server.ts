@@ -19,7 +19,7 @@ import { clusterIdFrom } from '#identity/names.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { undocumented } from './documented.ts';
+import { findUndocumented } from './documented.ts';
 import { LocalBackend } from './local-backend.ts';
 
 /** The cluster and the CA of its HTTPS servers and users. */
@@ -58,7 +58,7 @@ export const testUsers = [
 /** Reads a file of the web console. */
 export const readConsoleFile = (path: string): Promise<string> => readFile(path, 'utf8');
 
-/** A response with its body as text and, where it is JSON, parsed. */
+/** A response with its body as text. */
 export interface TestResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
@@ -67,7 +67,7 @@ export interface TestResponse {
 }
 
 /** Request options. By default it authenticates as `user` with the test password. */
-export interface Sent {
+export interface SendOptions {
   readonly user?: string | undefined;
   readonly password?: string;
   readonly headers?: Readonly<Record<string, string>>;
@@ -92,7 +92,7 @@ export interface TestApiServer {
   readonly faults: unknown[];
   /** Replaces the text of the auth file; takes effect with `auth.reload()`. */
   readonly writeAuthFile: (text: string) => void;
-  readonly send: (method: string, path: string, sent?: Sent) => Promise<TestResponse>;
+  readonly send: (method: string, path: string, sendOptions?: SendOptions) => Promise<TestResponse>;
 }
 
 /** Overrides of the defaults. */
@@ -161,8 +161,8 @@ export const openTestApiServer = async (
     onFault: (_requestId, error) => faults.push(error),
     ...options.apiServer,
   });
-  backend.running = () => apiServer.queries();
-  backend.end = (id) => apiServer.kill(id);
+  backend.onListQueries = () => apiServer.queries();
+  backend.onKill = (id) => apiServer.kill(id);
   backend.onReloadUsers = () => {
     const reload = auth.reload();
     return { kind: 'reloaded', reload, cutOff: apiServer.revokeAccess(reload) };
@@ -177,12 +177,12 @@ export const openTestApiServer = async (
     backend.close();
     rmSync(directory, { recursive: true, force: true });
   });
-  const agentFor = (identity: Sent['identity']): Agent => {
+  const agentFor = (identity: SendOptions['identity']): Agent => {
     if (identity === undefined) return agent;
-    const own =
+    const clientAgent =
       agents.get(identity) ?? new Agent({ keepAlive: true, ca: certificate.ca, ...identity });
-    agents.set(identity, own);
-    return own;
+    agents.set(identity, clientAgent);
+    return clientAgent;
   };
   return {
     apiServer,
@@ -196,11 +196,11 @@ export const openTestApiServer = async (
     writeAuthFile: (text) => {
       authFile = text;
     },
-    send: async (method, path, sent = {}) => {
-      const own = agentFor(sent.identity);
-      const response = await send(own, port, method, path, sent);
+    send: async (method, path, sendOptions = {}) => {
+      const clientAgent = agentFor(sendOptions.identity);
+      const response = await send(clientAgent, port, method, path, sendOptions);
       const type = response.headers['content-type'] ?? '';
-      const fault = undocumented(method, path, { ...response, type });
+      const fault = findUndocumented(method, path, { ...response, type });
       if (fault !== undefined && options.apiServer?.alwaysUnauthorized !== true)
         throw new Error(fault);
       return response;
@@ -213,15 +213,15 @@ const send = (
   port: number,
   method: string,
   path: string,
-  sent: Sent,
+  sendOptions: SendOptions,
 ): Promise<TestResponse> => {
-  const { user, password = testPassword, body } = sent;
+  const { user, password = testPassword, body } = sendOptions;
   const headers = {
     ...(user === undefined ? {} : { Authorization: basic(user, password) }),
-    ...(body === undefined || sent.headers?.['Transfer-Encoding'] === 'chunked'
+    ...(body === undefined || sendOptions.headers?.['Transfer-Encoding'] === 'chunked'
       ? {}
       : { 'Content-Length': String(Buffer.byteLength(body)) }),
-    ...sent.headers,
+    ...sendOptions.headers,
   };
   return new Promise((resolve, reject) => {
     const outgoing = httpsRequest(
@@ -246,7 +246,7 @@ const send = (
 export const jsonOf = (response: TestResponse): unknown => JSON.parse(response.text);
 
 /** Records the commands that an API server proposes. */
-export const proposedTo = (backend: LocalBackend): Command[] => {
+export const recordProposals = (backend: LocalBackend): Command[] => {
   const commands: Command[] = [];
   const { propose } = backend;
   backend.propose = (proposal, done) => {

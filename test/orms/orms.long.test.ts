@@ -92,9 +92,9 @@ test('bank transfers through Drizzle keep their total and happen once while lead
     const [id = '', outcome = ''] = line.split(' ');
     outcomes.set(id, outcome);
   });
-  const count = (wanted: string): number =>
-    [...outcomes.values()].filter((one) => one === wanted).length;
-  const progress = (): Promise<unknown> => {
+  const count = (expected: string): number =>
+    [...outcomes.values()].filter((outcome) => outcome === expected).length;
+  const waitForCommits = (): Promise<unknown> => {
     const goal = count('committed') + 25;
     return eventually('transfers commit', async () => {
       if (child.exitCode !== null) await bank;
@@ -102,16 +102,16 @@ test('bank transfers through Drizzle keep their total and happen once while lead
     });
   };
   for (let round = 0; round < 3; round++) {
-    await progress();
+    await waitForCommits();
     const { at, term } = await cluster.waitForLeader();
     process.kill(cluster.file.nodes[at]?.pid ?? assert.fail(), 'SIGKILL');
     await cluster.waitForLeader(at, term);
   }
-  await progress();
+  await waitForCommits();
   child.stdin?.end();
   await bank;
   context.diagnostic(
-    ['committed', 'failed', 'unknown'].map((one) => `${count(one)} ${one}`).join(', '),
+    ['committed', 'failed', 'unknown'].map((outcome) => `${count(outcome)} ${outcome}`).join(', '),
   );
 
   const stored = (await cluster.query(0, 'SELECT id FROM payment', 'strong')).map(([id]) =>

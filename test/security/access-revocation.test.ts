@@ -19,13 +19,13 @@ import {
 const [admin = assert.fail()] = testUsers;
 const { password } = admin;
 const expires = '2999-01-01T00:00:00Z';
-const [one, two] = [newToken(cryptoRandom), newToken(cryptoRandom)];
-const listed = ({ id, digest }: typeof one) => ({ id, sha256: digest, expires });
+const [firstToken, secondToken] = [newToken(cryptoRandom), newToken(cryptoRandom)];
+const tokenEntry = ({ id, digest }: typeof firstToken) => ({ id, sha256: digest, expires });
 const bot = {
   username: 'bot',
   password: null,
   perms: ['query'],
-  tokens: [listed(one), listed(two)],
+  tokens: [tokenEntry(firstToken), tokenEntry(secondToken)],
 };
 const ada = { username: 'ada', password, perms: ['query'] };
 const fileOf = (...users: readonly object[]): string => JSON.stringify([admin, ...users]);
@@ -54,18 +54,19 @@ const openConnection = async (
   return { socket, closed };
 };
 
-const cutBy = async (apiServer: TestApiServer, text: string): Promise<number> => {
+/** Returns the number of connections that the reload closed. */
+const reloadUsers = async (apiServer: TestApiServer, text: string): Promise<number> => {
   apiServer.writeAuthFile(text);
   const response = await apiServer.send('POST', '/auth/reload', { user: 'admin' });
   assert.equal(response.status, 200, response.text);
-  const { connections_cut: cut } = jsonOf(response) as { connections_cut: number };
-  return cut;
+  const { connections_cut: closedCount } = jsonOf(response) as { connections_cut: number };
+  return closedCount;
 };
 
 test('AZ-04 a removed user loses its open connections at once', async (context) => {
   const apiServer = await setUp(context, { authFile: fileOf(ada, bot) });
   const { closed } = await openConnection(context, apiServer, basic('ada', testPassword));
-  assert.equal(await cutBy(apiServer, fileOf(bot)), 1);
+  assert.equal(await reloadUsers(apiServer, fileOf(bot)), 1);
   await closed;
 });
 
@@ -73,27 +74,33 @@ test('AZ-04 changing a password closes the connections that used the old one', a
   const apiServer = await setUp(context, { authFile: fileOf(ada, bot) });
   const { closed } = await openConnection(context, apiServer, basic('ada', testPassword));
   const other = { ...ada, password: hashPassword('another password', 10) };
-  assert.equal(await cutBy(apiServer, fileOf(other, bot)), 1);
+  assert.equal(await reloadUsers(apiServer, fileOf(other, bot)), 1);
   await closed;
 });
 
 test('revoking a token closes only its own connection', async (context) => {
   const apiServer = await setUp(context, { authFile: fileOf(ada, bot) });
-  const gone = await openConnection(context, apiServer, `Bearer ${one.token}`);
-  const stays = await openConnection(context, apiServer, `Bearer ${two.token}`);
-  assert.equal(await cutBy(apiServer, fileOf(ada, { ...bot, tokens: [listed(two)] })), 1);
-  await gone.closed;
-  assert.equal(stays.socket.destroyed, false);
-  const headers = { Authorization: `Bearer ${one.token}` };
+  const revoked = await openConnection(context, apiServer, `Bearer ${firstToken.token}`);
+  const valid = await openConnection(context, apiServer, `Bearer ${secondToken.token}`);
+  assert.equal(
+    await reloadUsers(apiServer, fileOf(ada, { ...bot, tokens: [tokenEntry(secondToken)] })),
+    1,
+  );
+  await revoked.closed;
+  assert.equal(valid.socket.destroyed, false);
+  const headers = { Authorization: `Bearer ${firstToken.token}` };
   assert.equal((await apiServer.send('GET', '/whoami', { headers })).status, 401);
-  const still = { Authorization: `Bearer ${two.token}` };
-  assert.equal((await apiServer.send('GET', '/whoami', { headers: still })).status, 200);
+  const validHeaders = { Authorization: `Bearer ${secondToken.token}` };
+  assert.equal((await apiServer.send('GET', '/whoami', { headers: validHeaders })).status, 200);
 });
 
 test('changing permissions or adding a token closes no connection', async (context) => {
   const apiServer = await setUp(context, { authFile: fileOf(ada) });
   const { socket } = await openConnection(context, apiServer, basic('ada', testPassword));
-  assert.equal(await cutBy(apiServer, fileOf({ ...ada, perms: [], tokens: [listed(one)] })), 0);
+  assert.equal(
+    await reloadUsers(apiServer, fileOf({ ...ada, perms: [], tokens: [tokenEntry(firstToken)] })),
+    0,
+  );
   assert.equal(socket.destroyed, false);
 });
 
@@ -112,9 +119,9 @@ test('AUTH-10 POST /auth/reload with an invalid file reports the line and change
 
 test('a token that expires on an open connection stops authenticating', async (context) => {
   let wallMs = Date.parse(expires) - 1;
-  const authFile = fileOf({ ...bot, tokens: [listed(one)] });
+  const authFile = fileOf({ ...bot, tokens: [tokenEntry(firstToken)] });
   const { send } = await setUp(context, { authFile, authWallMs: () => wallMs });
-  const headers = { Authorization: `Bearer ${one.token}` };
+  const headers = { Authorization: `Bearer ${firstToken.token}` };
   assert.equal((await send('GET', '/whoami', { headers })).status, 200);
   wallMs += 1;
   assert.equal((await send('GET', '/whoami', { headers })).status, 401);
@@ -130,7 +137,7 @@ for (const path of ['/db/execute', '/db/load']) {
     const head = `POST ${path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: ${authorization}`;
     socket.write(`${head}\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n[`);
     await once(socket, 'data');
-    await cutBy(apiServer, fileOf(ada));
+    await reloadUsers(apiServer, fileOf(ada));
     await closed;
   });
 }

@@ -19,11 +19,11 @@ test('AUD-01 denials, logins and administration are recorded with request, user 
   await send('GET', '/status');
   await send('POST', '/leader', { user: 'admin' });
   await send('POST', '/leader', { user: 'admin', body: '{"bad":1}' });
-  const shown = audited.map(
+  const summaries = audited.map(
     ({ event, user = '-', action = '-', by = '-', code = '-', status = 0 }) =>
       [event, user, by, action, code, status].join(' '),
   );
-  assert.deepEqual(shown, [
+  assert.deepEqual(summaries, [
     'denied only-query password POST /db/execute permission_denied 0',
     'denied - - GET /status unauthenticated 0',
     'login admin password - - 0',
@@ -43,12 +43,12 @@ test('AUD-01 successful, failed and denied backups and loads are recorded', asyn
   await send('POST', '/db/load', { user: 'only-load', body: 'CREATE TABLE t(a)' });
   await send('POST', '/db/load', { user: 'only-execute', body: 'CREATE TABLE u(a)' });
   await send('POST', '/boot', { user: 'only-load', body: 'no database' });
-  const shown = audited
+  const summaries = audited
     .filter(({ event }) => event !== 'login')
     .map(({ event, user, action, code = '-', status = 0 }) =>
       [event, user, action, code, status].join(' '),
     );
-  assert.deepEqual(shown, [
+  assert.deepEqual(summaries, [
     'administration only-backup GET /db/backup - 0',
     'administered only-backup GET /db/backup - 200',
     'denied only-load GET /db/backup permission_denied 0',
@@ -111,8 +111,8 @@ test('AUD-02 a flood of denials is aggregated, whatever names and paths it uses'
   const before = audited.length;
   assert.equal(before, 1);
   await apiServer.close(0);
-  const counted = audited.slice(before).find(({ user }) => user === undefined);
-  assert.equal(counted?.repeated, 119);
+  const aggregate = audited.slice(before).find(({ user }) => user === undefined);
+  assert.equal(aggregate?.repeated, 119);
 });
 
 test('AUD-03 denials by table rules are audited', async (context) => {
@@ -166,13 +166,13 @@ test('AUD-03 a queued write that is denied after its response is audited', async
     authFile: JSON.stringify([admin, clerk]),
   });
   await send('POST', '/db/execute', { user: 'admin', body: '["CREATE TABLE t(a)"]' });
-  const taken = await send('POST', '/db/execute?queue', {
+  const response = await send('POST', '/db/execute?queue', {
     user: 'clerk',
     body: '["DELETE FROM t"]',
   });
-  assert.equal(taken.status, 200);
+  assert.equal(response.status, 200);
   const { user, requestId } = await eventually('it is denied', () =>
     Promise.resolve(audited.find(({ event }) => event === 'denied')),
   );
-  assert.deepEqual([user, requestId], ['clerk', taken.headers['x-request-id']]);
+  assert.deepEqual([user, requestId], ['clerk', response.headers['x-request-id']]);
 });

@@ -16,16 +16,16 @@ import { openNode, peerCa, until } from '#test/transport/nodes.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import { hostile, issue, nodeBase } from './hostile-leaves.ts';
+import { hostileLeaves, issue, nodeBase } from './hostile-leaves.ts';
 
 /** A kind of outgoing connection. */
-interface Dialling {
+interface DialerKind {
   readonly name: string;
   readonly alpn: string;
   readonly dial: (port: number) => Promise<string>;
 }
 
-const dialing: readonly Dialling[] = [
+const dialerKinds: readonly DialerKind[] = [
   {
     name: 'a link',
     alpn: 'stockade-peer/1',
@@ -55,7 +55,7 @@ const dialing: readonly Dialling[] = [
             digest: '0'.repeat(64),
           },
           read: () => Promise.resolve(Buffer.from('x')),
-          onEnd: (end) => resolve(end.kind === 'failed' ? end.reason : 'taken'),
+          onEnd: (end) => resolve(end.kind === 'failed' ? end.reason : 'accepted'),
         });
       });
       await dialer.transport.close();
@@ -95,7 +95,7 @@ const dialing: readonly Dialling[] = [
 ];
 
 /** A server that presents this certificate and counts the application bytes it receives. */
-const serverOf = async (
+const startServer = async (
   options: TlsOptions,
 ): Promise<{ port: number; received: () => number; close: () => void }> => {
   let received = 0;
@@ -121,17 +121,17 @@ const serverOf = async (
   };
 };
 
-const hostileServers: typeof hostile = [
-  ...hostile,
+const hostileServers: typeof hostileLeaves = [
+  ...hostileLeaves,
   ['TLS-17 for clients only', (base) => issue(base, { purposes: [oidClientAuth] })],
   ['TLS-17 for servers only', (base) => issue(base, { purposes: [oidServerAuth] })],
 ];
 
-for (const { name, alpn, dial } of dialing) {
-  for (const [what, make] of hostileServers) {
-    test(`LST-01 TLS-05 ${what}: ${name} sends no data to this server`, async () => {
-      const { certificate, key } = make(nodeBase);
-      const server = await serverOf({
+for (const { name, alpn, dial } of dialerKinds) {
+  for (const [label, createLeaf] of hostileServers) {
+    test(`LST-01 TLS-05 ${label}: ${name} sends no data to this server`, async () => {
+      const { certificate, key } = createLeaf(nodeBase);
+      const server = await startServer({
         cert: certificate,
         key,
         ciphers: 'DEFAULT:@SECLEVEL=0',
@@ -143,13 +143,13 @@ for (const { name, alpn, dial } of dialing) {
       const reason = await dial(server.port);
       server.close();
       assert.equal(server.received(), 0, reason);
-      assert.doesNotMatch(reason, /^(?:joined|taken)$| up: /);
+      assert.doesNotMatch(reason, /^(?:joined|accepted)$| up: /);
     });
   }
 
   test(`LST-01 TLS-10 ${name} sends no data to a server that selects no Stockade protocol`, async () => {
     const { certificate, key } = issue(nodeBase);
-    const server = await serverOf({
+    const server = await startServer({
       cert: certificate,
       key,
       minVersion: 'TLSv1.3',

@@ -27,18 +27,22 @@ import { peerCa } from '../transport/nodes.ts';
 export const clientCa = createAuthority({ kind: 'client', cluster });
 
 /** The valid certificate from which each case is derived. */
-export interface Base {
+export interface LeafTemplate {
   readonly authority: typeof peerCa;
   readonly kind: 'node' | 'user';
   readonly purposes: readonly string[];
 }
 
-export const nodeBase: Base = {
+export const nodeBase: LeafTemplate = {
   authority: peerCa,
   kind: 'node',
   purposes: [oidServerAuth, oidClientAuth],
 };
-export const userBase: Base = { authority: clientCa, kind: 'user', purposes: [oidClientAuth] };
+export const userBase: LeafTemplate = {
+  authority: clientCa,
+  kind: 'user',
+  purposes: [oidClientAuth],
+};
 
 const keyUsage = (bits: number, unused: number): DerValue =>
   sequence(
@@ -46,7 +50,7 @@ const keyUsage = (bits: number, unused: number): DerValue =>
     octetString(encodeDer(bitString(Uint8Array.of(bits), unused))),
   );
 
-export const issue = (base: Base, changes: Changes = {}): Leaf =>
+export const issue = (base: LeafTemplate, changes: Changes = {}): Leaf =>
   issueHostile({
     authority: base.authority,
     purposes: base.purposes,
@@ -54,7 +58,7 @@ export const issue = (base: Base, changes: Changes = {}): Leaf =>
     ...changes,
   });
 
-const otherAuthority = ({ authority }: Base, generation: number): typeof peerCa =>
+const otherAuthority = ({ authority }: LeafTemplate, generation: number): typeof peerCa =>
   createAuthority({ kind: authority === peerCa ? 'peer' : 'client', cluster, generation });
 
 const selfSigned = (): Leaf => {
@@ -64,15 +68,16 @@ const selfSigned = (): Leaf => {
   return { key, certificate: selfSignedCertificate(claim) };
 };
 
-const behind = (base: Base, above: Leaf): Leaf => {
-  const leaf = issue(base, { authority: above });
-  return { ...leaf, certificate: leaf.certificate + above.certificate };
+const issueUnder = (base: LeafTemplate, issuer: Leaf): Leaf => {
+  const leaf = issue(base, { authority: issuer });
+  return { ...leaf, certificate: leaf.certificate + issuer.certificate };
 };
 
-const wrongKind = (base: Base): string => uriOf('n2', base.kind === 'node' ? 'user' : 'node');
+const wrongKind = (base: LeafTemplate): string =>
+  uriOf('n2', base.kind === 'node' ? 'user' : 'node');
 
 /** Certificates that every endpoint must reject. */
-export const hostile: readonly (readonly [string, (base: Base) => Leaf])[] = [
+export const hostileLeaves: readonly (readonly [string, (base: LeafTemplate) => Leaf])[] = [
   [
     'TLS-14 expired',
     (base) => issue(base, { notBefore: daysFromNow(-9), notAfter: daysFromNow(-1) }),
@@ -90,10 +95,10 @@ export const hostile: readonly (readonly [string, (base: Base) => Leaf])[] = [
   ['TLS-17 for mail', (base) => issue(base, { purposes: ['1.3.6.1.5.5.7.3.4'] })],
   ['TLS-18 not for signatures', (base) => issue(base, { keyUsage: keyUsage(0b0010_0000, 5) })],
   ['TLS-19 self-signed', selfSigned],
-  ['TLS-20 issued by a leaf', (base) => behind(base, issue(base))],
+  ['TLS-20 issued by a leaf', (base) => issueUnder(base, issue(base))],
   [
     'TLS-21 of a CA below a CA that may have none',
-    (base) => behind(base, issue(base, { isAuthority: true, subject: 'sub' })),
+    (base) => issueUnder(base, issue(base, { isAuthority: true, subject: 'sub' })),
   ],
   ['TLS-23 with a key of RSA-1024', (base) => issue(base, { rsaBits: 1024 })],
   [

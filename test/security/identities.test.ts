@@ -11,7 +11,7 @@ import { cryptoRandom } from '#io/random.ts';
 import { routes } from '#test/http/route-list.ts';
 import {
   openTestApiServer,
-  type Sent,
+  type SendOptions,
   type TestApiServer,
   testAuthority,
   testCertificate,
@@ -23,13 +23,13 @@ import { identifyUser } from '#tls/peer-identity.ts';
 interface Identity {
   readonly kind: string;
   /** The credentials to send for the user with this permission. */
-  readonly sent: (permission: Permission) => Sent;
+  readonly credentialsFor: (permission: Permission) => SendOptions;
   /** Whether the credentials are valid. */
   readonly isValid: boolean;
 }
 
 const hourMs = 3_600_000;
-const certificateOf = (user: string, authority = testAuthority): Sent => {
+const certificateOf = (user: string, authority = testAuthority): SendOptions => {
   const name = userNameFrom(user);
   const { certificate, key } = issueUser({ authority, cluster: testCluster, name });
   return { identity: { cert: certificate, key } };
@@ -38,7 +38,7 @@ const certificateOf = (user: string, authority = testAuthority): Sent => {
  * The API server trusts this CA too, as if misconfigured, so the certificate's kind must decide.
  */
 const peerAuthority = createAuthority({ kind: 'peer', cluster: testCluster });
-const nodeCertificate = (authority = peerAuthority): Sent => {
+const nodeCertificate = (authority = peerAuthority): SendOptions => {
   const name = nodeNameFrom('n1');
   const hosts = ['127.0.0.1'];
   const { certificate, key } = issueNode({ authority, cluster: testCluster, name, hosts });
@@ -46,7 +46,7 @@ const nodeCertificate = (authority = peerAuthority): Sent => {
 };
 
 const nameOf = (permission: Permission): string => `only-${permission}`;
-const bearer = (token: string): Sent => ({ headers: { Authorization: `Bearer ${token}` } });
+const bearer = (token: string): SendOptions => ({ headers: { Authorization: `Bearer ${token}` } });
 
 /** One user per permission, each with a valid and an expired token. */
 const userOf = (permission: Permission) => {
@@ -86,38 +86,40 @@ const setUp = (context: TestContext, entries: readonly object[]): Promise<TestAp
   });
 };
 
-const bodyFor = (route: RouteInfo, method: string): Sent =>
+const bodyFor = (route: RouteInfo, method: string): SendOptions =>
   method === 'POST' && route.path.startsWith('/db/') ? { body: '["SELECT 1"]' } : {};
 
 /** Tries every combination and returns the mismatches. */
-const faultsOf = async (
+const findMismatches = async (
   { send, backend }: TestApiServer,
   permissions: readonly Permission[],
-  { kind, sent, isValid }: Identity,
+  { kind, credentialsFor, isValid }: Identity,
 ): Promise<readonly string[]> => {
   const member = { name: 'n1', apiUrl: '', peerAddress: '', version: '', error: '', seconds: 0 };
   backend.cluster = [{ ...member, voter: true, reachable: true, leader: true }];
-  const faults: string[] = [];
+  const mismatches: string[] = [];
   for (const permission of permissions) {
-    const credentials = sent(permission);
+    const credentials = credentialsFor(permission);
     for (const route of routes) {
       for (const method of route.methods) {
         const response = await send(method, route.path, {
           ...bodyFor(route, method),
           ...credentials,
         });
-        const may = route.permissions.every(
+        const isAllowed = route.permissions.every(
           (needed) => needed === permission || permission === 'all',
         );
         const denied = [401, 403].includes(response.status) ? response.status : 0;
-        const expected = isValid ? (may ? 0 : 403) : 401;
+        const expected = isValid ? (isAllowed ? 0 : 403) : 401;
         if (denied !== expected) {
-          faults.push(`${kind} with ${permission}: ${method} ${route.path}: ${response.status}`);
+          mismatches.push(
+            `${kind} with ${permission}: ${method} ${route.path}: ${response.status}`,
+          );
         }
       }
     }
   }
-  return faults;
+  return mismatches;
 };
 
 test('AZ-01 a password, a token and a certificate allow exactly the routes of their user', async (context) => {
@@ -129,20 +131,20 @@ test('AZ-01 a password, a token and a certificate allow exactly the routes of th
     {
       kind: 'password',
       isValid: true,
-      sent: (permission: Permission): Sent => ({ user: nameOf(permission) }),
+      credentialsFor: (permission: Permission): SendOptions => ({ user: nameOf(permission) }),
     },
     {
       kind: 'token',
       isValid: true,
-      sent: (permission: Permission): Sent => bearer(tokensOf(permission).valid),
+      credentialsFor: (permission: Permission): SendOptions => bearer(tokensOf(permission).valid),
     },
     {
       kind: 'certificate',
       isValid: true,
-      sent: (permission: Permission): Sent => certificateOf(nameOf(permission)),
+      credentialsFor: (permission: Permission): SendOptions => certificateOf(nameOf(permission)),
     },
   ]) {
-    assert.deepEqual(await faultsOf(apiServer, permissionNames, identity), []);
+    assert.deepEqual(await findMismatches(apiServer, permissionNames, identity), []);
   }
 });
 
@@ -155,21 +157,34 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
   const foreignCa = createAuthority({ kind: 'peer', cluster: testCluster });
   const other = newToken(cryptoRandom).token;
   for (const identity of [
-    { kind: 'expired token', sent: (name: Permission): Sent => bearer(tokensOf(name).expired) },
-    { kind: 'revoked token', sent: (name: Permission): Sent => bearer(tokensOf(name).revoked) },
+    {
+      kind: 'expired token',
+      credentialsFor: (name: Permission): SendOptions => bearer(tokensOf(name).expired),
+    },
+    {
+      kind: 'revoked token',
+      credentialsFor: (name: Permission): SendOptions => bearer(tokensOf(name).revoked),
+    },
     {
       kind: 'token with another secret',
-      sent: (name: Permission): Sent => bearer(tokensOf(name).valid.slice(0, 21) + other.slice(21)),
+      credentialsFor: (name: Permission): SendOptions =>
+        bearer(tokensOf(name).valid.slice(0, 21) + other.slice(21)),
     },
-    { kind: 'empty token', sent: (): Sent => ({ headers: { Authorization: 'Bearer ' } }) },
+    {
+      kind: 'empty token',
+      credentialsFor: (): SendOptions => ({ headers: { Authorization: 'Bearer ' } }),
+    },
     {
       kind: 'password as token',
-      sent: (name: Permission): Sent => bearer(`${nameOf(name)}:password`),
+      credentialsFor: (name: Permission): SendOptions => bearer(`${nameOf(name)}:password`),
     },
-    { kind: 'unknown certificate user', sent: (): Sent => certificateOf('outsider') },
+    {
+      kind: 'unknown certificate user',
+      credentialsFor: (): SendOptions => certificateOf('outsider'),
+    },
   ]) {
     assert.deepEqual(
-      await faultsOf(apiServer, permissionNames, { ...identity, isValid: false }),
+      await findMismatches(apiServer, permissionNames, { ...identity, isValid: false }),
       [],
     );
   }
@@ -179,20 +194,27 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
     ['certificate of a foreign CA', certificateOf('only-all', foreign)],
     ['node certificate beside a right password', { ...nodeCertificate(), user: 'admin' }],
   ] as const) {
-    const identity = { kind, sent: () => credentials, isValid: false };
-    assert.deepEqual(await faultsOf(apiServer, ['all'], identity), []);
+    const identity = { kind, credentialsFor: () => credentials, isValid: false };
+    assert.deepEqual(await findMismatches(apiServer, ['all'], identity), []);
   }
 });
 
 test('AZ-01 no credential works from a disallowed address', async (context) => {
-  const elsewhere = users.map(({ entry }) => ({ ...entry, allow_from: ['192.0.2.0/24', '::1'] }));
-  const apiServer = await setUp(context, elsewhere);
+  const restrictedUsers = users.map(({ entry }) => ({
+    ...entry,
+    allow_from: ['192.0.2.0/24', '::1'],
+  }));
+  const apiServer = await setUp(context, restrictedUsers);
   for (const [kind, credentials] of [
     ['token', bearer(tokensOf('all').valid)],
     ['certificate', certificateOf('only-all')],
   ] as const) {
-    const identity = { kind: `${kind} from elsewhere`, sent: () => credentials, isValid: false };
-    assert.deepEqual(await faultsOf(apiServer, ['all'], identity), []);
+    const identity = {
+      kind: `${kind} from elsewhere`,
+      credentialsFor: () => credentials,
+      isValid: false,
+    };
+    assert.deepEqual(await findMismatches(apiServer, ['all'], identity), []);
   }
   // Each attempt counts as a wrong password, and only five are free of throttling.
   for (const path of ['/status', '/db/query?q=SELECT+1', '/whoami']) {

@@ -16,7 +16,14 @@ import { httpsServerOptions } from '#tls/tls-options.ts';
 import { cluster, type Leaf, namesOf, uriOf } from '../tls/hostile-certificates.ts';
 import { dialAs } from '../transport/fake-peer.ts';
 import { openNode, peerCa, until } from '../transport/nodes.ts';
-import { type Base, clientCa, hostile, issue, nodeBase, userBase } from './hostile-leaves.ts';
+import {
+  clientCa,
+  hostileLeaves,
+  issue,
+  type LeafTemplate,
+  nodeBase,
+  userBase,
+} from './hostile-leaves.ts';
 
 /** Disables local restrictions, as an attacker would. */
 const tlsOptionsFor = ({ certificate, key }: Leaf): ConnectionOptions => ({
@@ -30,11 +37,11 @@ const tlsOptionsFor = ({ certificate, key }: Leaf): ConnectionOptions => ({
 /** A listener under test. */
 interface Endpoint {
   readonly name: string;
-  readonly base: Base;
+  readonly base: LeafTemplate;
   readonly alpn: string;
   readonly port: number;
   /** Whether the client was treated as authenticated. */
-  letsIn(client: ConnectionOptions): Promise<boolean>;
+  accepts(client: ConnectionOptions): Promise<boolean>;
   close(): Promise<void> | void;
 }
 
@@ -46,7 +53,7 @@ const joinListener = await openJoinListener({
   material: () => ({ ...issue(nodeBase, { names: namesOf(uriOf('n1')) }), ca: peerCa.certificate }),
   admit: (application) => {
     applications.push(application);
-    return Promise.reject(new Error('nobody holds a token here'));
+    return Promise.reject(new Error('this test issues no tokens'));
   },
   onRefused: () => undefined,
 });
@@ -69,7 +76,7 @@ const api = createHttps(
 await new Promise<void>((resolve) => api.listen(0, '127.0.0.1', resolve));
 
 /** Sends bytes and returns everything received until the connection closes. */
-const output = (client: ConnectionOptions, bytes: Uint8Array): Promise<Buffer> =>
+const exchange = (client: ConnectionOptions, bytes: Uint8Array): Promise<Buffer> =>
   new Promise((resolve) => {
     const received: Buffer[] = [];
     let socket: TLSSocket;
@@ -90,7 +97,7 @@ const peerEndpoint: Endpoint = {
   base: nodeBase,
   alpn: 'stockade-peer/1',
   port: node.transport.port,
-  letsIn: async (client) => {
+  accepts: async (client) => {
     const peer = await dialAs('n2', node, client);
     peer.sendHello();
     const open = (): boolean => peer.frames.length > 0;
@@ -106,7 +113,7 @@ const apiEndpoint: Endpoint = {
   base: userBase,
   alpn: 'http/1.1',
   port: (api.address() as AddressInfo).port,
-  letsIn: (client) =>
+  accepts: (client) =>
     new Promise((resolve) => {
       const { host: _host, ...rest } = client;
       const outgoing = request(
@@ -133,9 +140,9 @@ const joinEndpoint: Endpoint = {
   base: nodeBase,
   alpn: 'stockade-join/1',
   port: joinListener.port,
-  letsIn: async (client) => {
+  accepts: async (client) => {
     const before = applications.length;
-    const bytes = await output({ ...client, port: joinListener.port }, Buffer.from('let me in'));
+    const bytes = await exchange({ ...client, port: joinListener.port }, Buffer.from('let me in'));
     return bytes[4] === joinFrame.response || applications.length > before;
   },
   close: () => joinListener.close(),
@@ -153,14 +160,14 @@ const clientOf = (endpoint: Endpoint, leaf: Leaf): ConnectionOptions => ({
 
 for (const endpoint of [peerEndpoint, apiEndpoint]) {
   test(`LST-01 ${endpoint.name} accepts a valid client, so the refusals below are meaningful`, async () => {
-    assert.equal(await endpoint.letsIn(clientOf(endpoint, issue(endpoint.base))), true);
+    assert.equal(await endpoint.accepts(clientOf(endpoint, issue(endpoint.base))), true);
   });
 }
 
 for (const endpoint of endpoints) {
-  for (const [what, make] of hostile) {
-    test(`LST-01 ${what}: ${endpoint.name} rejects this client certificate`, async () => {
-      assert.equal(await endpoint.letsIn(clientOf(endpoint, make(endpoint.base))), false);
+  for (const [label, createLeaf] of hostileLeaves) {
+    test(`LST-01 ${label}: ${endpoint.name} rejects this client certificate`, async () => {
+      assert.equal(await endpoint.accepts(clientOf(endpoint, createLeaf(endpoint.base))), false);
     });
   }
 
@@ -192,7 +199,7 @@ for (const endpoint of endpoints) {
     for (const version of versions) {
       const old = { minVersion: version, maxVersion: version, port: endpoint.port };
       const client = { ...clientOf(endpoint, issue(endpoint.base)), ...old };
-      assert.deepEqual(await output(client, Buffer.from('x')), Buffer.alloc(0), version);
+      assert.deepEqual(await exchange(client, Buffer.from('x')), Buffer.alloc(0), version);
     }
   });
 
@@ -202,7 +209,7 @@ for (const endpoint of endpoints) {
       ALPNProtocols: ['h2'],
       port: endpoint.port,
     };
-    assert.deepEqual(await output(client, Buffer.from('x')), Buffer.alloc(0));
+    assert.deepEqual(await exchange(client, Buffer.from('x')), Buffer.alloc(0));
   });
 
   test(`LST-01 TLS-11 TLS-13 TLS-28 ${endpoint.name} resumes no session and renegotiates nothing`, async () => {
@@ -221,10 +228,10 @@ for (const endpoint of endpoints) {
           const socket = connect({ ...base, ...(session === undefined ? {} : { session }) });
           socket.on('error', () => undefined);
           // Reconnect if a stall during the handshake made the server close the connection.
-          const again = (): void => resolve(dial(session));
-          socket.once('close', again);
+          const redial = (): void => resolve(dial(session));
+          socket.once('close', redial);
           socket.once('secureConnect', () => {
-            socket.off('close', again);
+            socket.off('close', redial);
             const reused = socket.isSessionReused();
             const early = socket.getSession();
             const done = (renegotiates: boolean): void => {
@@ -252,9 +259,9 @@ for (const endpoint of endpoints) {
 
 test('TLS-02 no setting enables plaintext, and unknown settings are refused', () => {
   const suspect = /^(?:peer|http|join)\..*(?:tls|plain|insecure|verify)/i;
-  const found = settings.map(({ key }) => key).filter((key) => suspect.test(key));
+  const matchingKeys = settings.map(({ key }) => key).filter((key) => suspect.test(key));
   // This one only adds a requirement: a client certificate.
-  assert.deepEqual(found, ['http.verifyClient']);
+  assert.deepEqual(matchingKeys, ['http.verifyClient']);
   for (const flag of ['peer.tls', 'peer.insecure', 'http.tls', 'insecure.peer']) {
     assert.throws(
       () => configFrom({ flags: new Map([[flag, 'false']]), environment: {}, file: undefined }),

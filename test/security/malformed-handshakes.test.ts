@@ -17,10 +17,10 @@ import {
 } from '../transport/nodes.ts';
 
 const seed = 20_261_125;
-const mutantsOfHello = 300;
+const mutantCount = 300;
 
 /** Records a real ClientHello. */
-const recordedHello = (): Promise<Buffer> =>
+const recordClientHello = (): Promise<Buffer> =>
   new Promise((resolve) => {
     const server = createServer((socket) => {
       socket.once('data', (bytes) => {
@@ -50,7 +50,7 @@ const alert = 21;
 const applicationData = 23;
 
 /** Hand-written cases with wrong order, lengths or types. */
-const shapesOf = (hello: Buffer): readonly Buffer[] => {
+const handWrittenCases = (hello: Buffer): readonly Buffer[] => {
   const body = hello.subarray(5);
   const typesOfMessages = [0, 1, 2, 4, 5, 8, 11, 13, 15, 20, 24, 254, 255];
   return [
@@ -111,7 +111,7 @@ const mutantOf = (hello: Buffer, random: Random): Buffer => {
 };
 
 /** Sends bytes, half-closes, and returns everything received. */
-const output = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
+const exchange = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
   new Promise((resolve) => {
     const socket = connect({ port, host: '127.0.0.1', localAddress: from });
     const received: Buffer[] = [];
@@ -122,7 +122,7 @@ const output = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
   });
 
 /** The types of the complete records in a response. */
-const kindsIn = (bytes: Buffer): readonly number[] => {
+const recordTypesIn = (bytes: Buffer): readonly number[] => {
   const kinds: number[] = [];
   for (let at = 0; at + 5 <= bytes.length; at += 5 + bytes.readUInt16BE(at + 3)) {
     kinds.push(bytes[at] ?? 0);
@@ -134,19 +134,23 @@ const kindsIn = (bytes: Buffer): readonly number[] => {
 const allowedTypes = [changeCipherSpec, alert, handshake, applicationData];
 
 const attack = async (port: number): Promise<number> => {
-  const hello = await recordedHello();
+  const hello = await recordClientHello();
   const random = seededRandom(seed);
   const cases = [
-    ...shapesOf(hello),
-    ...Array.from({ length: mutantsOfHello }, () => mutantOf(hello, random)),
+    ...handWrittenCases(hello),
+    ...Array.from({ length: mutantCount }, () => mutantOf(hello, random)),
   ];
   const concurrency = 20;
   for (let at = 0; at < cases.length; at += concurrency) {
     const batch = cases.slice(at, at + concurrency).map(async (bytes, count) => {
-      const response = await output(port, bytes, `127.8.0.${count + 1}`);
-      const kinds = kindsIn(response);
-      const odd = kinds.filter((kind) => !allowedTypes.includes(kind));
-      assert.deepEqual(odd, [], `case ${at + count} of seed ${seed}: ${bytes.toString('hex')}`);
+      const response = await exchange(port, bytes, `127.8.0.${count + 1}`);
+      const kinds = recordTypesIn(response);
+      const unexpected = kinds.filter((kind) => !allowedTypes.includes(kind));
+      assert.deepEqual(
+        unexpected,
+        [],
+        `case ${at + count} of seed ${seed}: ${bytes.toString('hex')}`,
+      );
       assert.ok(response.length < 8192, `case ${at + count}: only handshake records and alerts`);
     });
     await Promise.all(batch);
@@ -167,10 +171,10 @@ test('TLS-30 the peer port refuses hundreds of malformed handshakes and keeps wo
   try {
     const before = process.memoryUsage().rss;
     const cases = await attack(n1.transport.port);
-    const grown = process.memoryUsage().rss - before;
+    const growthBytes = process.memoryUsage().rss - before;
     isAttacked = false;
     await until('every refusal is reported', () => n1.refused.length >= cases);
-    t.diagnostic(`${cases} cases, ${Math.round(grown / 1024)} KiB more resident`);
+    t.diagnostic(`${cases} cases, ${Math.round(growthBytes / 1024)} KiB more resident`);
     assert.deepEqual(n1.links, []);
     assert.deepEqual(n1.messages, []);
     assert.equal(n1.refused.length, cases, 'every refusal was reported');
@@ -178,7 +182,7 @@ test('TLS-30 the peer port refuses hundreds of malformed handshakes and keeps wo
       n1.refused.filter((reason) => reason.startsWith('too many')),
       [],
     );
-    assert.ok(grown < 64 * 1024 * 1024, `${grown} bytes for ${cases} refusals`);
+    assert.ok(growthBytes < 64 * 1024 * 1024, `${growthBytes} bytes for ${cases} refusals`);
     await connectAll(nodes);
   } finally {
     await closeAll(nodes);

@@ -34,9 +34,14 @@ test('an incoming peer is accepted, and no refusal is reported', async () => {
   const node = await openNode('n1', frozenClock);
   try {
     const { certificate, key, ca } = materialOf('n2');
-    const own = { cert: certificate, key, ca, ALPNProtocols: ['stockade-peer/1'] };
-    const unnamed = { checkServerIdentity: () => undefined };
-    const socket = connect({ host: '127.0.0.1', port: node.transport.port, ...own, ...unnamed });
+    const credentials = { cert: certificate, key, ca, ALPNProtocols: ['stockade-peer/1'] };
+    const skipHostCheck = { checkServerIdentity: () => undefined };
+    const socket = connect({
+      host: '127.0.0.1',
+      port: node.transport.port,
+      ...credentials,
+      ...skipHostCheck,
+    });
     const peer = fakePeerOn(socket, 'n2');
     await once(socket, 'secureConnect');
     blockEventLoop();

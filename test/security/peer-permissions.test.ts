@@ -94,7 +94,7 @@ const isExpected = (peer: Peer, item: string): boolean =>
     ? !['snapshot', 'unknown'].includes(item)
     : peer === replica && replicaMaySend.includes(item);
 
-/** Node n1, a follower without a leader. `seen` lists what passed the gate. */
+/** Node n1, a follower without a leader. `delivered` lists what passed the gate. */
 const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
   const record = encodeClusterRecord({
     ...noClusterRecord,
@@ -104,7 +104,7 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
   const members = new Members(self.name, new ClusterRecords(logIndex(1), record));
   const engines = new EngineFingerprints('own');
   const clock = { ms: 0 };
-  const seen: string[] = [];
+  const delivered: string[] = [];
   const alarms = new Map<string, string>();
   const shared = {
     self: self.name,
@@ -120,7 +120,7 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     trustedVoters: trusted.map(({ name }) => name),
     raft: { softState: { role: 'follower', term: ownTerm, leader: undefined }, lastTerm: ownTerm },
     log: new ThrottledLog({ warn: () => undefined }, () => 0),
-    onAddressChanged: () => seen.push('address'),
+    onAddressChanged: () => delivered.push('address'),
   });
   gate.attachAlarms({
     raise: (name, text) => alarms.set(name, text),
@@ -130,11 +130,11 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     ...frozenClock,
     policy: gate,
     admit: (peer) => gate.admit(peer),
-    onMessages: (_from, messages) => seen.push(...messages.map(({ kind }) => kind)),
-    onCall: (_from, method) => seen.push(`call ${method}`),
+    onMessages: (_from, messages) => delivered.push(...messages.map(({ kind }) => kind)),
+    onCall: (_from, method) => delivered.push(`call ${method}`),
     onSnapshot: (_from, _snapshot, incoming) => {
-      seen.push('snapshotOffer');
-      incoming.accept({ onChunk: () => seen.push('snapshotChunk'), onClosed: () => undefined });
+      delivered.push('snapshotOffer');
+      incoming.accept({ onChunk: () => delivered.push('snapshotChunk'), onClosed: () => undefined });
     },
   });
   t.after(() => node.transport.close());
@@ -164,7 +164,7 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     node.transport.setPeers(new Map([[peer.name, other.address]]));
     await until('the outcome', () => node.links.some((line) => line.startsWith(peer.name)));
   };
-  return { node, gate, members, engines, introductions, clock, seen, alarms, exchange, dial };
+  return { node, gate, members, engines, introductions, clock, delivered, alarms, exchange, dial };
 };
 type Target = Awaited<ReturnType<typeof openTarget>>;
 
@@ -207,12 +207,12 @@ const announcement = {
   digest: '0'.repeat(64),
 };
 
-const sendSnapshot = async ({ exchange, seen }: Target, peer: Peer): Promise<readonly string[]> => {
+const sendSnapshot = async ({ exchange, delivered }: Target, peer: Peer): Promise<readonly string[]> => {
   await exchange(peer, { connection: 'snapshot' }, (link) => {
     link.sendFrame(frameKind.snapshotOffer, encodeSnapshotOffer(announcement));
     link.sendFrame(frameKind.snapshotChunk, Buffer.alloc(1));
   });
-  return seen;
+  return delivered;
 };
 
 /** Whether a frame took effect. `hello` and `call` have their own cases; `alive` has no effect. */
@@ -252,17 +252,17 @@ const frameCases: Record<
 for (const [role, peer] of Object.entries(peers)) {
   for (const message of Object.values(messagesFrom(peer))) {
     test(`PEER-01 ${role} sends ${message.kind} in the current, the next and an impossible term`, async (t) => {
-      const { exchange, seen } = await openTarget(t);
+      const { exchange, delivered } = await openTarget(t);
       const { kind } = message;
-      for (const [sent, expected] of [
+      for (const [sentTerm, expected] of [
         [ownTerm, isExpected(peer, kind)],
         [ownTerm + 1, isExpected(peer, kind) && peer === voter],
         [2 ** 52, false],
       ] as const) {
         await exchange(peer, { connection: connectionOf[kind] }, (link) =>
-          link.sendFrame(messageFrameKind[kind], encodeMessage({ ...message, term: term(sent) })),
+          link.sendFrame(messageFrameKind[kind], encodeMessage({ ...message, term: term(sentTerm) })),
         );
-        assert.deepEqual(seen.splice(0), expected ? [kind] : [], `term ${sent}`);
+        assert.deepEqual(delivered.splice(0), expected ? [kind] : [], `term ${sentTerm}`);
       }
     });
   }
@@ -274,19 +274,19 @@ for (const [role, peer] of Object.entries(peers)) {
   }
 
   test(`PEER-01 ${role} makes every call`, async (t) => {
-    const { exchange, seen } = await openTarget(t);
+    const { exchange, delivered } = await openTarget(t);
     const calls = Object.entries({ ...peerCalls, unknown: 999 });
     await exchange(peer, {}, (link) => {
       for (const [, method] of calls)
         link.sendFrame(frameKind.call, encodeCall(method, method, Buffer.alloc(0)));
     });
     for (const [name, method] of calls) {
-      assert.equal(seen.includes(`call ${method}`), isExpected(peer, name), name);
+      assert.equal(delivered.includes(`call ${method}`), isExpected(peer, name), name);
     }
   });
 
   test(`PEER-01 ${role} forges every handshake field`, async (t) => {
-    const { exchange, seen, engines } = await openTarget(t);
+    const { exchange, delivered, engines } = await openTarget(t);
     const forged: Hello = {
       version: 99,
       cluster: 'f'.repeat(32) as Hello['cluster'],
@@ -303,7 +303,7 @@ for (const [role, peer] of Object.entries(peers)) {
       const isAccepted = await exchange(peer, { engine: '', [field]: value });
       assert.equal(isAccepted, peer !== removed && !fatal.includes(field), field);
     }
-    assert.equal(seen.includes('address'), isExpected(peer, 'address'));
+    assert.equal(delivered.includes('address'), isExpected(peer, 'address'));
     assert.equal(engines.others.has(peer.name), isExpected(peer, 'engine'));
   });
 
@@ -322,7 +322,7 @@ for (const [role, peer] of Object.entries(peers)) {
   }
 }
 
-const listing = (peer: Peer): Partial<TransportOptions> => ({
+const reportsMember = (peer: Peer): Partial<TransportOptions> => ({
   onCall: (_from, _method, _payload, reply) =>
     reply(encodeClusterRecord({ ...noClusterRecord, members: [peer.record] })),
 });
@@ -330,7 +330,7 @@ const listing = (peer: Peer): Partial<TransportOptions> => ({
 for (const peer of [replica, outsider]) {
   test(`PEER-03 ID-04 ${peer.name} became a voter while this node was down, and leads once a voter confirms it`, async (t) => {
     const { gate, dial, clock, exchange } = await openTarget(t);
-    await dial(voter, listing(peer));
+    await dial(voter, reportsMember(peer));
     clock.ms += isolatedAfterMs;
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), false);
     await until('the confirmation', () => gate.allowsMessage(peer, 'heartbeat', 9));
@@ -348,7 +348,7 @@ for (const peer of [replica, outsider]) {
     assert.equal(gate.allowsMessage(peerNamed(voter.name), 'append', 9), false, 'another key');
     assert.equal(gate.allowsMessage(peer, 'append', 9), false);
     assert.equal(gate.allowsMessage(peer, 'snapshotOffer', 9), false);
-    await dial(voter, listing(peer));
+    await dial(voter, reportsMember(peer));
     clock.ms += isolatedAfterMs;
     await until('the confirmation', () => gate.allowsMessage(peer, 'append', 9));
   });
@@ -365,7 +365,7 @@ for (const peer of [replica, outsider]) {
 
   test(`PEER-03 named by the operator, ${peer.name} can lead a node that has long reached no voter`, async (t) => {
     const { gate, dial, clock, introductions } = await openTarget(t, [peer, removed]);
-    await dial(peer, listing(peer));
+    await dial(peer, reportsMember(peer));
     assert.deepEqual(introductions.connectedVoters, []);
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), false);
     clock.ms += isolatedAfterMs;
@@ -379,13 +379,13 @@ test('PEER-04 terms from any clock and from a recovery pass; others raise an ala
   const { gate, alarms } = await openTarget(t);
   const recovered = firstTermOf(term(2 ** 32));
   const late = Date.UTC(2057, 0, 1);
-  for (const sent of [termFloorAt(ownTerm, late), recovered + 1, termFloorAt(recovered, late)]) {
-    assert.equal(gate.allowsMessage(voter, 'heartbeat', sent), true, String(sent));
+  for (const sentTerm of [termFloorAt(ownTerm, late), recovered + 1, termFloorAt(recovered, late)]) {
+    assert.equal(gate.allowsMessage(voter, 'heartbeat', sentTerm), true, String(sentTerm));
   }
   assert.equal(gate.allowsMessage(outsider, 'heartbeat', 2 ** 52), false);
   assert.equal(alarms.size, 0);
-  for (const sent of [2 ** 30, 2 ** 32, 2 ** 33 - 1, recovered + 2 ** 32, 2 ** 52]) {
-    assert.equal(gate.allowsMessage(voter, 'snapshotOffer', sent), false, String(sent));
+  for (const sentTerm of [2 ** 30, 2 ** 32, 2 ** 33 - 1, recovered + 2 ** 32, 2 ** 52]) {
+    assert.equal(gate.allowsMessage(voter, 'snapshotOffer', sentTerm), false, String(sentTerm));
   }
   assert.match(alarms.get('impossible_term') ?? '', /^n2 sent term/);
   assert.ok(
@@ -405,7 +405,7 @@ test('PEER-04 a leader elected after a forged term at the limit is still followe
 });
 
 test('ID-04 a new key is accepted only if signatures lead to it from the recorded key', async (t) => {
-  const { exchange, seen, members } = await openTarget(t);
+  const { exchange, delivered, members } = await openTarget(t);
   const [second, third, thief] = [peerNamed('n2'), peerNamed('n2'), peerNamed('n2')];
   const change = (from: Peer, to: Peer, history: Uint8Array = Buffer.alloc(0), name = 'n2') =>
     withKeyChange(history, name, from.material.key, to.keyPin);
@@ -419,17 +419,17 @@ test('ID-04 a new key is accepted only if signatures lead to it from the recorde
   ]) {
     assert.equal(await exchange(thief, { keyHistory: forged }), false);
   }
-  const beat = (link: FakePeer): void =>
+  const sendHeartbeat = (link: FakePeer): void =>
     link.sendFrame(messageFrameKind.heartbeat, encodeMessage(messagesFrom(voter).heartbeat));
   const hello = { connection: 'heartbeat', address: '' } as const;
-  await exchange(third, { ...hello, keyHistory }, beat);
-  assert.deepEqual(seen.splice(0), ['heartbeat']);
+  await exchange(third, { ...hello, keyHistory }, sendHeartbeat);
+  assert.deepEqual(delivered.splice(0), ['heartbeat']);
 
   await exchange(voter, hello, (link) => {
     const record = { ...noClusterRecord, members: [self.record, third.record] };
     members.restart(logIndex(2), encodeClusterRecord(record));
-    beat(link);
+    sendHeartbeat(link);
   });
-  assert.deepEqual(seen, ['heartbeat'], 'an open connection outlives the change');
+  assert.deepEqual(delivered, ['heartbeat'], 'an open connection outlives the change');
   assert.equal(await exchange(voter, { keyHistory }), false, 'the old key opens no new one');
 });

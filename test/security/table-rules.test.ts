@@ -42,11 +42,11 @@ const schema = [
 
 const setUp = async (context: TestContext): Promise<TestApiServer> => {
   const apiServer = await openTestApiServer(context, { authFile: JSON.stringify(users) });
-  const made = await apiServer.send('POST', '/db/execute', {
+  const response = await apiServer.send('POST', '/db/execute', {
     user: 'admin',
     body: JSON.stringify(schema),
   });
-  assert.doesNotMatch(made.text, /error/);
+  assert.doesNotMatch(response.text, /error/);
   return apiServer;
 };
 
@@ -184,40 +184,40 @@ test('listed tables can be read and written, and subquery aliases do not count a
 test('users share cached authorizations but not their table rules', async (context) => {
   const { send, backend } = await setUp(context);
   const body = '["SELECT v FROM secret"]';
-  const sent = (user: string): Promise<number> =>
+  const statusFor = (user: string): Promise<number> =>
     send('POST', '/db/query', { user, body }).then(({ status }) => status);
-  assert.equal(await sent('admin'), 200);
-  const authorized = backend.calls.authorize;
-  assert.equal(await sent('clerk'), 403);
-  assert.equal(await sent('everything'), 200);
-  assert.equal(await sent('clerk'), 403);
-  assert.equal(backend.calls.authorize, authorized, 'the authorization was cached');
+  assert.equal(await statusFor('admin'), 200);
+  const authorizationsBefore = backend.calls.authorize;
+  assert.equal(await statusFor('clerk'), 403);
+  assert.equal(await statusFor('everything'), 200);
+  assert.equal(await statusFor('clerk'), 403);
+  assert.equal(backend.calls.authorize, authorizationsBefore, 'the authorization was cached');
 });
 
 test('AZ-04 rules tightened by a reload apply to the next request, even for cached texts', async (context) => {
   const { send, auth, writeAuthFile } = await setUp(context);
-  const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
-  assert.equal((await send('POST', '/db/query', sent)).status, 200);
+  const options = { user: 'clerk', body: '["SELECT a FROM orders"]' };
+  assert.equal((await send('POST', '/db/query', options)).status, 200);
   writeAuthFile(
     JSON.stringify(
       users.map((user) => (user.username === 'clerk' ? { ...user, tables: {} } : user)),
     ),
   );
   auth.reload();
-  assert.equal((await send('POST', '/db/query', sent)).status, 403);
+  assert.equal((await send('POST', '/db/query', options)).status, 403);
 });
 
 test('rows are withheld if the schema changed after authorization', async (context) => {
   const { send, backend } = await setUp(context);
-  const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
+  const options = { user: 'clerk', body: '["SELECT a FROM orders"]' };
   // The node's view lags, while the readers see a newer schema on every read.
   const { schemaIndex } = backend.view;
-  backend.readsInSchema = (index) => index + 1;
-  const response = await send('POST', '/db/query?timeout=0', sent);
+  backend.mapReadSchemaIndex = (index) => index + 1;
+  const response = await send('POST', '/db/query?timeout=0', options);
   assert.equal(response.status, 409);
   assert.match(response.text, /"code":"schema_changed"/);
-  assert.equal((await send('POST', '/db/query', { ...sent, user: 'admin' })).status, 200);
-  backend.readsInSchema = undefined;
+  assert.equal((await send('POST', '/db/query', { ...options, user: 'admin' })).status, 200);
+  backend.mapReadSchemaIndex = undefined;
   assert.equal(backend.view.schemaIndex, schemaIndex);
 });
 

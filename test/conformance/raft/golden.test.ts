@@ -90,7 +90,7 @@ const changesFrom = (golden: GoldenCase): readonly MembershipChange[] =>
     .filter(({ id }) => id !== '0')
     .map(({ kind, id }) => ({ kind, node: nodeId(id) }));
 
-const sentences = {
+const errorMessages = {
   'already-joint': 'config is already joint',
   'not-joint': "can't leave a non-joint config",
   'no-voters-before': "can't make a zero-voter config joint",
@@ -98,12 +98,15 @@ const sentences = {
   'needs-joint': 'more than one voter changed without entering joint config',
 } as const;
 
-const sentenceOf = (golden: GoldenCase, { fault }: ChangeResult & { kind: 'refused' }): string =>
+const errorMessageOf = (
+  golden: GoldenCase,
+  { fault }: ChangeResult & { kind: 'refused' },
+): string =>
   golden.directive === 'simple' && fault === 'already-joint'
     ? "can't apply simple config change in joint config"
-    : sentences[fault];
+    : errorMessages[fault];
 
-const changedBy = (golden: GoldenCase, membership: Membership): ChangeResult => {
+const applyChange = (golden: GoldenCase, membership: Membership): ChangeResult => {
   const changes = changesFrom(golden);
   switch (golden.directive) {
     case 'simple':
@@ -116,11 +119,11 @@ const changedBy = (golden: GoldenCase, membership: Membership): ChangeResult => 
   }
 };
 
-const numerically = (nodes: readonly NodeId[]): readonly NodeId[] =>
+const sortNumerically = (nodes: readonly NodeId[]): readonly NodeId[] =>
   [...nodes].sort((a, b) => Number(a) - Number(b));
 
 const render = (membership: Membership, progress: Map<NodeId, Progress>): readonly string[] => {
-  const list = (nodes: readonly NodeId[]): string => `(${numerically(nodes).join(' ')})`;
+  const list = (nodes: readonly NodeId[]): string => `(${sortNumerically(nodes).join(' ')})`;
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = membership;
   const head = [
     `voters=${list(voters)}${votersOutgoing.length > 0 ? `&&${list(votersOutgoing)}` : ''}`,
@@ -128,7 +131,7 @@ const render = (membership: Membership, progress: Map<NodeId, Progress>): readon
     ...(learnersNext.length > 0 ? [`learners_next=${list(learnersNext)}`] : []),
     ...(autoLeave ? ['autoleave'] : []),
   ].join(' ');
-  const followers = numerically([...progress.keys()]).map((node) => {
+  const followers = sortNumerically([...progress.keys()]).map((node) => {
     const { match, next } = progress.get(node) ?? { match: -1, next: -1 };
     const learner = learners.includes(node) ? ' learner' : '';
     return `${node}: StateProbe match=${match} next=${next}${learner}`;
@@ -143,15 +146,15 @@ for (const file of filesIn('confchange')) {
     const cases = goldenCases(new URL(`confchange/${file}`, import.meta.url));
     assert.ok(cases.length > 0);
     for (const [position, golden] of cases.entries()) {
-      const changed = changedBy(golden, membership);
-      if (changed.kind === 'changed') {
-        membership = changed.membership;
+      const change = applyChange(golden, membership);
+      if (change.kind === 'changed') {
+        membership = change.membership;
         // The golden data adds one log entry per directive, and a new node's next index is the last
         // index.
         reconcileProgress(progress, membersOf(membership), logIndex(Math.max(position, 1)), true);
       }
       const result =
-        changed.kind === 'changed' ? render(membership, progress) : [sentenceOf(golden, changed)];
+        change.kind === 'changed' ? render(membership, progress) : [errorMessageOf(golden, change)];
       assert.deepEqual(result, golden.expected, `${file}:${golden.line}`);
     }
   });

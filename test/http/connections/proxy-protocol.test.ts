@@ -15,11 +15,11 @@ import { credentialsOf, getRequest, metricOf, openTls, type RawClient } from '..
 const v1 = (text: string): Buffer => Buffer.from(`PROXY ${text}\r\n`);
 const v2 = (hex: string): Buffer =>
   Buffer.from(`0d0a0d0a000d0a515549540a${hex.replaceAll(' ', '')}`, 'hex');
-const from = (address: string): Buffer => v1(`TCP4 ${address} 10.0.0.1 50000 4001`);
+const headerFrom = (address: string): Buffer => v1(`TCP4 ${address} 10.0.0.1 50000 4001`);
 
 const ipv6 = '20010db8000000000000000000000007';
 const valid = [
-  [from('192.0.2.7'), '192.0.2.7'],
+  [headerFrom('192.0.2.7'), '192.0.2.7'],
   [v1('TCP6 2001:DB8:0::7 ::1 1 65535'), '2001:db8::7'],
   [v1('UNKNOWN'), undefined],
   [v2('21 11 000c c0000207 0a000001 c350 0fa1'), '192.0.2.7'],
@@ -56,7 +56,7 @@ const openVia = (t: TestContext, apiServer: TestApiServer, header: Buffer): Prom
   return openTls(t, apiServer, { socket });
 };
 
-const as = (user: string): string => getRequest('/whoami', credentialsOf(user));
+const requestAs = (user: string): string => getRequest('/whoami', credentialsOf(user));
 
 test('a valid header is parsed, and each of its prefixes is incomplete', () => {
   for (const [header, address] of valid) {
@@ -70,10 +70,10 @@ test('a valid header is parsed, and each of its prefixes is incomplete', () => {
 
 test('PROXY-02 malformed and oversized headers are invalid', () => {
   for (const header of [
-    from('192.0.2.256'),
-    from('192.0.2.07'),
-    from('::1'),
-    from('example.com'),
+    headerFrom('192.0.2.256'),
+    headerFrom('192.0.2.07'),
+    headerFrom('::1'),
+    headerFrom('example.com'),
     v1('TCP4 192.0.2.7 10.0.0.1 65536 1'),
     v1('TCP4 192.0.2.7'),
     v1(`UNKNOWN ${'x'.repeat(100)}`),
@@ -91,59 +91,65 @@ test("PROXY-03 allow_from and the logs use the client's address, not the proxy's
   const apiServer = await openBehindProxy(t);
   for (const [header, address] of valid) {
     const client = await openVia(t, apiServer, header);
-    assert.equal(await client.status(as(address === undefined ? 'local' : 'remote')), 200);
+    assert.equal(await client.status(requestAs(address === undefined ? 'local' : 'remote')), 200);
   }
   const logins = apiServer.audited
     .filter(({ event }) => event === 'login')
     .map(({ address }) => address);
   assert.deepEqual(new Set(logins), new Set(['192.0.2.7', '2001:db8::7', '127.0.0.1']));
-  const outsider = await openVia(t, apiServer, from('198.51.100.1'));
-  assert.equal(await outsider.status(as('remote')), 401);
-  assert.equal(await outsider.status(as('local')), 401);
+  const outsider = await openVia(t, apiServer, headerFrom('198.51.100.1'));
+  assert.equal(await outsider.status(requestAs('remote')), 401);
+  assert.equal(await outsider.status(requestAs('local')), 401);
   assert.equal(apiServer.denials.at(-1)?.address, '198.51.100.1');
 });
 
 test("PROXY-03 one client's flood does not evict another client of the same proxy", async (t) => {
   const apiServer = await openBehindProxy(t);
-  const user = await openVia(t, apiServer, from('192.0.2.7'));
+  const user = await openVia(t, apiServer, headerFrom('192.0.2.7'));
   assert.equal(await user.status(getRequest('/readyz')), 200);
   for (let count = 0; count < 10; count++) {
-    await (await openVia(t, apiServer, from('198.51.100.1'))).status(getRequest('/readyz'));
+    await (await openVia(t, apiServer, headerFrom('198.51.100.1'))).status(getRequest('/readyz'));
   }
-  assert.equal(await user.status(as('remote')), 200);
+  assert.equal(await user.status(requestAs('remote')), 200);
 });
 
 test("PROXY-03 one client's failed logins do not throttle another client of the proxy", async (t) => {
   const apiServer = await openBehindProxy(t);
-  const guesser = await openVia(t, apiServer, from('198.51.100.1'));
+  const guesser = await openVia(t, apiServer, headerFrom('198.51.100.1'));
   const statuses: number[] = [];
   for (let count = 0; count < 6; count++) {
     const header = `Authorization: ${basic('admin', `wrong ${count}`)}\r\n`;
     statuses.push(await guesser.status(getRequest('/whoami', header)));
   }
   assert.deepEqual(statuses, [401, 401, 401, 401, 401, 429]);
-  assert.equal(await (await openVia(t, apiServer, from('192.0.2.7'))).status(as('admin')), 200);
+  assert.equal(
+    await (await openVia(t, apiServer, headerFrom('192.0.2.7'))).status(requestAs('admin')),
+    200,
+  );
 });
 
 test('a header may arrive byte by byte', async (t) => {
   const apiServer = await openBehindProxy(t);
   const socket = connect({ port: apiServer.port, host: '127.0.0.1', noDelay: true });
-  for (const byte of from('192.0.2.7')) {
+  for (const byte of headerFrom('192.0.2.7')) {
     await new Promise((resolve) => socket.write(Buffer.of(byte), () => setImmediate(resolve)));
   }
-  assert.equal(await (await openTls(t, apiServer, { socket })).status(as('remote')), 200);
+  assert.equal(await (await openTls(t, apiServer, { socket })).status(requestAs('remote')), 200);
 });
 
 test('PROXY-01 a header from an unlisted address closes the connection', async (t) => {
   const apiServer = await openBehindProxy(t, '10.0.0.0/8');
-  assert.equal(await (await openVia(t, apiServer, from('192.0.2.7'))).status(as('remote')), 0);
-  assert.equal(await (await openTls(t, apiServer)).status(as('local')), 200);
+  assert.equal(
+    await (await openVia(t, apiServer, headerFrom('192.0.2.7'))).status(requestAs('remote')),
+    0,
+  );
+  assert.equal(await (await openTls(t, apiServer)).status(requestAs('local')), 200);
 });
 
 test('PROXY-02 a listed proxy must send exactly one header', async (t) => {
   const apiServer = await openBehindProxy(t);
-  assert.equal(await (await openTls(t, apiServer)).status(as('local')), 0);
-  const forged = Buffer.concat([from('198.51.100.1'), from('192.0.2.7')]);
-  assert.equal(await (await openVia(t, apiServer, forged)).status(as('remote')), 0);
+  assert.equal(await (await openTls(t, apiServer)).status(requestAs('local')), 0);
+  const forged = Buffer.concat([headerFrom('198.51.100.1'), headerFrom('192.0.2.7')]);
+  assert.equal(await (await openVia(t, apiServer, forged)).status(requestAs('remote')), 0);
   assert.equal(metricOf(apiServer, 'connections_refused_total', 'proxy'), 2);
 });

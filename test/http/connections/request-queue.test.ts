@@ -16,9 +16,9 @@ import { getRequest, metricOf, openTls, queryRequest } from '../raw-client.ts';
 const headOf = (line: string, user = 'admin'): string =>
   `${line} HTTP/1.1\r\nHost: a\r\nAuthorization: ${basic(user, testPassword)}\r\n`;
 
-const requestOf = (sql: string, more = ''): string => {
+const requestOf = (sql: string, extra = ''): string => {
   const body = JSON.stringify([sql]);
-  return `${headOf('POST /db/request')}${more}Content-Length: ${body.length}\r\n\r\n${body}`;
+  return `${headOf('POST /db/request')}${extra}Content-Length: ${body.length}\r\n\r\n${body}`;
 };
 
 const openConnection = ({ port, certificate }: TestApiServer) =>

@@ -14,10 +14,13 @@ import {
 } from '#test/http/test-api-server.ts';
 
 const mib = 1024 * 1024;
-const big = (bytes: number): string => `/db/query?q=SELECT+hex(zeroblob(${bytes / 2}))`;
+const largeQueryPath = (bytes: number): string => `/db/query?q=SELECT+hex(zeroblob(${bytes / 2}))`;
 
 /** Sends a request and never reads the response. */
-const requestAndDisconnect = async (apiServer: TestApiServer, path: string): Promise<TLSSocket> => {
+const requestWithoutReading = async (
+  apiServer: TestApiServer,
+  path: string,
+): Promise<TLSSocket> => {
   const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   socket.pause();
@@ -35,10 +38,10 @@ test('DOS-09 unread results are bounded, and small responses are still sent', as
   const sockets: TLSSocket[] = [];
   for (let count = 0; count < 3; count++) {
     const before = reads();
-    sockets.push(await requestAndDisconnect(apiServer, big(10 * mib)));
+    sockets.push(await requestWithoutReading(apiServer, largeQueryPath(10 * mib)));
     while (reads() === before) await new Promise((resolve) => setImmediate(resolve));
   }
-  const response = await apiServer.send('GET', big(10 * mib), { user: 'admin' });
+  const response = await apiServer.send('GET', largeQueryPath(10 * mib), { user: 'admin' });
   assert.equal(response.status, 422);
   assert.equal((jsonOf(response) as { code: string }).code, 'result_too_large');
   assert.equal(
@@ -54,12 +57,12 @@ test("DOS-09 one user's unread results leave memory for other users", async (con
   const sockets: TLSSocket[] = [];
   for (let count = 0; count < 3; count++) {
     const before = apiServer.backend.calls.read;
-    sockets.push(await requestAndDisconnect(apiServer, big(10 * mib)));
+    sockets.push(await requestWithoutReading(apiServer, largeQueryPath(10 * mib)));
     while (apiServer.backend.calls.read === before) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
-  const response = await apiServer.send('GET', big(3 * mib), { user: 'reader-writer' });
+  const response = await apiServer.send('GET', largeQueryPath(3 * mib), { user: 'reader-writer' });
   assert.equal(response.status, 200);
   for (const socket of sockets) socket.destroy();
 });

@@ -7,13 +7,13 @@ import { eventually } from '#test/e2e/support/cluster.ts';
 import { metricOf, openTls, queryRequest } from '#test/http/raw-client.ts';
 import { openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 
-const inFlight = (apiServer: TestApiServer, count: number): Promise<unknown> =>
+const waitForInFlight = (apiServer: TestApiServer, count: number): Promise<unknown> =>
   eventually(
     `${count} requests`,
     async () => metricOf(apiServer, 'http_requests_in_flight') === count,
   );
 
-const last = 'Connection: close\r\n';
+const closeHeader = 'Connection: close\r\n';
 
 test('DOS-04 DOS-09 a stalled upload is closed, while transfers that keep the minimum rate continue', async (t) => {
   let now = 0;
@@ -26,15 +26,17 @@ test('DOS-04 DOS-09 a stalled upload is closed, while transfers that keep the mi
   for (const client of [stalled, steady, reader]) await client.status(queryRequest('SELECT 1'));
   // More than the kernel buffers for a connection.
   const resultBytes = 14 * 1024 * 1024;
-  reader.socket.pause().write(queryRequest(`SELECT hex(zeroblob(${resultBytes / 2}))`, last));
+  reader.socket
+    .pause()
+    .write(queryRequest(`SELECT hex(zeroblob(${resultBytes / 2}))`, closeHeader));
   await eventually(
     'the response begins',
     async () => metricOf(apiServer, 'http_requests_total') === 4,
   );
-  const large = queryRequest('SELECT 7'.padEnd(4 * bodyBytesPerSecondMin), last);
+  const large = queryRequest('SELECT 7'.padEnd(4 * bodyBytesPerSecondMin), closeHeader);
   stalled.socket.write(large.slice(0, 500));
   steady.socket.write(large.slice(0, 500));
-  await inFlight(apiServer, 2);
+  await waitForInFlight(apiServer, 2);
   await new Promise((resolve) => steady.socket.write(large.slice(500, -1), resolve));
   now = requestTimeoutMs + 100;
   assert.match(await stalled.closed, /HTTP\/1\.1 408 /);
@@ -42,7 +44,7 @@ test('DOS-04 DOS-09 a stalled upload is closed, while transfers that keep the mi
   assert.match(await steady.closed, /\[\[7\]\]/);
   reader.socket.resume();
   assert.ok((await reader.closed).length > resultBytes);
-  await inFlight(apiServer, 0);
+  await waitForInFlight(apiServer, 0);
 });
 
 test('a body that arrived while the process was paused does not time out', async (t) => {
@@ -52,7 +54,7 @@ test('a body that arrived while the process was paused does not time out', async
   const request = queryRequest('SELECT 1');
   await client.status(request);
   client.socket.write(request.slice(0, -1));
-  await inFlight(apiServer, 1);
+  await waitForInFlight(apiServer, 1);
   // After an immediate, timers run before sockets are read.
   await new Promise((resolve) => setImmediate(resolve));
   const status = client.status(request.slice(-1));
@@ -63,7 +65,7 @@ test('a body that arrived while the process was paused does not time out', async
 
 test('a request may arrive byte by byte', async (t) => {
   const { socket, closed } = await openTls(t, await openTestApiServer(t));
-  for (const byte of queryRequest('SELECT 7', last)) {
+  for (const byte of queryRequest('SELECT 7', closeHeader)) {
     await new Promise((resolve) => socket.write(byte, resolve));
   }
   assert.match(await closed, /\[\[7\]\]/);

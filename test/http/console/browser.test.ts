@@ -32,21 +32,21 @@ const setUp = async (
 };
 
 /** A database file of one table. */
-const otherDatabase = (file: string): void => {
+const writeDatabaseFile = (file: string): void => {
   const database = new Database(':memory:');
   database.exec('CREATE TABLE came_with_the_file(a)');
   writeFileSync(file, database.serialize());
   database.close();
 };
 
-test('CON-01 the page runs statements, shows schema and cluster, ends a request and restores', {
+test('CON-01 the page runs statements, shows schema and cluster, kills a request and restores', {
   skip,
 }, async (context) => {
   const { apiServer, browser, host } = await setUp(context, 'admin');
   const directory = mkdtempSync(join(tmpdir(), 'stockade-console-'));
   context.after(() => rmSync(directory, { recursive: true }));
-  const ended: string[] = [];
-  apiServer.backend.running = () => [
+  const killedIds: string[] = [];
+  apiServer.backend.onListQueries = () => [
     ...apiServer.apiServer.queries(),
     {
       id: 'test-99',
@@ -60,10 +60,10 @@ test('CON-01 the page runs statements, shows schema and cluster, ends a request 
     },
   ];
   apiServer.backend.kill = (id) => {
-    ended.push(id);
+    killedIds.push(id);
     return Promise.resolve({ kind: 'done' });
   };
-  apiServer.backend.statusPart = {
+  apiServer.backend.nodeStatus = {
     alarms: [{ name: 'disk_low', message: '<i>little</i> space', since: '2026-01-01T00:00:00Z' }],
   };
 
@@ -74,7 +74,7 @@ SELECT * FROM t; SELECT nonsense`);
   await browser.pressEnter(true);
   await browser.until(`/^failed: .* in the server/.test(${textOf('announcement')})`);
   const results = String(await browser.value(textOf('results')));
-  for (const shown of [
+  for (const expected of [
     '9223372036854775807',
     '<img src=x onerror=alert(1)>; <b>bold</b>',
     "X'00ff'",
@@ -85,10 +85,11 @@ SELECT * FROM t; SELECT nonsense`);
     'no such column: nonsense',
     '<u> · real',
   ]) {
-    assert.ok(results.includes(shown), `${shown}: ${results}`);
+    assert.ok(results.includes(expected), `${expected}: ${results}`);
   }
-  const made = 'document.querySelectorAll("#results :is(img, b, u, i, script)").length';
-  assert.equal(await browser.value(made), 0);
+  const countInjectedElements =
+    'document.querySelectorAll("#results :is(img, b, u, i, script)").length';
+  assert.equal(await browser.value(countInjectedElements), 0);
 
   await browser.value('location.hash = "schema"');
   await browser.until(`${textOf('schema-list')}.includes('t table')`);
@@ -98,48 +99,53 @@ SELECT * FROM t; SELECT nonsense`);
   await browser.value('location.hash = "cluster"');
   await browser.until(`${textOf('cluster-parts')}.includes('SELECT <b>')`);
   const cluster = String(await browser.value(textOf('cluster-parts')));
-  for (const shown of ['[+]node ok', '<i>little</i> space']) assert.ok(cluster.includes(shown));
+  for (const expected of ['[+]node ok', '<i>little</i> space'])
+    assert.ok(cluster.includes(expected));
   await browser.value('document.querySelector("#cluster-parts button").click()');
   await browser.until(`${textOf('announcement')} === 'request test-99 was killed'`);
-  assert.deepEqual(ended, ['test-99']);
+  assert.deepEqual(killedIds, ['test-99']);
 
   const file = join(directory, 'other.sqlite');
-  otherDatabase(file);
+  writeDatabaseFile(file);
   await browser.value('location.hash = "backup"');
   await browser.choose('#restore-file', file);
   await browser.until(`${textOf('restore-words')}.includes('replaces the whole')`);
-  const pressable = 'document.getElementById("restore").disabled === false';
+  const isRestoreEnabled = 'document.getElementById("restore").disabled === false';
   await browser.value('document.getElementById("restore-confirmation").focus()');
   await browser.type(host.slice(0, -1));
-  assert.equal(await browser.value(pressable), false);
+  assert.equal(await browser.value(isRestoreEnabled), false);
   await browser.type(host.slice(-1));
-  await browser.until(pressable);
+  await browser.until(isRestoreEnabled);
   await browser.value('document.getElementById("restore").click()');
   await browser.until(`${textOf('restore-outcome')}.includes('other.sqlite was loaded')`);
-  const there = await apiServer.send('GET', '/db/query?q=SELECT+count(*)+FROM+came_with_the_file', {
-    user: 'admin',
-  });
-  assert.match(there.text, /"values":\[\[0\]\]/);
+  const restored = await apiServer.send(
+    'GET',
+    '/db/query?q=SELECT+count(*)+FROM+came_with_the_file',
+    {
+      user: 'admin',
+    },
+  );
+  assert.match(restored.text, /"values":\[\[0\]\]/);
 
-  const elsewhere = browser.requested.filter((url) => !url.startsWith(`https://${host}/`));
-  assert.deepEqual(elsewhere, []);
+  const externalUrls = browser.requested.filter((url) => !url.startsWith(`https://${host}/`));
+  assert.deepEqual(externalUrls, []);
   assert.deepEqual(browser.consoleErrors, []);
-  const kept = JSON.parse(String(await browser.value('JSON.stringify({ ...sessionStorage })')));
-  assert.deepEqual(Object.keys(kept as object), ['stockade-history']);
+  const storage = JSON.parse(String(await browser.value('JSON.stringify({ ...sessionStorage })')));
+  assert.deepEqual(Object.keys(storage as object), ['stockade-history']);
 });
 
 test('a user with only `ui` sees the missing permission on every tab', {
   skip,
 }, async (context) => {
   const { browser } = await setUp(context, 'only-ui');
-  for (const [name, words] of [
+  for (const [name, notice] of [
     ['query', 'You may neither read nor write here'],
     ['schema', 'the permission query'],
     ['cluster', 'the permission status'],
     ['backup', 'the permission load'],
   ] as const) {
     await browser.value(`location.hash = '${name}'`);
-    await browser.until(`${textOf(`part-${name}`)}.includes('${words}')`);
+    await browser.until(`${textOf(`part-${name}`)}.includes('${notice}')`);
   }
   assert.equal(await browser.value('document.getElementById("run").disabled'), true);
 });

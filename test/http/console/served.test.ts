@@ -32,8 +32,8 @@ const types = new Map([
 ]);
 
 test('the file list matches the directory, and each file is small enough to keep in memory', () => {
-  const there = readdirSync(directory).filter((name) => name !== 'tsconfig.json');
-  assert.deepEqual([...consoleFileNames].sort(), there.sort());
+  const fileNames = readdirSync(directory).filter((name) => name !== 'tsconfig.json');
+  assert.deepEqual([...consoleFileNames].sort(), fileNames.sort());
   for (const name of consoleFileNames) assert.ok(textOf(name).length < consoleFileBytesMax, name);
 });
 
@@ -58,10 +58,10 @@ test('CON-01 every console file is served unchanged with its type, ETag and page
     assert.equal(headers['cross-origin-opener-policy'], 'same-origin');
     assert.match(headers['strict-transport-security'] ?? '', /^max-age=\d{8}/);
     assert.match(headers.etag ?? '', /^"[\w-]{43}"$/, 'a strong ETag');
-    const twice = response.rawHeaders.filter((each) =>
+    const policyHeaders = response.rawHeaders.filter((each) =>
       /^(?:cache-control|content-sec)/i.test(each),
     );
-    assert.equal(twice.length, 2, name);
+    assert.equal(policyHeaders.length, 2, name);
     tags.add(headers.etag ?? '');
   }
   assert.equal(tags.size, consoleFileNames.length);
@@ -78,21 +78,21 @@ test('API responses keep their restrictive policy and are not cacheable', async 
 
 test('only a matching ETag yields 304', async (context) => {
   const { send } = await openTestApiServer(context);
-  const ask = (match: string, method = 'GET') =>
+  const request = (match: string, method = 'GET') =>
     send(method, '/console/main.js', { user: 'only-ui', headers: { 'If-None-Match': match } });
   const { headers } = await send('GET', '/console/main.js', { user: 'only-ui' });
   const tag = headers.etag ?? '';
   for (const match of [tag, `W/${tag}`, `"other", ${tag}`, '*']) {
-    const response = await ask(match);
+    const response = await request(match);
     assert.equal(response.status, 304, match);
     assert.equal(response.text, '');
     assert.equal(response.headers.etag, tag);
     assert.equal(response.headers['cache-control'], 'no-cache');
     assert.equal(response.headers['content-length'], undefined);
   }
-  assert.equal((await ask(tag, 'HEAD')).status, 304);
+  assert.equal((await request(tag, 'HEAD')).status, 304);
   for (const match of ['"other"', tag.slice(1, -1), '']) {
-    assert.equal((await ask(match)).status, 200, match);
+    assert.equal((await request(match)).status, 200, match);
   }
   const anonymous = await send('GET', '/console/main.js', { headers: { 'If-None-Match': tag } });
   assert.equal(anonymous.status, 401);
@@ -119,8 +119,8 @@ test('`/` and `/console` redirect any client without identifying the server', as
     ['/?pretty', 302],
     ['/console', 301],
   ] as const) {
-    for (const sent of [{}, { user: 'nothing' }]) {
-      const response = await send('GET', path, sent);
+    for (const options of [{}, { user: 'nothing' }]) {
+      const response = await send('GET', path, options);
       assert.equal(response.status, status, path);
       assert.equal(response.headers.location, '/console/');
     }
@@ -205,16 +205,16 @@ test('a user with only `ui` gets the page but no cluster state or data', async (
 
 test('CORS-07 same-origin requests work at any address, and cross-site reads and writes are refused', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  const ask = async (method: string, path: string, headers: Record<string, string>) => {
+  const request = async (method: string, path: string, headers: Record<string, string>) => {
     const body = method === 'GET' ? {} : { body: '["SELECT 1"]' };
     return (await send(method, path, { user: 'admin', headers, ...body })).status;
   };
   const hosts = ['127.0.0.1:4001', 'localhost:4001', 'n1.example', 'n1.example:4001', '[::1]:4001'];
   for (const host of hosts) {
     const own = { Host: host, Origin: `https://${host}`, 'Sec-Fetch-Site': 'same-origin' };
-    assert.equal(await ask('POST', '/db/request', own), 200, host);
+    assert.equal(await request('POST', '/db/request', own), 200, host);
     const link = { Host: host, 'Sec-Fetch-Site': 'same-origin' };
-    assert.equal(await ask('GET', '/db/query?q=SELECT+1', link), 200, host);
+    assert.equal(await request('GET', '/db/query?q=SELECT+1', link), 200, host);
   }
   const { ...before } = backend.calls;
   for (const headers of [
@@ -227,16 +227,16 @@ test('CORS-07 same-origin requests work at any address, and cross-site reads and
     { 'Sec-Fetch-Site': 'cross-site' },
     { 'Sec-Fetch-Site': 'same-site' },
   ]) {
-    const sent = { Host: 'n1.example:4001', ...headers };
-    const what = JSON.stringify(headers);
-    assert.equal(await ask('POST', '/db/request', sent), 403, what);
+    const options = { Host: 'n1.example:4001', ...headers };
+    const label = JSON.stringify(headers);
+    assert.equal(await request('POST', '/db/request', options), 403, label);
     // It cannot read the response, but it could measure how long the response takes.
-    assert.equal(await ask('POST', '/db/query', sent), 403, what);
-    assert.equal(await ask('GET', '/db/query?q=SELECT+1', sent), 403, what);
-    assert.equal(await ask('GET', '/db/backup', sent), 403, what);
-    assert.equal(await ask('GET', '/db/changes', sent), 403, what);
+    assert.equal(await request('POST', '/db/query', options), 403, label);
+    assert.equal(await request('GET', '/db/query?q=SELECT+1', options), 403, label);
+    assert.equal(await request('GET', '/db/backup', options), 403, label);
+    assert.equal(await request('GET', '/db/changes', options), 403, label);
     // Links from other sites must work.
-    assert.equal(await ask('GET', '/console/', sent), 200, what);
+    assert.equal(await request('GET', '/console/', options), 200, label);
   }
   assert.deepEqual({ ...backend.calls }, before);
 });
@@ -252,9 +252,9 @@ test('CON-02 no file has inline scripts, styles or handlers, or loads external r
     [],
   );
   for (const name of consoleFileNames) {
-    const elsewhere = textOf(name).match(/https?:\/\/[\w.-]+/g) ?? [];
+    const urls = textOf(name).match(/https?:\/\/[\w.-]+/g) ?? [];
     assert.deepEqual(
-      elsewhere.filter((url) => url !== 'http://www.w3.org'),
+      urls.filter((url) => url !== 'http://www.w3.org'),
       [],
       name,
     );
@@ -264,20 +264,20 @@ test('CON-02 no file has inline scripts, styles or handlers, or loads external r
 });
 
 test('CON-03 the scripts never turn text into HTML or code, and store only the history', () => {
-  const makesHtml =
+  const htmlPattern =
     /innerHTML|outerHTML|insertAdjacent|document\.write|DOMParser|createContextualFragment|srcdoc|\bstyle\b\s*[.=]/;
-  const makesCode = /\beval\b|\bFunction\s*\(|setTimeout\(\s*['"`]|import\s*\(/;
-  const keeps = /localStorage|indexedDB|document\.cookie|\bcaches\b|serviceWorker/;
+  const codePattern = /\beval\b|\bFunction\s*\(|setTimeout\(\s*['"`]|import\s*\(/;
+  const storagePattern = /localStorage|indexedDB|document\.cookie|\bcaches\b|serviceWorker/;
   for (const name of scripts) {
     const text = textOf(name).replaceAll(/import\('\.\//g, '');
-    assert.doesNotMatch(text, makesHtml, name);
-    assert.doesNotMatch(text, makesCode, name);
-    assert.doesNotMatch(text, keeps, name);
+    assert.doesNotMatch(text, htmlPattern, name);
+    assert.doesNotMatch(text, codePattern, name);
+    assert.doesNotMatch(text, storagePattern, name);
     if (name !== 'api.js') assert.doesNotMatch(text, /\bfetch\s*\(/, name);
     if (!['query.js', 'history.js'].includes(name))
       assert.doesNotMatch(text, /sessionStorage/, name);
   }
-  assert.match('element.innerHTML = text', makesHtml);
+  assert.match('element.innerHTML = text', htmlPattern);
 });
 
 test('every script parses and imports only listed files', () => {
@@ -294,12 +294,12 @@ test('every script parses and imports only listed files', () => {
 test('every element that a script refers to exists', () => {
   const page = textOf('index.html');
   const ids = new Set([...page.matchAll(/ id="([\w-]+)"/g)].map(([, id]) => id));
-  const wanted = scripts.flatMap((name) =>
+  const referencedIds = scripts.flatMap((name) =>
     [...textOf(name).matchAll(/elementById\('([\w-]+)'/g)].map(([, id]) => id),
   );
-  assert.ok(wanted.length > 15);
+  assert.ok(referencedIds.length > 15);
   assert.deepEqual(
-    wanted.filter((id) => !ids.has(id)),
+    referencedIds.filter((id) => !ids.has(id)),
     [],
   );
 });

@@ -22,8 +22,8 @@ test('empty text has no statements, and an unterminated token extends to the end
 
 test('any text is split as `stockade shell` splits it', () => {
   const words = ['SELECT', ' ', ';', "'", '"', '`', '[', ']', '--', '\n', '/*', '*/'];
-  const more = ['CREATE', 'TRIGGER', 'TEMP', 'BEGIN', 'END', 'é', "'x'", '$1', '\u{1f600}'];
-  const texts = fc.array(fc.constantFrom(...words, ...more), { maxLength: 40 });
+  const extra = ['CREATE', 'TRIGGER', 'TEMP', 'BEGIN', 'END', 'é', "'x'", '$1', '\u{1f600}'];
+  const texts = fc.array(fc.constantFrom(...words, ...extra), { maxLength: 40 });
   fc.assert(
     fc.property(texts, (parts) => {
       const sql = parts.join('');

@@ -30,7 +30,7 @@ const close = { type: 'close' };
 const open = async (context: TestContext, sql = schema) => {
   const leader = await openTestApiServer(context, { authFile });
   const follower = await openTestApiServer(context, { authFile });
-  follower.backend.assumed = { role: 'follower' };
+  follower.backend.viewOverrides = { role: 'follower' };
   follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
   const connect = (user = 'admin'): HranaClient => new HranaClient([follower, leader], user);
   const db = connect();
@@ -42,10 +42,10 @@ const open = async (context: TestContext, sql = schema) => {
 const errorOf = async (
   server: TestApiServer,
   user: string | undefined,
-  sent: unknown,
+  options: unknown,
   path = '/v2/pipeline',
 ): Promise<string> => {
-  const body = typeof sent === 'string' ? sent : JSON.stringify(sent);
+  const body = typeof options === 'string' ? options : JSON.stringify(options);
   const { status, headers, text } = await server.send('POST', path, { user, body });
   assert.equal(headers['content-type'], 'application/json');
   const error = JSON.parse(text) as { code: string; message: string; error: string };

@@ -36,7 +36,7 @@ test('a callback that throws is a 500 for its own request, is logged, and the AP
     ['propose', '/db/execute?queue&wait', '["CREATE TABLE IF NOT EXISTS t(a)"]', 'unknown'],
     ['forward', '/db/execute', '["CREATE TABLE IF NOT EXISTS t(a)"]', 'unknown'],
   ] as const) {
-    backend.assumed = method === 'forward' ? { role: 'follower', leader } : {};
+    backend.viewOverrides = method === 'forward' ? { role: 'follower', leader } : {};
     const restore = breakMethod(backend, method);
     const verb = body === undefined ? 'GET' : 'POST';
     const response = await send(verb, path, body === undefined ? { user } : { user, body });
@@ -49,7 +49,7 @@ test('a callback that throws is a 500 for its own request, is logged, and the AP
       `${method} ${path}`,
     );
     assert.ok(faults.splice(0).length === 1, `${method} ${path}`);
-    backend.assumed = {};
+    backend.viewOverrides = {};
     assert.equal((await send('GET', read, { user })).status, 200);
   }
 });

@@ -4,10 +4,15 @@ import { test } from 'node:test';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { methodsByPath, routes } from '#test/http/route-list.ts';
-import { jsonOf, openTestApiServer, type Sent, testUsers } from '#test/http/test-api-server.ts';
+import {
+  jsonOf,
+  openTestApiServer,
+  type SendOptions,
+  testUsers,
+} from '#test/http/test-api-server.ts';
 
 /** An independent statement of what each route requires. */
-const needed: Readonly<Record<string, readonly Permission[]>> = {
+const requiredByPath: Readonly<Record<string, readonly Permission[]>> = {
   '/db/execute': ['execute'],
   '/db/query': ['query'],
   '/db/request': ['query', 'execute'],
@@ -48,17 +53,17 @@ const openPaths = new Map([
 ]);
 
 /** Permissions that depend on the method. */
-const neededFor: Readonly<Record<string, readonly Permission[]>> = {
+const requiredByMethod: Readonly<Record<string, readonly Permission[]>> = {
   'POST /consistency': ['admin'],
 };
 
-const bodyFor = (route: RouteInfo, method: string): Sent =>
+const bodyFor = (route: RouteInfo, method: string): SendOptions =>
   method === 'POST' && route.path.startsWith('/db/') ? { body: '["SELECT 1"]' } : {};
 
 const isDenied = (status: number): boolean => status === 401 || status === 403;
 
 test('the permission list covers exactly the registered routes', () => {
-  assert.deepEqual([...methodsByPath.keys()].sort(), Object.keys(needed).sort());
+  assert.deepEqual([...methodsByPath.keys()].sort(), Object.keys(requiredByPath).sort());
 });
 
 test('AZ-01 every route requires exactly its declared permissions', async (context) => {
@@ -78,22 +83,26 @@ test('AZ-01 every route requires exactly its declared permissions', async (conte
   ];
   for (const route of routes) {
     const permissions =
-      neededFor[`${route.methods.join()} ${route.path}`] ?? needed[route.path] ?? [];
+      requiredByMethod[`${route.methods.join()} ${route.path}`] ?? requiredByPath[route.path] ?? [];
     for (const method of route.methods) {
-      const what = `${method} ${route.path}`;
-      const sent = bodyFor(route, method);
-      const none = await send(method, route.path, sent);
-      assert.equal(none.status, openPaths.get(route.path) ?? 401, `${what} without credentials`);
-      const all = await send(method, route.path, { ...sent, user: 'admin' });
-      assert.equal(isDenied(all.status), false, `${what} by admin: ${all.text}`);
+      const label = `${method} ${route.path}`;
+      const options = bodyFor(route, method);
+      const none = await send(method, route.path, options);
+      assert.equal(none.status, openPaths.get(route.path) ?? 401, `${label} without credentials`);
+      const all = await send(method, route.path, { ...options, user: 'admin' });
+      assert.equal(isDenied(all.status), false, `${label} by admin: ${all.text}`);
       for (const name of permissionNames.filter((permission) => permission !== 'all')) {
-        const response = await send(method, route.path, { ...sent, user: `only-${name}` });
-        const enough = permissions.every((permission) => permission === name);
-        assert.equal(response.status === 403, !enough, `${what} by only-${name}: ${response.text}`);
-        assert.equal(isDenied(response.status), !enough, `${what} by only-${name}`);
+        const response = await send(method, route.path, { ...options, user: `only-${name}` });
+        const isSufficient = permissions.every((permission) => permission === name);
+        assert.equal(
+          response.status === 403,
+          !isSufficient,
+          `${label} by only-${name}: ${response.text}`,
+        );
+        assert.equal(isDenied(response.status), !isSufficient, `${label} by only-${name}`);
       }
-      const nothing = await send(method, route.path, { ...sent, user: 'nothing' });
-      assert.equal(nothing.status === 403, permissions.length > 0, `${what} without permissions`);
+      const nothing = await send(method, route.path, { ...options, user: 'nothing' });
+      assert.equal(nothing.status === 403, permissions.length > 0, `${label} without permissions`);
     }
   }
 });
@@ -114,8 +123,8 @@ test('AZ-01 a wrong password is refused even on anonymous routes', async (contex
 
 test('query and execute together allow /db/request', async (context) => {
   const { send } = await openTestApiServer(context);
-  const sent = { user: 'reader-writer', body: '["SELECT 1"]' };
-  assert.equal((await send('POST', '/db/request', sent)).status, 200);
+  const options = { user: 'reader-writer', body: '["SELECT 1"]' };
+  assert.equal((await send('POST', '/db/request', options)).status, 200);
 });
 
 test('AZ-02 look-alike paths and unsupported methods are refused', async (context) => {
@@ -185,8 +194,8 @@ test('AZ-03 a query-only user cannot back up, load or administer, and each attem
 
 test('AZ-04 a permission removed by a reload is gone at the next request of an open connection', async (context) => {
   const { send, auth, writeAuthFile } = await openTestApiServer(context);
-  const sent = { user: 'reader-writer', body: '["SELECT 1"]' };
-  assert.equal((await send('POST', '/db/request', sent)).status, 200);
+  const options = { user: 'reader-writer', body: '["SELECT 1"]' };
+  assert.equal((await send('POST', '/db/request', options)).status, 200);
   writeAuthFile(
     JSON.stringify(
       testUsers.map((user) =>
@@ -195,7 +204,7 @@ test('AZ-04 a permission removed by a reload is gone at the next request of an o
     ),
   );
   auth.reload();
-  const response = await send('POST', '/db/request', sent);
+  const response = await send('POST', '/db/request', options);
   assert.equal(response.status, 403);
   assert.deepEqual(Object.keys(jsonOf(response) as object), [
     'error',
@@ -223,10 +232,10 @@ test('AUD-01 a denial is reported with user, address, route and reason', async (
   await send('POST', '/db/execute', { user: 'only-query', body: '["SELECT 1"]' });
   await send('GET', '/status?key=x', { user: 'nobody' });
   await send('GET', '/status');
-  const seen = denials.map(({ method, path, user, code, address }) =>
+  const summaries = denials.map(({ method, path, user, code, address }) =>
     [method, path, user, code, address].join(' '),
   );
-  assert.deepEqual(seen, [
+  assert.deepEqual(summaries, [
     'POST /db/execute only-query permission_denied 127.0.0.1',
     'GET /status  unauthenticated 127.0.0.1',
     'GET /status  unauthenticated 127.0.0.1',

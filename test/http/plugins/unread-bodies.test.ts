@@ -16,7 +16,7 @@ import { eventually } from '#test/e2e/support/cluster.ts';
 import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
 
 /** A client that announced an oversized body and was refused before sending it. */
-const refused = async (
+const openRefusedUpload = async (
   t: TestContext,
   bytes: number,
 ): Promise<{ readonly socket: TLSSocket; readonly sinceMs: number }> => {
@@ -39,7 +39,7 @@ const refused = async (
 test('the rest of a refused body is read, so that no reset overtakes the response', async (t) => {
   const body = Buffer.alloc(3 * 1024 * 1024, 0x20);
   for (;;) {
-    const { socket, sinceMs } = await refused(t, body.length);
+    const { socket, sinceMs } = await openRefusedUpload(t, body.length);
     const fault = await new Promise<Error | null | undefined>((resolve) => {
       socket.on('error', resolve);
       socket.write(body, resolve);
@@ -52,7 +52,7 @@ test('the rest of a refused body is read, so that no reset overtakes the respons
 });
 
 test('DOS-04 a client that keeps sending is disconnected', async (t) => {
-  const { socket } = await refused(t, 999_999_999);
+  const { socket } = await openRefusedUpload(t, 999_999_999);
   socket.on('error', () => undefined);
   await eventually('it is disconnected', async () => {
     if (!socket.destroyed) socket.write(' ');
@@ -65,30 +65,30 @@ test('BIG-01 discarding a body yields to the event loop between chunks', async (
   for (let chunk = 0; chunk < 10; chunk++) message.push(Buffer.alloc(unreadBytesPerMs));
   message.complete = true;
   message.push(null);
-  const passed = new Promise<void>((resolve) =>
+  const discarded = new Promise<void>((resolve) =>
     new BodyDiscarder(() => 0).discard(message, 'eve', resolve),
   );
   await new Promise((resolve) => setImmediate(resolve));
   assert.ok(message.readableLength >= 7 * unreadBytesPerMs);
-  await passed;
+  await discarded;
 });
 
 test('after a flood, the bodies of that user are discarded slowly for a while', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   let now = 0;
-  const unread = new BodyDiscarder(() => now);
-  const pauseMsBehind = (bytes: number, user = 'eve'): number => {
+  const discarder = new BodyDiscarder(() => now);
+  const pauseMsAfter = (bytes: number, user = 'eve'): number => {
     const message = new IncomingMessage(new Socket());
-    unread.discard(message, user, () => undefined);
+    discarder.discard(message, user, () => undefined);
     message.emit('data', Buffer.allocUnsafe(bytes));
     let ms = 0;
     for (; message.isPaused(); ms++) t.mock.timers.tick(1);
     message.emit('close');
     return ms;
   };
-  assert.equal(pauseMsBehind(unreadBurstBytes), 1);
-  assert.equal(pauseMsBehind(unreadBytesPerMs), unreadBytesPerMs / unreadRefillBytesPerMs);
-  assert.equal(pauseMsBehind(unreadBytesPerMs, 'ada'), 1);
+  assert.equal(pauseMsAfter(unreadBurstBytes), 1);
+  assert.equal(pauseMsAfter(unreadBytesPerMs), unreadBytesPerMs / unreadRefillBytesPerMs);
+  assert.equal(pauseMsAfter(unreadBytesPerMs, 'ada'), 1);
   now += 1000;
-  assert.equal(pauseMsBehind(unreadBytesPerMs), 1);
+  assert.equal(pauseMsAfter(unreadBytesPerMs), 1);
 });

@@ -35,10 +35,10 @@ test('a batch in doubt is not retried after its key may have expired', () => {
 
 test('a partly applied entry is not reported as unapplied', () => {
   const appliedOf = (error: string, index: number, transaction = false): string | false => {
-    const end = batchOutcomeFrom(resultsReply(Buffer.alloc(0), index, error), transaction);
-    return end.kind === 'failed' && end.fault.applied;
+    const outcome = batchOutcomeFrom(resultsReply(Buffer.alloc(0), index, error), transaction);
+    return outcome.kind === 'failed' && outcome.fault.applied;
   };
-  assert.equal(appliedOf('2 GiB; those before it were run, none behind it', 7), 'unknown');
+  assert.equal(appliedOf('2 GiB; those before it were run, none after it', 7), 'unknown');
   assert.equal(appliedOf('2 GiB; nothing of the request was applied', 7), 'no');
   assert.equal(appliedOf('disallowed pragma', 0), 'no');
   assert.equal(appliedOf('FOREIGN KEY constraint failed', 7, true), 'no');

@@ -13,10 +13,10 @@ import {
 } from '#test/http/test-api-server.ts';
 
 const user = 'admin';
-const first = 1_700_000_000_000_000_001n;
+const firstSequence = 1_700_000_000_000_000_001n;
 
 interface QueueApiServer extends TestApiServer {
-  readonly failed: readonly QueueFailure[];
+  readonly failures: readonly QueueFailure[];
   /** Queues statements and returns the response body. */
   readonly queue: (body: string, query?: string) => Promise<string>;
   readonly rows: () => Promise<string>;
@@ -28,18 +28,18 @@ const queueApiServer = async (
   settings: Partial<QueueSettings> = {},
   nowMs = (): number => performance.now(),
 ): Promise<QueueApiServer> => {
-  const failed: QueueFailure[] = [];
+  const failures: QueueFailure[] = [];
   const apiServer = await openTestApiServer(context, {
     apiServer: {
       nowMs,
       queue: { ...queueDefaults, ...settings },
-      onQueueFailure: (failure) => failed.push(failure),
+      onQueueFailure: (failure) => failures.push(failure),
     },
   });
   await apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(v UNIQUE)"]' });
   return {
     ...apiServer,
-    failed,
+    failures,
     queue: async (body, query = '') =>
       (await apiServer.send('POST', `/db/execute?queue${query}`, { user, body })).text,
     rows: async () =>
@@ -64,17 +64,17 @@ test('a queued write returns its exact sequence number before it runs', async (c
   });
   assert.equal(
     await queue('["INSERT INTO t VALUES(1)"]'),
-    `{"results":[],"sequence_number":${first}}`,
+    `{"results":[],"sequence_number":${firstSequence}}`,
   );
   const response = await send('POST', '/db/execute?queue', {
     user,
     body: '["INSERT INTO t VALUES(2)"]',
   });
-  assert.equal(response.text, `{"results":[],"sequence_number":${first + 1n}}`);
+  assert.equal(response.text, `{"results":[],"sequence_number":${firstSequence + 1n}}`);
   assert.equal(response.headers['x-rqlite-served-by'], undefined);
   assert.equal(backend.calls.propose, 1);
   const third = await queue('[["INSERT INTO t VALUES(?)",3]]', '&wait&raft_index&transaction');
-  assert.equal(third, `{"results":[],"sequence_number":${first + 2n}}`);
+  assert.equal(third, `{"results":[],"sequence_number":${firstSequence + 2n}}`);
   assert.equal(backend.calls.propose, 2);
   assert.equal(await rows(), values('1,2,3'));
 });
@@ -94,7 +94,10 @@ test('a malformed body is 400, and an empty request is accepted only with wait',
     assert.equal((jsonOf(response) as { applied: string }).applied, 'no');
   }
   await queue('["INSERT INTO t VALUES(1)"]');
-  assert.equal(await queue('[]', '&wait'), `{"results":[],"sequence_number":${first + 1n}}`);
+  assert.equal(
+    await queue('[]', '&wait'),
+    `{"results":[],"sequence_number":${firstSequence + 1n}}`,
+  );
   assert.equal(await rows(), values('1'));
 });
 
@@ -109,8 +112,8 @@ test('a text/plain body is queued and not dropped', async (context) => {
 });
 
 test('a full queue is 429 with Retry-After after a bounded wait, and nothing of it is written', async (context) => {
-  let stoppedMs: number | undefined;
-  const nowMs = (): number => stoppedMs ?? performance.now();
+  let frozenMs: number | undefined;
+  const nowMs = (): number => frozenMs ?? performance.now();
   const apiServer = await queueApiServer(context, { depth: 2, batch: 1 }, nowMs);
   const { send, queue, backend, rows } = apiServer;
   backend.refusal = refusal('not_ready');
@@ -125,10 +128,10 @@ test('a full queue is 429 with Retry-After after a bounded wait, and nothing of 
   const { code, applied } = jsonOf(full) as Record<string, string>;
   assert.deepEqual([code, applied], ['queue_full', 'no']);
   // The clock is frozen, so the next write waits however long the previous one takes.
-  stoppedMs = performance.now();
+  frozenMs = performance.now();
   const late = queue('["INSERT INTO t VALUES(4)"]', '&wait');
   backend.refusal = undefined;
-  assert.equal(await late, `{"results":[],"sequence_number":${first + 2n}}`);
+  assert.equal(await late, `{"results":[],"sequence_number":${firstSequence + 2n}}`);
   assert.equal(await rows(), values('1,2,4'));
 });
 
@@ -149,7 +152,7 @@ test('an expired wait is 408 as in rqlite, and the write stays queued', async (c
 });
 
 test('a refused statement fails only its own write and appears in /status', async (context) => {
-  const { send, queue, failed, rows } = await queueApiServer(context, {
+  const { send, queue, failures, rows } = await queueApiServer(context, {
     batch: 3,
     timeoutMs: 60_000,
   });
@@ -158,14 +161,14 @@ test('a refused statement fails only its own write and appears in /status', asyn
   await queue('["INSERT INTO t VALUES(2)"]', '&wait');
   assert.equal(await rows(), values('1,2'));
   assert.deepEqual(
-    failed.map(({ sequence, code, applied }) => [sequence, code, applied]),
-    [[first + 1n, 'statement_refused', 'no']],
+    failures.map(({ sequence, code, applied }) => [sequence, code, applied]),
+    [[firstSequence + 1n, 'statement_refused', 'no']],
   );
   const status = await send('GET', '/status?key=http.queue', { user });
   assert.match(
     status.text,
     new RegExp(
-      `^\\{"_default":\\{"batch_size":3,"max_size":1024,"sequence_number":${first + 2n},"timeout":"1m0s"\\},"failures":\\[\\{"applied":"no","code":"statement_refused","error":"[^"]+","sequence_number":${first + 1n}\\}\\],"waiting":0\\}$`,
+      `^\\{"_default":\\{"batch_size":3,"max_size":1024,"sequence_number":${firstSequence + 2n},"timeout":"1m0s"\\},"failures":\\[\\{"applied":"no","code":"statement_refused","error":"[^"]+","sequence_number":${firstSequence + 1n}\\}\\],"waiting":0\\}$`,
     ),
   );
 });
@@ -181,7 +184,7 @@ test('a client that waits for a refused write gets the refusal', async (context)
 });
 
 test('a statement error fails only its own write', async (context) => {
-  const { queue, failed, rows } = await queueApiServer(context, { batch: 3, timeoutMs: 60_000 });
+  const { queue, failures, rows } = await queueApiServer(context, { batch: 3, timeoutMs: 60_000 });
   await queue('["INSERT INTO t VALUES(1)"]');
   const bad = queue('["INSERT INTO t VALUES(1)","INSERT INTO t VALUES(2)"]', '&wait');
   const good = queue('["INSERT INTO t VALUES(3)"]', '&wait');
@@ -192,36 +195,36 @@ test('a statement error fails only its own write', async (context) => {
   assert.doesNotMatch(await good, /error/);
   assert.equal(await rows(), values('1,2,3'));
   assert.deepEqual(
-    failed.map(({ code, applied }) => [code, applied]),
+    failures.map(({ code, applied }) => [code, applied]),
     [['statement_failed', 'yes']],
   );
 });
 
 test('with queue.transaction each write is atomic, and others are not lost', async (context) => {
   const settings = { batch: 3, timeoutMs: 60_000, transaction: true };
-  const { queue, failed, rows } = await queueApiServer(context, settings);
+  const { queue, failures, rows } = await queueApiServer(context, settings);
   await queue('["INSERT INTO t VALUES(1)"]');
   const bad = queue('["INSERT INTO t VALUES(2)","INSERT INTO t VALUES(1)"]', '&wait');
   const good = queue('["INSERT INTO t VALUES(3)"]', '&wait');
   assert.match(await bad, /"error":"UNIQUE constraint failed: t.v"/);
   assert.doesNotMatch(await good, /error/);
   assert.equal(await rows(), values('1,3'));
-  assert.equal(failed[0]?.applied, 'no');
+  assert.equal(failures[0]?.applied, 'no');
 });
 
 test('a write with transaction is atomic regardless of its neighbours', async (context) => {
-  const { queue, rows, failed } = await queueApiServer(context, { timeoutMs: 60_000, batch: 4 });
+  const { queue, rows, failures } = await queueApiServer(context, { timeoutMs: 60_000, batch: 4 });
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)","INSERT INTO t VALUES(1)"]', '&transaction');
   await queue('["INSERT INTO t VALUES(3); INSERT INTO t VALUES(1)"]', '&transaction');
   const last = await queue('["INSERT INTO t VALUES(4)","INSERT INTO t VALUES(5)"]', '&wait');
-  assert.equal(last, `{"results":[],"sequence_number":${first + 3n}}`);
+  assert.equal(last, `{"results":[],"sequence_number":${firstSequence + 3n}}`);
   assert.equal(await rows(), values('1,4,5'));
   assert.deepEqual(
-    failed.map(({ sequence, applied }) => [sequence, applied]),
+    failures.map(({ sequence, applied }) => [sequence, applied]),
     [
-      [first + 1n, 'no'],
-      [first + 2n, 'no'],
+      [firstSequence + 1n, 'no'],
+      [firstSequence + 2n, 'no'],
     ],
   );
 });
@@ -229,10 +232,10 @@ test('a write with transaction is atomic regardless of its neighbours', async (c
 const lost: BackendRefusal = { ...refusal('leadership_lost'), applied: 'unknown' };
 
 test('a batch whose leader was lost is sent again, and applied once', async (context) => {
-  const { queue, backend, failed, rows } = await queueApiServer(context);
+  const { queue, backend, failures, rows } = await queueApiServer(context);
   backend.lostOutcomes.push(lost, lost);
   assert.doesNotMatch(await queue('["INSERT INTO t SELECT count(*) FROM t"]', '&wait'), /error/);
-  assert.deepEqual([await rows(), backend.lostOutcomes, failed], [values('0'), [], []]);
+  assert.deepEqual([await rows(), backend.lostOutcomes, failures], [values('0'), [], []]);
   const before = backend.calls.propose;
   backend.refuseProposals = lost;
   const written = queue('["INSERT INTO t VALUES(7)"]', '&wait');
@@ -243,7 +246,7 @@ test('a batch whose leader was lost is sent again, and applied once', async (con
 });
 
 test('a batch that may have been applied is neither split nor reported as unapplied', async (context) => {
-  const { queue, backend, failed, rows } = await queueApiServer(context, {
+  const { queue, backend, failures, rows } = await queueApiServer(context, {
     timeoutMs: 60_000,
     batch: 2,
   });
@@ -251,70 +254,70 @@ test('a batch that may have been applied is neither split nor reported as unappl
   await queue('["INSERT INTO t SELECT count(*) FROM t"]');
   await queue('["INSERT INTO t SELECT count(*) FROM t"]', '&wait');
   assert.deepEqual(
-    failed.map(({ applied }) => applied),
+    failures.map(({ applied }) => applied),
     ['unknown', 'unknown'],
   );
   assert.equal(await rows(), values('0,1'));
 });
 
 test('a refused write fails no others when the leader was lost before receiving the batch', async (context) => {
-  const { queue, backend, failed, rows } = await queueApiServer(context, {
+  const { queue, backend, failures, rows } = await queueApiServer(context, {
     timeoutMs: 60_000,
     batch: 2,
   });
-  backend.assumed = { role: 'follower', leader: { name: 'n2', apiUrl: '', peerAddress: '' } };
+  backend.viewOverrides = { role: 'follower', leader: { name: 'n2', apiUrl: '', peerAddress: '' } };
   backend.forward = (_request, done) => {
-    backend.assumed = {};
+    backend.viewOverrides = {};
     done(lost);
   };
   await queue('["ATTACH \'x\' AS y"]');
   assert.doesNotMatch(await queue('["INSERT INTO t VALUES(1)"]', '&wait'), /error/);
   assert.deepEqual(
-    failed.map(({ code, applied }) => [code, applied]),
+    failures.map(({ code, applied }) => [code, applied]),
     [['statement_refused', 'no']],
   );
   assert.equal(await rows(), values('1'));
 });
 
 test('a batch waits indefinitely for a leader, but retries in doubt are bounded', async (context) => {
-  let laterMs = 0;
-  const { queue, backend, failed, rows } = await queueApiServer(
+  let clockOffsetMs = 0;
+  const { queue, backend, failures, rows } = await queueApiServer(
     context,
     {},
-    () => performance.now() + laterMs,
+    () => performance.now() + clockOffsetMs,
   );
-  const tryLong = async (): Promise<void> => {
+  const waitForManyRetries = async (): Promise<void> => {
     const before = backend.calls.propose;
     await eventually('the batch is attempted', async () => {
-      laterMs += 4000;
-      return backend.calls.propose > before + 3 && laterMs > 100_000;
+      clockOffsetMs += 4000;
+      return backend.calls.propose > before + 3 && clockOffsetMs > 100_000;
     });
   };
   backend.refuseProposals = refusal('no_leader');
   await queue('["INSERT INTO t VALUES(1)"]');
-  await tryLong();
+  await waitForManyRetries();
   backend.refuseProposals = undefined;
   await eventually('the batch is written', async () => (await rows()) === values('1'));
-  assert.equal(failed.length, 0);
+  assert.equal(failures.length, 0);
   backend.refuseProposals = lost;
   await queue('["INSERT INTO t VALUES(2)"]');
-  const given = await eventually('the batch is abandoned', async () => {
-    laterMs += 4000;
-    return failed[0];
+  const failure = await eventually('the batch is abandoned', async () => {
+    clockOffsetMs += 4000;
+    return failures[0];
   });
-  assert.deepEqual([given.code, given.applied], ['leadership_lost', 'unknown']);
+  assert.deepEqual([failure.code, failure.applied], ['leadership_lost', 'unknown']);
 });
 
 test('without a leader a queued write is 503, unless noleader is set', async (context) => {
   const { send, backend, queue, rows } = await queueApiServer(context);
-  backend.assumed = { role: 'follower', leader: undefined };
+  backend.viewOverrides = { role: 'follower', leader: undefined };
   const body = '["INSERT INTO t VALUES(1)"]';
   const response = await send('POST', '/db/execute?queue&timeout=10ms', { user, body });
   assert.equal(response.status, 503);
   assert.match(response.text, /"error":"leader not found","code":"no_leader"/);
-  const taken = queue(body, '&noleader&wait');
-  backend.assumed = {};
-  assert.equal(await taken, `{"results":[],"sequence_number":${first}}`);
+  const queued = queue(body, '&noleader&wait');
+  backend.viewOverrides = {};
+  assert.equal(await queued, `{"results":[],"sequence_number":${firstSequence}}`);
   assert.equal(await rows(), values('1'));
 });
 
@@ -322,14 +325,17 @@ test('AZ-05 a follower’s batches hold one user each, and the leader decides wh
   const follower = await openTestApiServer(context, {
     apiServer: { queue: { ...queueDefaults, timeoutMs: 60_000, batch: 3 } },
   });
-  const weaker = testUsers.map((entry) =>
+  const restrictedUsers = testUsers.map((entry) =>
     entry.username === 'reader-writer' ? { ...entry, perms: ['query'] } : entry,
   );
-  const leading = await openTestApiServer(context, { authFile: JSON.stringify(weaker) });
+  const leaderServer = await openTestApiServer(context, {
+    authFile: JSON.stringify(restrictedUsers),
+  });
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
-  follower.backend.assumed = { role: 'follower', leader };
-  follower.backend.leaderApiServer = (bytes, done) => leading.apiServer.serveForwarded(bytes, done);
-  await leading.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(v)"]' });
+  follower.backend.viewOverrides = { role: 'follower', leader };
+  follower.backend.leaderApiServer = (bytes, done) =>
+    leaderServer.apiServer.serveForwarded(bytes, done);
+  await leaderServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(v)"]' });
   const queue = async (name: string, value: number, query = ''): Promise<number> => {
     const body = `["INSERT INTO t VALUES(${value})"]`;
     return (await follower.send('POST', `/db/execute?queue${query}`, { user: name, body })).status;
@@ -340,7 +346,7 @@ test('AZ-05 a follower’s batches hold one user each, and the leader decides wh
     queue('only-execute', 3, '&wait'),
   ]);
   assert.deepEqual([second, third], [403, 200]);
-  const rows = await leading.send('GET', '/db/query?q=SELECT+v+FROM+t', { user });
+  const rows = await leaderServer.send('GET', '/db/query?q=SELECT+v+FROM+t', { user });
   assert.match(rows.text, /"values":\[\[1\],\[3\]\]/);
 });
 
@@ -354,45 +360,45 @@ test('closing drains the queue and refuses new writes', async (context) => {
 });
 
 test('writes left after the grace period are reported as lost', async (context) => {
-  const { apiServer, queue, backend, failed } = await queueApiServer(context, { batch: 1 });
+  const { apiServer, queue, backend, failures } = await queueApiServer(context, { batch: 1 });
   backend.refusal = refusal('not_ready');
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
   await apiServer.close(20);
   assert.deepEqual(
-    failed.map(({ sequence, code }) => [sequence, code]),
+    failures.map(({ sequence, code }) => [sequence, code]),
     [
-      [first + 1n, 'shutting_down'],
-      [first, 'not_ready'],
+      [firstSequence + 1n, 'shutting_down'],
+      [firstSequence, 'not_ready'],
     ],
   );
 });
 
 test('a retried write that is refused after the grace period is reported as lost', async (context) => {
-  const { apiServer, queue, backend, failed } = await queueApiServer(context, { batch: 1 });
-  const tried: (() => void)[] = [];
-  backend.authorize = (_request, done) => tried.push(() => done(refusal('not_ready')));
+  const { apiServer, queue, backend, failures } = await queueApiServer(context, { batch: 1 });
+  const pendingRefusals: (() => void)[] = [];
+  backend.authorize = (_request, done) => pendingRefusals.push(() => done(refusal('not_ready')));
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
-  await eventually('the first write is attempted', async () => tried.length > 0);
+  await eventually('the first write is attempted', async () => pendingRefusals.length > 0);
   const closed = apiServer.close(20);
-  await eventually('the grace period has ended', async () => failed.length > 0);
-  tried[0]?.();
-  await eventually('the first write is abandoned', async () => failed.length > 1);
+  await eventually('the grace period has ended', async () => failures.length > 0);
+  pendingRefusals[0]?.();
+  await eventually('the first write is abandoned', async () => failures.length > 1);
   assert.deepEqual(
-    failed.map(({ sequence, code }) => [sequence, code]),
+    failures.map(({ sequence, code }) => [sequence, code]),
     [
-      [first + 1n, 'shutting_down'],
-      [first, 'not_ready'],
+      [firstSequence + 1n, 'shutting_down'],
+      [firstSequence, 'not_ready'],
     ],
   );
   await closed;
 });
 
 test('a text that failed halfway is not reported as unapplied', async (context) => {
-  const { queue, failed, rows } = await queueApiServer(context, { batch: 1 });
+  const { queue, failures, rows } = await queueApiServer(context, { batch: 1 });
   await queue('["INSERT INTO t VALUES(1); INSERT INTO t VALUES(1)"]', '&wait');
-  assert.deepEqual([await rows(), failed[0]?.applied], [values('1'), 'unknown']);
+  assert.deepEqual([await rows(), failures[0]?.applied], [values('1'), 'unknown']);
 });
 
 test('a transaction with an oversized result is not repeated', async (context) => {

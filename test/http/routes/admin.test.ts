@@ -7,7 +7,7 @@ import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
 
 const user = 'admin';
 
-const node = (name: string, more: Partial<ClusterNode> = {}): ClusterNode => ({
+const node = (name: string, extra: Partial<ClusterNode> = {}): ClusterNode => ({
   name,
   apiUrl: `https://${name}:4001`,
   peerAddress: `${name}:4002`,
@@ -17,7 +17,7 @@ const node = (name: string, more: Partial<ClusterNode> = {}): ClusterNode => ({
   leader: false,
   seconds: 0.0001,
   error: '',
-  ...more,
+  ...extra,
 });
 
 test('/nodes is a map by name, or a list with ver=2', async (context) => {
@@ -46,54 +46,54 @@ test('/leader without a leader is 503', async (context) => {
 
 test("/status has the API server's section after `store`", async (context) => {
   const { send, backend, port } = await openTestApiServer(context);
-  backend.statusPart = { os: {}, store: { raft: { state: 'Leader' }, b: 1, a: [1] }, build: {} };
-  const whole = jsonOf(await send('GET', '/status', { user })) as Record<string, unknown>;
-  assert.deepEqual(Object.keys(whole), ['os', 'store', 'http', 'build']);
-  const part = async (key: string): Promise<string> =>
+  backend.nodeStatus = { os: {}, store: { raft: { state: 'Leader' }, b: 1, a: [1] }, build: {} };
+  const status = jsonOf(await send('GET', '/status', { user })) as Record<string, unknown>;
+  assert.deepEqual(Object.keys(status), ['os', 'store', 'http', 'build']);
+  const statusAt = async (key: string): Promise<string> =>
     (await send('GET', `/status?key=${key}`, { user })).text;
-  assert.equal(await part('store.raft.state'), '"Leader"');
-  assert.equal(await part('store'), '{"a":[1],"b":1,"raft":{"state":"Leader"}}');
-  assert.equal(await part('store.raft.state.deeper'), '"Leader"');
-  assert.equal(await part('nope.nope'), '{}');
-  assert.equal(await part('constructor'), '{}');
-  assert.equal(await part('http.auth'), '"enabled"');
-  assert.equal(await part('http.bind_addr'), `"127.0.0.1:${port}"`);
-  assert.equal(await part('http&pretty'), await part('http'));
+  assert.equal(await statusAt('store.raft.state'), '"Leader"');
+  assert.equal(await statusAt('store'), '{"a":[1],"b":1,"raft":{"state":"Leader"}}');
+  assert.equal(await statusAt('store.raft.state.deeper'), '"Leader"');
+  assert.equal(await statusAt('nope.nope'), '{}');
+  assert.equal(await statusAt('constructor'), '{}');
+  assert.equal(await statusAt('http.auth'), '"enabled"');
+  assert.equal(await statusAt('http.bind_addr'), `"127.0.0.1:${port}"`);
+  assert.equal(await statusAt('http&pretty'), await statusAt('http'));
   assert.match((await send('GET', '/status?pretty', { user })).text, /^\{\n {4}"os": \{\},\n/);
 });
 
 test("/readyz shows rqlite's details only to authorized users", async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const ready = async (query = ''): Promise<readonly [number, string, string]> => {
-    const known = await send('GET', `/readyz${query}`, { user: 'only-ready' });
+    const response = await send('GET', `/readyz${query}`, { user: 'only-ready' });
     const anonymous = await send('GET', `/readyz${query}`);
-    assert.equal(anonymous.status, known.status);
-    assert.equal(known.headers['content-type'], 'text/plain; charset=utf-8');
-    return [known.status, known.text, anonymous.text];
+    assert.equal(anonymous.status, response.status);
+    assert.equal(response.headers['content-type'], 'text/plain; charset=utf-8');
+    return [response.status, response.text, anonymous.text];
   };
   const all = '[+]node ok\n[+]leader ok\n[+]store ok\n[+]db ok';
   assert.deepEqual(await ready(), [200, all, 'ready']);
   assert.deepEqual(await ready('?sync'), [200, all.replace('[+]db', '[+]sync ok\n[+]db'), 'ready']);
-  backend.assumed = { role: 'follower', leader: undefined };
+  backend.viewOverrides = { role: 'follower', leader: undefined };
   assert.deepEqual(await ready(), [503, '[+]node ok\n[+]leader does not exist', 'not ready']);
   assert.deepEqual(await ready('?noleader'), [200, '[+]node ok', 'ready']);
-  backend.assumed = { ready: false };
+  backend.viewOverrides = { ready: false };
   assert.deepEqual(await ready(), [
     503,
     '[+]node ok\n[+]leader ok\n[+]store not ready',
     'not ready',
   ]);
-  backend.assumed = { appliedIndex: -1 };
-  const behind = await send('GET', '/readyz?sync', { user: 'only-ready' });
-  assert.deepEqual([behind.status, behind.text.split('\n').at(-1)], [503, '[+]sync timeout']);
+  backend.viewOverrides = { appliedIndex: -1 };
+  const lagging = await send('GET', '/readyz?sync', { user: 'only-ready' });
+  assert.deepEqual([lagging.status, lagging.text.split('\n').at(-1)], [503, '[+]sync timeout']);
   const rounds = backend.calls.readIndex;
   assert.equal((await send('GET', '/readyz?sync')).text, 'ready');
   assert.equal(backend.calls.readIndex, rounds);
-  backend.assumed = {};
+  backend.viewOverrides = {};
   backend.refusal = { kind: 'refused', code: 'unreachable', message: 'not ok', applied: 'no' };
-  const unasked = await send('GET', '/readyz?sync', { user: 'only-ready' });
+  const syncFailure = await send('GET', '/readyz?sync', { user: 'only-ready' });
   assert.deepEqual(
-    [unasked.status, unasked.text.split('\n').at(-1)],
+    [syncFailure.status, syncFailure.text.split('\n').at(-1)],
     [503, '[+]sync failed (not ok)'],
   );
   backend.leaderSilenceMs = 5001;
@@ -137,15 +137,15 @@ test('every response has the security headers and a unique request id', async (c
     ['GET', '/%zz'],
   ] as const) {
     const { headers } = await send(method, path, { user });
-    const what = `${method} ${path}`;
-    assert.match(String(headers['strict-transport-security']), /^max-age=63072000/, what);
+    const label = `${method} ${path}`;
+    assert.match(String(headers['strict-transport-security']), /^max-age=63072000/, label);
     assert.equal(
       headers['content-security-policy'],
       "default-src 'none';frame-ancestors 'none'",
-      what,
+      label,
     );
-    assert.equal(headers['x-content-type-options'], 'nosniff', what);
-    assert.equal(headers['cache-control'], 'no-store', what);
+    assert.equal(headers['x-content-type-options'], 'nosniff', label);
+    assert.equal(headers['cache-control'], 'no-store', label);
     ids.add(String(headers['x-request-id']));
   }
   assert.equal(ids.size, 6);
@@ -196,18 +196,18 @@ test('POST /leader reports a failed transfer, and a follower names the leader', 
     message: 'cannot find peer',
     applied: 'no',
   };
-  const alone = await send('POST', '/leader?wait', { user });
-  assert.equal(alone.status, 503);
-  assert.match(alone.text, /"error":"stepdown: cannot find peer","code":"unreachable"/);
+  const refusal = await send('POST', '/leader?wait', { user });
+  assert.equal(refusal.status, 503);
+  assert.match(refusal.text, /"error":"stepdown: cannot find peer","code":"unreachable"/);
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
-  backend.assumed = { role: 'follower', leader };
+  backend.viewOverrides = { role: 'follower', leader };
   const follower = await send('POST', '/leader', { user });
   assert.equal(follower.status, 503);
   assert.match(follower.text, /ask https:\/\/127\.0\.0\.1:4003","code":"not_leader"/);
   const redirected = await send('POST', '/leader?redirect&wait', { user });
   assert.equal(redirected.status, 301);
   assert.equal(redirected.headers.location, 'https://127.0.0.1:4003/leader?redirect&wait');
-  backend.assumed = { role: 'follower', leader: undefined };
+  backend.viewOverrides = { role: 'follower', leader: undefined };
   assert.match((await send('POST', '/leader', { user })).text, /"code":"no_leader"/);
 });
 
@@ -230,10 +230,10 @@ test('/licenses lists every runtime package of the lock file', async (context) =
   const lock = JSON.parse(
     readFileSync(new URL('../../../package-lock.json', import.meta.url), 'utf8'),
   ) as LockFile;
-  const held = Object.entries(lock.packages).filter(
+  const runtimePackages = Object.entries(lock.packages).filter(
     ([path, { dev, devOptional }]) => path !== '' && dev !== true && devOptional !== true,
   );
-  const expected = held.map(([path, { license }]) => {
+  const expected = runtimePackages.map(([path, { license }]) => {
     const name = path.split('node_modules/').at(-1) ?? '';
     return `${name}: ${license}`;
   });
@@ -252,9 +252,9 @@ test('/status lists the allowed origins, if any', async (context) => {
 
 test('GET /consistency reports, and POST runs a check and requires an administrator', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  const known = await send('GET', '/consistency', { user: 'only-status' });
-  assert.equal(known.text, '{"leader":"n1"}');
-  assert.match(String(known.headers['content-type']), /^application\/json/);
+  const response = await send('GET', '/consistency', { user: 'only-status' });
+  assert.equal(response.text, '{"leader":"n1"}');
+  assert.match(String(response.headers['content-type']), /^application\/json/);
   assert.equal((await send('POST', '/consistency', { user: 'only-status' })).status, 403);
   await send('POST', '/consistency?timeout=3s', { user });
   assert.deepEqual(backend.consistencyRequests, [
@@ -262,7 +262,7 @@ test('GET /consistency reports, and POST runs a check and requires an administra
     { check: true, waitMs: 3000 },
   ]);
   const applied = 'no';
-  const message = 'no node leads';
+  const message = 'there is no leader';
   backend.consistency = () =>
     Promise.resolve({ kind: 'refused', code: 'no_leader', message, applied });
   assert.equal((await send('GET', '/consistency', { user })).status, 503);
@@ -306,21 +306,21 @@ test('DELETE /remove reports refusals, and a follower redirects on request', asy
     message: 'whether the change was made is not known',
     applied: 'unknown',
   };
-  const unsure = await send('DELETE', '/remove', { user, body });
-  assert.equal(unsure.status, 504);
-  assert.match(unsure.text, /"error":"remove: whether .*"code":"timeout".*"applied":"unknown"/);
-  const asked = backend.removed.length;
+  const timedOut = await send('DELETE', '/remove', { user, body });
+  assert.equal(timedOut.status, 504);
+  assert.match(timedOut.text, /"error":"remove: whether .*"code":"timeout".*"applied":"unknown"/);
+  const removalsBefore = backend.removed.length;
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
-  backend.assumed = { role: 'follower', leader };
-  const moved = await send('DELETE', '/remove?redirect', { user, body });
+  backend.viewOverrides = { role: 'follower', leader };
+  const redirected = await send('DELETE', '/remove?redirect', { user, body });
   assert.deepEqual(
-    [moved.status, moved.headers.location],
+    [redirected.status, redirected.headers.location],
     [301, 'https://127.0.0.1:4003/remove?redirect'],
   );
-  backend.assumed = { role: 'follower', leader: undefined };
-  const alone = await send('DELETE', '/remove?redirect', { user, body });
-  assert.match(alone.text, /"code":"no_leader"/);
-  assert.equal(backend.removed.length, asked);
+  backend.viewOverrides = { role: 'follower', leader: undefined };
+  const refusal = await send('DELETE', '/remove?redirect', { user, body });
+  assert.match(refusal.text, /"code":"no_leader"/);
+  assert.equal(backend.removed.length, removalsBefore);
 });
 
 test('POST /reap reports one checkpoint, and none when repeated', async (context) => {
@@ -335,7 +335,7 @@ test('POST /reap reports one checkpoint, and none when repeated', async (context
 test('CORS-07 a cross-site page cannot remove a member', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const headers = { Origin: 'https://evil.example' };
-  const sent = { user, headers, body: '{"id":"n3"}' };
-  assert.equal((await send('DELETE', '/remove', sent)).status, 403);
+  const options = { user, headers, body: '{"id":"n3"}' };
+  assert.equal((await send('DELETE', '/remove', options)).status, 403);
   assert.deepEqual(backend.removed, []);
 });

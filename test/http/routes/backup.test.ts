@@ -19,12 +19,12 @@ import {
   testPassword,
 } from '#test/http/test-api-server.ts';
 
-interface Fetched {
+interface Download {
   readonly status: number;
   readonly type: string | undefined;
   readonly bytes: Buffer;
   /** The connection broke before the end. */
-  readonly cut: boolean;
+  readonly isTruncated: boolean;
 }
 
 const optionsOf = (apiServer: TestApiServer, path: string): RequestOptions => ({
@@ -36,7 +36,7 @@ const optionsOf = (apiServer: TestApiServer, path: string): RequestOptions => ({
   headers: { Authorization: basic('only-backup', testPassword) },
 });
 
-const download = (apiServer: TestApiServer, path: string): Promise<Fetched> =>
+const download = (apiServer: TestApiServer, path: string): Promise<Download> =>
   new Promise((resolve, reject) => {
     const outgoing = httpsRequest(optionsOf(apiServer, path), (incoming) => {
       const chunks: Buffer[] = [];
@@ -45,7 +45,7 @@ const download = (apiServer: TestApiServer, path: string): Promise<Fetched> =>
       incoming.on('error', () => undefined);
       incoming.on('close', () => {
         const bytes = Buffer.concat(chunks);
-        resolve({ status, type: headers['content-type'], bytes, cut: !incoming.complete });
+        resolve({ status, type: headers['content-type'], bytes, isTruncated: !incoming.complete });
       });
     });
     outgoing.on('error', reject);
@@ -99,10 +99,10 @@ test('a backup is a valid SQLite database without internal tables', async (conte
 
 test('a backup can be compressed, a SQL dump, or limited to some tables', async (context) => {
   const apiServer = await openWithRows(context);
-  const packed = await download(apiServer, '/db/backup?compress');
-  assert.equal(packed.type, 'application/octet-stream');
+  const compressed = await download(apiServer, '/db/backup?compress');
+  assert.equal(compressed.type, 'application/octet-stream');
   assert.equal(
-    openDatabase(context, gunzipSync(packed.bytes)).pragma('integrity_check', { simple: true }),
+    openDatabase(context, gunzipSync(compressed.bytes)).pragma('integrity_check', { simple: true }),
     'ok',
   );
   const sql = await download(apiServer, '/db/backup?fmt=SQL&tables=%20T%20,,nope&compress');
@@ -115,35 +115,42 @@ test('a backup can be compressed, a SQL dump, or limited to some tables', async 
 
 test('a follower redirects on request, or catches up first unless noleader is given', async (context) => {
   const apiServer = await openWithRows(context);
-  apiServer.backend.assumed = {
+  apiServer.backend.viewOverrides = {
     role: 'follower',
     leader: { name: 'n2', apiUrl: 'https://127.0.0.1:4011', peerAddress: '127.0.0.1:4012' },
   };
-  const away = await apiServer.send('GET', '/db/backup?fmt=sql&redirect', { user: 'only-backup' });
-  assert.equal(away.status, 301);
-  assert.equal(away.headers.location, 'https://127.0.0.1:4011/db/backup?fmt=sql&redirect');
+  const response = await apiServer.send('GET', '/db/backup?fmt=sql&redirect', {
+    user: 'only-backup',
+  });
+  assert.equal(response.status, 301);
+  assert.equal(response.headers.location, 'https://127.0.0.1:4011/db/backup?fmt=sql&redirect');
   const before = apiServer.backend.calls.readIndex;
   assert.equal((await download(apiServer, '/db/backup?fmt=sql')).status, 200);
   assert.equal(apiServer.backend.calls.readIndex, before + 1);
   assert.equal((await download(apiServer, '/db/backup?fmt=sql&noleader')).status, 200);
   assert.equal(apiServer.backend.calls.readIndex, before + 1);
 
-  apiServer.backend.assumed = { role: 'follower', leader: undefined };
-  const lost = await apiServer.send('GET', '/db/backup?timeout=10ms', { user: 'only-backup' });
-  assert.equal(lost.status, 503);
-  assert.match(lost.text, /leader not found/);
+  apiServer.backend.viewOverrides = { role: 'follower', leader: undefined };
+  const noLeader = await apiServer.send('GET', '/db/backup?timeout=10ms', { user: 'only-backup' });
+  assert.equal(noLeader.status, 503);
+  assert.match(noLeader.text, /leader not found/);
   assert.equal((await download(apiServer, '/db/backup?noleader&fmt=sql')).status, 200);
 });
 
 test('a backup fails if the node cannot catch up with its leader in time', async (context) => {
   const apiServer = await openWithRows(context);
   apiServer.backend.readIndex = (_kind, _ms, done) =>
-    done({ kind: 'refused', code: 'unreachable', message: 'it is away', applied: 'no' });
-  const away = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
-  assert.equal(away.status, 503);
+    done({
+      kind: 'refused',
+      code: 'unreachable',
+      message: 'the leader is unreachable',
+      applied: 'no',
+    });
+  const response = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
+  assert.equal(response.status, 503);
   apiServer.backend.readIndex = (_kind, _ms, done) => done({ kind: 'index', index: 1e9 });
-  const late = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
-  assert.equal(late.status, 504);
+  const timedOut = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
+  assert.equal(timedOut.status, 504);
 });
 
 test('vacuum requires the file format, and too many backups are 429', async (context) => {
@@ -153,7 +160,7 @@ test('vacuum requires the file format, and too many backups are 429', async (con
     assert.equal(response.status, 400);
     assert.equal((jsonOf(response) as { error: string }).error, 'invalid backup format');
   }
-  apiServer.backend.backup = () => Promise.reject(new CodedError('queue_full', 'enough'));
+  apiServer.backend.backup = () => Promise.reject(new CodedError('queue_full', 'too many backups'));
   const full = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
   assert.equal(full.status, 429);
   assert.equal(full.headers['retry-after'], '1');
@@ -161,11 +168,15 @@ test('vacuum requires the file format, and too many backups are 429', async (con
 });
 
 /** A source of chunks that never ends by itself. */
-const endless = (): { readonly source: ByteSource; made: number; released: boolean } => {
-  const state = { made: 0, released: false };
+const createEndlessSource = (): {
+  readonly source: ByteSource;
+  chunkCount: number;
+  released: boolean;
+} => {
+  const state = { chunkCount: 0, released: false };
   async function* chunks(): AsyncGenerator<Buffer> {
     for (;;) {
-      state.made += 1;
+      state.chunkCount += 1;
       yield Buffer.alloc(1024 * 1024);
       await new Promise(setImmediate);
     }
@@ -178,7 +189,7 @@ const endless = (): { readonly source: ByteSource; made: number; released: boole
 
 test('DOS-30 a client that does not read holds only a few chunks, released on disconnect', async (context) => {
   const apiServer = await openTestApiServer(context);
-  const state = endless();
+  const state = createEndlessSource();
   apiServer.backend.backup = () => Promise.resolve(state.source);
   const outgoing = httpsRequest(optionsOf(apiServer, '/db/backup'));
   outgoing.on('error', () => undefined);
@@ -190,15 +201,15 @@ test('DOS-30 a client that does not read holds only a few chunks, released on di
       resolve(response);
     });
   });
-  let seen = -1;
+  let previousCount = -1;
   await eventually('the source is paused', async () => {
-    const rests = seen === state.made;
-    seen = state.made;
+    const isPaused = previousCount === state.chunkCount;
+    previousCount = state.chunkCount;
     await new Promise((resolve) => setTimeout(resolve, 100));
-    return rests;
+    return isPaused;
   });
   // Bounded by the socket buffers, not by the size of the database.
-  assert.ok(state.made < 24, `${state.made} MiB were produced`);
+  assert.ok(state.chunkCount < 24, `${state.chunkCount} MiB were produced`);
   assert.equal(state.released, false);
   incoming.destroy();
   outgoing.destroy();
@@ -212,7 +223,7 @@ test('a failure during a backup breaks the connection instead of truncating the 
     async function* chunks(): AsyncGenerator<Buffer> {
       yield Buffer.alloc(1024 * 1024);
       await new Promise(setImmediate);
-      throw new CodedError('storage_failed', 'the process that makes the backup ended');
+      throw new CodedError('storage_failed', 'the backup process exited');
     }
     apiServer.backend.backup = async () => ({
       bytes,
@@ -221,9 +232,9 @@ test('a failure during a backup breaks the connection instead of truncating the 
         released = true;
       },
     });
-    const { status, cut } = await download(apiServer, '/db/backup');
+    const { status, isTruncated } = await download(apiServer, '/db/backup');
     assert.equal(status, 200);
-    assert.equal(cut, true);
+    assert.equal(isTruncated, true);
     await eventually('the source is released', async () => released);
   }
   assert.equal(apiServer.faults.length, 2);
@@ -252,33 +263,35 @@ test('a client disconnect leaves no files', async (context) => {
 
 test("a partial dump restores its tables' counters and preserves those of other tables", async (context) => {
   const [from, to] = [await openTestApiServer(context), await openTestApiServer(context)];
-  const counted = (name: string, id: number): string =>
+  const tableWithCounter = (name: string, id: number): string =>
     JSON.stringify([
       `CREATE TABLE ${name}(id INTEGER PRIMARY KEY AUTOINCREMENT)`,
       `INSERT INTO ${name} VALUES (1), (${id})`,
       `DELETE FROM ${name} WHERE id > 1`,
     ]);
   const user = 'admin';
-  await from.send('POST', '/db/execute', { user, body: counted('a', 100) });
-  await from.send('POST', '/db/execute', { user, body: counted('b', 50) });
-  await to.send('POST', '/db/execute', { user, body: counted('b', 7) });
+  await from.send('POST', '/db/execute', { user, body: tableWithCounter('a', 100) });
+  await from.send('POST', '/db/execute', { user, body: tableWithCounter('b', 50) });
+  await to.send('POST', '/db/execute', { user, body: tableWithCounter('b', 7) });
   const { bytes } = await download(from, '/db/backup?fmt=sql&tables=a');
   assert.doesNotMatch((await to.send('POST', '/db/load', { user, body: bytes })).text, /error/);
   const counters = await to.send('GET', '/db/query?q=SELECT+*+FROM+sqlite_sequence+ORDER+BY+1', {
     user,
   });
   assert.match(counters.text, /"values":\[\["a",100\],\["b",7\]\]/);
-  const elsewhere = new Database(':memory:').exec(bytes.toString());
-  context.after(() => elsewhere.close());
-  assert.deepEqual(elsewhere.prepare('SELECT * FROM sqlite_sequence').raw().all(), [['a', 100]]);
+  const plainSqlite = new Database(':memory:').exec(bytes.toString());
+  context.after(() => plainSqlite.close());
+  assert.deepEqual(plainSqlite.prepare('SELECT * FROM sqlite_sequence').raw().all(), [['a', 100]]);
 });
 
 test('over HTTP/1.0 only backups of known length are sent', async (context) => {
   const { port, certificate } = await openTestApiServer(context);
   const statusOf = async (query: string): Promise<string> => {
     const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
-    const proof = basic('only-backup', testPassword);
-    socket.write(`GET /db/backup${query} HTTP/1.0\r\nHost: a\r\nAuthorization: ${proof}\r\n\r\n`);
+    const authorization = basic('only-backup', testPassword);
+    socket.write(
+      `GET /db/backup${query} HTTP/1.0\r\nHost: a\r\nAuthorization: ${authorization}\r\n\r\n`,
+    );
     return Buffer.concat(await socket.toArray()).toString('latin1', 9, 12);
   };
   assert.deepEqual(
@@ -289,8 +302,12 @@ test('over HTTP/1.0 only backups of known length are sent', async (context) => {
 
 test('a load with an Idempotency-Key is refused, because it cannot be deduplicated', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  const sent = { user: 'admin', body: 'CREATE TABLE t(a);', headers: { 'Idempotency-Key': 'k' } };
-  const { status, text } = await send('POST', '/db/load', sent);
+  const options = {
+    user: 'admin',
+    body: 'CREATE TABLE t(a);',
+    headers: { 'Idempotency-Key': 'k' },
+  };
+  const { status, text } = await send('POST', '/db/load', options);
   assert.deepEqual([status, backend.calls.propose], [400, 0]);
   assert.match(text, /Idempotency-Key.*"applied":"no"/);
 });

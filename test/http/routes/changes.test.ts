@@ -19,7 +19,7 @@ import {
 interface Stream {
   readonly status: () => number;
   readonly text: () => string;
-  readonly ended: () => boolean;
+  readonly isClosed: () => boolean;
   readonly close: () => void;
 }
 
@@ -31,7 +31,7 @@ const open = (
 ): Stream => {
   let status = 0;
   let text = '';
-  let ended = false;
+  let isClosed = false;
   const outgoing = httpsRequest(
     {
       host: '127.0.0.1',
@@ -49,7 +49,7 @@ const open = (
       incoming
         .on('error', () => undefined)
         .on('close', () => {
-          ended = true;
+          isClosed = true;
         });
     },
   );
@@ -58,7 +58,7 @@ const open = (
   return {
     status: () => status,
     text: () => text,
-    ended: () => ended,
+    isClosed: () => isClosed,
     close: () => outgoing.destroy(),
   };
 };
@@ -109,10 +109,10 @@ test('a stream delivers earlier and later changes, and can be resumed', async (t
       ],
     },
   );
-  const seen = { 'Last-Event-ID': String(first?.index) };
-  const again = open(t, apiServer, '/db/changes?from=1', { headers: seen });
-  await until(() => events(again).length === 1);
-  assert.deepEqual(events(again), events(stream).slice(1));
+  const lastEventId = { 'Last-Event-ID': String(first?.index) };
+  const reopened = open(t, apiServer, '/db/changes?from=1', { headers: lastEventId });
+  await until(() => events(reopened).length === 1);
+  assert.deepEqual(events(reopened), events(stream).slice(1));
   const fresh = open(t, apiServer, '/db/changes');
   await until(() => fresh.text().startsWith(': changes after entry'));
   await write(apiServer, 'DELETE FROM t');
@@ -131,13 +131,15 @@ test('AZ-01 a stream includes only the requested tables that its user may read',
   const apiServer = await openWithCapture(t, JSON.stringify([...testUsers, user]));
   await write(apiServer, 'CREATE TABLE open(a)', 'CREATE TABLE other(a)', 'CREATE TABLE secret(a)');
   const narrow = open(t, apiServer, '/db/changes?from=1', { user: 'narrow' });
-  const asked = open(t, apiServer, '/db/changes?from=1&tables=OTHER,%20secret', { user: 'narrow' });
+  const filtered = open(t, apiServer, '/db/changes?from=1&tables=OTHER,%20secret', {
+    user: 'narrow',
+  });
   const all = open(t, apiServer, '/db/changes?from=1');
   await write(apiServer, 'INSERT INTO secret VALUES (1)', 'INSERT INTO open VALUES (2)');
   await write(apiServer, 'INSERT INTO secret VALUES (3)');
   await write(apiServer, 'INSERT INTO other VALUES (4)');
   await until(() => all.text().includes('"a":4'));
-  await until(() => narrow.text().includes('"a":4') && asked.text().includes('"a":4'));
+  await until(() => narrow.text().includes('"a":4') && filtered.text().includes('"a":4'));
   assert.deepEqual(
     all
       .text()
@@ -146,7 +148,7 @@ test('AZ-01 a stream includes only the requested tables that its user may read',
     ['"a":1', '"a":2', '"a":3', '"a":4'],
   );
   assert.deepEqual(narrow.text().match(/"a":\d/g), ['"a":2', '"a":4']);
-  assert.deepEqual(asked.text().match(/"a":\d/g), ['"a":4']);
+  assert.deepEqual(filtered.text().match(/"a":\d/g), ['"a":4']);
   assert.ok(!narrow.text().includes('secret'));
 });
 
@@ -156,10 +158,10 @@ test('a stream is refused if capture is off or its start is no longer retained',
   assert.equal(refused.status, 404);
   assert.match(refused.text, /"code":"changes_off"/);
   const apiServer = await openWithCapture(t);
-  for (const seen of ['x', '-1', '1e3', '9'.repeat(16)]) {
-    const headers = { 'Last-Event-ID': seen };
+  for (const lastEventId of ['x', '-1', '1e3', '9'.repeat(16)]) {
+    const headers = { 'Last-Event-ID': lastEventId };
     const response = await apiServer.send('GET', '/db/changes', { user: 'only-changes', headers });
-    assert.equal(response.status, 400, seen);
+    assert.equal(response.status, 400, lastEventId);
   }
 });
 
@@ -172,10 +174,10 @@ test('ID-02 a stream ends when its user is removed, and all end with the API ser
     JSON.stringify(testUsers.filter(({ username }) => username !== 'only-changes')),
   );
   apiServer.apiServer.revokeAccess(apiServer.auth.reload());
-  await until(() => one.ended());
-  assert.ok(!other.ended());
+  await until(() => one.isClosed());
+  assert.ok(!other.isClosed());
   await apiServer.apiServer.close(60_000);
-  await until(() => other.ended());
+  await until(() => other.isClosed());
   assert.match(other.text(), /event: error\ndata: .*"code":"shutting_down"/);
 });
 
@@ -189,16 +191,16 @@ test('DOS-08 streams per user are limited, and closing one frees its slot', asyn
   await until(() => other.status() === 200);
   for (const stream of streams) stream.close();
   await eventually('a stream slot is free', async () => {
-    const again = open(t, apiServer, '/db/changes');
-    await until(() => again.status() !== 0);
-    if (again.status() === 200) return true;
-    again.close();
+    const reopened = open(t, apiServer, '/db/changes');
+    await until(() => reopened.status() !== 0);
+    if (reopened.status() === 200) return true;
+    reopened.close();
     return false;
   });
 });
 
-for (const end of ['its permissions are revoked', 'its token expires']) {
-  test(`a stream ends when ${end}`, async (t) => {
+for (const cause of ['its permissions are revoked', 'its token expires']) {
+  test(`a stream ends when ${cause}`, async (t) => {
     const { id, token, digest } = newToken(cryptoRandom);
     const tokens = [{ id, sha256: digest, expires: '2099-01-01T00:00:00Z' }];
     const fileOf = (...perms: readonly string[]): string =>
@@ -214,7 +216,7 @@ for (const end of ['its permissions are revoked', 'its token expires']) {
       headers: { Authorization: `Bearer ${token}` },
     });
     await until(() => stream.text().startsWith(': changes after entry'));
-    if (end === 'its token expires') wallMs = Date.UTC(2100, 0);
+    if (cause === 'its token expires') wallMs = Date.UTC(2100, 0);
     else {
       apiServer.writeAuthFile(fileOf('ready'));
       apiServer.apiServer.revokeAccess(apiServer.auth.reload());
@@ -222,21 +224,21 @@ for (const end of ['its permissions are revoked', 'its token expires']) {
     await write(apiServer, 'INSERT INTO t VALUES (1)');
     await until(() => events(stream).length > 0);
     assert.match(events(stream)[0] ?? '', /"code":"unauthenticated"/);
-    await until(stream.ended);
+    await until(stream.isClosed);
   });
 }
 
 test('a stream of an idle table sends keep-alives while others are busy, and ends with its client', async (t) => {
-  let laterMs = 0;
+  let clockOffsetMs = 0;
   const apiServer = await openTestApiServer(t, {
     captures: true,
-    apiServer: { nowMs: () => performance.now() + laterMs },
+    apiServer: { nowMs: () => performance.now() + clockOffsetMs },
   });
   // As if other tables were written all the time.
   apiServer.backend.whenApplied = (_index, _deadlineMs, done) => void setTimeout(done, 5, true);
   const stream = open(t, apiServer, '/db/changes?tables=quiet');
   await until(() => stream.status() === 200 && stream.text() !== '');
-  laterMs += 15_000;
+  clockOffsetMs += 15_000;
   await until(() => stream.text().includes(': nothing new'));
   apiServer.backend.changes = () => undefined;
   stream.close();

@@ -9,33 +9,36 @@ const json = { 'Content-Type': 'application/json' };
 test("write and read responses have rqlite's keys in rqlite's order", async (context) => {
   const { send } = await openTestApiServer(context);
   const user = 'admin';
-  const made = await send('POST', '/db/execute', {
+  const write = await send('POST', '/db/execute', {
     user,
     headers: json,
     body: '["CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT)", ["INSERT INTO t(name) VALUES(?)", "ada"]]',
   });
-  assert.equal(made.text, '{"results":[{},{"last_insert_id":1,"rows_affected":1}]}');
-  assert.equal(made.headers['content-type'], 'application/json; charset=utf-8');
-  assert.equal(made.headers['x-rqlite-served-by'], '127.0.0.1:4001');
+  assert.equal(write.text, '{"results":[{},{"last_insert_id":1,"rows_affected":1}]}');
+  assert.equal(write.headers['content-type'], 'application/json; charset=utf-8');
+  assert.equal(write.headers['x-rqlite-served-by'], '127.0.0.1:4001');
   const read = await send('GET', '/db/query?q=SELECT%20*%20FROM%20t', { user });
   assert.equal(
     read.text,
     '{"results":[{"columns":["id","name"],"types":["integer","text"],"values":[[1,"ada"]]}]}',
   );
-  const both = await send('POST', '/db/request?associative', {
+  const mixed = await send('POST', '/db/request?associative', {
     user,
     body: '[["INSERT INTO t(name) VALUES(?)","bob"],["SELECT * FROM t WHERE id=2"],["SELECT * FROM nope"]]',
   });
   assert.equal(
-    both.text,
+    mixed.text,
     '{"results":[{"last_insert_id":2,"rows_affected":1,"rows":null},{"types":{"id":"integer","name":"text"},"rows":[{"id":2,"name":"bob"}]},{"error":"no such table: nope"}]}',
   );
 });
 
 test('requests without valid credentials reach neither database nor route', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  for (const sent of [{}, { user: 'admin', password: 'wrong' }, { user: 'nobody' }]) {
-    const response = await send('POST', '/db/execute', { ...sent, body: '["CREATE TABLE t(a)"]' });
+  for (const options of [{}, { user: 'admin', password: 'wrong' }, { user: 'nobody' }]) {
+    const response = await send('POST', '/db/execute', {
+      ...options,
+      body: '["CREATE TABLE t(a)"]',
+    });
     assert.equal(response.status, 401);
     assert.equal(response.headers['www-authenticate'], 'Basic realm="rqlite"');
     assert.equal(response.headers['x-rqlite-version'], undefined);
@@ -84,8 +87,8 @@ test('an impossibly short db_timeout fails immediately without running anything'
   const { send, backend } = await openTestApiServer(context);
   const user = 'admin';
   for (const path of ['/db/execute', '/db/query', '/db/request']) {
-    const sent = { user, body: '["CREATE TABLE t(a)"]' };
-    const response = await send('POST', `${path}?db_timeout=1ns`, sent);
+    const options = { user, body: '["CREATE TABLE t(a)"]' };
+    const response = await send('POST', `${path}?db_timeout=1ns`, options);
     assert.equal(response.status, 200);
     assert.equal(response.text, '{"results":[],"error":"context deadline exceeded"}');
     assert.equal(response.headers['x-rqlite-served-by'], undefined);
@@ -97,18 +100,20 @@ test('an impossibly short db_timeout fails immediately without running anything'
 
 test('linearizable_timeout limits the wait for apply, not the leadership check', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  const asked: number[] = [];
+  const deadlines: number[] = [];
   const readIndex = backend.readIndex;
   backend.readIndex = (kind, deadlineMs, done) => {
-    asked.push(deadlineMs);
+    deadlines.push(deadlineMs);
     readIndex(kind, deadlineMs, done);
   };
   const path = '/db/query?q=SELECT+1&level=linearizable';
-  for (const bound of ['1ns', '5s']) {
-    const response = await send('GET', `${path}&linearizable_timeout=${bound}`, { user: 'admin' });
+  for (const timeout of ['1ns', '5s']) {
+    const response = await send('GET', `${path}&linearizable_timeout=${timeout}`, {
+      user: 'admin',
+    });
     assert.match(response.text, /"values":\[\[1\]\]/);
   }
-  assert.deepEqual(asked, [1000, 5000]);
+  assert.deepEqual(deadlines, [1000, 5000]);
 });
 
 test('a chunked body reserves only its actual size', async (context) => {
@@ -116,18 +121,18 @@ test('a chunked body reserves only its actual size', async (context) => {
     // Keep the requests waiting until there is a leader.
     apiServer: { bodyBytesMax: apiServerInFlightBytesMax / 4, nowMs: () => 0 },
   });
-  const sent = {
+  const options = {
     user: 'admin',
     headers: { 'Transfer-Encoding': 'chunked' },
     body: '["SELECT 1"]',
   };
-  assert.equal((await send('POST', '/db/query', sent)).status, 200);
-  backend.assumed = { role: 'follower', leader: undefined };
+  assert.equal((await send('POST', '/db/query', options)).status, 200);
+  backend.viewOverrides = { role: 'follower', leader: undefined };
   const responses: Promise<number>[] = [];
   let responded = 0;
   while (responses.length < 6) {
     responses.push(
-      send('POST', '/db/query', sent).then(({ status }) => {
+      send('POST', '/db/query', options).then(({ status }) => {
         responded += 1;
         return status;
       }),
@@ -136,6 +141,6 @@ test('a chunked body reserves only its actual size', async (context) => {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
-  backend.assumed = {};
+  backend.viewOverrides = {};
   assert.deepEqual(new Set(await Promise.all(responses)), new Set([200]));
 });

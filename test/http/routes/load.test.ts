@@ -210,15 +210,18 @@ test('a second concurrent file load is 429', async (t) => {
 test('a follower forwards loads to the leader, which checks its own auth file', async (t) => {
   const leader = await openTestApiServer(t);
   const follower = await openTestApiServer(t);
-  follower.backend.assumed = {
+  follower.backend.viewOverrides = {
     role: 'follower',
     leader: { name: 'n2', apiUrl: 'https://127.0.0.1:4011', peerAddress: '127.0.0.1:4012' },
   };
   follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
   const bytes = file(t, 'CREATE TABLE new(x); INSERT INTO new VALUES (zeroblob(700000))');
-  const away = await follower.send('POST', '/db/load?redirect', { user: 'only-load', body: bytes });
-  assert.equal(away.status, 301);
-  assert.equal(away.headers.location, 'https://127.0.0.1:4011/db/load?redirect');
+  const redirected = await follower.send('POST', '/db/load?redirect', {
+    user: 'only-load',
+    body: bytes,
+  });
+  assert.equal(redirected.status, 301);
+  assert.equal(redirected.headers.location, 'https://127.0.0.1:4011/db/load?redirect');
   const response = await load(follower, bytes);
   assert.equal(response.status, 200, response.text);
   assert.equal(response.headers['x-rqlite-served-by'], '127.0.0.1:4002');

@@ -58,7 +58,12 @@ test('an API server counts requests by route and status, errors by code, and req
   const { send, backend, apiServer } = await openTestApiServer(context);
   backend.apiServerSamples = () => [apiServer.samples(), apiServer.samples()];
   backend.readersKilled = 4;
-  backend.assumed = { role: 'follower', commitIndex: 12, appliedIndex: 9, leaderContactMs: 250 };
+  backend.viewOverrides = {
+    role: 'follower',
+    commitIndex: 12,
+    appliedIndex: 9,
+    leaderContactMs: 250,
+  };
   const user = 'admin';
   await send('GET', '/db/query?level=none&q=SELECT+1', { user });
   await send('GET', '/db/query?level=none&q=SELECT+1', { user });

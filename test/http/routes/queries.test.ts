@@ -7,7 +7,7 @@ import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-a
 
 const user = 'admin';
 
-interface Listed {
+interface ListedQuery {
   readonly id: string;
   readonly user: string;
   readonly state: string;
@@ -15,17 +15,17 @@ interface Listed {
   readonly statements: number;
 }
 
-const listQueries = async ({ send }: TestApiServer): Promise<readonly Listed[]> => {
+const listQueries = async ({ send }: TestApiServer): Promise<readonly ListedQuery[]> => {
   const response = await send('GET', '/queries', { user: 'only-status' });
   assert.equal(response.status, 200, response.text);
-  return (jsonOf(response) as { readonly queries: readonly Listed[] }).queries;
+  return (jsonOf(response) as { readonly queries: readonly ListedQuery[] }).queries;
 };
 
 /** Waits for the only running request to reach a state. */
-const listedAs = async (apiServer: TestApiServer, state: string): Promise<Listed> => {
+const waitForState = async (apiServer: TestApiServer, state: string): Promise<ListedQuery> => {
   for (;;) {
-    const [one] = await listQueries(apiServer);
-    if (one?.state === state) return one;
+    const [query] = await listQueries(apiServer);
+    if (query?.state === state) return query;
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 };
@@ -33,58 +33,60 @@ const listedAs = async (apiServer: TestApiServer, state: string): Promise<Listed
 const codeOf = (text: string): string => (JSON.parse(text) as { readonly code: string }).code;
 
 /** An API server whose reads complete when the test releases them. */
-const heldApiServer = async (
+const openWithPausedReads = async (
   context: TestContext,
 ): Promise<{ readonly apiServer: TestApiServer; readonly finishReads: () => void }> => {
   const apiServer = await openTestApiServer(context);
-  const held: ((reply: ReadReply) => void)[] = [];
-  apiServer.backend.read = (_request, done) => held.push(done);
+  const pendingReads: ((reply: ReadReply) => void)[] = [];
+  apiServer.backend.read = (_request, done) => pendingReads.push(done);
   const rows = { kind: 'rows', json: Buffer.from('{}'), error: '', schemaIndex: 0 } as const;
   return {
     apiServer,
     finishReads: () => {
-      for (const done of held.splice(0)) done({ ...rows, microseconds: 1 });
+      for (const done of pendingReads.splice(0)) done({ ...rows, microseconds: 1 });
     },
   };
 };
 
 test('a running read is listed by request id, and killing it returns a coded error', async (context) => {
-  const { apiServer, finishReads } = await heldApiServer(context);
+  const { apiServer, finishReads } = await openWithPausedReads(context);
   const read = apiServer.send('POST', '/db/query', {
     user: 'only-query',
     body: '[["SELECT ? + 12345, \'secret\'",1],"SELECT 2"]',
   });
-  const one = await listedAs(apiServer, 'reading');
-  const { user: whose, text, statements } = one;
-  assert.deepEqual([whose, text, statements], ['only-query', 'SELECT ? + ?, ?', 2]);
-  const ended = await apiServer.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
-  assert.equal(ended.status, 200, ended.text);
+  const query = await waitForState(apiServer, 'reading');
+  const { user: owner, text, statements } = query;
+  assert.deepEqual([owner, text, statements], ['only-query', 'SELECT ? + ?, ?', 2]);
+  const killResponse = await apiServer.send('DELETE', `/queries/${query.id}`, {
+    user: 'only-kill',
+  });
+  assert.equal(killResponse.status, 200, killResponse.text);
   const response = await read;
   assert.equal(response.status, 409);
   assert.equal(codeOf(response.text), 'killed');
-  assert.equal(response.headers['x-request-id'], one.id);
-  assert.deepEqual(apiServer.backend.cancelled, [one.id], 'the reader job was cancelled');
+  assert.equal(response.headers['x-request-id'], query.id);
+  assert.deepEqual(apiServer.backend.cancelled, [query.id], 'the reader job was cancelled');
   finishReads();
   assert.deepEqual(await listQueries(apiServer), []);
-  const again = await apiServer.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
+  const again = await apiServer.send('DELETE', `/queries/${query.id}`, { user: 'only-kill' });
   assert.equal(codeOf(again.text), 'not_found');
 });
 
 test('a write killed during authorization never reaches the log', async (context) => {
   const apiServer = await openTestApiServer(context);
-  let authorized: (() => void) | undefined;
+  let resumeAuthorization: (() => void) | undefined;
   const { authorize } = apiServer.backend;
   apiServer.backend.authorize = (request, done) => {
-    authorized = () => authorize(request, done);
+    resumeAuthorization = () => authorize(request, done);
   };
   const write = apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  const { id } = await listedAs(apiServer, 'authorizing');
+  const { id } = await waitForState(apiServer, 'authorizing');
   assert.equal((await apiServer.send('DELETE', `/queries/${id}`, { user })).status, 200);
   const response = await write;
   assert.equal(response.status, 409);
   assert.match(response.text, /"code":"killed".*"applied":"no"/);
   apiServer.backend.authorize = authorize;
-  authorized?.();
+  resumeAuthorization?.();
   const tables = await apiServer.send('GET', '/db/query?q=SELECT+count(*)+FROM+sqlite_schema', {
     user,
   });
@@ -94,34 +96,38 @@ test('a write killed during authorization never reaches the log', async (context
 
 test('the API server refuses to kill a proposed write', async (context) => {
   const apiServer = await openTestApiServer(context);
-  let proposed: (() => void) | undefined;
+  let resumeProposal: (() => void) | undefined;
   const { propose } = apiServer.backend;
   apiServer.backend.propose = (proposal, done) => {
-    proposed = () => propose(proposal, done);
+    resumeProposal = () => propose(proposal, done);
   };
   const write = apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  const { id } = await listedAs(apiServer, 'proposed');
+  const { id } = await waitForState(apiServer, 'proposed');
   const refused = await apiServer.send('DELETE', `/queries/${id}`, { user });
   assert.equal(refused.status, 409);
   assert.match(refused.text, /"code":"not_killable".*"applied":"no"/);
-  proposed?.();
+  resumeProposal?.();
   assert.equal((await write).text, '{"results":[{}]}');
 });
 
 test('a forwarded request is listed on both nodes under one id, and killed on the leader', async (context) => {
   const follower = await openTestApiServer(context);
-  const leading = await openTestApiServer(context);
+  const leaderServer = await openTestApiServer(context);
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
-  follower.backend.assumed = { role: 'follower', leader };
-  follower.backend.leaderApiServer = (bytes, done) => leading.apiServer.serveForwarded(bytes, done);
-  leading.backend.read = () => {};
+  follower.backend.viewOverrides = { role: 'follower', leader };
+  follower.backend.leaderApiServer = (bytes, done) =>
+    leaderServer.apiServer.serveForwarded(bytes, done);
+  leaderServer.backend.read = () => {};
   const read = follower.send('GET', '/db/query?q=SELECT+1', { user });
-  const here = await listedAs(follower, 'forwarded');
-  const there = await listedAs(leading, 'reading');
-  assert.equal(here.id, there.id);
-  const refused = await follower.send('DELETE', `/queries/${here.id}`, { user });
+  const onFollower = await waitForState(follower, 'forwarded');
+  const onLeader = await waitForState(leaderServer, 'reading');
+  assert.equal(onFollower.id, onLeader.id);
+  const refused = await follower.send('DELETE', `/queries/${onFollower.id}`, { user });
   assert.equal(codeOf(refused.text), 'not_killable');
-  assert.equal((await leading.send('DELETE', `/queries/${here.id}`, { user })).status, 200);
+  assert.equal(
+    (await leaderServer.send('DELETE', `/queries/${onFollower.id}`, { user })).status,
+    200,
+  );
   const response = await read;
   assert.equal(response.status, 409);
   assert.equal(codeOf(response.text), 'killed');
@@ -133,7 +139,9 @@ test('AUD-01 a kill is audited beforehand, with request id and user', async (con
   await apiServer.send('DELETE', '/queries/one-7', { user: 'only-status' });
   const lines = apiServer.audited
     .filter(({ event }) => event !== 'login')
-    .map(({ event, user: who, action, code = '' }) => `${event} ${who} ${action} ${code}`.trim());
+    .map(({ event, user: actor, action, code = '' }) =>
+      `${event} ${actor} ${action} ${code}`.trim(),
+    );
   assert.deepEqual(lines, [
     'administration only-kill DELETE /queries/one-7',
     'administered only-kill DELETE /queries/one-7 not_found',
@@ -155,7 +163,7 @@ test('LEAK-01 only slow requests are logged, with their values redacted', async 
   const slow: SlowRequest[] = [];
   let now = 0;
   const apiServer = await openTestApiServer(context, {
-    apiServer: { nowMs: () => now, slowMs: 1000, onSlow: (one) => slow.push(one) },
+    apiServer: { nowMs: () => now, slowMs: 1000, onSlow: (query) => slow.push(query) },
   });
   const { read } = apiServer.backend;
   await apiServer.send('POST', '/db/query', { user, body: '[["SELECT ?","swordfish"]]' });
@@ -181,16 +189,16 @@ test('LEAK-01 only slow requests are logged, with their values redacted', async 
 });
 
 test('listed SQL is truncated and has no values, comments or control characters', () => {
-  const shown = (text: string): string => redactSql(text, false);
+  const redact = (text: string): string => redactSql(text, false);
   assert.equal(
-    shown("INSERT INTO t1(a, \"b 2\") VALUES('it''s', 1.5e-3,-7, x'ab', ?1, :p2)"),
+    redact("INSERT INTO t1(a, \"b 2\") VALUES('it''s', 1.5e-3,-7, x'ab', ?1, :p2)"),
     'INSERT INTO t1(a, "b 2") VALUES(?, ?,-?, ?, ?1, :p2)',
   );
-  assert.equal(shown("SELECT 1 -- 'password'\n, /* hidden */ a\u001b[31m"), 'SELECT ? , a [31m');
-  assert.equal(shown("SELECT 'unterminated secret"), 'SELECT ?');
-  assert.equal(shown('SELECT .5, 0xff, [1 name], `2`'), 'SELECT ?, ?, [1 name], `2`');
+  assert.equal(redact("SELECT 1 -- 'password'\n, /* hidden */ a\u001b[31m"), 'SELECT ? , a [31m');
+  assert.equal(redact("SELECT 'unterminated secret"), 'SELECT ?');
+  assert.equal(redact('SELECT .5, 0xff, [1 name], `2`'), 'SELECT ?, ?, [1 name], `2`');
   assert.equal(redactSql('SELECT "secret", a', true), 'SELECT ?, a');
-  assert.equal(shown('x'.repeat(300)), `${'x'.repeat(200)}…`);
-  assert.equal(shown(`SELECT '${'s'.repeat(5000)}', 'behind'`), 'SELECT ?…');
-  assert.equal(shown(''), '');
+  assert.equal(redact('x'.repeat(300)), `${'x'.repeat(200)}…`);
+  assert.equal(redact(`SELECT '${'s'.repeat(5000)}', 'behind'`), 'SELECT ?…');
+  assert.equal(redact(''), '');
 });

@@ -8,7 +8,7 @@ import { hashPassword } from '#auth/hash-password.ts';
 import { credentialsOf, openTls } from '#test/http/raw-client.ts';
 import {
   openTestApiServer,
-  type Sent,
+  type SendOptions,
   type TestApiServer,
   type TestResponse,
   testPassword,
@@ -17,30 +17,36 @@ import {
 const user = 'admin';
 const json = { 'Content-Type': 'application/json' };
 
-interface Steps extends TestApiServer {
-  readonly open: (as?: string) => Promise<string>;
-  readonly run: (id: string, body: unknown, query?: string, as?: string) => Promise<TestResponse>;
-  readonly commit: (id: string, sent?: Sent) => Promise<TestResponse>;
+interface TransactionClient extends TestApiServer {
+  readonly open: (asUser?: string) => Promise<string>;
+  readonly run: (
+    id: string,
+    body: unknown,
+    query?: string,
+    asUser?: string,
+  ) => Promise<TestResponse>;
+  readonly commit: (id: string, options?: SendOptions) => Promise<TestResponse>;
   readonly execute: (...statements: readonly unknown[]) => Promise<TestResponse>;
   readonly rows: (text: string) => Promise<string>;
 }
 
-const stepsOf = (apiServer: TestApiServer): Steps => {
+const createClient = (apiServer: TestApiServer): TransactionClient => {
   const { send } = apiServer;
   return {
     ...apiServer,
-    open: async (as = user) => {
-      const response = await send('POST', '/db/transaction', { user: as });
+    open: async (asUser = user) => {
+      const response = await send('POST', '/db/transaction', { user: asUser });
       assert.equal(response.status, 200, response.text);
       return (JSON.parse(response.text) as { readonly id: string }).id;
     },
-    run: (id, body, query = '', as = user) =>
+    run: (id, body, query = '', asUser = user) =>
       send('POST', `/db/transaction/${id}${query}`, {
-        user: as,
+        user: asUser,
         body: JSON.stringify(body),
         headers: json,
       }),
-    commit: (id, sent = {}) => send('POST', `/db/transaction/${id}/commit`, { user, ...sent }),
+    commit: (id, options = {}) =>
+      send('POST', `/db/transaction/${id}/commit`, { user, ...options }),
     execute: (...statements) =>
       send('POST', '/db/execute', { user, body: JSON.stringify(statements), headers: json }),
     rows: async (text) => {
@@ -50,11 +56,11 @@ const stepsOf = (apiServer: TestApiServer): Steps => {
   };
 };
 
-const openWithTable = async (context: TestContext): Promise<Steps> => {
-  const steps = stepsOf(await openTestApiServer(context));
-  await steps.execute('CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)');
-  await steps.execute("INSERT INTO t(v) VALUES('first')");
-  return steps;
+const openWithTable = async (context: TestContext): Promise<TransactionClient> => {
+  const client = createClient(await openTestApiServer(context));
+  await client.execute('CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)');
+  await client.execute("INSERT INTO t(v) VALUES('first')");
+  return client;
 };
 
 const assertEnded = (response: TestResponse, code: string): void => {
@@ -67,9 +73,9 @@ test('a transaction sees its own writes, and others see them after the commit', 
   const id = await open();
   const inserted = await run(id, [['INSERT INTO t(v) VALUES(?)', 'mine']]);
   assert.equal(inserted.text, '{"results":[{"last_insert_id":2,"rows_affected":1}]}');
-  const seen = await run(id, ['SELECT v FROM t ORDER BY id', 'UPDATE t SET v = v RETURNING id']);
+  const read = await run(id, ['SELECT v FROM t ORDER BY id', 'UPDATE t SET v = v RETURNING id']);
   assert.equal(
-    seen.text,
+    read.text,
     '{"results":[{"columns":["v"],"types":["text"],"values":[["first"],["mine"]]},{"columns":["id"],"types":["integer"],"values":[[1],[2]]}]}',
   );
   assert.equal(await rows('SELECT count(*) FROM t'), '[[1]]');
@@ -186,7 +192,7 @@ test('another user can neither use nor end a transaction', async (context) => {
     { username: 'ada', password, perms: ['all'] },
     { username: 'eve', password, perms: ['all'] },
   ]);
-  const apiServer = stepsOf(await openTestApiServer(context, { authFile }));
+  const apiServer = createClient(await openTestApiServer(context, { authFile }));
   const { send, open, run, commit } = apiServer;
   await send('POST', '/db/execute', { user: 'ada', body: '["CREATE TABLE t(v)"]', headers: json });
   const id = await open('ada');
@@ -230,7 +236,7 @@ test('AZ-01 table rules apply inside a transaction', async (context) => {
     { username: user, password, perms: ['all'] },
     { username: 'clerk', password, perms, tables: { read: ['t', 'log'], write: ['log'] } },
   ]);
-  const { open, run, execute } = stepsOf(await openTestApiServer(context, { authFile }));
+  const { open, run, execute } = createClient(await openTestApiServer(context, { authFile }));
   await execute('CREATE TABLE t(v)', 'CREATE TABLE log(v)', 'CREATE TABLE secret(v)');
   const id = await open('clerk');
   const asClerk = (text: string): Promise<TestResponse> => run(id, [text], '', 'clerk');
@@ -301,8 +307,8 @@ test('a view from an earlier step gives no access to internal tables', async (co
 });
 
 test('a deferred constraint failure is reported at commit, and nothing is applied', async (context) => {
-  const steps = stepsOf(await openTestApiServer(context, { foreignKeys: true }));
-  const { open, run, commit, execute, rows } = steps;
+  const client = createClient(await openTestApiServer(context, { foreignKeys: true }));
+  const { open, run, commit, execute, rows } = client;
   await execute(
     'CREATE TABLE p(id INTEGER PRIMARY KEY)',
     'CREATE TABLE c(p REFERENCES p(id) DEFERRABLE INITIALLY DEFERRED)',
@@ -334,8 +340,8 @@ test('all result formats work in a transaction', async (context) => {
 
 test('a follower forwards every step to the leader and relays its errors', async (context) => {
   const leader = await openWithTable(context);
-  const follower = stepsOf(await openTestApiServer(context));
-  follower.backend.assumed = { role: 'follower' };
+  const follower = createClient(await openTestApiServer(context));
+  follower.backend.viewOverrides = { role: 'follower' };
   follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
   const { open, run, commit, backend } = follower;
   const id = await open();

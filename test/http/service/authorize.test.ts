@@ -10,7 +10,7 @@ import {
   type RequestToAuthorize,
 } from '#http/service/authorize.ts';
 import { LocalBackend } from '#test/http/local-backend.ts';
-import { openTestApiServer, proposedTo } from '#test/http/test-api-server.ts';
+import { openTestApiServer, recordProposals } from '#test/http/test-api-server.ts';
 
 const openBackend = (context: TestContext): LocalBackend => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-authorize-'));
@@ -33,7 +33,7 @@ const requestOf = (...ordered: readonly string[]): RequestToAuthorize => {
   return { user: 'ada', tables: undefined, requestId: 'r', texts, statements };
 };
 
-const authorized = async (authorizer: RequestAuthorizer, request: RequestToAuthorize) => {
+const authorize = async (authorizer: RequestAuthorizer, request: RequestToAuthorize) => {
   const decision = await new Promise<RequestAuthorization>((resolve) =>
     authorizer.authorize(request, resolve),
   );
@@ -42,7 +42,7 @@ const authorized = async (authorizer: RequestAuthorizer, request: RequestToAutho
 
 test('a text that cannot be prepared is logged only as a placeholder', async (context) => {
   const authorizer = new RequestAuthorizer(openBackend(context), () => {});
-  const { texts, hasPrepareError: faulty } = await authorized(
+  const { texts, hasPrepareError: faulty } = await authorize(
     authorizer,
     requestOf('SELECT 1', 'SELECT * FROM nope'),
   );
@@ -53,7 +53,7 @@ test('a text that cannot be prepared is logged only as a placeholder', async (co
 
 test('a text that fails to prepare during authorization is not run even if it is valid at apply', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  const commands = proposedTo(backend);
+  const commands = recordProposals(backend);
   const body = '["INSERT INTO later VALUES(1)"]';
   const response = await send('POST', '/db/execute', { user: 'admin', body });
   assert.equal(response.text, '{"results":[{"error":"no such table: later"}]}');
@@ -66,7 +66,7 @@ test('a text used before and after a schema change is authorized at each positio
   const backend = openBackend(context);
   const authorizer = new RequestAuthorizer(backend, () => {});
   const insert = 'INSERT INTO t VALUES(1)';
-  const { texts, statements, access } = await authorized(
+  const { texts, statements, access } = await authorize(
     authorizer,
     requestOf(insert, 'CREATE TABLE t(a)', insert),
   );
@@ -94,8 +94,8 @@ test('a trigger created in the request is not hidden by a cached result', async 
 test('results that depend on the DDL of a request are not cached', async (context) => {
   const backend = openBackend(context);
   const authorizer = new RequestAuthorizer(backend, () => {});
-  await authorized(authorizer, requestOf('CREATE TABLE t(a)', 'SELECT a FROM t'));
-  const { hasPrepareError: faulty } = await authorized(authorizer, requestOf('SELECT a FROM t'));
+  await authorize(authorizer, requestOf('CREATE TABLE t(a)', 'SELECT a FROM t'));
+  const { hasPrepareError: faulty } = await authorize(authorizer, requestOf('SELECT a FROM t'));
   assert.equal(faulty, true);
 });
 
@@ -108,9 +108,9 @@ test('a positional value after named ones is bound at its position', async (cont
   await write(
     `[["${insert}", {"y": 1}, 2, 3, {"x": 4}], ["${insert}", 5, {"x": 6, "y": 7}, 8, 9]]`,
   );
-  const found = await send('POST', '/db/query', { user: 'admin', body: '["SELECT * FROM t"]' });
+  const rows = await send('POST', '/db/query', { user: 'admin', body: '["SELECT * FROM t"]' });
   // As in rqlite's driver, named parameters count when positional ones are numbered.
-  assert.match(found.text, /"values":\[\[null,4,3,1\],\[5,6,null,7\]\]/);
+  assert.match(rows.text, /"values":\[\[null,4,3,1\],\[5,6,null,7\]\]/);
   const short = await write(`[["${insert}", {"x": 1}, 2]]`);
   assert.match(short, /not enough args to execute query: want 4 got 2/);
 });
@@ -139,27 +139,27 @@ test('a result is cached for its schema and its options only', async (context) =
   const backend = openBackend(context);
   const authorizer = new RequestAuthorizer(backend, () => {});
   const lenient = { ...requestOf('BEGIN', 'SELECT "text"', 'COMMIT'), doubleQuotedStrings: true };
-  await authorized(authorizer, lenient);
-  assert.equal((await authorized(authorizer, lenient)).hasPrepareError, false);
+  await authorize(authorizer, lenient);
+  assert.equal((await authorize(authorizer, lenient)).hasPrepareError, false);
   assert.equal(backend.calls.authorize, 1);
   assert.equal(
-    (await authorized(authorizer, { ...lenient, doubleQuotedStrings: false })).hasPrepareError,
+    (await authorize(authorizer, { ...lenient, doubleQuotedStrings: false })).hasPrepareError,
     true,
   );
   // The reader still has the older schema, so its results are not kept either.
   authorizer.advance(100);
-  await authorized(authorizer, lenient);
-  await authorized(authorizer, lenient);
+  await authorize(authorizer, lenient);
+  await authorize(authorizer, lenient);
   assert.equal(backend.calls.authorize, 4);
 });
 
 test('a step of a held transaction sees its earlier DDL, and bypasses the cache', async (context) => {
   const authorizer = new RequestAuthorizer(openBackend(context), () => {});
   const request = requestOf('SELECT a FROM t');
-  assert.equal((await authorized(authorizer, request)).hasPrepareError, true);
+  assert.equal((await authorize(authorizer, request)).hasPrepareError, true);
   assert.equal(
-    (await authorized(authorizer, { ...request, prefix: ['CREATE TABLE t(a)'] })).hasPrepareError,
+    (await authorize(authorizer, { ...request, prefix: ['CREATE TABLE t(a)'] })).hasPrepareError,
     false,
   );
-  assert.equal((await authorized(authorizer, request)).hasPrepareError, true);
+  assert.equal((await authorize(authorizer, request)).hasPrepareError, true);
 });

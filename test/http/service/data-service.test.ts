@@ -12,53 +12,57 @@ import {
 
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
 const user = 'admin';
-const one = '/db/query?q=SELECT+1';
+const selectOne = '/db/query?q=SELECT+1';
 const oneResult = '{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}';
 
 /** A slow clock, so that a request waits half a minute for a leader. */
 const slowClock = { nowMs: (): number => performance.now() / 10 };
 
 /** A follower, and the API server of its leader, which has users of its own. */
-const pair = async (
+const openFollowerAndLeader = async (
   context: TestContext,
   leaderUsers: readonly object[] = testUsers,
   apiServer: Partial<ApiServerOptions> = {},
 ): Promise<{ readonly follower: TestApiServer; readonly leading: TestApiServer }> => {
   const follower = await openTestApiServer(context, { apiServer });
-  const leading = await openTestApiServer(context, {
+  const leaderServer = await openTestApiServer(context, {
     authFile: JSON.stringify(leaderUsers),
     apiServer: { peerAddress: leader.peerAddress },
   });
-  follower.backend.assumed = { role: 'follower', leader, leaderContactMs: 15 };
-  follower.backend.leaderApiServer = (bytes, done) => leading.apiServer.serveForwarded(bytes, done);
-  return { follower, leading };
+  follower.backend.viewOverrides = { role: 'follower', leader, leaderContactMs: 15 };
+  follower.backend.leaderApiServer = (bytes, done) =>
+    leaderServer.apiServer.serveForwarded(bytes, done);
+  return { follower, leading: leaderServer };
 };
 
 const codeOf = (text: string): string => (JSON.parse(text) as { code: string }).code;
 
 test('a write sent to a follower runs on the leader, which the response names', async (context) => {
-  const { follower, leading } = await pair(context);
-  const made = await follower.send('POST', '/db/execute?raft_index', {
+  const { follower, leading: leaderServer } = await openFollowerAndLeader(context);
+  const write = await follower.send('POST', '/db/execute?raft_index', {
     user,
     body: '["CREATE TABLE t(a)",["INSERT INTO t VALUES(?)",9007199254740993]]',
   });
-  assert.equal(made.text, '{"results":[{},{"last_insert_id":1,"rows_affected":1}],"raft_index":1}');
-  assert.equal(made.headers['x-rqlite-served-by'], leader.peerAddress);
+  assert.equal(
+    write.text,
+    '{"results":[{},{"last_insert_id":1,"rows_affected":1}],"raft_index":1}',
+  );
+  assert.equal(write.headers['x-rqlite-served-by'], leader.peerAddress);
   const read = await follower.send('GET', '/db/query?pretty&q=SELECT+a+FROM+t', { user });
   assert.match(read.text, /9007199254740993/);
   assert.equal(read.headers['x-rqlite-served-by'], leader.peerAddress);
   assert.equal(follower.backend.calls.propose + follower.backend.calls.read, 0);
-  assert.equal(leading.backend.calls.propose, 1);
+  assert.equal(leaderServer.backend.calls.propose, 1);
 });
 
 test('a write with an unordered LIMIT succeeds with a warning, also when forwarded', async (context) => {
-  const { follower, leading } = await pair(context);
+  const { follower, leading: leaderServer } = await openFollowerAndLeader(context);
   const unordered = 'INSERT INTO t SELECT a FROM t LIMIT 1';
-  await leading.send('POST', '/db/execute', {
+  await leaderServer.send('POST', '/db/execute', {
     user,
     body: '["CREATE TABLE t(a)","INSERT INTO t VALUES(1)"]',
   });
-  for (const apiServer of [leading, follower]) {
+  for (const apiServer of [leaderServer, follower]) {
     for (const path of ['/db/execute', '/db/request']) {
       const warned = await apiServer.send('POST', path, {
         user,
@@ -79,57 +83,57 @@ test('a write with an unordered LIMIT succeeds with a warning, also when forward
 });
 
 test('AZ-05 FRM-11 the leader authorizes a forwarded user with its own auth file', async (context) => {
-  const weaker = testUsers.map((entry) =>
+  const restrictedUsers = testUsers.map((entry) =>
     entry.username === 'reader-writer' ? { ...entry, perms: ['query'] } : entry,
   );
-  const { follower, leading } = await pair(context, weaker);
-  const sent = { user: 'reader-writer', body: '["CREATE TABLE t(a)"]' };
+  const { follower, leading: leaderServer } = await openFollowerAndLeader(context, restrictedUsers);
+  const options = { user: 'reader-writer', body: '["CREATE TABLE t(a)"]' };
   for (const path of ['/db/execute', '/db/request']) {
-    const response = await follower.send('POST', path, sent);
+    const response = await follower.send('POST', path, options);
     assert.equal(response.status, 403);
     assert.deepEqual(codeOf(response.text), 'permission_denied');
     const { requestId, applied } = jsonOf(response) as { requestId: string; applied: string };
     assert.equal(requestId, response.headers['x-request-id']);
     assert.equal(applied, 'no');
   }
-  assert.equal(leading.backend.calls.propose, 0);
-  const read = await follower.send('GET', one, { user: 'reader-writer' });
+  assert.equal(leaderServer.backend.calls.propose, 0);
+  const read = await follower.send('GET', selectOne, { user: 'reader-writer' });
   assert.equal(read.text, oneResult);
 });
 
 test('AZ-05 a forwarded user that is unknown to the leader is denied', async (context) => {
-  const { follower } = await pair(
+  const { follower } = await openFollowerAndLeader(
     context,
     testUsers.filter(({ username }) => username !== 'reader-writer'),
   );
-  const response = await follower.send('GET', one, { user: 'reader-writer' });
+  const response = await follower.send('GET', selectOne, { user: 'reader-writer' });
   assert.equal(response.status, 403);
 });
 
 test('a forwarded request that reaches a non-leader is not forwarded again', async (context) => {
-  const { follower, leading } = await pair(context);
-  leading.backend.assumed = { role: 'follower', leader };
+  const { follower, leading: leaderServer } = await openFollowerAndLeader(context);
+  leaderServer.backend.viewOverrides = { role: 'follower', leader };
   const response = await follower.send('POST', '/db/execute', {
     user,
     body: '["CREATE TABLE t(a)"]',
   });
   assert.equal(response.status, 503);
   assert.equal(codeOf(response.text), 'not_leader');
-  assert.equal(leading.backend.calls.forward, 0);
+  assert.equal(leaderServer.backend.calls.forward, 0);
 });
 
 test('a malformed forwarded request gets an error reply', async (context) => {
-  const { leading } = await pair(context);
+  const { leading: leaderServer } = await openFollowerAndLeader(context);
   for (const bytes of [Buffer.alloc(0), Buffer.from('nonsense'), Buffer.alloc(100, 0xff)]) {
     const reply = await new Promise<Uint8Array>((resolve) => {
-      leading.apiServer.serveForwarded(bytes, resolve);
+      leaderServer.apiServer.serveForwarded(bytes, resolve);
     });
     assert.match(Buffer.from(reply).toString('latin1'), /"code":"bad_request"/);
   }
 });
 
 test('with redirect a follower names the leader’s URL and does nothing', async (context) => {
-  const { follower } = await pair(context);
+  const { follower } = await openFollowerAndLeader(context);
   const response = await follower.send('POST', '/db/execute?redirect&timings&q=%20', {
     user,
     body: '["CREATE TABLE t(a)"]',
@@ -145,10 +149,10 @@ test('with redirect a follower names the leader’s URL and does nothing', async
 
 test('without a leader, level none reads locally, and weak, linearizable and strong fail', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  backend.assumed = { role: 'follower', leader: undefined };
-  assert.equal((await send('GET', `${one}&level=none`, { user })).text, oneResult);
+  backend.viewOverrides = { role: 'follower', leader: undefined };
+  assert.equal((await send('GET', `${selectOne}&level=none`, { user })).text, oneResult);
   for (const level of ['weak', 'linearizable', 'strong']) {
-    const response = await send('GET', `${one}&level=${level}&timeout=10ms`, { user });
+    const response = await send('GET', `${selectOne}&level=${level}&timeout=10ms`, { user });
     assert.equal(response.status, 503, level);
     assert.equal(codeOf(response.text), 'no_leader');
   }
@@ -158,14 +162,14 @@ test('without a leader, level none reads locally, and weak, linearizable and str
 
 test('a request that finds no leader waits for the next one', async (context) => {
   const { send, backend } = await openTestApiServer(context, { apiServer: slowClock });
-  backend.assumed = { role: 'follower', leader: undefined };
-  const response = send('GET', one, { user });
+  backend.viewOverrides = { role: 'follower', leader: undefined };
+  const response = send('GET', selectOne, { user });
   await send('GET', '/readyz');
-  backend.assumed = {};
+  backend.viewOverrides = {};
   assert.equal((await response).text, oneResult);
 });
 
-const changing: BackendRefusal = {
+const transferRefusal: BackendRefusal = {
   kind: 'refused',
   code: 'no_leader',
   message: 'leadership is being transferred; try again',
@@ -173,66 +177,78 @@ const changing: BackendRefusal = {
 };
 
 test('a write during a leadership transfer is executed by the new leader', async (context) => {
-  const { follower: resigning, leading } = await pair(context, testUsers, slowClock);
-  await leading.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  const leaderThen = resigning.backend.assumed;
-  resigning.backend.assumed = {};
-  resigning.backend.refuseProposals = changing;
-  const sent = { user, body: '["CREATE TABLE t(a)"]' };
-  const response = resigning.send('POST', '/db/execute', sent);
+  const { follower: resigning, leading: leaderServer } = await openFollowerAndLeader(
+    context,
+    testUsers,
+    slowClock,
+  );
+  await leaderServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
+  const followerView = resigning.backend.viewOverrides;
+  resigning.backend.viewOverrides = {};
+  resigning.backend.refuseProposals = transferRefusal;
+  const options = { user, body: '["CREATE TABLE t(a)"]' };
+  const response = resigning.send('POST', '/db/execute', options);
   while (resigning.backend.calls.propose < 2) await new Promise(setImmediate);
-  resigning.backend.assumed = leaderThen;
+  resigning.backend.viewOverrides = followerView;
   assert.match((await response).text, /table t already exists/, 'the other node knows the table');
 });
 
 test('reads and writes refused during a leadership transfer are forwarded again', async (context) => {
-  const { follower, leading } = await pair(context, testUsers, slowClock);
-  const sent = { user, body: '["CREATE TABLE t(a)"]' };
-  leading.backend.refuseProposals = changing;
-  const response = follower.send('POST', '/db/execute', sent);
-  while (leading.backend.calls.propose < 2) await new Promise(setImmediate);
-  leading.backend.refuseProposals = undefined;
+  const { follower, leading: leaderServer } = await openFollowerAndLeader(
+    context,
+    testUsers,
+    slowClock,
+  );
+  const options = { user, body: '["CREATE TABLE t(a)"]' };
+  leaderServer.backend.refuseProposals = transferRefusal;
+  const response = follower.send('POST', '/db/execute', options);
+  while (leaderServer.backend.calls.propose < 2) await new Promise(setImmediate);
+  leaderServer.backend.refuseProposals = undefined;
   assert.equal((await response).text, '{"results":[{}]}');
-  leading.backend.refusal = { ...changing, code: 'not_leader' };
-  leading.backend.onRefusal = () => {
-    leading.backend.refusal = undefined;
+  leaderServer.backend.refusal = { ...transferRefusal, code: 'not_leader' };
+  leaderServer.backend.onRefusal = () => {
+    leaderServer.backend.refusal = undefined;
   };
-  const read = await follower.send('GET', `${one}&level=linearizable`, { user });
+  const read = await follower.send('GET', `${selectOne}&level=linearizable`, { user });
   assert.equal(read.text, oneResult);
 });
 
 test('a write with an unknown outcome is never retried', async (context) => {
-  const { follower, leading } = await pair(context);
-  leading.backend.refuseProposals = { ...changing, code: 'leadership_lost', applied: 'unknown' };
+  const { follower, leading: leaderServer } = await openFollowerAndLeader(context);
+  leaderServer.backend.refuseProposals = {
+    ...transferRefusal,
+    code: 'leadership_lost',
+    applied: 'unknown',
+  };
   const response = await follower.send('POST', '/db/execute', {
     user,
     body: '["CREATE TABLE t(a)"]',
   });
   assert.equal(response.status, 503);
   assert.equal((jsonOf(response) as { applied: string }).applied, 'unknown');
-  assert.equal(leading.backend.calls.propose, 1);
+  assert.equal(leaderServer.backend.calls.propose, 1);
 });
 
 test('linearizable confirms leadership first, and strong appends an entry', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  const linearizable = await send('GET', `${one}&level=linearizable&raft_index`, { user });
+  const linearizable = await send('GET', `${selectOne}&level=linearizable&raft_index`, { user });
   assert.equal(linearizable.text, oneResult);
-  const strong = await send('GET', `${one}&level=strong&raft_index`, { user });
+  const strong = await send('GET', `${selectOne}&level=strong&raft_index`, { user });
   assert.equal(strong.text, oneResult.replace(/}$/, ',"raft_index":1}'));
   assert.equal(backend.calls.readIndex, 2);
   assert.equal(backend.calls.propose, 1);
 });
 
 test('auto is weak at a voter and none at a read replica, on both endpoints', async (context) => {
-  const { follower } = await pair(context);
+  const { follower } = await openFollowerAndLeader(context);
   const { backend, send } = follower;
-  await send('GET', `${one}&level=auto`, { user });
+  await send('GET', `${selectOne}&level=auto`, { user });
   assert.equal(backend.calls.forward, 1);
-  backend.assumed = { ...backend.assumed, voter: false };
-  assert.equal((await send('GET', `${one}&level=auto`, { user })).text, oneResult);
-  const sent = { user, body: '["SELECT 1"]' };
-  assert.equal((await send('POST', '/db/request?level=auto', sent)).text, oneResult);
+  backend.viewOverrides = { ...backend.viewOverrides, voter: false };
+  assert.equal((await send('GET', `${selectOne}&level=auto`, { user })).text, oneResult);
+  const options = { user, body: '["SELECT 1"]' };
+  assert.equal((await send('POST', '/db/request?level=auto', options)).text, oneResult);
   assert.equal(backend.calls.forward, 1);
 });
 
@@ -247,9 +263,9 @@ test('a read-only request creates no entry, and one with a write does at any lev
 test("a read that times out returns rqlite's error for each statement", async (context) => {
   const { send, backend } = await openTestApiServer(context);
   backend.readsTimeOut = true;
-  const sent = { user, body: '["SELECT 1","SELECT 2"]' };
+  const options = { user, body: '["SELECT 1","SELECT 2"]' };
   assert.equal(
-    (await send('POST', '/db/query?associative', sent)).text,
+    (await send('POST', '/db/query?associative', options)).text,
     '{"results":[{"rows":[],"error":"query timeout"},{"rows":[],"error":"query timeout"}]}',
   );
 });
@@ -295,7 +311,7 @@ test('a write is authorized again if the schema changes before it is applied', a
   const insert = { user, body: '[["INSERT INTO t VALUES(?)",1]]' };
   await send('POST', '/db/execute', insert);
   // DDL through another API server leaves this one's cache out of date.
-  backend.assumed = { schemaIndex: 1 };
+  backend.viewOverrides = { schemaIndex: 1 };
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE u(a)"]' });
   const response = await send('POST', '/db/execute', insert);
   assert.equal(response.text, '{"results":[{"last_insert_id":2,"rows_affected":1}]}');
@@ -330,7 +346,7 @@ test('a refusal by the node keeps its code and `applied`', async (context) => {
   ];
   await send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
   for (const [code, applied, status] of cases) {
-    backend.refusal = { kind: 'refused', code, message: 'so it is', applied };
+    backend.refusal = { kind: 'refused', code, message: 'refused by the test', applied };
     const response = await send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
     assert.equal(response.status, status, code);
     const body = jsonOf(response) as { code: string; applied: string };
@@ -339,9 +355,13 @@ test('a refusal by the node keeps its code and `applied`', async (context) => {
 });
 
 test('a write that reaches a leader that just resigned is sent to its successor', async (context) => {
-  const { follower, leading } = await pair(context, testUsers, slowClock);
-  const resigned = follower.backend.assumed;
-  follower.backend.assumed = {};
+  const { follower, leading: leaderServer } = await openFollowerAndLeader(
+    context,
+    testUsers,
+    slowClock,
+  );
+  const followerView = follower.backend.viewOverrides;
+  follower.backend.viewOverrides = {};
   await follower.send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
   follower.backend.refusal = {
     kind: 'refused',
@@ -351,30 +371,30 @@ test('a write that reaches a leader that just resigned is sent to its successor'
   };
   follower.backend.onRefusal = () => {
     follower.backend.refusal = undefined;
-    follower.backend.assumed = resigned;
+    follower.backend.viewOverrides = followerView;
   };
   const response = await follower.send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
   assert.equal(response.status, 200);
-  assert.equal(leading.backend.calls.propose, 1);
+  assert.equal(leaderServer.backend.calls.propose, 1);
 });
 
 test('an applied write without a result returns success with an error, even when forwarded', async (context) => {
-  const { follower, leading } = await pair(context);
-  await leading.send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
-  leading.backend.refusal = {
+  const { follower, leading: leaderServer } = await openFollowerAndLeader(context);
+  await leaderServer.send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
+  leaderServer.backend.refusal = {
     kind: 'refused',
     code: 'result_lost',
-    message: 'so it is',
+    message: 'refused by the test',
     applied: 'yes',
   };
-  for (const { send } of [leading, follower]) {
+  for (const { send } of [leaderServer, follower]) {
     const response = await send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
     assert.equal(response.status, 200);
     assert.equal(response.headers['x-rqlite-served-by'], undefined);
     const { requestId: _id, ...others } = jsonOf(response) as Record<string, unknown>;
     assert.deepEqual(others, {
       results: [],
-      error: 'so it is',
+      error: 'refused by the test',
       code: 'result_lost',
       applied: 'yes',
     });
@@ -382,18 +402,18 @@ test('an applied write without a result returns success with an error, even when
 });
 
 test('a quarantined node serves no reads but still forwards', async (context) => {
-  const { follower } = await pair(context);
+  const { follower } = await openFollowerAndLeader(context);
   await follower.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  follower.backend.assumed = { ...follower.backend.assumed, quarantined: true };
-  const refusal = await follower.send('GET', `${one}&level=none`, { user });
+  follower.backend.viewOverrides = { ...follower.backend.viewOverrides, quarantined: true };
+  const refusal = await follower.send('GET', `${selectOne}&level=none`, { user });
   assert.equal(refusal.status, 503);
   assert.equal(codeOf(refusal.text), 'replica_differs');
-  assert.equal((await follower.send('GET', one, { user })).text, oneResult);
+  assert.equal((await follower.send('GET', selectOne, { user })).text, oneResult);
   assert.equal(follower.backend.calls.read, 0);
   // A leader that has no successor yet.
-  follower.backend.assumed = { quarantined: true };
+  follower.backend.viewOverrides = { quarantined: true };
   for (const level of ['weak', 'linearizable', 'strong', 'none']) {
-    const response = await follower.send('GET', `${one}&level=${level}`, { user });
+    const response = await follower.send('GET', `${selectOne}&level=${level}`, { user });
     assert.equal(codeOf(response.text), 'replica_differs', level);
   }
   const backup = await follower.send('GET', '/db/backup?noleader', { user });
@@ -420,7 +440,7 @@ test('concurrent schema changes all succeed', async (context) => {
 });
 
 test('a follower waits for a write as long as the leader may take, unless timeout is set', async (context) => {
-  const { follower } = await pair(context);
+  const { follower } = await openFollowerAndLeader(context);
   const forward = context.mock.method(follower.backend, 'forward');
   for (const path of ['/db/execute', '/db/request', '/db/execute?timeout=5m', '/db/query']) {
     await follower.send('POST', path, { user, body: '["SELECT 1"]' });

@@ -1,15 +1,19 @@
 // A write with an Idempotency-Key is applied once, directly or through a follower.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openTestApiServer, type Sent, type TestApiServer } from '#test/http/test-api-server.ts';
+import {
+  openTestApiServer,
+  type SendOptions,
+  type TestApiServer,
+} from '#test/http/test-api-server.ts';
 
 const user = 'admin';
 const json = { 'Content-Type': 'application/json' };
 
-const keyed = (body: string, key = 'k-1', more: Sent = {}): Sent => ({
+const keyed = (body: string, key = 'k-1', extra: SendOptions = {}): SendOptions => ({
   user,
   body,
-  ...more,
+  ...extra,
   headers: { ...json, 'Idempotency-Key': key },
 });
 
@@ -27,7 +31,7 @@ const openWithTable = async (context: TestContext): Promise<TestApiServer> => {
 const count = async ({ send }: TestApiServer): Promise<string> =>
   (await send('GET', '/db/query?q=SELECT+count(*)+FROM+t', { user })).text;
 
-const one = /"values":\[\[1\]\]/;
+const oneRow = /"values":\[\[1\]\]/;
 
 test('a repeated write gets the original response and is applied once', async (context) => {
   const apiServer = await openWithTable(context);
@@ -39,17 +43,17 @@ test('a repeated write gets the original response and is applied once', async (c
   // Timeouts and formatting are not part of the digest.
   const pretty = await apiServer.send('POST', '/db/execute?timeout=1s&pretty', keyed(insert));
   assert.match(pretty.text, /"values": \[\n/);
-  assert.match(await count(apiServer), one);
+  assert.match(await count(apiServer), oneRow);
 });
 
 test('concurrent requests with one key are applied once', async (context) => {
   const apiServer = await openWithTable(context);
-  const sent = Array.from({ length: 20 }, () =>
+  const requests = Array.from({ length: 20 }, () =>
     apiServer.send('POST', '/db/execute', keyed(insert)),
   );
-  const responses = new Set((await Promise.all(sent)).map(({ text }) => text));
+  const responses = new Set((await Promise.all(requests)).map(({ text }) => text));
   assert.equal(responses.size, 1);
-  assert.match(await count(apiServer), one);
+  assert.match(await count(apiServer), oneRow);
 });
 
 test('reusing a key with another body, route or result format is 422 and applies nothing', async (context) => {
@@ -65,7 +69,7 @@ test('reusing a key with another body, route or result format is 422 and applies
     assert.equal(response.status, 422, path);
     assert.match(response.text, /"code":"key_reused".*"applied":"no"\}$/, path);
   }
-  assert.match(await count(apiServer), one);
+  assert.match(await count(apiServer), oneRow);
 });
 
 test('keys are scoped to their user', async (context) => {
@@ -143,12 +147,12 @@ test('an unknown outcome suggests a retry only if the write has a key', async (c
 test('a follower forwards the key', async (context) => {
   const leader = await openWithTable(context);
   const follower = await openTestApiServer(context);
-  follower.backend.assumed = { role: 'follower' };
+  follower.backend.viewOverrides = { role: 'follower' };
   follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
   const first = await leader.send('POST', '/db/execute', keyed(insert));
   const second = await follower.send('POST', '/db/execute', keyed(insert));
   assert.equal(second.text, first.text);
   const other = await follower.send('POST', '/db/execute', keyed('["DELETE FROM t"]'));
   assert.deepEqual([other.status, other.text.includes('"code":"key_reused"')], [422, true]);
-  assert.match(await count(leader), one);
+  assert.match(await count(leader), oneRow);
 });

@@ -8,7 +8,7 @@ import type { Value } from '#protocol/command.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { attackedSchema, refusedTexts } from '#test/db/authorizer/hostile-sql.ts';
 import { statementTableOf, type TestStatement } from '#test/db/support.ts';
-import { openTestApiServer, proposedTo } from '#test/http/test-api-server.ts';
+import { openTestApiServer, recordProposals } from '#test/http/test-api-server.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
 const schema = [
@@ -168,7 +168,7 @@ test('texts that differ only in their values are authorized once', async (contex
 
 test('a literal stays in the text from the moment that an index contains it', async (context) => {
   const { post, backend } = await open(context);
-  const commands = proposedTo(backend);
+  const commands = recordProposals(backend);
   const text = "DELETE FROM t WHERE a ->> '$.id' = 5";
   await post(text);
   await post("CREATE INDEX by_id ON logged(a ->> '$.id')", text);

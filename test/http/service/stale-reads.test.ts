@@ -5,63 +5,63 @@ import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
 const user = 'admin';
-const one = '/db/query?q=SELECT+1';
+const selectOne = '/db/query?q=SELECT+1';
 const oneResult = '{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}';
 
 test('data older than freshness allows is refused at level none, except at the leader', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  backend.assumed = { role: 'follower', leader, leaderContactMs: 15 };
+  backend.viewOverrides = { role: 'follower', leader, leaderContactMs: 15 };
   const stale = '{"results":[],"error":"stale read"}';
-  const asked = async (query: string): Promise<string> =>
-    (await send('GET', `${one}&level=none&${query}`, { user })).text;
-  assert.equal(await asked('freshness=10ms'), stale);
-  assert.equal(await asked('freshness=1s'), oneResult);
-  assert.equal(await asked('freshness=0s'), oneResult);
-  backend.assumed = { ...backend.assumed, commitIndex: 7, dataAgeMs: 1500 };
-  assert.equal(await asked('freshness=1s'), oneResult);
-  assert.equal(await asked('freshness=1s&freshness_strict'), stale);
-  assert.equal(await asked('freshness=2s&freshness_strict'), oneResult);
-  backend.assumed = { dataAgeMs: 1500 };
-  assert.equal(await asked('freshness=1s&freshness_strict'), stale, 'its writer is behind');
-  backend.assumed = { dataAgeMs: 50 };
+  const readWith = async (query: string): Promise<string> =>
+    (await send('GET', `${selectOne}&level=none&${query}`, { user })).text;
+  assert.equal(await readWith('freshness=10ms'), stale);
+  assert.equal(await readWith('freshness=1s'), oneResult);
+  assert.equal(await readWith('freshness=0s'), oneResult);
+  backend.viewOverrides = { ...backend.viewOverrides, commitIndex: 7, dataAgeMs: 1500 };
+  assert.equal(await readWith('freshness=1s'), oneResult);
+  assert.equal(await readWith('freshness=1s&freshness_strict'), stale);
+  assert.equal(await readWith('freshness=2s&freshness_strict'), oneResult);
+  backend.viewOverrides = { dataAgeMs: 1500 };
+  assert.equal(await readWith('freshness=1s&freshness_strict'), stale, 'its writer is behind');
+  backend.viewOverrides = { dataAgeMs: 50 };
   backend.leaderSilenceMs = 500;
-  assert.equal(await asked('freshness=10ms&freshness_strict'), oneResult);
+  assert.equal(await readWith('freshness=10ms&freshness_strict'), oneResult);
   backend.leaderSilenceMs = 700;
-  assert.equal(await asked('freshness=10ms'), stale, 'a stalled leader');
+  assert.equal(await readWith('freshness=10ms'), stale, 'a stalled leader');
 });
 
 test('a weak read confirms leadership if the leader has stalled for an election timeout', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  assert.equal((await send('GET', one, { user })).text, oneResult);
+  assert.equal((await send('GET', selectOne, { user })).text, oneResult);
   assert.equal(backend.calls.readIndex, 0);
   backend.leaderSilenceMs = 601;
-  assert.equal((await send('GET', one, { user })).text, oneResult);
+  assert.equal((await send('GET', selectOne, { user })).text, oneResult);
   assert.equal(backend.calls.readIndex, 1);
 });
 
 test('a weak read on a new leader waits a bounded time for inherited entries', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  backend.assumed = { inheritedIndex: 9 };
-  const waited = new Promise<readonly [number, (applied: boolean) => void]>((resolve) => {
+  backend.viewOverrides = { inheritedIndex: 9 };
+  const applyWait = new Promise<readonly [number, (applied: boolean) => void]>((resolve) => {
     backend.whenApplied = (index, _deadlineMs, done) => resolve([index, done]);
   });
-  const response = send('GET', one, { user });
-  const [index, done] = await waited;
+  const response = send('GET', selectOne, { user });
+  const [index, done] = await applyWait;
   assert.deepEqual([index, backend.calls.read], [9, 0]);
   done(false);
   assert.equal((await response).text, oneResult);
 });
 
 test('a read is retried on the next leader if the old one stays silent', async (context) => {
-  let laterMs = 0;
+  let clockOffsetMs = 0;
   const { send, backend } = await openTestApiServer(context, {
-    apiServer: { nowMs: () => performance.now() / 10 + laterMs },
+    apiServer: { nowMs: () => performance.now() / 10 + clockOffsetMs },
   });
-  backend.assumed = { role: 'follower', leader };
+  backend.viewOverrides = { role: 'follower', leader };
   backend.forward = (_request, done) => {
-    laterMs += 5000;
-    backend.assumed = {};
+    clockOffsetMs += 5000;
+    backend.viewOverrides = {};
     done({ kind: 'refused', code: 'unreachable', message: 'silent', applied: 'unknown' });
   };
-  assert.equal((await send('GET', one, { user })).text, oneResult);
+  assert.equal((await send('GET', selectOne, { user })).text, oneResult);
 });

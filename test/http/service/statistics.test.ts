@@ -5,27 +5,27 @@ import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 const setUp = async (context: TestContext) => {
   const { send, backend } = await openTestApiServer(context);
-  const sent = async (path: string, ...statements: readonly unknown[]): Promise<string> =>
+  const post = async (path: string, ...statements: readonly unknown[]): Promise<string> =>
     (await send('POST', path, { user: 'admin', body: JSON.stringify(statements) })).text;
-  await sent('/db/execute', 'CREATE TABLE t (id INTEGER PRIMARY KEY, x)', 'CREATE TABLE o (a)');
-  return { sent, backend };
+  await post('/db/execute', 'CREATE TABLE t (id INTEGER PRIMARY KEY, x)', 'CREATE TABLE o (a)');
+  return { post, backend };
 };
 
 test('an ANALYZE has one result', async (context) => {
-  const { sent } = await setUp(context);
-  assert.equal(await sent('/db/execute', 'ANALYZE'), '{"results":[{}]}');
-  assert.equal(await sent('/db/request?transaction', 'ANALYZE t'), '{"results":[{}]}');
-  assert.match(await sent('/db/execute', 'ANALYZE nope'), /no such table: nope/);
+  const { post } = await setUp(context);
+  assert.equal(await post('/db/execute', 'ANALYZE'), '{"results":[{}]}');
+  assert.equal(await post('/db/request?transaction', 'ANALYZE t'), '{"results":[{}]}');
+  assert.match(await post('/db/execute', 'ANALYZE nope'), /no such table: nope/);
 });
 
 test('replacing the database clears the authorization cache', async (context) => {
-  const { sent, backend } = await setUp(context);
-  const authorized = async (): Promise<number> => {
+  const { post, backend } = await setUp(context);
+  const countAuthorizations = async (): Promise<number> => {
     const before = backend.calls.authorize;
-    await sent('/db/execute', 'INSERT INTO o VALUES (1)');
+    await post('/db/execute', 'INSERT INTO o VALUES (1)');
     return backend.calls.authorize - before;
   };
-  assert.deepEqual([await authorized(), await authorized()], [1, 0]);
-  backend.assumed = { generation: 1 };
-  assert.deepEqual([await authorized(), await authorized()], [1, 0]);
+  assert.deepEqual([await countAuthorizations(), await countAuthorizations()], [1, 0]);
+  backend.viewOverrides = { generation: 1 };
+  assert.deepEqual([await countAuthorizations(), await countAuthorizations()], [1, 0]);
 });

@@ -21,11 +21,11 @@ await assert.rejects(
 
 await db.transaction(async (tx) => {
   await tx.insert(item).values({ id: 1 });
-  const undone = tx.transaction(async (nested) => {
+  const rolledBack = tx.transaction(async (nested) => {
     await nested.insert(item).values({ id: 2 });
     nested.rollback();
   });
-  await assert.rejects(undone, TransactionRollbackError);
+  await assert.rejects(rolledBack, TransactionRollbackError);
   await tx.transaction((nested) => nested.insert(item).values({ id: 3 }));
 });
 assert.deepEqual(

@@ -26,11 +26,11 @@ const add = (to, name) => to.author.create({ data: { name } });
 await assert.rejects(db.$transaction([add(db, 'b'), add(db, 'a')]), /unique constraint/i);
 await db.$transaction(async (tx) => {
   await add(tx, 'c');
-  const undone = tx.$transaction(async (nested) => {
+  const rolledBack = tx.$transaction(async (nested) => {
     await add(nested, 'd');
     throw new Error('undo');
   });
-  await assert.rejects(undone, /undo/);
+  await assert.rejects(rolledBack, /undo/);
 });
 assert.deepEqual(
   (await db.author.findMany()).map(({ name }) => name),

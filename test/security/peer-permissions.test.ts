@@ -134,7 +134,10 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     onCall: (_from, method) => delivered.push(`call ${method}`),
     onSnapshot: (_from, _snapshot, incoming) => {
       delivered.push('snapshotOffer');
-      incoming.accept({ onChunk: () => delivered.push('snapshotChunk'), onClosed: () => undefined });
+      incoming.accept({
+        onChunk: () => delivered.push('snapshotChunk'),
+        onClosed: () => undefined,
+      });
     },
   });
   t.after(() => node.transport.close());
@@ -207,7 +210,10 @@ const announcement = {
   digest: '0'.repeat(64),
 };
 
-const sendSnapshot = async ({ exchange, delivered }: Target, peer: Peer): Promise<readonly string[]> => {
+const sendSnapshot = async (
+  { exchange, delivered }: Target,
+  peer: Peer,
+): Promise<readonly string[]> => {
   await exchange(peer, { connection: 'snapshot' }, (link) => {
     link.sendFrame(frameKind.snapshotOffer, encodeSnapshotOffer(announcement));
     link.sendFrame(frameKind.snapshotChunk, Buffer.alloc(1));
@@ -260,7 +266,10 @@ for (const [role, peer] of Object.entries(peers)) {
         [2 ** 52, false],
       ] as const) {
         await exchange(peer, { connection: connectionOf[kind] }, (link) =>
-          link.sendFrame(messageFrameKind[kind], encodeMessage({ ...message, term: term(sentTerm) })),
+          link.sendFrame(
+            messageFrameKind[kind],
+            encodeMessage({ ...message, term: term(sentTerm) }),
+          ),
         );
         assert.deepEqual(delivered.splice(0), expected ? [kind] : [], `term ${sentTerm}`);
       }
@@ -379,7 +388,11 @@ test('PEER-04 terms from any clock and from a recovery pass; others raise an ala
   const { gate, alarms } = await openTarget(t);
   const recovered = firstTermOf(term(2 ** 32));
   const late = Date.UTC(2057, 0, 1);
-  for (const sentTerm of [termFloorAt(ownTerm, late), recovered + 1, termFloorAt(recovered, late)]) {
+  for (const sentTerm of [
+    termFloorAt(ownTerm, late),
+    recovered + 1,
+    termFloorAt(recovered, late),
+  ]) {
     assert.equal(gate.allowsMessage(voter, 'heartbeat', sentTerm), true, String(sentTerm));
   }
   assert.equal(gate.allowsMessage(outsider, 'heartbeat', 2 ** 52), false);

@@ -16,7 +16,7 @@ export interface Backup {
   /** Cancels the backup. May be called more than once. */
   release(): void;
   /** Resolves when the process has exited and its files are removed. */
-  readonly ended: Promise<unknown>;
+  readonly exited: Promise<unknown>;
 }
 
 async function* readChunks(job: Job): AsyncIterableIterator<Buffer> {
@@ -52,10 +52,10 @@ const removeLeftovers = (dataDirectory: string, prefix: string): void => {
 export const openBackup = async (request: BackupRequest): Promise<Backup> => {
   const job = startJob(new URL('./backup-main.ts', import.meta.url), 'stockade-backup');
   const prefix = `${job.pid}-`;
-  const ended = job.ended.then(() => removeLeftovers(request.directory, prefix));
+  const exited = job.exited.then(() => removeLeftovers(request.directory, prefix));
   try {
     const { bytes } = await job.call(beginBackup, { ...request, prefix });
-    return { bytes, chunks: readChunks(job), release: job.release, ended };
+    return { bytes, chunks: readChunks(job), release: job.release, exited };
   } catch (error) {
     job.release();
     throw error;

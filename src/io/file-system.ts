@@ -184,6 +184,7 @@ const readAll = (descriptor: number, into: Uint8Array, position: number): number
 /** Opens a file for writing. Unlike an `OpenFile`, a descriptor can be shared between threads. */
 export const openDescriptor = (path: string): number => openSync(path, constants.O_RDWR | noFollow);
 
+/** Wraps a descriptor from {@link openDescriptor}. Closing the file closes the descriptor. */
 export const openFileOf = (descriptor: number): OpenFile => ({
   status: () => statusFrom(fstatSync(descriptor)),
   read: (into, position) => readAll(descriptor, into, position),
@@ -244,14 +245,11 @@ export interface AppendFile {
   close(): void;
 }
 
-const mode = 0o600;
-
 /** Opens a file for appending, creating it with mode 0600. ELOOP for a symbolic link. */
 export const openAppend = (path: string): AppendFile => {
-  const flags =
-    constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | (constants.O_NOFOLLOW ?? 0);
-  const descriptor = openSync(path, flags, mode);
-  fchmodSync(descriptor, mode);
+  const flags = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | noFollow;
+  const descriptor = openSync(path, flags, privateFileMode);
+  fchmodSync(descriptor, privateFileMode);
   return { descriptor, close: () => closeSync(descriptor) };
 };
 

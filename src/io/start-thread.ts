@@ -4,7 +4,7 @@ import { codeCacheEnvironment } from './code-cache.ts';
 
 /**
  * @param program the file of the thread's program
- * @returns a thread with an empty environment, which keeps the process alive until it ends
+ * @returns a thread with an empty environment, which keeps the process alive until it exits
  */
 export const startThread = (
   program: URL,
@@ -22,7 +22,7 @@ import(${JSON.stringify(program.href)}).then(() => flushCompileCache());`;
 /** A thread holds about 9 MiB, and starts in 20 ms. */
 export const threadIdleMs = 3000;
 
-/** A thread that starts with its first message, and ends when it has had no work for a while. */
+/** A thread that starts with its first message, and exits after `threadIdleMs` without work. */
 export class OnDemandThread<Message> {
   readonly #start: () => Worker;
   readonly #isBusy: () => boolean;
@@ -44,7 +44,7 @@ export class OnDemandThread<Message> {
     }, threadIdleMs).unref();
   }
 
-  /** Ends the thread, if one runs. The next message starts another. */
+  /** Terminates the thread, if it is running. The next message starts another. */
   async stop(): Promise<void> {
     const worker = this.#worker;
     this.#worker = undefined;

@@ -47,7 +47,7 @@ export interface Child {
   readonly stream: ByteStream;
   readonly process: ChildProcess;
   /** Resolves with the exit status. */
-  readonly ended: Promise<{ readonly code: number | null; readonly signal: string | null }>;
+  readonly exited: Promise<{ readonly code: number | null; readonly signal: string | null }>;
   /** SIGKILL. */
   kill(): void;
 }
@@ -88,7 +88,7 @@ export const spawnChild = (options: ChildOptions): Child => {
     // A terminal's Ctrl-C goes to the whole group; only the node decides when children stop.
     detached: options.inGroup !== true,
   });
-  const ended = new Promise<{ code: number | null; signal: string | null }>((resolve) => {
+  const exited = new Promise<{ code: number | null; signal: string | null }>((resolve) => {
     child.once('exit', (code, signal) => resolve({ code, signal }));
     child.once('error', () => resolve({ code: 1, signal: null }));
   });
@@ -101,7 +101,7 @@ export const spawnChild = (options: ChildOptions): Child => {
     pid: pid ?? 0,
     stream,
     process: child,
-    ended,
+    exited,
     kill: () => {
       if (pid !== undefined) child.kill('SIGKILL');
     },

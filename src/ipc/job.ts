@@ -1,5 +1,5 @@
 // Jobs are child processes that work on one backup, snapshot or load. They keep slow work and
-// untrusted files out of the server's own processes. A job ends when its IPC channel closes.
+// untrusted files out of the server's own processes. A job exits when its channel closes.
 
 import { fileURLToPath } from 'node:url';
 import { CodedError, type ErrorCode } from '#errors.ts';
@@ -26,6 +26,7 @@ export interface JobFailure {
   readonly hint: string;
 }
 
+/** Serializes an error. One without a code becomes `disk_full` or `storage_failed`. */
 export const toJobFailure = (error: unknown): JobFailure => {
   const codedError = error instanceof CodedError ? error : undefined;
   const isFull = isDiskFull(error) || systemErrorCode(error) === 'SQLITE_FULL';
@@ -48,11 +49,11 @@ export interface Job {
   readonly pid: number;
   readonly channel: Channel;
   /** Resolves when the process has exited. */
-  readonly ended: Promise<unknown>;
+  readonly exited: Promise<unknown>;
   /**
    * Calls a method, and kills the job if it has not replied after `deadlineMs`.
    *
-   * @throws CodedError the job's failure, or `storage_failed` if it has ended
+   * @throws CodedError the job's failure, or `storage_failed` if it has exited
    */
   call<Request, Reply extends object>(
     method: Method<Request, Reply>,
@@ -66,11 +67,14 @@ export interface Job {
 interface JobOptions {
   /** Further environment variables. */
   readonly environment?: Readonly<Record<string, string>>;
-  /** Called if the job ends before it is released. */
+  /** Called if the job exits before it is released. */
   readonly onLost?: () => void;
 }
 
-/** @param title the process name that `ps` shows */
+/**
+ * Starts `program`, which must call {@link serveJob}. The caller must release the job.
+ * @param title the process name that `ps` shows
+ */
 export const startJob = (
   program: URL,
   title: string,
@@ -103,7 +107,7 @@ export const startJob = (
     const reply = await channel
       .request(method, request)
       .catch((cause: unknown) => {
-        throw new CodedError('storage_failed', `the process ${title} ended`, {
+        throw new CodedError('storage_failed', `the process ${title} exited`, {
           hint: 'It may have needed too much memory or time; see the log.',
           cause,
         });
@@ -112,12 +116,12 @@ export const startJob = (
     if (isFailure(reply)) throw jobFailureToError(reply);
     return reply as Exclude<typeof reply, JobFailure>;
   };
-  return { pid: child.pid, channel, ended: child.ended, call, release };
+  return { pid: child.pid, channel, exited: child.exited, call, release };
 };
 
 /** In the job's process: opens the channel. When that closes, runs `cleanUp` and exits. */
 export const serveJob = (cleanUp: () => void | Promise<void>): Channel => {
-  // Most jobs end before `scheduleCodeCacheWrite` would fire, so each would compile its code again.
+  // Write now: most jobs exit before `scheduleCodeCacheWrite` would fire.
   writeCodeCache();
   return new Channel(pipeToParent(), {
     frameBytesMax: resultFrameBytesMax,
@@ -130,7 +134,7 @@ export const serveJob = (cleanUp: () => void | Promise<void>): Channel => {
  * and kills the child if it is still running after `killAfterMs`.
  */
 export const createChildCloser = (
-  child: Pick<Child, 'kill' | 'ended'>,
+  child: Pick<Child, 'kill' | 'exited'>,
   channel: Pick<Channel, 'close'>,
   killAfterMs: number,
 ): (() => void) => {
@@ -139,7 +143,7 @@ export const createChildCloser = (
     if (released) return;
     released = true;
     const timer = setTimeout(() => child.kill(), killAfterMs);
-    void child.ended.then(() => clearTimeout(timer));
+    void child.exited.then(() => clearTimeout(timer));
     channel.close();
   };
 };

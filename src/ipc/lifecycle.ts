@@ -13,13 +13,13 @@ export const exitNow: (code: number) => never = (code) => {
 };
 
 /**
- * Kills a child shortly after this process has ended. A child that is stuck in SQLite would not see
+ * Kills a child shortly after this process exits. A child that is stuck in SQLite would not see
  * its pipe close, and would hold the data directory lock forever. A shell waits for the end of its
  * input, because it needs a hundredth of the memory of a thread.
  */
 export const killIfOrphaned = (child: {
   readonly pid: number;
-  readonly ended: Promise<unknown>;
+  readonly exited: Promise<unknown>;
 }): void => {
   if (child.pid === 0) return;
   const script = `read _; sleep 0.25; kill -KILL ${child.pid}`;
@@ -30,7 +30,7 @@ export const killIfOrphaned = (child: {
   });
   // Without a watcher, the child still exits unless it is stuck.
   watcher.on('error', () => undefined);
-  if (watcher.pid !== undefined) void child.ended.then(() => watcher.kill('SIGKILL'));
+  if (watcher.pid !== undefined) void child.exited.then(() => watcher.kill('SIGKILL'));
 };
 
 /** From util-linux; Node cannot set resource limits. The absolute path avoids a PATH search. */

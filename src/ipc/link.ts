@@ -44,7 +44,7 @@ export interface LinkOptions {
 }
 
 const lengthBytes = 4;
-/** Space for one outgoing frame header. */
+/** The length, kind and request fields. */
 const headerBytes = 9;
 const initialBytes = 64 * 1024;
 /** A buffer that grew beyond this size is released after the write. */

@@ -94,7 +94,7 @@ export class SnapshotReceiver {
       },
     });
     this.#transfer = transfer;
-    void transfer.ended.then(() => {
+    void transfer.exited.then(() => {
       if (this.#transfer === transfer) this.#transfer = undefined;
     });
   }
@@ -159,7 +159,7 @@ export class SnapshotReceiver {
       this.#options.log.error({ from, reason: result.reason }, 'receiving a snapshot failed');
       transfer.release();
       // A running validation may still create the generation.
-      void transfer.ended.then(() => this.#options.supervisor.removeLeftovers(false));
+      void transfer.exited.then(() => this.#options.supervisor.removeLeftovers(false));
       incoming.refuse(result.reason);
       return;
     }
@@ -233,7 +233,7 @@ export interface ReceiveProcessOptions {
 
 /** Streams one snapshot from the connection to a child process, with backpressure. */
 export class ReceiveProcess implements SnapshotSink {
-  readonly ended: Promise<unknown>;
+  readonly exited: Promise<unknown>;
   readonly #options: ReceiveProcessOptions;
   readonly #process: Job;
   #writtenBytes = 0;
@@ -248,7 +248,7 @@ export class ReceiveProcess implements SnapshotSink {
         onLost: () => this.#fail(exitedReason),
       },
     );
-    this.ended = this.#process.ended;
+    this.exited = this.#process.exited;
     const { directory, cluster, offer, incoming } = options;
     const startTimer = setTimeout(
       () => this.#fail(startTimeoutReason),

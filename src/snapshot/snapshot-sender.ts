@@ -114,7 +114,7 @@ export class SnapshotSender {
         this.#previousExit,
         this.#options.log,
       );
-      this.#previousExit = this.#source.ended;
+      this.#previousExit = this.#source.exited;
     }
     return this.#source;
   }
@@ -191,12 +191,12 @@ class SnapshotSource {
   /** Never rejects. */
   readonly creation: Promise<CreateResult>;
   /** Resolves when the process has exited and its files are removed. */
-  readonly ended: Promise<unknown>;
+  readonly exited: Promise<unknown>;
   #process: Job | undefined;
   #released = false;
   readonly #log: Logger;
 
-  /** Starts after `previous` has ended, because they share a directory. */
+  /** Starts after `previous` has exited, because they share a directory. */
   constructor(request: SnapshotJob, previous: Promise<unknown>, log: Logger) {
     this.#log = log;
     const started = previous.then(() => {
@@ -204,7 +204,7 @@ class SnapshotSource {
       this.#process = startJob(new URL('./create-main.ts', import.meta.url), 'stockade-snapshot');
       return this.#process;
     });
-    this.ended = started.then((running) => running?.ended);
+    this.exited = started.then((running) => running?.exited);
     this.creation = started.then((running) =>
       running === undefined
         ? { kind: 'failed', reason: 'cancelled' }

@@ -42,7 +42,7 @@ const formatNotAfter = ({ notAfterMs }: CertificateExpiry): string =>
 export const describeExpiry = (expiry: CertificateExpiry, nowMs: number): string =>
   expiryStateOf(expiry, nowMs) === 'ended'
     ? `certificate ${expiry.name} expired on ${formatNotAfter(expiry)}: renew it with stockade-certs renew`
-    : `certificate ${expiry.name} ends in ${daysLeft(expiry, nowMs)} days`;
+    : `certificate ${expiry.name} expires in ${daysLeft(expiry, nowMs)} days`;
 
 /** Lines for `/readyz`. Only an expired certificate makes the node unready. */
 export const readyLines = (
@@ -79,7 +79,7 @@ export const expirySamples = (
 const parseCertificates = (pem: string): readonly X509Certificate[] =>
   certificateBlocksIn(pem).map((block) => new X509Certificate(block));
 
-/** A chain ends with its first certificate to expire (`Math.min`), a bundle with its last. */
+/** A chain expires with its earliest certificate (`Math.min`), a CA bundle with its latest. */
 const expiryOf = (
   name: string,
   certificates: readonly X509Certificate[],

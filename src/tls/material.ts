@@ -254,8 +254,8 @@ export const checkPeerMaterial = (
   const { kind, cluster, name } = peerCertificateIdentity(material.certificate);
   if (kind === 'node' && cluster === expected.cluster && name === expected.name) return;
   throw certificateError(
-    `the peer certificate is of ${kind} ${name} in cluster ${cluster}, this is node ${expected.name} in cluster ${expected.cluster}`,
-    'Use the certificate that was made for this node.',
+    `the peer certificate identifies ${kind} ${name} in cluster ${cluster}, but this is node ${expected.name} in cluster ${expected.cluster}`,
+    'Use the certificate that was issued for this node.',
   );
 };
 

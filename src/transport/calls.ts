@@ -45,7 +45,7 @@ export class OutstandingCalls {
 
   /** Fails the calls that are past their deadline. */
   expire(nowMs: number, flushes: number): void {
-    this.#fail('no reply in time', flushes, (call) => call.deadlineMs <= nowMs);
+    this.#fail('timed out waiting for the reply', flushes, (call) => call.deadlineMs <= nowMs);
   }
 
   /** Fails all calls when the connection closes. */
@@ -71,7 +71,7 @@ const callReplyOf = (reply: ReplyFrame): CallReply => {
     case 'lost':
       return {
         kind: 'failed',
-        reason: 'the reply was lost there, or is larger than a frame',
+        reason: 'the reply was lost on the peer or exceeds the frame size limit',
         sent: true,
       };
   }

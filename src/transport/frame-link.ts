@@ -11,7 +11,7 @@ export interface ByteStream {
 }
 
 export interface FrameLinkOptions {
-  /** Cap of one frame until {@link FrameLink.raiseFrameLimit}. */
+  /** The frame size limit until {@link FrameLink.raiseFrameLimit}. */
   readonly frameBytesMax: number;
   /** The callback may keep `payload`. Returning false stops the link permanently. */
   readonly onFrame: (kind: number, payload: Buffer) => boolean;
@@ -99,7 +99,7 @@ export class FrameLink {
     return this.#sentMs;
   }
 
-  /** Since when a frame has been incomplete. */
+  /** When the first byte of the incomplete frame arrived, or undefined if there is none. */
   get partialSinceMs(): number | undefined {
     return this.#partialSinceMs;
   }
@@ -109,7 +109,7 @@ export class FrameLink {
     this.#frameBytesMax = frameBytesMax;
   }
 
-  /** Queues a frame; `payload` must not be changed any more. */
+  /** Queues a frame; the caller must not modify `payload` afterwards. */
   send(kind: number, payload: Uint8Array): void {
     if (this.#stopped) return;
     this.#sentMs = this.#options.monotonicMs();

@@ -67,7 +67,7 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
     const version = new WireFields(payload, { 1: 'varint' }, 1).varint(1);
     if (version !== protocolVersion) {
       throw decodeError(
-        `it speaks version ${version} of the protocol, this node ${protocolVersion}`,
+        `the peer uses protocol version ${version}, but this node uses ${protocolVersion}`,
       );
     }
     const hello = decodeProto(HelloSchema, payload);

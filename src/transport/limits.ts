@@ -5,7 +5,7 @@ const mib = 1024 * kib;
 
 /** The time allowed between the TLS handshake and the hello. */
 export const helloTimeoutMs = 5000;
-/** The engine's fingerprint in a hello, so that the whole stays far below `helloBytesMax`. */
+/** The engine's fingerprint in a hello, which keeps the hello far below `helloBytesMax`. */
 export const engineBytesMax = 512;
 /** host:port in a hello: a host name has at most 253 bytes. */
 export const addressBytesMax = 300;

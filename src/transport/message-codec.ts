@@ -186,8 +186,7 @@ const decodeEntry = (bytes: Buffer, index: number): Entry => {
   let previousTag = 0;
   while (!reader.done) {
     const tag = reader.tag();
-    if (tag <= previousTag)
-      throw decodeError('fields of an entry that are not in order or come twice');
+    if (tag <= previousTag) throw decodeError('an entry with unordered or duplicate fields');
     previousTag = tag;
     if (tag === 8 + wireType.varint) entryTerm = reader.varint();
     else if (tag === 16 + wireType.varint) kindNumber = reader.varint();
@@ -262,7 +261,7 @@ const decodeVoteRequest = (payload: Buffer): Message => {
 const namesOf = (parts: readonly Buffer[]): readonly NodeId[] => {
   const names = parts.map((bytes) => nodeId(decodeNodeName(bytes)));
   if (names.some((name, at) => at > 0 && name <= (names[at - 1] ?? ''))) {
-    throw decodeError('names that are not sorted or come twice');
+    throw decodeError('names that are not sorted or not unique');
   }
   return names;
 };

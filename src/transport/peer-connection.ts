@@ -143,7 +143,7 @@ export class PeerConnection {
     return this.#kind;
   }
 
-  /** What to ask the policy about. It includes the key history once the hello is accepted. */
+  /** The peer's key, for policy checks. It includes the key history once the hello is accepted. */
   get key(): PeerKey {
     return this.#peer ?? this.authenticated;
   }
@@ -182,7 +182,7 @@ export class PeerConnection {
     deadlineMs: number,
     done: CallDone,
   ): string | undefined {
-    if (this.calls.full) return 'too many calls are open';
+    if (this.calls.full) return 'too many calls are pending';
     if (this.#link.unsentBytes > bulkUnsentBytesMax) return 'the send buffer is full';
     // Reserves 1 KiB for the call's envelope.
     if (payload.length > frameBytesMax - 1024) return 'the call is larger than a frame';
@@ -242,11 +242,12 @@ export class PeerConnection {
   checkTimeouts(nowMs: number): void {
     const link = this.#link;
     if (this.#peer === undefined) {
-      if (nowMs - this.#openedMs >= helloTimeoutMs) this.#closeForViolation('no hello in time');
+      if (nowMs - this.#openedMs >= helloTimeoutMs)
+        this.#closeForViolation('timed out waiting for the hello');
       return;
     }
     if (link.silentMs(nowMs) >= peerIdleTimeoutMs) {
-      this.close(`nothing arrived for ${peerIdleTimeoutMs} ms`);
+      this.close(`no data received for ${peerIdleTimeoutMs} ms`);
       return;
     }
     if (link.partialSinceMs !== undefined && nowMs - link.partialSinceMs >= frameTimeoutMs) {
@@ -284,7 +285,7 @@ export class PeerConnection {
     if (this.#socket.writable) this.#link.flush();
     this.#link.stop();
     this.#socket.destroySoon();
-    // A peer that does not read could hold the socket for ever.
+    // A peer that does not read could hold the socket indefinitely.
     setTimeout(() => this.#socket.destroy(), closeGraceMs).unref();
     this.calls.failAll(reason, this.#link.flushes);
     this.#snapshot?.onClosed(reason);

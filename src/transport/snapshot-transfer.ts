@@ -77,7 +77,7 @@ export class OutgoingTransfer implements SnapshotFrameHandler {
     const isLate =
       nowMs - this.#startMs >=
       snapshotDeadlineMs(this.#snapshot.announcement, this.#acknowledgedBytes);
-    return isLate ? 'the snapshot takes too long' : undefined;
+    return isLate ? 'the snapshot transfer timed out' : undefined;
   }
 
   onClosed(reason: string): void {
@@ -151,7 +151,7 @@ export class IncomingTransfer implements SnapshotFrameHandler, IncomingSnapshot 
         : undefined;
     }
     return elapsedMs >= snapshotDeadlineMs(this.#snapshot, this.#receivedBytes)
-      ? 'the snapshot takes too long'
+      ? 'the snapshot transfer timed out'
       : undefined;
   }
 

@@ -55,13 +55,13 @@ export class WireFields {
         throw decodeError(`field ${field} has wire type ${tag % 8}`);
       }
       if (type === 'varint') {
-        if (this.#varints.has(field)) throw decodeError(`field ${field} comes twice`);
+        if (this.#varints.has(field)) throw decodeError(`field ${field} occurs twice`);
         this.#varints.set(field, reader.varint());
         continue;
       }
       const values = this.#bytes.get(field) ?? [];
       if (values.length >= (type === 'repeated' ? repeatedMax : 1)) {
-        throw decodeError(`field ${field} comes too often`);
+        throw decodeError(`field ${field} occurs too often`);
       }
       values.push(reader.bytes());
       this.#bytes.set(field, values);

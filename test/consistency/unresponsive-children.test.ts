@@ -18,7 +18,7 @@ test('a snapshot is cancelled if its process does not become ready', async (t) =
   t.mock.timers.tick(receiveStartTimeoutMs);
   assert.match(JSON.stringify(onFinished.mock.calls[0]?.arguments), /did not start in time/);
   receiver.release();
-  await receiver.ended;
+  await receiver.exited;
 });
 
 test('a load whose process does not respond fails', async (t) => {
@@ -35,7 +35,7 @@ test('a load whose process is killed leaves no upload', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   void load.build().catch(() => undefined);
   t.mock.timers.tick(120_000);
-  await load.ended;
+  await load.exited;
   assert.deepEqual(systemFiles.list(uploadsDirectory(directory)), []);
 });
 

@@ -52,7 +52,7 @@ const setUp = () => {
   return { steps, effects: { files, random: cryptoRandom } };
 };
 
-test('a file is made and replaced with its content and mode, and no temporary file stays', (context) => {
+test('a file is created and replaced with its content and mode, leaving no temporary file', (context) => {
   const directory = temporaryDirectory(context);
   const path = join(directory, 'file');
   writeFileAtomically({ path, content: Buffer.from('one') }, effects);

@@ -64,7 +64,7 @@ test('SIGUSR1 opens no debugger in a child', async (t) => {
   const later = firstChunk(child.stream);
   process.kill(child.pid, 'SIGUSR2');
   // The child may exit or continue, but must not open a debugger.
-  await Promise.race([later, child.ended]);
+  await Promise.race([later, child.exited]);
   const refused = await new Promise<boolean>((resolve) => {
     const socket = connect(9229, '127.0.0.1');
     socket.on('error', () => resolve(true));
@@ -76,11 +76,11 @@ test('SIGUSR1 opens no debugger in a child', async (t) => {
   assert.equal(refused, true);
 });
 
-test('a child ends when its pipe closes', async (t) => {
+test('a child exits when its pipe closes', async (t) => {
   const child = start(t, `${pipe}pipe.write('up');`);
   await firstChunk(child.stream);
   child.stream.destroy();
-  assert.deepEqual(await child.ended, { code: 0, signal: null });
+  assert.deepEqual(await child.exited, { code: 0, signal: null });
 });
 
 test('running out of descriptors is reported as an exited child', () => {
@@ -90,7 +90,7 @@ test('running out of descriptors is reported as an exited child', () => {
     const child = spawnChild({ file: '', execArguments: [], title: '', shellLimits: '' });
     child.kill();
     await new Promise((resolve) => child.stream.on('close', resolve));
-    await child.ended;`;
+    await child.exited;`;
   const args = [process.execPath, '--input-type=module', '-e', program];
   const { status, stderr } = spawnSync('/bin/sh', ['-c', 'ulimit -n 64; exec "$@"', 'sh', ...args]);
   assert.equal(status, 0, String(stderr));
@@ -100,7 +100,7 @@ test('a stuck child is killed when its parent dies', () => {
   const program = `import { spawn } from 'node:child_process';
     import { killIfOrphaned } from '${import.meta.resolve('#ipc/lifecycle.ts')}';
     const { pid } = spawn('sleep', ['120'], { stdio: 'inherit' });
-    killIfOrphaned({ pid, ended: new Promise(() => {}) });
+    killIfOrphaned({ pid, exited: new Promise(() => {}) });
     process.kill(process.pid, 'SIGKILL');`;
   // Returns once the child has closed the output that it inherited.
   const { error, signal } = spawnSync(process.execPath, ['--input-type=module', '-e', program], {

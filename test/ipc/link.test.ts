@@ -238,10 +238,10 @@ test('a call on an already closed stream completes as gone', async (t) => {
   const [left] = await socketPair(t);
   await once(left.destroy(), 'close');
   const channel = new Channel(left, { frameBytesMax: 1024, onClose: () => undefined });
-  const respond = await new Promise((resolve) => {
+  const result = await new Promise((resolve) => {
     channel.call({ kind: 1, request: bytesCodec, reply: bytesCodec }, Buffer.alloc(0), resolve);
   });
-  assert.deepEqual(respond, { kind: 'gone' });
+  assert.deepEqual(result, { kind: 'gone' });
 });
 
 test('only an unresponsive child is reported, and only once', async (t) => {

@@ -46,7 +46,7 @@ test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is
   };
   assert.deepEqual(await ready(), [200, []]);
   nowMs = issuedMs + 350 * dayMs;
-  assert.deepEqual(await ready(), [200, ['[+]certificate peer ends in 10 days ok']]);
+  assert.deepEqual(await ready(), [200, ['[+]certificate peer expires in 10 days ok']]);
   const status = jsonOf(await send('GET', '/status', { user })) as { certificates: unknown };
   assert.deepEqual(status.certificates, [
     { name: 'peer', not_after: '2026-12-27T00:00:00.000Z', days_left: 10, state: 'ending' },

@@ -48,13 +48,13 @@ test('EXP-01 expiry is logged on each state change and daily while renewal is du
     return [...lines];
   };
   assert.deepEqual(pollAt(0), []);
-  assert.deepEqual(pollAt(210), ['warn certificate peer ends in 90 days']);
+  assert.deepEqual(pollAt(210), ['warn certificate peer expires in 90 days']);
   assert.deepEqual(pollAt(210.5), []);
-  assert.deepEqual(pollAt(211), ['warn certificate peer ends in 89 days']);
-  assert.deepEqual(pollAt(280), ['error certificate peer ends in 20 days']);
+  assert.deepEqual(pollAt(211), ['warn certificate peer expires in 89 days']);
+  assert.deepEqual(pollAt(280), ['error certificate peer expires in 20 days']);
   assert.match(pollAt(300).join(), /^error certificate peer expired on .*: renew it with/);
   notAfterMs = 900 * dayMs;
-  assert.deepEqual(pollAt(301), ['info certificate peer ends in 599 days']);
+  assert.deepEqual(pollAt(301), ['info certificate peer expires in 599 days']);
 });
 
 test('TLS-26 valid files are reloaded, and invalid ones are ignored and logged once', () => {

@@ -107,7 +107,7 @@ test('TLS-17 TLS-24 a certificate that is not a valid node certificate is refuse
 
 test('the certificate of another node, another cluster or a user is refused', () => {
   for (const uri of [uriOf('n3'), uriOf('n2', 'node', 'f'.repeat(32)), uriOf('n2', 'user')]) {
-    assert.match(peerRefusal(materialOf({ names: namesOf(uri) })), /is of (node|user) n\d in/);
+    assert.match(peerRefusal(materialOf({ names: namesOf(uri) })), /identifies (node|user) n\d in/);
   }
 });
 

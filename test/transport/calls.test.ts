@@ -46,7 +46,7 @@ test('a call delivers its sender, method and payload, and replies may arrive out
     async (n1, n2) => {
       const first = callTo(n1, n2.name, Buffer.from('a'));
       const second = callTo(n1, n2.name, Buffer.alloc(0));
-      await until('both are asked', () => replies.length === 2);
+      await until('both calls arrive', () => replies.length === 2);
       assert.deepEqual(calls, [
         ['n1', 7, 'a'],
         ['n1', 7, ''],
@@ -63,11 +63,15 @@ test('a call delivers its sender, method and payload, and replies may arrive out
 test('a call times out at its deadline and a late reply is ignored', () =>
   withPair(async (n1, n2, pendingReplies) => {
     const late = await callTo(n1, n2.name, Buffer.from('slow'), 30);
-    assert.deepEqual(late, { kind: 'failed', reason: 'no reply in time', sent: true });
-    await until('it is asked', () => pendingReplies.length === 1);
+    assert.deepEqual(late, {
+      kind: 'failed',
+      reason: 'timed out waiting for the reply',
+      sent: true,
+    });
+    await until('the call arrives', () => pendingReplies.length === 1);
     pendingReplies[0]?.(Buffer.from('too late'));
     const next = callTo(n1, n2.name, Buffer.from('next'));
-    await until('the next one is asked', () => pendingReplies.length === 2);
+    await until('the next call arrives', () => pendingReplies.length === 2);
     pendingReplies[1]?.(Buffer.from('in time'));
     assert.deepEqual(await next, { kind: 'reply', payload: Buffer.from('in time') });
   }, realClock));
@@ -75,7 +79,7 @@ test('a call times out at its deadline and a late reply is ignored', () =>
 test('a call to a node that is killed fails as sent; to one without a link as not sent', () =>
   withPair(async (n1, n2, pendingReplies) => {
     const interruptedCall = callTo(n1, n2.name, Buffer.from('x'));
-    await until('it is asked', () => pendingReplies.length === 1);
+    await until('the call arrives', () => pendingReplies.length === 1);
     await n2.transport.close();
     const failed = await interruptedCall;
     assert.ok(failed.kind === 'failed' && failed.sent);
@@ -102,21 +106,22 @@ test('done is called once and never before call returned', () =>
     n1.transport.call(unconnected, 1, Buffer.alloc(0), 10, () => seen.push(returned));
     n1.transport.call(n2.name, 1, Buffer.alloc(0), 10, () => seen.push(returned));
     returned = true;
-    await until('both ended', () => seen.length === 2);
+    await until('both calls complete', () => seen.length === 2);
     await n1.transport.close();
     await n2.transport.close();
     assert.deepEqual(seen, [true, true]);
   }, realClock));
 
 test('the payload of a call may be changed as soon as call returned', () =>
-  withPair(async (n1, n2, pendingReplies) => {
-    const payload = Buffer.from('before');
-    const reply = callTo(n1, n2.name, payload);
-    payload.fill('x');
-    await until('it is asked', () => pendingReplies.length === 1);
-    pendingReplies[0]?.(Buffer.from('ok'));
-    await reply;
-  }));
+  withPair(
+    async (n1, n2) => {
+      const payload = Buffer.from('before');
+      const reply = callTo(n1, n2.name, payload);
+      payload.fill('x');
+      assert.deepEqual(await reply, { kind: 'reply', payload: Buffer.from('before') });
+    },
+    { onCall: (_from, _method, payload, reply) => reply(payload) },
+  ));
 
 test('calls over the limit fail unsent until others complete', () =>
   withPair(async (n1, n2, pendingReplies) => {
@@ -125,15 +130,15 @@ test('calls over the limit fail unsent until others complete', () =>
       n1.transport.call(n2.name, 1, Buffer.from('x'), 60_000, (reply) => replies.push(reply));
     };
     for (let count = 0; count < 4096; count++) call();
-    await until('all are asked', () => pendingReplies.length === 4096);
+    await until('all calls arrive', () => pendingReplies.length === 4096);
     call();
     await until('one is refused', () => replies.length === 1);
-    const refusal = { kind: 'failed', reason: 'too many calls are open', sent: false };
+    const refusal = { kind: 'failed', reason: 'too many calls are pending', sent: false };
     assert.deepEqual(replies, [refusal]);
     pendingReplies[0]?.(Buffer.from('ok'));
-    await until('one ended', () => replies.length === 2);
+    await until('one call completes', () => replies.length === 2);
     call();
-    await until('one more is asked', () => pendingReplies.length === 4097);
+    await until('one more call arrives', () => pendingReplies.length === 4097);
   }));
 
 test('an oversized request fails unsent and an oversized reply is reported as lost', () =>
@@ -145,16 +150,16 @@ test('an oversized request fails unsent and an oversized reply is reported as lo
       sent: false,
     });
     const reply = callTo(n1, n2.name, Buffer.from('x'));
-    await until('it is asked', () => pendingReplies.length === 1);
+    await until('the call arrives', () => pendingReplies.length === 1);
     pendingReplies[0]?.(large);
     assert.deepEqual(await reply, {
       kind: 'failed',
-      reason: 'the reply was lost there, or is larger than a frame',
+      reason: 'the reply was lost on the peer or exceeds the frame size limit',
       sent: true,
     });
     const largestPayload = large.subarray(1024);
     const fits = callTo(n1, n2.name, largestPayload);
-    await until('it is asked', () => pendingReplies.length === 2);
+    await until('the call arrives', () => pendingReplies.length === 2);
     pendingReplies[1]?.(largestPayload);
     const response = await fits;
     assert.ok(response.kind === 'reply' && response.payload.equals(largestPayload));

@@ -64,8 +64,8 @@ test('a valid peer receives a hello and its messages are delivered', () =>
 const badHellos: readonly (readonly [string, Parameters<typeof helloOf>[1], RegExp])[] = [
   ['ID-09 of another cluster', { cluster: 'f'.repeat(32) as never }, /^other_cluster$/],
   ['ID-01 of another node', { name: 'n3' as never }, /^identity_mismatch$/],
-  ['of a later protocol', { version: 3 }, /speaks version 3 of the protocol, this node 2/],
-  ['of an earlier protocol', { version: 1 }, /speaks version 1 of the protocol, this node 2/],
+  ['of a later protocol', { version: 3 }, /uses protocol version 3, but this node uses 2/],
+  ['of an earlier protocol', { version: 1 }, /uses protocol version 1, but this node uses 2/],
 ];
 
 for (const [what, changes, reason] of badHellos) {
@@ -193,7 +193,7 @@ test('TLS-29 a frame truncated by a disconnect is not delivered', () =>
     });
     peer.socket.destroy();
     await until(
-      'node sees the end',
+      'the node sees the disconnect',
       () => node.transport.silentMs(helloOf('n2').name) === Infinity,
     );
     assert.deepEqual(node.messages, []);
@@ -206,7 +206,7 @@ test('ID-03 a new connection replaces an older one of the same peer and kind', (
     const newer = await connectAs('n2', node, { connection: 'heartbeat' });
     await until('the older one is closed', () => older.closed);
     newer.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
-    await until('the newer one is heard', () => node.messages.length === 1);
+    await until('a message arrives on the newer connection', () => node.messages.length === 1);
     assert.deepEqual([newer.closed, bulk.closed], [false, false]);
   }));
 
@@ -235,7 +235,7 @@ test('ID-03 data from a replaced connection or process is not delivered', () =>
       await sendHeartbeat(peer, 3 + readContext);
     await sendHeartbeat(third, 5);
     await sendHeartbeat(third, 6);
-    await until('it is heard again', () => receivedReadContexts(node).at(-1) === 6);
+    await until('the last heartbeat arrives', () => receivedReadContexts(node).at(-1) === 6);
     assert.deepEqual(
       receivedReadContexts(node).filter((readContext) => readContext !== 2),
       [5, 6],
@@ -252,7 +252,7 @@ test('DOS-05 PEER-06 connections without a hello are evicted oldest first; known
     assert.equal(idle.filter(({ closed }) => closed).length, 6);
     assert.match(node.refused[0] ?? '', /too many unauthenticated connections/);
     known.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
-    await until('the known peer is heard', () => node.messages.length === 1);
+    await until('the message of the known peer arrives', () => node.messages.length === 1);
     await connectAs('n4', node);
   }, frozenClock));
 
@@ -269,7 +269,7 @@ test('FRM-04 a frame that is never completed closes the connection', async () =>
       while (nowMs < 70_000 && !peer.closed) {
         nowMs += 2000;
         peer.write(Buffer.of(0));
-        await until('it is heard', () => node.transport.silentMs(name) === 0 || peer.closed);
+        await until('the data arrives', () => node.transport.silentMs(name) === 0 || peer.closed);
       }
       await assertDisconnected(node, peer, /timed out reading a frame/);
     },
@@ -304,11 +304,11 @@ test('a pause of the whole machine does not disconnect peers', async () => {
       const alive = () => peer.frames.filter(({ kind }) => kind === frameKind.alive).length;
       for (const stalls of [1, 2]) {
         nowMs = stalls * 60_000;
-        await until('a look at the connection', () => alive() === stalls || peer.closed);
+        await until('the next timeout check', () => alive() === stalls || peer.closed);
         assert.equal(peer.closed, false);
       }
       peer.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
-      await until('it is heard', () => node.messages.length === 1);
+      await until('the data arrives', () => node.messages.length === 1);
     },
     { monotonicMs: () => nowMs },
   );
@@ -329,7 +329,7 @@ test('a paused process reads pending data before applying the idle timeout', asy
         while (performance.now() < endMs);
         aheadMs = stalls * 60_000;
       }
-      await until('it is heard', () => node.messages.length === 2);
+      await until('the data arrives', () => node.messages.length === 2);
       assert.equal(peer.closed, false);
     },
     { monotonicMs: () => performance.now() + aheadMs },

@@ -100,7 +100,7 @@ test('a restarted peer reconnects and both sides report it', async () => {
     relay.target = after.transport.port;
     await until('both are up', () => n1.transport.isUp(n2) && after.transport.isUp(n1.name));
     n1.transport.send([heartbeat('n1', 'n2')]);
-    await until('it is heard', () => after.messages.length === 1);
+    await until('the data arrives', () => after.messages.length === 1);
     assert.equal(n1.links.at(-1), 'n2 up: connected');
   } finally {
     await closeAll(nodes);
@@ -114,7 +114,7 @@ test('an unreachable peer is retried and the reason is reported once', async () 
   const relay = await openRelay(undefined);
   try {
     n1.transport.setPeers(new Map([[n2, relay.address]]));
-    await until('it was dialled again and again', () => relay.connectionCount >= 8);
+    await until('the peer is dialed repeatedly', () => relay.connectionCount >= 8);
     assert.ok(n1.links.length > 0, 'a reason is reported');
     assert.equal(new Set(n1.links).size, n1.links.length, 'each reason once');
     relay.target = other.transport.port;
@@ -152,9 +152,9 @@ test('setPeers stops dialing removed peers and follows address changes', async (
     await until('the first', () => before.transport.isUp(n1.name));
     n1.transport.setPeers(new Map([[n2, after.address]]));
     await until('the second', () => after.transport.isUp(n1.name));
-    await until('the first is left', () => !before.transport.isUp(n1.name));
+    await until('the first is disconnected', () => !before.transport.isUp(n1.name));
     n1.transport.setPeers(new Map());
-    await until('the second is left', () => !after.transport.isUp(n1.name));
+    await until('the second is disconnected', () => !after.transport.isUp(n1.name));
     assert.equal(n1.transport.isUp(n2), false);
     assert.equal(n1.transport.silentMs(n2), Number.POSITIVE_INFINITY);
   } finally {
@@ -178,12 +178,14 @@ test('REV-02 a sweep disconnects a peer that is no longer admitted, and it canno
     n1.transport.sweep();
     assert.equal(n1.transport.isUp(n2), false);
     assert.equal(n1.transport.isUp(n3), true);
-    await until('it is told', () => other.links.some((line) => line.includes('denied')));
+    await until('n2 receives the refusal', () =>
+      other.links.some((line) => line.includes('denied')),
+    );
     const reported = n1.refused.length;
-    await until('it tries again in vain', () => n1.refused.length > reported);
+    await until('n2 is refused again', () => n1.refused.length > reported);
     other.transport.send([heartbeat('n2', 'n1')]);
     third.transport.send([heartbeat('n3', 'n1')]);
-    await until('the third is heard', () => n1.messages.length > 0);
+    await until('the message of n3 arrives', () => n1.messages.length > 0);
     assert.deepEqual(n1.messages, [heartbeat('n3', 'n1')]);
   } finally {
     await closeAll(nodes);
@@ -247,7 +249,7 @@ test('ROLL-01 a rolling CA rotation loses no connection', async () => {
     }
     const [n1] = nodes;
     const old = await dialAs('n3', n1, {}, { ...materialOf('n3'), ca: both });
-    await until('the old authority counts no more', () => old.closed);
+    await until('a certificate of the old CA is rejected', () => old.closed);
     assert.deepEqual(n1.refused, ['SELF_SIGNED_CERT_IN_CHAIN']);
   } finally {
     await closeAll(nodes);

@@ -243,7 +243,7 @@ test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
     [
       'snapshot',
       message({ index: 1n, indexTerm: 1n, membership: { voters: ['n1', 'n1'] } }, SnapshotSchema),
-      /come twice/,
+      /not unique/,
     ],
   ];
   for (const [kind, bytes, reason] of cases) assert.match(brokenReason(kind, bytes), reason);

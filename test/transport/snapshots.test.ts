@@ -135,7 +135,7 @@ test('a stalled receiver stops the transfer at the window while heartbeats conti
   assert.equal(reads.length, windowChunks + 1);
   cancel();
   assert.deepEqual(results, [{ kind: 'failed', reason: 'the snapshot transfer was cancelled' }]);
-  await until('the receiver hears of it', () => receiver.closed.length === 1);
+  await until('the receiver sees the cancellation', () => receiver.closed.length === 1);
   assert.ok(receiver.node.transport.isUp(sender.name));
 });
 
@@ -284,7 +284,7 @@ for (const [what, { reason, act }] of Object.entries(hostile)) {
     await until('it is closed', () => peer.closed);
     assert.match(receiver.node.refused.join(), reason);
     const bytes = receiver.chunks.reduce((sum, chunk) => sum + chunk.length, 0);
-    assert.ok(bytes <= snapshotWindowBytes, `${bytes} bytes were taken`);
+    assert.ok(bytes <= snapshotWindowBytes, `${bytes} bytes were accepted`);
     if (receiver.offers.length > 0) assert.equal(receiver.closed.length, 1);
   });
 }
@@ -328,7 +328,7 @@ test('FRM-10 an unfinished transfer and a connection without an offer time out',
     await new Promise((resolve) => setTimeout(resolve, 300));
   }
   assert.ok(endless.closed);
-  assert.match(receiver.node.refused.join(), /the snapshot takes too long/);
+  assert.match(receiver.node.refused.join(), /the snapshot transfer timed out/);
   const silent = await snapshotPeer(receiver);
   for (let waited = 0; waited < 10 && !silent.closed; waited++) {
     silent.sendFrame(frameKind.alive, Buffer.alloc(0));
@@ -365,7 +365,7 @@ test('accepting a snapshot after its connection has closed calls onClosed', asyn
   const { cancel } = send(await openSender(t, receiver), Buffer.alloc(10));
   await until('it is offered', () => receiver.incoming !== undefined);
   cancel();
-  await until('it has ended', () => receiver.closed.length === 1);
+  await until('the connection is closed', () => receiver.closed.length === 1);
   const onClosed = t.mock.fn();
   receiver.incoming?.accept({ onChunk: () => undefined, onClosed });
   assert.equal(onClosed.mock.callCount(), 1);

@@ -49,7 +49,7 @@ test('the real peer port rejects every probe', async () => {
       { probe: 'tls-1.2', outcome: 'refused' },
     ]);
     // An overloaded machine may repeat probes.
-    await until('each is told', () => node.refused.length >= 4);
+    await until('every refusal is reported', () => node.refused.length >= 4);
   } finally {
     await node.transport.close();
   }

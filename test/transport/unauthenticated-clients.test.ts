@@ -99,7 +99,7 @@ for (const [what, material, reason] of badClients) {
       peer.sendHello();
       assert.equal(await peer.reason(), undefined, 'no data is sent');
       assert.deepEqual(peer.frames, []);
-      await until('the refusal is told', () => node.refused.length > 0);
+      await until('the refusal is reported', () => node.refused.length > 0);
       assert.deepEqual(node.refused, [reason]);
     }));
 }
@@ -159,7 +159,7 @@ test('TLS-01 plaintext input closes the connection without application data', ()
       const bytes = Buffer.concat(response);
       assert.ok(bytes.length === 0 || (bytes[0] === 21 && bytes.length === 7), 'an alert at most');
     }
-    await until('all are told', () => node.refused.length === inputs.length);
+    await until('every refusal is reported', () => node.refused.length === inputs.length);
   }));
 
 /** The server's defect and the expected reason for rejection. */
@@ -264,7 +264,10 @@ test('DOS-01 DOS-02 idle connections time out both before and after the TLS hand
     });
     const peer = await dialAs('n2', node);
     await until('both are closed', () => closed && peer.closed);
-    assert.deepEqual(node.refused.toSorted(), ['TLS handshake timeout', 'no hello in time']);
+    assert.deepEqual(node.refused.toSorted(), [
+      'TLS handshake timeout',
+      'timed out waiting for the hello',
+    ]);
   }));
 
 test('REV-01 a denied node is refused in both directions before its data is read', async () => {

@@ -24,16 +24,16 @@ const clearUploads = (directory: string): void => {
 };
 
 /**
- * Starts a load process for a data directory. `ended` resolves when the process has exited and its
+ * Starts a load process for a data directory. `exited` resolves when the process has exited and its
  * files are removed.
  *
  * @throws CodedError `storage_failed`
  */
 export const openLoad = async (
   directory: string,
-): Promise<LoadJob & { readonly ended: Promise<unknown> }> => {
+): Promise<LoadJob & { readonly exited: Promise<unknown> }> => {
   const job = startJob(new URL('./load-main.ts', import.meta.url), 'stockade-load');
-  const ended = job.ended.then(() => clearUploads(directory));
+  const exited = job.exited.then(() => clearUploads(directory));
   const call = <Request, Reply extends object>(
     method: Method<Request, Reply>,
     request: Request,
@@ -67,12 +67,12 @@ export const openLoad = async (
     },
     release: async () => {
       job.release();
-      await ended;
+      await exited;
     },
   };
   try {
     await call(startLoad, directory);
-    return { ...load, ended };
+    return { ...load, exited };
   } catch (error) {
     // Wait for cleanup, because the next load uses the same directory.
     await load.release();

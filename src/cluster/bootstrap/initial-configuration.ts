@@ -90,7 +90,7 @@ const checkDuplicateNames = (
   const duplicateOfSelf = others.find(({ name }) => name === self.name);
   if (duplicateOfSelf !== undefined) {
     return refuse(
-      `another process is ${self.name} too, at ${duplicateOfSelf.address}`,
+      `another process uses the name ${self.name}, at ${duplicateOfSelf.address}`,
       'Stop one of them. Each node needs its own name and a data directory that is not a copy.',
     );
   }
@@ -98,7 +98,7 @@ const checkDuplicateNames = (
     const duplicate = others.find((other) => other !== node && other.name === node.name);
     if (duplicate === undefined) continue;
     return refuse(
-      `two processes are ${node.name}, at ${node.address} and at ${duplicate.address}`,
+      `two processes use the name ${node.name}, at ${node.address} and at ${duplicate.address}`,
       'Stop the one that does not belong here, and revoke its certificate if it is not yours.',
     );
   }
@@ -116,7 +116,7 @@ const checkExistingCluster = (
   const [member] = members;
   if (member === undefined) return undefined;
   return refuse(
-    `${member.name} at ${member.address} is a member of a cluster already, and not with this node: ${member.introduction.nonMemberReason}`,
+    `${member.name} at ${member.address} already belongs to a cluster without this node: ${member.introduction.nonMemberReason}`,
     `If that cluster is obsolete, stop ${member.name} and empty its data directory. To join it, run this on a voter and start this node again: stockade admit --node '${formatMemberArgument(self)}'`,
   );
 };
@@ -146,12 +146,12 @@ const checkExpectedCount = (
 
 const checkAllFound = (view: View, others: readonly LocatedContact[]): Decision | undefined => {
   const joining = others.find(({ introduction }) => introduction.stage === 'joining');
-  if (joining !== undefined) return wait(`${joining.name} waits for its cluster`);
+  if (joining !== undefined) return wait(`${joining.name} is waiting for its cluster`);
   const missing = view.expect - others.length - 1;
   if (missing > 0) {
     const names = [view.self.name, ...others.map(({ name }) => name)].sort().join(', ');
     const details = view.failures.length === 0 ? '' : `; ${view.failures.join('; ')}`;
-    return wait(`${missing} of ${view.expect} nodes missing, met: ${names}${details}`);
+    return wait(`${missing} of ${view.expect} nodes missing, found: ${names}${details}`);
   }
   const [failure] = view.failures;
   if (failure === undefined) return undefined;
@@ -184,7 +184,8 @@ const checkAgreement = ({ self }: View, others: readonly LocatedContact[]): Deci
     return wait(`${different.name} has found different nodes than ${self.name} so far`);
   }
   const blocked = others.find(({ introduction }) => introduction.obstacle !== '');
-  if (blocked !== undefined) return wait(`${blocked.name} waits: ${blocked.introduction.obstacle}`);
+  if (blocked !== undefined)
+    return wait(`${blocked.name} is waiting: ${blocked.introduction.obstacle}`);
   const committedElsewhere = others.find(
     ({ introduction }) => introduction.commitment !== '' && introduction.commitment !== digest,
   );

@@ -28,7 +28,7 @@ export interface InitialMember {
 }
 
 /**
- * `bootstrapping`: forming a cluster. `joining`: running, but without a cluster record yet.
+ * `forming`: bootstrapping a cluster. `joining`: running, but without a cluster record yet.
  * `member`: has a cluster record.
  */
 export type Stage = 'forming' | 'joining' | 'member';

@@ -110,7 +110,7 @@ class ConsulDiscovery implements Discovery {
     });
     const isNotFound = response.status === 404;
     if (response.status === 200 || isNotFound) return response;
-    throw new Error(`Consul refuses ${path}: ${response.status} ${response.text.slice(0, 200)}`);
+    throw new Error(`Consul rejected ${path}: ${response.status} ${response.text.slice(0, 200)}`);
   }
 }
 

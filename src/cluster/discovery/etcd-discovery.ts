@@ -113,4 +113,4 @@ class EtcdDiscovery implements Discovery {
 
 /** Safe to log: etcd's errors may contain keys, but not values or passwords. */
 const requestError = (path: string, { status, text }: { status: number; text: string }): Error =>
-  new Error(`etcd refuses ${path}: ${status} ${text.slice(0, 200)}`);
+  new Error(`etcd rejected ${path}: ${status} ${text.slice(0, 200)}`);

@@ -29,7 +29,7 @@ import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { ThrottledLog } from '#telemetry/throttled-log.ts';
-import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
+import { certificateBlocksIn, certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 import { verifyGrantSignature } from './grant-key.ts';
@@ -105,7 +105,10 @@ export class Admission {
       requests.map(({ name }) => name),
     );
     for (const { name } of requests) {
-      log.info({ audit: 'grant', name, expires: new Date(expiresMs).toISOString() }, 'may join');
+      log.info(
+        { audit: 'grant', name, expires: new Date(expiresMs).toISOString() },
+        'created a join token',
+      );
     }
     return { expiresMs, address: this.#advertisedAddress(listener.port) };
   }
@@ -335,8 +338,6 @@ interface ExpectedCertificate {
   readonly ca: string;
 }
 
-const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
-
 /**
  * Detects a wrong CA, name or key before the member is committed.
  * @throws CodedError `certificate_invalid` if members would reject the certificate
@@ -344,7 +345,7 @@ const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE--
 const verifyCertificate = (pem: string, expected: ExpectedCertificate): void => {
   const certificate = new X509Certificate(pem);
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
-  const isFromTrustedCa = (expected.ca.match(certificateBlock) ?? [])
+  const isFromTrustedCa = certificateBlocksIn(expected.ca)
     .map((block) => new X509Certificate(block))
     .some((ca) => certificate.checkIssued(ca) && certificate.verify(ca.publicKey));
   const isValid =

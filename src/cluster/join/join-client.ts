@@ -4,9 +4,9 @@
 import { X509Certificate } from 'node:crypto';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
-import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
+import { CodedError, isErrorCode } from '#errors.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
-import { keyPinOf } from '#tls/certificate.ts';
+import { certificateBlocksIn, keyPinOf } from '#tls/certificate.ts';
 import { identifyJoinServer } from '#tls/peer-identity.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
@@ -95,17 +95,17 @@ const fetchAuthority = async (
   );
 };
 
-const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
-
 /** Finds the certificate whose public key matches the pin. */
 const authorityWithPin = (pem: string, pin: string): string | undefined =>
-  (pem.match(certificateBlock) ?? []).slice(0, 4).find((block) => {
-    try {
-      return keyPinOf(new X509Certificate(block)) === pin;
-    } catch {
-      return false;
-    }
-  });
+  certificateBlocksIn(pem)
+    .slice(0, 4)
+    .find((block) => {
+      try {
+        return keyPinOf(new X509Certificate(block)) === pin;
+      } catch {
+        return false;
+      }
+    });
 
 const requestJoin = async (
   host: string,
@@ -146,14 +146,12 @@ const connectionError = (reason: string): CodedError => {
     ? new CodedError(
         'certificate_invalid',
         `the node's certificate is expired or not yet valid by the clock of this machine (${new Date().toISOString()})`,
-        { hint: 'Set the clock, here or there (for example with NTP), then try again.' },
+        { hint: 'Correct the clocks of both machines (for example with NTP), then try again.' },
       )
     : new CodedError('unreachable', `the join request did not complete: ${reason}`, {
         hint: 'Run the same command again. It is safe to repeat.',
       });
 };
-
-const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorDescriptions, code);
 
 const refusalError = (payload: Buffer): CodedError => {
   const refusal = decodeRefusal(payload);

@@ -55,7 +55,7 @@ export const serveProbe = (
       reject(
         new CodedError(
           isInUse ? 'address_in_use' : 'config_invalid',
-          `the ${what} ${host}:${port} cannot be opened: ${isInUse ? 'another program has it' : cause.message}`,
+          `the ${what} ${host}:${port} cannot be opened: ${isInUse ? 'the address is in use' : cause.message}`,
           { hint: `Choose another one with ${option}.`, cause },
         ),
       );

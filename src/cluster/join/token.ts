@@ -127,7 +127,7 @@ export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
   if (remainingMs <= 0) {
     throw new CodedError(
       'permission_denied',
-      `the token for ${token.name} expired at ${new Date(token.expiresMs).toISOString()}, and here it is ${localTime}`,
+      `the token for ${token.name} expired at ${new Date(token.expiresMs).toISOString()}, and the time on this machine is ${localTime}`,
       {
         hint: `If this clock is correct, create a new token on the machine with the CA key: stockade admit ${token.name}`,
       },

@@ -38,9 +38,12 @@ export class Members {
   #byName = new Map<string, MemberRecord>();
   #onDenied: (denied: readonly DeniedRecord[]) => void = () => undefined;
   #onUsers: () => void = () => undefined;
-  /** Voters according to other voters, whose records may be newer. */
+  /** Voters according to other voters, whose records may be newer. Cleared on each new record. */
   readonly #introducedVoters = new Map<string, MemberRecord>();
-  /** See {@link seed}. Undefined once the log has reached this node's admission. */
+  /**
+   * See {@link seed}. Unlike introduced voters, seeds outlast new records and override them.
+   * Undefined once the log has reached this node's admission.
+   */
   #seeds: { readonly voters: readonly MemberRecord[]; readonly ownStoreId: string } | undefined;
   /** Addresses advertised by peers. */
   readonly #advertisedAddresses = new Map<NodeName, string>();
@@ -146,6 +149,7 @@ export class Members {
   seed(voters: readonly MemberRecord[], ownStoreId: string): void {
     this.#seeds = { voters, ownStoreId };
     this.#rebuildIndex();
+    // Until the first record arrives, the seeds are also this node's only contacts.
     if (this.#byName.size === 0) this.introduce(voters);
   }
 

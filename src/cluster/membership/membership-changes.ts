@@ -228,7 +228,8 @@ export class MembershipChanges {
         log.info({ audit: 'left', name }, 'a member left at its own request');
         reply(Buffer.alloc(0));
       },
-      (error: unknown) => reply(Buffer.from(error instanceof Error ? error.message : 'no')),
+      (error: unknown) =>
+        reply(Buffer.from(error instanceof Error ? error.message : 'unknown error')),
     );
   }
 

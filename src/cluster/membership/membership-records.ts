@@ -27,7 +27,7 @@ export const withGrants = (
 ): ClusterRecord => {
   const existing = newGrants.find(({ name }) => memberOf(record, name) !== undefined);
   if (existing !== undefined) {
-    throw new CodedError('already_exists', `${existing.name} is a member already`, {
+    throw new CodedError('already_exists', `${existing.name} is already a member`, {
       hint:
         'If its directory is still there, start it: stockade run --config DIRECTORY/node.yaml. ' +
         `Only if its disk is lost, remove it first: stockade remove ${existing.name}. A new machine takes a name of its own.`,
@@ -80,7 +80,7 @@ export const withMember = (
   const newTokenHint = `Create a new token on the machine with the CA key: stockade admit ${name}`;
   if (grant === undefined) {
     throw permissionDenied(
-      `the token for ${name} is not known to this cluster (any longer)`,
+      `the token for ${name} is not known to this cluster; it may have been replaced`,
       newTokenHint,
     );
   }
@@ -107,7 +107,7 @@ export const withMember = (
     throw permissionDenied(`the token for ${name} expired ${elapsed} ago`, newTokenHint);
   }
   if (member !== undefined) {
-    throw new CodedError('already_exists', `${name} is a member already`, {
+    throw new CodedError('already_exists', `${name} is already a member`, {
       hint: `Remove the other one first: stockade remove ${name}`,
     });
   }
@@ -240,7 +240,7 @@ export type DenyTarget = Pick<DeniedRecord, 'name' | 'serial' | 'issuer' | 'keyP
 const isCoveredBy = (a: DenyTarget, b: DenyTarget): boolean =>
   a.name === b.name && a.serial === b.serial && (a.issuer === b.issuer || b.issuer === '');
 
-/** Whether the name belongs to a member or an unused grant. */
+/** Whether the name belongs to a member or to an unused grant. */
 const isMemberOrInvited = (record: ClusterRecord, name: string): boolean =>
   memberOf(record, name) !== undefined ||
   record.grants.some((grant) => grant.name === name && grant.usedMs === 0);

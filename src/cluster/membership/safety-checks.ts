@@ -156,6 +156,6 @@ export const validateDenials = (
 
 /** The error for an attempt to remove or deny the local node. */
 export const ownNodeError = (name: string, verb: string): CodedError =>
-  new CodedError('bad_request', `${name} is this node itself`, {
-    hint: `Run the command on another member: it takes over the leadership, if need be, and ${verb} this one.`,
+  new CodedError('bad_request', `${name} is the local node`, {
+    hint: `Run the command on another member, which ${verb} this one.`,
   });

@@ -74,7 +74,7 @@ export class Introductions {
     };
   };
 
-  /** Updates only the address. The node there must still match the recorded key and store ID. */
+  /** Returns whether it changed. The node there must still match the recorded key and store ID. */
   #updateAddress({ name, peerAddress }: MemberRecord): boolean {
     const { members, transport } = this.#context;
     const record = members.record(name);

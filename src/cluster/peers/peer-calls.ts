@@ -110,7 +110,7 @@ export const requestLeaderReadIndex = (
   });
 };
 
-/** Eight bytes; anything else is a refusal. */
+/** The index is a little-endian u64. A payload of any other size means a refusal. */
 const decodeReadIndex = (payload: Buffer): ReadIndexReply => {
   const index = payload.length === 8 ? Number(payload.readBigUInt64LE()) : Number.NaN;
   return Number.isSafeInteger(index)

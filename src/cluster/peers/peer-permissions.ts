@@ -12,7 +12,7 @@ const members: readonly PeerRole[] = ['read-replica', ...voters];
 /** A non-member may stay connected: it may have joined while this node was down. */
 const connected: readonly PeerRole[] = ['non-member', ...members];
 
-/** Whose handshake fields are used. The first seven affect only the sender's own connections. */
+/** The roles whose hello fields are used. The first seven affect only the sender's connections. */
 const hello: Rows<keyof Hello> = {
   version: connected,
   cluster: connected,
@@ -68,7 +68,7 @@ const calls: Rows<keyof typeof peerCalls> = {
   changesSent: voters,
 };
 
-/** Whose statements about the cluster are believed, inside a frame that is otherwise allowed. */
+/** The roles whose claims about the cluster are trusted, within an otherwise allowed frame. */
 const claims: Rows<'newerTerm' | 'removal' | 'otherMembers'> = {
   newerTerm: voters,
   removal: voters,

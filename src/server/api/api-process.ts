@@ -116,7 +116,7 @@ export const startApiServerProcess = async (
       const timer = setTimeout(() => child.kill(), graceMs);
       await channel.request(drainApiServer, { graceMs }).catch(() => undefined);
       child.kill();
-      await child.ended;
+      await child.exited;
       clearTimeout(timer);
     },
   };

@@ -288,7 +288,7 @@ export class ApiServerBackend implements Backend {
   status: Backend['status'] = singleFlight(() => this.#channel.request(nodeStatus, undefined));
 
   /** Runs `isPending` under a node-wide permit, which is held until the job's process exits. */
-  async #withPermit<Job extends { readonly ended: Promise<unknown> }>(
+  async #withPermit<Job extends { readonly exited: Promise<unknown> }>(
     kind: PermitKind,
     busyMessage: string,
     open: () => Promise<Job>,
@@ -298,7 +298,7 @@ export class ApiServerBackend implements Backend {
     const release = (): void => this.#channel.notify(releasePermit, { kind });
     try {
       const job = await open();
-      void job.ended.then(release);
+      void job.exited.then(release);
       return job;
     } catch (error) {
       release();

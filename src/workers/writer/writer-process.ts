@@ -107,7 +107,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
       frameBytesMax: resultFrameBytesMax,
       onClose: () => {
         if (writer === undefined || writer.#stopping) return;
-        events.onLost(failure, writer.#isAbandoned ? child.ended : undefined);
+        events.onLost(failure, writer.#isAbandoned ? child.exited : undefined);
       },
     });
     channel.on(writerFailed, ({ code, message, hint }) => {
@@ -201,7 +201,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     this.#stopping = true;
     const timer = setTimeout(() => this.#child.kill(), graceMs);
     await this.#channel.request(stopWriter, undefined).catch(() => undefined);
-    await this.#child.ended;
+    await this.#child.exited;
     clearTimeout(timer);
   }
 
@@ -219,7 +219,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
   async kill(): Promise<void> {
     this.#stopping = true;
     this.#child.kill();
-    await this.#child.ended;
+    await this.#child.exited;
   }
 }
 

@@ -90,7 +90,7 @@ test('a node that responds at two addresses counts once', () => {
 });
 
 test('bootstrap waits for missing nodes, unresponsive addresses and differing views', () => {
-  assert.match(reasonOf(viewOf(1, [contact(2)])), /^wait: 1 of 3 nodes missing, met: n1, n2$/);
+  assert.match(reasonOf(viewOf(1, [contact(2)])), /^wait: 1 of 3 nodes missing, found: n1, n2$/);
   const unresponsive = viewOf(1, [contact(2), contact(3)], {
     failures: ['n4.lan:4002: ECONNREFUSED'],
   });
@@ -109,10 +109,10 @@ test('bootstrap waits for missing nodes, unresponsive addresses and differing vi
     contact(2, { obstacle: 'an address is still unchecked' }),
     contact(3),
   ]);
-  assert.match(reasonOf(blocked), /^wait: n2 waits: an address is still unchecked/);
+  assert.match(reasonOf(blocked), /^wait: n2 is waiting: an address is still unchecked/);
   assert.match(
     reasonOf(viewOf(1, [contact(2, { stage: 'joining' }), contact(3)])),
-    /^wait: n2 waits for/,
+    /^wait: n2 is waiting for/,
   );
 });
 
@@ -128,9 +128,12 @@ test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpe
   );
   assert.match(
     reasonOf(viewOf(1, [contact(2), contact(3, {}, 'n2')])),
-    /^refuse: two processes are n2/,
+    /^refuse: two processes use the name n2/,
   );
-  assert.match(reasonOf(viewOf(1, [contact(2, {}, 'n1')])), /^refuse: another process is n1 too/);
+  assert.match(
+    reasonOf(viewOf(1, [contact(2, {}, 'n1')])),
+    /^refuse: another process uses the name n1/,
+  );
   assert.match(
     reasonOf(viewOf(1, [contact(2, { expect: 5 })])),
     /^refuse: n2 expects 5 .* n1 expects 3/,
@@ -146,7 +149,7 @@ test('an existing cluster is joined by its members and never bootstrapped again'
   assert.deepEqual(decide(viewOf(1, [rejecting, accepting])), { kind: 'follow', by: 'n3' });
   assert.match(
     reasonOf(viewOf(1, [rejecting, contact(3)])),
-    /^refuse: n2 .* member of a cluster already/,
+    /^refuse: n2 .* already belongs to a cluster/,
   );
 });
 

@@ -47,5 +47,5 @@ test('a transient failure is retried and a wrong token is reported', async (cont
   context.after(() => server.close());
   server.failures = 1;
   assert.deepEqual(await discoverAddresses(createDiscovery(server, 'n1')), ['192.0.2.1:4002']);
-  await assert.rejects(createDiscovery(server, 'n2', 'wrong').targets(), /Consul refuses .*: 403/);
+  await assert.rejects(createDiscovery(server, 'n2', 'wrong').targets(), /Consul rejected .*: 403/);
 });

@@ -127,7 +127,7 @@ test('JOIN-01 the reachability check passes only at the address that serves the 
   t.after(() => server.close());
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   await requireReachable('n2', address, probe);
-  // The greeting of another service, which the applicant has chosen as its probe.
+  // The greeting of another service, which the joining node has chosen as its probe.
   greeting = probe;
   await assert.rejects(requireReachable('n2', address, probe), {
     code: 'unreachable',

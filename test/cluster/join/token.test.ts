@@ -74,7 +74,7 @@ test('an expired token is distinguished from a local clock that is behind', () =
   assert.throws(() => requireUnexpired(token, token.expiresMs + 1000), {
     code: 'permission_denied',
     message:
-      'the token for n2-b expired at 2027-01-15T08:00:00.000Z, and here it is 2027-01-15T08:00:01.000Z',
+      'the token for n2-b expired at 2027-01-15T08:00:00.000Z, and the time on this machine is 2027-01-15T08:00:01.000Z',
   });
   assert.throws(() => requireUnexpired(token, token.expiresMs - 2 * 3_600_000), {
     code: 'config_invalid',

@@ -25,7 +25,7 @@ const leadershipOf = (knownAt: number) => {
       nowMs += 1000;
       return nowMs;
     },
-    stepDown: () => Promise.reject(new Error('a follower has nothing to give')),
+    stepDown: () => Promise.reject(new Error('a follower cannot step down')),
   };
   return new Leadership(context as unknown as LeadershipContext);
 };

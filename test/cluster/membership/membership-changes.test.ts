@@ -194,7 +194,7 @@ test('removing an unknown name on a follower does not transfer leadership', asyn
   const { changes, install } = createLeader(context);
   install(9, record);
   const removal = changes.remove('n9');
-  assert.equal(changes.busy, false, 'a change begins with taking the leadership');
+  assert.equal(changes.busy, false, 'no change was queued');
   await assert.rejects(removal, /there is no member n9/);
 });
 
@@ -202,7 +202,7 @@ test('promoting an unknown name on a follower does not transfer leadership', asy
   const { changes, install } = createLeader(context);
   install(9, record);
   const promotion = changes.promote('n9');
-  assert.equal(changes.busy, false, 'a change begins with taking the leadership');
+  assert.equal(changes.busy, false, 'no change was queued');
   await assert.rejects(promotion, /there is no member n9/);
 });
 

@@ -77,7 +77,7 @@ test('a node that was down learns of a new member from a known one', async () =>
     assert.deepEqual(caller.connectedVoters, ['n2']);
     caller.refresh();
     caller.refresh();
-    await until('it is asked', () => requestCount === 1);
+    await until('the call arrives', () => requestCount === 1);
     assert.equal(isIntroduced('n3'), false);
     nowMs += 1000;
     caller.refresh();

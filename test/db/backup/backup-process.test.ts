@@ -27,7 +27,7 @@ test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind',
     compress: false,
   });
   for await (const chunk of file.chunks) chunks.push(chunk);
-  await file.ended;
+  await file.exited;
   assert.ok(chunks.length > 2);
   const path = join(temporaryDirectory(t), 'backup.sqlite');
   writeFileSync(path, Buffer.concat(chunks));
@@ -45,7 +45,7 @@ test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind',
     compress: false,
   });
   for await (const chunk of dump.chunks) parts.push(chunk);
-  await dump.ended;
+  await dump.exited;
   assert.ok(parts.every(({ length }) => length < 1_500_000));
   const loaded = new Database(':memory:');
   t.after(() => loaded.close());
@@ -69,7 +69,7 @@ test('an abandoned dump is removed and its process exits', async (t) => {
     assert.ok(chunk.length > 0);
     break;
   }
-  await dump.ended;
+  await dump.exited;
   assert.deepEqual(backupFiles(directory), []);
 });
 
@@ -98,13 +98,13 @@ test('only the copy of the killed process is removed', async (t) => {
   const [name = ''] = backupFiles(directory);
   const other = await openBackup(request);
   process.kill(Number.parseInt(name, 10), 'SIGKILL');
-  await killed.ended;
+  await killed.exited;
   assert.deepEqual(
     backupFiles(directory).map((remaining) => remaining === name),
     [false],
   );
   other.release();
-  await other.ended;
+  await other.exited;
 });
 
 test('half a million rows are dumped in small chunks', async (t) => {

@@ -274,7 +274,7 @@ test('ID-05 the cluster rejects an expired token even if its expiry field is alt
   assert.match(short.run.stderr, /n5 did not join in time/);
   const honest = await tryToJoin(formatJoinToken(expired));
   assert.equal(honest.code, 3);
-  assert.match(honest.stderr, /the token for n5 expired at .*Z, and here it is/);
+  assert.match(honest.stderr, /the token for n5 expired at .*Z, and the time on this machine is/);
 
   const waiting = await cluster.admit(0, ['n6']);
   const prolonged = formatJoinToken({ ...expired, expiresMs: expired.expiresMs + 600_000 });

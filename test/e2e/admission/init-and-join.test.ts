@@ -124,7 +124,7 @@ test("repeating join in a member's directory suggests starting it, not removing 
   assert.equal(admitted.code, 5);
   assert.match(
     admitted.stderr,
-    /n2 is a member already\n {2}If its directory is still there, start it: stockade run .*\. Only if its disk is lost/,
+    /n2 is already a member\n {2}If its directory is still there, start it: stockade run .*\. Only if its disk is lost/,
   );
 });
 
@@ -134,7 +134,7 @@ test('a port in use is reported before the cluster is contacted', async () => {
   assert.equal(await portInUse.waitForExit(), 78);
   assert.match(
     portInUse.stderr,
-    /the port of the API 127\.0\.0\.1:\d+ cannot be opened: another program has it\n {2}Choose another one with --http-port\./,
+    /the port of the API 127\.0\.0\.1:\d+ cannot be opened: the address is in use\n {2}Choose another one with --http-port\./,
   );
   await run.stop();
 });

@@ -229,7 +229,7 @@ test('ID-04 a modified admission file, or one for another node, is refused befor
 test('ID-05 the name of a member cannot be given to another node', async () => {
   assert.equal((await prepare(4, 'n2')).code, 0);
   const duplicate = await admit(requestPath(4, 'n2'), scratchPath('never'));
-  assertRefused(duplicate, 5, /n2 is a member already/);
+  assertRefused(duplicate, 5, /n2 is already a member/);
 });
 
 test('the output defaults to NAME.admission and overwrites only an admission for the same node', async () => {

@@ -42,7 +42,7 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
   const third = nodes.run(2, 3, joinArgs);
   const second = nodes.run(1, 3, joinArgs);
   await second.waitForOutput(
-    /"reason":"1 of 3 nodes missing, met: n2, n3; 127\.0\.0\.1:\d+: ECONNREFUSED"/,
+    /"reason":"1 of 3 nodes missing, found: n2, n3; 127\.0\.0\.1:\d+: ECONNREFUSED"/,
   );
   assert.deepEqual(
     [1, 2].map((at) => hasLog(nodes, at)),
@@ -69,7 +69,7 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
   nodes.emptyDisk(2);
   await assertRefused(
     nodes.run(2, 3, joinArgs),
-    /n[12] at \S+ is a member of a cluster already, and not with this node: n3 has a different store ID than in the cluster record.*\n {2}.*stockade admit --node 'n3,/,
+    /n[12] at \S+ already belongs to a cluster without this node: n3 has a different store ID than in the cluster record.*\n {2}.*stockade admit --node 'n3,/,
   );
 });
 

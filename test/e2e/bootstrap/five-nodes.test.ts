@@ -52,7 +52,7 @@ test('four of five nodes wait without writing, and form a cluster when the fifth
   const four = [3, 1, 4, 0].map((at) => nodes.run(at, 5, all));
   for (const run of four) {
     await run.waitForOutput(
-      /"reason":"1 of 5 nodes missing, met: n1, n2, n4, n5; \S+ ECONNREFUSED"/,
+      /"reason":"1 of 5 nodes missing, found: n1, n2, n4, n5; \S+ ECONNREFUSED"/,
     );
   }
   assertNoCluster(nodes, five);
@@ -76,7 +76,7 @@ test('no cluster forms if one of five nodes belongs to an earlier cluster', {
   const runs = [0, 1, 2, 3].map((at) => nodes.run(at, 5, nodes.join(five)));
   assert.match(
     await waitForRefusal(context, runs),
-    /n5 at \S+ is a member of a cluster already, and not with this node: n\d is not in the cluster record/,
+    /n5 at \S+ already belongs to a cluster without this node: n\d is not in the cluster record/,
   );
   assertNoCluster(nodes, [0, 1, 2, 3]);
 });
@@ -92,7 +92,7 @@ test('five nodes wait and report an impostor from another CA, and form a cluster
   const four = [4, 3, 1, 0].map((at) => nodes.run(at, 5, all));
   for (const run of four) {
     await run.waitForOutput(
-      /1 of 5 nodes missing, met: n1, n2, n4, n5; \S+: not a node of this cluster/,
+      /1 of 5 nodes missing, found: n1, n2, n4, n5; \S+: not a node of this cluster/,
     );
   }
   assertNoCluster(nodes, [0, 1, 3, 4]);

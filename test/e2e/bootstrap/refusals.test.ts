@@ -63,7 +63,7 @@ test('a cloned node is detected, wherever it runs', async (context) => {
   const runs = [nodes.run(0, 3, join3), nodes.run(1, 3, join3), copy];
   assert.match(
     await waitForRefusal(runs),
-    /two processes are n2, at \S+ and at \S+\n|another process is n2 too, at \S+\n/,
+    /two processes use the name n2, at \S+ and at \S+\n|another process uses the name n2, at \S+\n/,
   );
   assertNoCluster(nodes, [0, 1]);
 });
@@ -74,7 +74,7 @@ test("an impostor at a node's address is rejected, and the cluster forms once it
   const all = nodes.join([0, 1, 2]);
   const impostor = others.run(2, 3, ['--peer.listen', nodes.peer(2), ...others.join([0, 1, 2])]);
   const [first, second] = [nodes.run(0, 3, all), nodes.run(1, 3, all)];
-  await first.waitForOutput(/1 of 3 nodes missing, met: n1, n2; \S+: not a node of this cluster/);
+  await first.waitForOutput(/1 of 3 nodes missing, found: n1, n2; \S+: not a node of this cluster/);
   assertNoCluster(nodes, [0, 1]);
   await impostor.stop();
   const third = nodes.run(2, 3, all);
@@ -89,7 +89,7 @@ test('a node with data from an earlier cluster prevents bootstrap', async (conte
   const runs = [0, 1].map((at) => nodes.run(at, 3, all));
   assert.match(
     await waitForRefusal(runs),
-    /n3 at \S+ is a member of a cluster already, and not with this node: n[12] is not in the cluster record\n.*stop n3 and empty its data directory/,
+    /n3 at \S+ already belongs to a cluster without this node: n[12] is not in the cluster record\n.*stop n3 and empty its data directory/,
   );
   assertNoCluster(nodes, [0, 1]);
 });

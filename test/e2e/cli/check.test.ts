@@ -60,7 +60,7 @@ test('a valid node passes every check with a strict posture and exit code 0', as
     /^ok +settings /m,
     /^ok +data directory +node n1 of cluster [0-9a-f]{32}$/m,
     /^ok +peer certificate +chain, dates, name, purposes and key are valid/m,
-    /^ok +certificate end +certificate peer ends in \d+(\.\d)? days$/m,
+    /^ok +certificate end +certificate peer expires in \d+(\.\d)? days$/m,
     /^ok +CA keys +none beside the certificates of this node$/m,
     /^ok +auth file +1 users/m,
     /^ok +peer\.listen +127\.0\.0\.1:\d+ is free$/m,

@@ -25,7 +25,7 @@ test('a forwarded write reports either a lost result or that it was not applied'
   assert.match((await inFlight).text, /reply was lost.*"applied":"unknown"/);
   await eventually('a new API server accepts a write', async () => {
     const { status, text } = await insert();
-    assert.doesNotMatch(text, /in time/);
+    assert.doesNotMatch(text, /in time|timed out waiting for the reply/);
     return status === 200;
   });
   assert.deepEqual(await cluster.query(follower, 'SELECT count(*) FROM t'), [[1]]);

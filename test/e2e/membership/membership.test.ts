@@ -33,7 +33,7 @@ test('a member that does not exist, or the node itself, is not removed', async (
   assert.match(unknown.stderr, /there is no member n9\n {2}The members are n1, n2, n3/);
   const itself = await remove(0, 'n1');
   assert.equal(itself.code, 1);
-  assert.match(itself.stderr, /n1 is this node itself\n {2}Run the command on another member/);
+  assert.match(itself.stderr, /n1 is the local node\n {2}Run the command on another member/);
 });
 
 test('a removal that would leave voters without a quorum is refused and changes nothing', async () => {

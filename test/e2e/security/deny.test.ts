@@ -228,7 +228,7 @@ test('a node refuses to deny itself, or to deny a node that the quorum needs', a
   assert.match(second.stderr, /denying n2 would lose the quorum: of the 3 voters 2 must respond/);
   const own = await deny(0, 'n1');
   assert.equal(own.code, 1);
-  assert.match(own.stderr, /n1 is this node itself/);
+  assert.match(own.stderr, /n1 is the local node/);
   const other = await deny(1, 'nope');
   assert.match(other.stderr, /there is no member nope\n {2}The members are n1, n2, n3\./);
   // With n3 denied, denying another member by certificate or serial would also lose the quorum.
@@ -247,7 +247,7 @@ test('a node refuses to deny itself, or to deny a node that the quorum needs', a
     ['--certificate', peer(0)],
     ['--serial', serial(0)],
   ]) {
-    assert.match((await deny(0, ...args)).stderr, /n1 is this node itself/);
+    assert.match((await deny(0, ...args)).stderr, /n1 is the local node/);
   }
   for (const [name, expectedError] of [
     ['peer-ca.crt', /is the certificate of an authority: denying it would have no effect/],

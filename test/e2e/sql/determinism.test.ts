@@ -240,7 +240,7 @@ const applyIn = async (
     }
     if (isKilled) child.kill();
     else await channel.request(stopWriter, undefined);
-    await child.ended;
+    await child.exited;
   }
   return `${chain}\n${contentIn(directory)}`;
 };

@@ -18,7 +18,7 @@ import {
   withOpenFile,
 } from './segment-file.ts';
 import { decodeSegmentHeader, type SegmentHeader, segmentHeaderBytes } from './segment-header.ts';
-import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
+import { PositionIndex, SegmentList } from './segment-list.ts';
 import { readMarker } from './segment-marker.ts';
 
 /** The result of recovery. */
@@ -56,53 +56,23 @@ export const recoverSegments = (
   files: FileSystem,
   directory: string,
 ): RecoveredSegments | undefined => {
-  const { recovery, damage } = scanSegments(files, directory);
-  if (damage !== undefined) throw damage;
-  return recovery.result();
-};
-
-/** The readable prefix of a damaged log. */
-export interface ReadablePrefix {
-  /** The last segment with a valid header. Undefined if the first header is damaged. */
-  readonly lastSegment: Segment | undefined;
-  /** The offset in that segment at which the valid data ends. */
-  readonly end: number;
-  readonly damage: CodedError;
-}
-
-/** Returns the readable prefix, or undefined if the log is intact. Other errors are thrown. */
-export const findReadablePrefix = (
-  files: FileSystem,
-  directory: string,
-): ReadablePrefix | undefined => {
-  const { recovery, damage } = scanSegments(files, directory);
-  if (damage === undefined) return undefined;
-  return { lastSegment: recovery.segments.last, end: recovery.end, damage };
-};
-
-const scanSegments = (files: FileSystem, directory: string) => {
   const recovery = new Recovery(files, directory);
   const numbers = listSegmentNumbers(files, directory);
   let expected = numbers[0];
-  try {
-    for (const number of numbers) {
-      if (number !== expected)
-        throw logDamagedError(directory, `${segmentNameOf(expected ?? 0)} is missing`);
-      recovery.readSegment(number, number === numbers.at(-1));
-      expected = number + 1;
-    }
-    const newest = readMarker(files, directory);
-    if (newest >= (expected ?? 1))
-      throw logDamagedError(directory, `${segmentNameOf(newest)} is missing`);
-    return { recovery, damage: undefined };
-  } catch (error) {
-    if (!(error instanceof CodedError && error.code === 'log_damaged')) throw error;
-    return { recovery, damage: error };
+  for (const number of numbers) {
+    if (number !== expected)
+      throw logDamagedError(directory, `${segmentNameOf(expected ?? 0)} is missing`);
+    recovery.readSegment(number, number === numbers.at(-1));
+    expected = number + 1;
   }
+  const newest = readMarker(files, directory);
+  if (newest >= (expected ?? 1))
+    throw logDamagedError(directory, `${segmentNameOf(newest)} is missing`);
+  return recovery.result();
 };
 
 /** The numbers of the segments in the directory, ascending. */
-export const listSegmentNumbers = (files: FileSystem, directory: string): number[] => {
+const listSegmentNumbers = (files: FileSystem, directory: string): number[] => {
   const numbers: number[] = [];
   for (const name of files.list(directory)) {
     const file = parseSegmentFileName(name);

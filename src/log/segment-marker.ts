@@ -27,9 +27,3 @@ export const writeMarker = (files: FileSystem, directory: string, number: number
   }
   files.syncDirectory(directory);
 };
-
-/** Removes the marker, for a repair that discards segments. */
-export const removeMarker = (files: FileSystem, directory: string): void => {
-  for (const name of listMarkers(files, directory)) files.remove(join(directory, name));
-  files.syncDirectory(directory);
-};

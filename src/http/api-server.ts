@@ -180,7 +180,7 @@ const createServices = async (
     responseWaitMs: options.reads.deadlineMs,
     onRefused: (reason) => counters.countRefusedConnection(reason),
   });
-  const data = new DataService(backend, options.reads, nowMs, running, onFault, options.auth);
+  const data = new DataService(options, running, onFault);
   const queue = new WriteQueue({
     ...options.queue,
     firstSequence: options.firstSequence,

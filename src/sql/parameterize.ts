@@ -17,19 +17,19 @@ export interface Parameterized {
 
 /**
  * - `search`: FROM and WHERE, whose literals the query planner examines.
- * - `data`: the values of INSERT and UPDATE.
+ * - `rows`, `assignments`: the values of INSERT and of UPDATE.
  * - `verbatim`: its text names result columns, or is matched with that of another clause.
  * - `nested`: anything in parentheses within a `verbatim` clause.
  */
-type Clause = 'search' | 'data' | 'verbatim' | 'nested';
+type Clause = 'search' | 'rows' | 'assignments' | 'verbatim' | 'nested';
 
 /** By first keyword. These are reserved words, except WINDOW, for which a mistake is harmless. */
 const clauses: ReadonlyMap<string, Clause> = new Map([
   ['FROM', 'search'],
   ['WHERE', 'search'],
   ['ON', 'search'],
-  ['SET', 'data'],
-  ['VALUES', 'data'],
+  ['SET', 'assignments'],
+  ['VALUES', 'rows'],
   ['SELECT', 'verbatim'],
   ['RETURNING', 'verbatim'],
   ['GROUP', 'verbatim'],
@@ -40,6 +40,7 @@ const clauses: ReadonlyMap<string, Clause> = new Map([
 ]);
 
 const supportedVerbs = new Set(['SELECT', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+const insertVerbs = new Set(['INSERT', 'REPLACE']);
 const beforeOperand = new Set(['BETWEEN', 'AND', 'LIKE', 'GLOB', 'MATCH', 'WHEN', 'THEN', 'ELSE']);
 const nullTests = new Set(['IS', 'ISNULL', 'NOTNULL', 'NOT']);
 
@@ -55,29 +56,38 @@ const excludedText = /sqlite_|\0/i;
  *
  * @param indexLiterals the {@link literalsOf} all indexes. SQLite uses a partial or expression
  *   index only for a statement that repeats its literals.
+ * @param doubleQuotedStrings whether "text" is a string where no column has that name
  */
 export const parameterize = (
   text: string,
   indexLiterals: ReadonlySet<string>,
+  doubleQuotedStrings = false,
 ): Parameterized | undefined => {
   if (excludedText.test(text) || !text.isWellFormed()) return undefined;
   const tokens = tokensOf(text);
   if (!isPlainStatement(text, tokens)) return undefined;
   const repeated = repeatedAcrossOr(text, tokens);
   const affectsPlan = (key: string): boolean => indexLiterals.has(key) || repeated.has(key);
+  const hasQuotedValues = doubleQuotedStrings && insertVerbs.has(keywordOf(text, tokens[0]));
   const values: LiteralValue[] = [];
   const outer: Clause[] = [];
   let clause: Clause = 'search';
   let result = '';
   let copied = 0;
   for (let at = 0, token = tokens[0]; token !== undefined; token = tokens[++at]) {
+    // No column is in scope in the rows of an INSERT, outside of subqueries.
+    const isQuotedString =
+      hasQuotedValues &&
+      clause === 'rows' &&
+      outer.length === 1 &&
+      isDoubleQuotedItem(text, tokens, at);
     if (token.kind === 'open') {
       outer.push(clause);
       if (clause === 'verbatim') clause = 'nested';
     } else if (token.kind === 'close') clause = outer.pop() ?? 'nested';
     else if (token.kind === 'word' && clause !== 'nested') {
       clause = clauseAt(text, tokens, at, outer.length) ?? clause;
-    } else if (isLiteral(token) && isReplaceable(text, tokens, at, clause)) {
+    } else if (isQuotedString || (isLiteral(token) && isReplaceable(text, tokens, at, clause))) {
       if (clause === 'search' && affectsPlan(keyOf(text, token))) continue;
       const sign = signOf(text, tokens, at);
       const value = literalValue(text, token, sign !== undefined);
@@ -161,6 +171,13 @@ const isTestedForNull = (text: string, tokens: readonly Token[], at: number): bo
   return nullTests.has(keywordOf(text, tokens[at + distance]));
 };
 
+/** Whether the token at `at` is in double quotes and is a complete item of a list. */
+const isDoubleQuotedItem = (text: string, tokens: readonly Token[], at: number): boolean => {
+  const [before, token, after] = [tokens[at - 1]?.kind, tokens[at], tokens[at + 1]?.kind];
+  if (token?.kind !== 'name' || text[token.start] !== '"') return false;
+  return (before === 'open' || before === 'comma') && (after === 'close' || after === 'comma');
+};
+
 const isReplaceable = (
   text: string,
   tokens: readonly Token[],
@@ -175,7 +192,7 @@ const isReplaceable = (
   if (!/^0*[01]$/.test(text.slice(token.start, token.end))) return true;
   // SQLite takes 0 and 1 for truth values: it expects more matches, and simplifies AND and OR.
   const isLogic = [before, after].some((next) => ['AND', 'OR'].includes(keywordOf(text, next)));
-  return clause === 'data' && !isLogic;
+  return clause !== 'search' && !isLogic;
 };
 
 /** The unary minus of the number at `at`. The planner would not know the value of `-?`. */
@@ -197,6 +214,7 @@ const literalValue = (
   isNegative: boolean,
 ): LiteralValue | undefined => {
   if (kind === 'string') return text.slice(start + 1, end - 1).replaceAll("''", "'");
+  if (kind === 'name') return text.slice(start + 1, end - 1).replaceAll('""', '"');
   if (kind === 'blob') return Buffer.from(text.slice(start + 2, end - 1), 'hex');
   const digits = text.slice(start, end);
   if (digits.length > numberCharactersMax || !/^[\d.]+$/.test(digits)) return undefined;

@@ -70,6 +70,7 @@ type Done = (decision: RequestAuthorization) => void;
 export class RequestAuthorizer {
   readonly #backend: Backend;
   readonly #onFault: OnFault;
+  readonly #doubleQuotedStrings: boolean;
   /** Results under `#schemaIndex` in `#generation` of the database, shared by all users. */
   readonly #cache = new LRUCache<string, AuthorizationResult>({
     max: authorizationCacheEntriesMax,
@@ -85,9 +86,11 @@ export class RequestAuthorizer {
   hits = 0;
   misses = 0;
 
-  constructor(backend: Backend, onFault: OnFault) {
+  /** @param doubleQuotedStrings the setting `compat.doubleQuotedStrings` */
+  constructor(backend: Backend, onFault: OnFault, doubleQuotedStrings = false) {
     this.#backend = backend;
     this.#onFault = onFault;
+    this.#doubleQuotedStrings = doubleQuotedStrings;
   }
 
   /** Forgets the results for schemas older than this one. */
@@ -100,7 +103,8 @@ export class RequestAuthorizer {
   /** Calls `done` once: before returning, if every text is cached. */
   authorize(request: RequestToAuthorize, done: Done): void {
     const indexLiterals = this.#indexLiterals;
-    const parameterized = withParameters(request, indexLiterals);
+    const { doubleQuotedStrings = this.#doubleQuotedStrings } = request;
+    const parameterized = withParameters(request, indexLiterals, doubleQuotedStrings);
     if (parameterized === undefined) {
       this.#authorizeTexts(request, done);
       return;
@@ -222,6 +226,7 @@ const hasValues = ({ positional, named }: Statement): boolean =>
 const withParameters = (
   request: RequestToAuthorize,
   indexLiterals: ReadonlySet<string>,
+  doubleQuotedStrings: boolean,
 ): RequestToAuthorize | undefined => {
   if (request.statements.some(hasValues) || skipsCache(request)) return undefined;
   const originalTexts = request.statements.map(({ text }) => request.texts[text] ?? '');
@@ -230,7 +235,8 @@ const withParameters = (
   const textIndexes = new Map<string, number>();
   const statements: Statement[] = [];
   for (const original of originalTexts) {
-    const { text = original, values = [] } = parameterize(original, indexLiterals) ?? {};
+    const { text = original, values = [] } =
+      parameterize(original, indexLiterals, doubleQuotedStrings) ?? {};
     // The literals of an index that the request creates are not known yet.
     if (/\bcreate\b/i.test(text)) return undefined;
     const textIndex = textIndexes.get(text) ?? textIndexes.size;

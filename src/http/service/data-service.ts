@@ -35,6 +35,16 @@ const noResults = new Uint8Array(0);
 const requiresLeader = ({ kind }: DataRequest): boolean =>
   kind === 'load' || kind === 'load-step' || isTransactionStep(kind);
 
+interface DataServiceOptions {
+  readonly backend: Backend;
+  readonly auth: Pick<Auth, 'principal'>;
+  readonly reads: ReadLimits;
+  /** A monotonic clock, in milliseconds. */
+  readonly nowMs: () => number;
+  /** `compat.doubleQuotedStrings`. */
+  readonly doubleQuotedStrings?: boolean;
+}
+
 export class DataService {
   readonly #backend: Backend;
   readonly #authorizer: RequestAuthorizer;
@@ -46,21 +56,15 @@ export class DataService {
   readonly #onFault: OnFault;
   readonly #running: RunningRequests;
 
-  constructor(
-    backend: Backend,
-    limits: ReadLimits,
-    nowMs: () => number,
-    running: RunningRequests,
-    onFault: OnFault,
-    auth: Pick<Auth, 'principal'>,
-  ) {
+  constructor(options: DataServiceOptions, running: RunningRequests, onFault: OnFault) {
+    const { backend, reads, nowMs, auth, doubleQuotedStrings } = options;
     this.#onFault = onFault;
     this.#running = running;
     this.#backend = backend;
     this.#leaderWait = new LeaderWait(backend, nowMs);
     this.#nowMs = nowMs;
-    this.#reads = new ReadRunner(backend, limits, running, onFault, auth);
-    this.#authorizer = new RequestAuthorizer(backend, onFault);
+    this.#reads = new ReadRunner(backend, reads, running, onFault, auth);
+    this.#authorizer = new RequestAuthorizer(backend, onFault, doubleQuotedStrings);
     this.#transactions = new TransactionRunner(backend, this.#authorizer, running, auth);
     this.#writes = new WriteRunner(backend, this.#authorizer, running, onFault, auth);
   }

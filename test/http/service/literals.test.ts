@@ -1,5 +1,6 @@
 // Replacing literals with parameters changes no authorization, result, error or query plan.
 import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { TableRules } from '#auth/principal.ts';
@@ -164,6 +165,38 @@ test('texts that differ only in their values are authorized once', async (contex
   const { authorize } = backend.calls;
   for (let id = 101; id < 110; id++) await round(id);
   assert.equal(backend.calls.authorize, authorize);
+});
+
+test('double-quoted strings are replaced only where they cannot be columns', async (context) => {
+  const authorizer = new RequestAuthorizer((await open(context)).backend, () => {}, true);
+  const database = new DatabaseSync(':memory:', { enableDoubleQuotedStringLiterals: true });
+  context.after(() => database.close());
+  database.exec('CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); INSERT INTO t VALUES (1, 2, 3)');
+  const rowsAfter = (text: string, values: readonly string[]) => {
+    database.exec('BEGIN');
+    const rows = database.prepare(`${text} RETURNING *`).all(...values);
+    database.exec('ROLLBACK');
+    return rows;
+  };
+  const cases: readonly (readonly [string, ...string[]])[] = [
+    [`INSERT INTO "t"("a", "b") VALUES ("b", "it's ""x""")`, 'b', `it's "x"`],
+    ['REPLACE INTO t(a) VALUES ("true"), ("rowid"), ("")', 'true', 'rowid', ''],
+    ['INSERT INTO t(a, b) VALUES ("a", (SELECT max("a", "b") FROM t))', 'a'],
+    [
+      'INSERT INTO t VALUES ("1", "a", NULL) ON CONFLICT("id") DO UPDATE SET (a, b) = ("b", "a")',
+      '1',
+      'a',
+    ],
+    ['INSERT INTO t(a) VALUES ("a") UNION SELECT ("a") FROM t', 'a'],
+    ['UPDATE t SET a = (VALUES ("b"))'],
+  ];
+  for (const [text, ...values] of cases) {
+    const decision = await decide(authorizer, text);
+    assert.equal(decision.kind, 'authorized', text);
+    assert.deepEqual(decision.statements[0]?.positional, values, text);
+    assert.deepEqual(rowsAfter(decision.texts[0] ?? '', values), rowsAfter(text, []), text);
+    assert.equal(parameterize(text, new Set(), false), undefined);
+  }
 });
 
 test('a literal stays in the text from the moment that an index contains it', async (context) => {

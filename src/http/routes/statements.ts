@@ -105,8 +105,11 @@ export const runStatements = (
 const rollBackAbandoned = (reply: FastifyReply, open: DataRequest, json: Uint8Array): void => {
   const { id } = JSON.parse(Buffer.from(json).toString()) as { readonly id: string };
   const message = 'The connection was closed; keep it open until the response arrives';
-  reply.server.services.data.run({ ...open, kind: 'transaction-rollback', transactionId: id }, () =>
-    sendError(reply, errorResponse('transaction_ended', message, 'no')),
+  reply.server.services.data.run(
+    { ...open, kind: 'transaction-rollback', transactionId: id },
+    () => {
+      sendError(reply, errorResponse('transaction_ended', message, 'no'));
+    },
   );
 };
 

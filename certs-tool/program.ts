@@ -55,7 +55,7 @@ const exitCodes: Partial<Record<ErrorCode, number>> = {
   file_permissions: 78,
 };
 
-const failureFrom = (error: unknown): Failure => {
+const toFailure = (error: unknown): Failure => {
   if (error instanceof SafetyCheckError) {
     return { code: 'safety_check', message: error.message, hint: error.hint, exit: 5 };
   }
@@ -80,7 +80,7 @@ const printError = (
   return exit;
 };
 
-const print = (report: Report, json: boolean, { out, err }: ProgramContext): number => {
+const printReport = (report: Report, json: boolean, { out, err }: ProgramContext): number => {
   if (json) out(JSON.stringify(report.data, undefined, 2));
   else for (const line of report.lines) out(line);
   if (!json) for (const line of report.advice ?? []) err(`note: ${line}`);
@@ -95,24 +95,24 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
     .addHelpText('after', `\nExample: ${programName} ${command.example}`);
   if (command.argument !== undefined) parser.argument(command.argument);
 
-  const given = new Map<string, string[]>();
+  const optionValues = new Map<string, string[]>();
   for (const [name, { value, help, multiple }] of Object.entries(command.options)) {
     parser.option(value === undefined ? `--${name}` : `--${name} <${value}>`, help);
     parser.on(`option:${name}`, (text: string = 'true') => {
       // Commander would take the next option for the value, and `--out --force` would write keys
       // to a directory of that name.
       if (text === '' || text.startsWith('--')) parser.error(`--${name} requires a value`);
-      if (given.has(name) && multiple !== true) parser.error(`--${name} is given twice`);
-      given.set(name, [...(given.get(name) ?? []), text]);
+      if (optionValues.has(name) && multiple !== true) parser.error(`--${name} is given twice`);
+      optionValues.set(name, [...(optionValues.get(name) ?? []), text]);
     });
   }
   parser.option('--json', 'print results and errors as JSON');
   return () => ({
     command: command.name,
     args: parser.args,
-    text: (name) => given.get(name)?.[0],
-    texts: (name) => given.get(name) ?? [],
-    flag: (name) => given.has(name),
+    text: (name) => optionValues.get(name)?.[0],
+    texts: (name) => optionValues.get(name) ?? [],
+    flag: (name) => optionValues.has(name),
   });
 };
 
@@ -147,8 +147,8 @@ export const runProgram = (args: readonly string[], context: ProgramContext): nu
   }
   try {
     const parseStatus = parseCommandLine(program, args);
-    return report === undefined ? parseStatus : print(report, json, context);
+    return report === undefined ? parseStatus : printReport(report, json, context);
   } catch (error) {
-    return printError(failureSummary, failureFrom(error), json, context);
+    return printError(failureSummary, toFailure(error), json, context);
   }
 };

@@ -45,7 +45,7 @@ export interface NewFile {
 }
 
 /** The result of lstat. */
-export interface PathState {
+export interface PathStatus {
   readonly kind: 'file' | 'directory' | 'other';
   /** Permission bits. */
   readonly mode: number;
@@ -58,7 +58,7 @@ export interface Files {
   readonly readText: (path: string, bytesMax?: number) => string;
   /** Rejects symbolic links, and files that another user owns or can read. */
   readonly readSecret: (path: string) => string;
-  readonly stateOf: (path: string) => PathState | undefined;
+  readonly status: (path: string) => PathStatus | undefined;
   /** Follows symbolic links. */
   readonly isDirectory: (path: string) => boolean;
   /** The sorted entries of a directory; empty if it does not exist. */
@@ -68,7 +68,7 @@ export interface Files {
    *
    * @throws CodedError `file_permissions` if other users can write to it
    */
-  readonly makeDirectory: (path: string) => void;
+  readonly ensureDirectory: (path: string) => void;
   /**
    * Creates all files or none.
    *
@@ -86,30 +86,30 @@ export interface Files {
 /** Enough for an inventory of tens of thousands of certificates. */
 const textBytesMax = 8 * 1024 * 1024;
 
-const storageError = (what: string, cause: unknown): CodedError => {
+const storageError = (description: string, cause: unknown): CodedError => {
   const code = cause instanceof Error && 'code' in cause ? String(cause.code) : 'unknown';
   const message = code === 'ENOENT' ? 'no such file or directory' : code;
-  return new CodedError('storage_failed', `${what}: ${message}`, {
+  return new CodedError('storage_failed', `${description}: ${message}`, {
     cause,
     hint: 'check the path, its permissions and the free disk space',
   });
 };
 
-const attempt = <Value>(what: string, action: () => Value): Value => {
+const withStorageErrors = <Value>(description: string, action: () => Value): Value => {
   try {
     return action();
   } catch (cause) {
     if (cause instanceof CodedError) throw cause;
-    throw storageError(what, cause);
+    throw storageError(description, cause);
   }
 };
 
-const kindOf = (stats: Stats): PathState['kind'] => {
+const kindOf = (stats: Stats): PathStatus['kind'] => {
   if (stats.isFile()) return 'file';
   return stats.isDirectory() ? 'directory' : 'other';
 };
 
-const stateOf = (path: string): PathState | undefined => {
+const status = (path: string): PathStatus | undefined => {
   const stats = lstatSync(path, { throwIfNoEntry: false });
   if (stats === undefined) return undefined;
   return { kind: kindOf(stats), mode: stats.mode & 0o777, owner: stats.uid };
@@ -122,13 +122,13 @@ const readAll = (descriptor: number, path: string, bytesMax: number): string => 
     throw new CodedError('storage_failed', `${path} is larger than ${bytesMax} bytes`);
   }
   const bytes = Buffer.alloc(stats.size);
-  let filled = 0;
-  while (filled < bytes.length) {
-    const count = readSync(descriptor, bytes, filled, bytes.length - filled, null);
+  let bytesRead = 0;
+  while (bytesRead < bytes.length) {
+    const count = readSync(descriptor, bytes, bytesRead, bytes.length - bytesRead, null);
     if (count === 0) break;
-    filled += count;
+    bytesRead += count;
   }
-  return bytes.subarray(0, filled).toString('utf8');
+  return bytes.subarray(0, bytesRead).toString('utf8');
 };
 
 const withFile = <Value>(
@@ -145,7 +145,7 @@ const withFile = <Value>(
 };
 
 const readText = (path: string, bytesMax = textBytesMax): string =>
-  attempt(`${path} cannot be read`, () => {
+  withStorageErrors(`${path} cannot be read`, () => {
     const descriptor = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
     try {
       return readAll(descriptor, path, bytesMax);
@@ -157,7 +157,7 @@ const readText = (path: string, bytesMax = textBytesMax): string =>
 const secretBytesMax = 64 * 1024;
 
 const readSecret = (path: string): string =>
-  attempt(`${path} cannot be read`, () =>
+  withStorageErrors(`${path} cannot be read`, () =>
     withFile(path, constants.O_RDONLY | constants.O_NONBLOCK, (descriptor) => {
       const { mode, uid } = fstatSync(descriptor);
       if ((mode & 0o077) !== 0) {
@@ -198,27 +198,27 @@ const create = ({ path, text, mode }: NewFile): void => {
   });
 };
 
-export const alreadyExists = (path: string): CodedError =>
+export const alreadyExistsError = (path: string): CodedError =>
   new CodedError('already_exists', `${path} already exists`, {
     hint: 'choose another directory with --out; to replace a certificate, use `stockade-certs renew`',
   });
 
 const createAll = (files: readonly NewFile[]): void => {
-  const existing = files.find(({ path }) => stateOf(path) !== undefined);
-  if (existing !== undefined) throw alreadyExists(existing.path);
-  const created: string[] = [];
+  const existing = files.find(({ path }) => status(path) !== undefined);
+  if (existing !== undefined) throw alreadyExistsError(existing.path);
+  const createdPaths: string[] = [];
   try {
     for (const file of files) {
       create(file);
-      created.push(file.path);
+      createdPaths.push(file.path);
     }
     for (const directory of new Set(files.map(({ path }) => dirname(path))))
       syncDirectory(directory);
   } catch (cause) {
-    for (const path of created) rmSync(path, { force: true });
-    const path = files[created.length]?.path ?? 'a file';
+    for (const path of createdPaths) rmSync(path, { force: true });
+    const path = files[createdPaths.length]?.path ?? 'a file';
     if (cause instanceof Error && 'code' in cause && cause.code === 'EEXIST')
-      throw alreadyExists(path);
+      throw alreadyExistsError(path);
     throw storageError(`${path} cannot be created`, cause);
   }
 };
@@ -226,52 +226,53 @@ const createAll = (files: readonly NewFile[]): void => {
 const temporaryPath = (path: string): string => `${path}.new`;
 
 const replaceAll = (files: readonly NewFile[]): void => {
-  const created: string[] = [];
-  const each = (action: (file: NewFile) => void): void => {
-    for (const file of files) attempt(`${file.path} cannot be replaced`, () => action(file));
+  const createdPaths: string[] = [];
+  const forEachFile = (action: (file: NewFile) => void): void => {
+    for (const file of files)
+      withStorageErrors(`${file.path} cannot be replaced`, () => action(file));
   };
   try {
-    each(({ path }) => {
-      if (stateOf(path)?.kind === 'directory') {
+    forEachFile(({ path }) => {
+      if (status(path)?.kind === 'directory') {
         throw new CodedError('storage_failed', `${path} cannot be replaced: it is a directory`);
       }
       rmSync(temporaryPath(path), { force: true });
     });
-    each(({ path, text, mode }) => {
+    forEachFile(({ path, text, mode }) => {
       create({ path: temporaryPath(path), text, mode });
-      created.push(temporaryPath(path));
+      createdPaths.push(temporaryPath(path));
     });
   } catch (cause) {
-    for (const path of created) rmSync(path, { force: true });
+    for (const path of createdPaths) rmSync(path, { force: true });
     throw cause;
   }
-  each(({ path }) => renameSync(temporaryPath(path), path));
+  forEachFile(({ path }) => renameSync(temporaryPath(path), path));
   for (const directory of new Set(files.map(({ path }) => dirname(path)))) {
-    attempt(`${directory} cannot be written`, () => syncDirectory(directory));
+    withStorageErrors(`${directory} cannot be written`, () => syncDirectory(directory));
   }
 };
 
 const replace = (file: NewFile): void => replaceAll([file]);
 
 const appendLine = (path: string, line: string): void =>
-  attempt(`${path} cannot be written`, () => {
-    const fresh = stateOf(path) === undefined;
+  withStorageErrors(`${path} cannot be written`, () => {
+    const isNew = status(path) === undefined;
     withFile(path, constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND, (descriptor) => {
       writeAndSync(descriptor, `${line}\n`);
     });
-    if (fresh) syncDirectory(dirname(path));
+    if (isNew) syncDirectory(dirname(path));
   });
 
-const makeDirectory = (path: string): void =>
-  attempt(`${path} cannot be created`, () => {
+const ensureDirectory = (path: string): void =>
+  withStorageErrors(`${path} cannot be created`, () => {
     mkdirSync(path, { recursive: true, mode: directoryMode });
-    const state = stateOf(path);
-    if (state?.kind !== 'directory') {
+    const pathStatus = status(path);
+    if (pathStatus?.kind !== 'directory') {
       throw new CodedError('file_permissions', `${path} is not a directory`, {
         hint: 'specify the directory itself, not a symbolic link',
       });
     }
-    if ((state.mode & 0o022) !== 0) {
+    if ((pathStatus.mode & 0o022) !== 0) {
       throw new CodedError('file_permissions', `${path} is writable by other users`, {
         hint: `run \`chmod go-w ${path}\``,
       });
@@ -279,28 +280,29 @@ const makeDirectory = (path: string): void =>
   });
 
 const isDirectory = (path: string): boolean =>
-  attempt(
+  withStorageErrors(
     `${path} cannot be read`,
     () => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true,
   );
 
 const listDirectory = (path: string): string[] =>
-  attempt(`${path} cannot be read`, () =>
-    stateOf(path) === undefined ? [] : readdirSync(path).sort(),
+  withStorageErrors(`${path} cannot be read`, () =>
+    status(path) === undefined ? [] : readdirSync(path).sort(),
   );
 
 export const diskFiles: Files = {
   readText,
   readSecret,
-  stateOf,
+  status,
   isDirectory,
   listDirectory,
-  makeDirectory,
+  ensureDirectory,
   createAll,
   replace,
   replaceAll,
   appendLine,
-  remove: (path) => attempt(`${path} cannot be removed`, () => rmSync(path, { force: true })),
+  remove: (path) =>
+    withStorageErrors(`${path} cannot be removed`, () => rmSync(path, { force: true })),
 };
 
 export const readStandardInput = (): string => readFileSync(0, 'utf8');
@@ -308,8 +310,8 @@ export const readStandardInput = (): string => readFileSync(0, 'utf8');
 /** Reads the version from the nearest package.json in or above a directory. */
 export const programVersion = (directory: string): string => {
   const path = join(directory, 'package.json');
-  if (stateOf(path) === undefined) return programVersion(dirname(directory));
+  if (status(path) === undefined) return programVersion(dirname(directory));
   const manifest: unknown = JSON.parse(readText(path));
-  const named = typeof manifest === 'object' && manifest !== null && 'version' in manifest;
-  return named ? String(manifest.version) : 'unknown';
+  const hasVersion = typeof manifest === 'object' && manifest !== null && 'version' in manifest;
+  return hasVersion ? String(manifest.version) : 'unknown';
 };

@@ -29,23 +29,23 @@ const programs = sources.filter(isProgram);
 
 const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
-/** The protobuf runtime goes with our generated code. Whole, it costs each process 3 MiB. */
+/** The protobuf runtime is bundled, because loading all of it costs each process 3 MiB. */
 const external = Object.keys(dependencies).filter((name) => name !== '@bufbuild/protobuf');
 
 /** The console's files are served unmodified. */
-const pages = join('src', 'http', 'console');
+const consoleDirectory = join('src', 'http', 'console');
 
 /**
  * Rewrites paths that are relative to a source file (child programs, console files) to be relative
  * to the bundle, with `.js` as the extension of programs.
  */
-const keepPlaces = (program) => ({
-  name: 'keep-places',
+const rewritePaths = (program) => ({
+  name: 'rewrite-paths',
   setup: ({ onLoad }) => {
     onLoad({ filter: /\.ts$/, namespace: 'file' }, ({ path }) => {
-      const own = relative(dirname(join(root, program)), path).replace(/\.ts$/, '.js');
+      const relativePath = relative(dirname(join(root, program)), path).replace(/\.ts$/, '.js');
       const contents = readFileSync(path, 'utf8')
-        .replaceAll('import.meta.url', `new URL(${JSON.stringify(own)}, programUrl)`)
+        .replaceAll('import.meta.url', `new URL(${JSON.stringify(relativePath)}, programUrl)`)
         .replaceAll('import.meta.dirname', 'programDirectory')
         .replaceAll(/\.ts(['`])/g, '.js$1');
       return { contents, loader: 'ts' };
@@ -54,14 +54,14 @@ const keepPlaces = (program) => ({
 });
 
 /** Slow modules, loaded on the first call of one of their functions. */
-const heavy = new Set(
+const slowModules = new Set(
   ['crypto', 'dns/promises', 'fs/promises', 'http', 'https', 'stream/promises'].map(
     (name) => `node:${name}`,
   ),
 );
 
-const later =
-  'const later = (name) => { let call; return (...words) => (call ??= part(name))(...words); };';
+const lazyHelper =
+  'const lazy = (name) => { let call; return (...args) => (call ??= load(name))(...args); };';
 
 /**
  * Importing a built-in module evaluates all its lazy exports, such as WebCrypto in node:crypto.
@@ -76,30 +76,31 @@ const leanBuiltins = {
       const lines = Object.entries(Object.getOwnPropertyDescriptors(process.getBuiltinModule(path)))
         .filter(([, { enumerable }]) => enumerable)
         .map(([name, { value }]) => {
-          const waits = heavy.has(path) && typeof value === 'function' && /^[a-z]/.test(name);
-          return `export const ${name} = /* @__PURE__ */ ${waits ? 'later' : 'part'}('${name}');`;
+          const isLazy =
+            slowModules.has(path) && typeof value === 'function' && /^[a-z]/.test(name);
+          return `export const ${name} = /* @__PURE__ */ ${isLazy ? 'lazy' : 'load'}('${name}');`;
         });
-      const head = `const part = (name) => ${module}[name]; export default /* @__PURE__ */ ${module};`;
-      return { contents: [head, later, ...lines].join('\n') };
+      const prelude = `const load = (name) => ${module}[name]; export default /* @__PURE__ */ ${module};`;
+      return { contents: [prelude, lazyHelper, ...lines].join('\n') };
     });
   },
 };
 
-const isWritten = ({ path, contents }) => existsSync(path) && readFileSync(path).equals(contents);
+const isUpToDate = ({ path, contents }) => existsSync(path) && readFileSync(path).equals(contents);
 
 /** Leaves an identical file untouched, because another process may be reading it. */
 const write = ({ path, contents }) => {
-  if (isWritten({ path, contents })) return;
+  if (isUpToDate({ path, contents })) return;
   mkdirSync(dirname(path), { recursive: true });
-  const unfinished = `${path}.${process.pid}.tmp`;
-  writeFileSync(unfinished, contents);
-  renameSync(unfinished, path);
+  const temporary = `${path}.${process.pid}.tmp`;
+  writeFileSync(temporary, contents);
+  renameSync(temporary, path);
 };
 
 const loader = readFileSync(join(root, 'tools', 'load-program.cjs'), 'utf8');
 
 /** A bundle is one function, which the loader calls. */
-const opening = `(function (require, programFile) {
+const banner = `(function (require, programFile) {
 'use strict';
 const programUrl = require('node:url').pathToFileURL(programFile);
 const programDirectory = require('node:path').dirname(programFile);`;
@@ -117,11 +118,11 @@ const bundle = async (program, target) => {
     format: 'cjs',
     // A vm.Script cannot call import(), so packages that load on demand use require().
     supported: { 'dynamic-import': false },
-    banner: { js: opening },
+    banner: { js: banner },
     footer: { js: '})' },
     logLevel: 'warning',
     write: false,
-    plugins: [keepPlaces(program), leanBuiltins],
+    plugins: [rewritePaths(program), leanBuiltins],
   });
   for (const file of outputFiles) write(file);
   const toRoot = JSON.stringify(relative(dirname(path), target));
@@ -135,10 +136,10 @@ export const bundlePrograms = async (target) => {
   const manifest = Buffer.from(`${JSON.stringify({ version, type: 'commonjs' })}\n`);
   for (const name of directories)
     write({ path: join(target, name, 'package.json'), contents: manifest });
-  for (const name of readdirSync(join(root, pages))) {
+  for (const name of readdirSync(join(root, consoleDirectory))) {
     if (name === 'tsconfig.json') continue;
-    const contents = readFileSync(join(root, pages, name));
-    write({ path: join(target, pages, name), contents });
+    const contents = readFileSync(join(root, consoleDirectory, name));
+    write({ path: join(target, consoleDirectory, name), contents });
   }
 };
 
@@ -156,7 +157,7 @@ const sourcesStamp = () => {
 /** Like `bundlePrograms`, but does nothing if `target` was built from the current sources. */
 export const updatePrograms = async (target) => {
   const stamp = { path: join(target, 'sources.stamp'), contents: sourcesStamp() };
-  if (isWritten(stamp)) return;
+  if (isUpToDate(stamp)) return;
   await bundlePrograms(target);
   write(stamp);
 };

@@ -23,27 +23,28 @@ const directories = ['src/raft/', 'src/log/'];
 const tests = ['test/raft', 'test/log', 'test/conformance/raft'];
 
 /** Runs a program with V8 coverage enabled. */
-const runCounted = (directory: string, parameters: readonly string[]): void => {
+const runWithCoverage = (directory: string, parameters: readonly string[]): void => {
   const result = spawnSync(process.execPath, parameters, {
     cwd: root,
     env: { ...process.env, NODE_V8_COVERAGE: directory, STOCKADE_TEST_SOURCES: '1' },
     stdio: ['ignore', 'ignore', 'inherit'],
   });
-  if (result.status !== 0) throw new Error(`${parameters.join(' ')} failed: nothing was counted`);
+  if (result.status !== 0)
+    throw new Error(`${parameters.join(' ')} failed: no coverage was collected`);
 };
 
 /** V8's coverage of the selected files, by path. */
-const textsFrom = (directory: string): ReadonlyMap<string, CoveredText> => {
+const readCoverage = (directory: string): ReadonlyMap<string, CoveredText> => {
   const texts = new Map<string, CoveredText>();
   for (const name of readdirSync(directory)) {
     const { result } = JSON.parse(readFileSync(join(directory, name), 'utf8')) as {
       readonly result: readonly ScriptCoverage[];
     };
     for (const script of result) {
-      const path = directories.flatMap((of) => script.url.split(`/${of}`)[1] ?? []).at(0);
-      const home = directories.find((of) => script.url.includes(`/${of}`));
-      if (path === undefined || home === undefined) continue;
-      const file = `${home}${path}`;
+      const path = directories.flatMap((prefix) => script.url.split(`/${prefix}`)[1] ?? []).at(0);
+      const sourceDirectory = directories.find((prefix) => script.url.includes(`/${prefix}`));
+      if (path === undefined || sourceDirectory === undefined) continue;
+      const file = `${sourceDirectory}${path}`;
       const text = texts.get(file) ?? new CoveredText(readFileSync(join(root, file), 'utf8'));
       texts.set(file, text);
       text.add(script);
@@ -53,7 +54,7 @@ const textsFrom = (directory: string): ReadonlyMap<string, CoveredText> => {
 };
 
 /** The documented exceptions: file, first line of the range, and reason. */
-const exceptions = (): ReadonlySet<string> => {
+const readExceptions = (): ReadonlySet<string> => {
   const page = readFileSync(join(root, 'tools', 'coverage-exceptions.md'), 'utf8');
   const rows = page.matchAll(/^\| (src\/\S+\.ts) \| `+(.+?)`+ \| [^|]+ \|$/gm);
   return new Set(
@@ -63,31 +64,31 @@ const exceptions = (): ReadonlySet<string> => {
 
 const directory = mkdtempSync(join(tmpdir(), 'stockade-coverage-'));
 try {
-  if (!values['no-tests']) runCounted(directory, ['tools/test.mjs', ...tests]);
-  runCounted(directory, ['test/sim/sim-main.ts', '--seeds', values.seeds]);
-  const texts = textsFrom(directory);
-  const known = exceptions();
+  if (!values['no-tests']) runWithCoverage(directory, ['tools/test.mjs', ...tests]);
+  runWithCoverage(directory, ['test/sim/sim-main.ts', '--seeds', values.seeds]);
+  const texts = readCoverage(directory);
+  const exceptions = readExceptions();
   const used = new Set<string>();
-  let surprises = 0;
+  let mismatches = 0;
   for (const [file, text] of [...texts].sort(([a], [b]) => (a < b ? -1 : 1))) {
-    for (const { line, code, within } of text.neverRun()) {
-      const key = `${file}: ${within}`;
-      if (known.has(key)) used.add(key);
+    for (const { line, code, firstLine } of text.uncoveredRanges()) {
+      const key = `${file}: ${firstLine}`;
+      if (exceptions.has(key)) used.add(key);
       else {
-        surprises += 1;
+        mismatches += 1;
         process.stdout.write(`${file}:${line} is never run: ${code}\n`);
       }
     }
   }
-  for (const key of known) {
+  for (const key of exceptions) {
     if (used.has(key)) continue;
-    surprises += 1;
-    process.stdout.write(`listed, but it is run or gone: ${key}\n`);
+    mismatches += 1;
+    process.stdout.write(`obsolete exception: ${key}\n`);
   }
   process.stdout.write(
-    `${texts.size} files, ${used.size} exceptions, ${surprises} ranges without a reason\n`,
+    `${texts.size} files, ${used.size} exceptions, ${mismatches} ranges without a reason\n`,
   );
-  process.exitCode = surprises === 0 ? 0 : 1;
+  process.exitCode = mismatches === 0 ? 0 : 1;
 } finally {
   rmSync(directory, { recursive: true, force: true });
 }

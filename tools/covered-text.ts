@@ -14,12 +14,12 @@ export interface ScriptCoverage {
 }
 
 /** A range of code that never ran. */
-export interface NeverRun {
+export interface UncoveredRange {
   readonly line: number;
   /** The code on one line, possibly truncated. */
   readonly code: string;
   /** Its first line without indentation, which identifies it in the list of exceptions. */
-  readonly within: string;
+  readonly firstLine: string;
 }
 
 /** Longer ranges are truncated for display. */
@@ -43,17 +43,17 @@ export class CoveredText {
     const run = new Uint8Array(this.#text.length);
     // Outer ranges come first, so the innermost one wins.
     const ranges = functions
-      .flatMap((one) => one.ranges)
+      .flatMap((coverage) => coverage.ranges)
       .sort((a, b) => a.startOffset - b.startOffset || b.endOffset - a.endOffset);
     for (const { startOffset, endOffset, count } of ranges) {
       run.fill(count > 0 ? 1 : 0, startOffset, endOffset);
     }
-    for (const [at, was] of run.entries()) if (was === 1) this.#wasRun[at] = 1;
+    for (const [offset, flag] of run.entries()) if (flag === 1) this.#wasRun[offset] = 1;
   }
 
   /** The uncovered ranges in order, except those that the types make unreachable. */
-  neverRun(): readonly NeverRun[] {
-    const spans: NeverRun[] = [];
+  uncoveredRanges(): readonly UncoveredRange[] {
+    const spans: UncoveredRange[] = [];
     for (let start = 0; start < this.#text.length; ) {
       if (this.#wasRun[start] === 1) {
         start += 1;
@@ -65,10 +65,10 @@ export class CoveredText {
       if (!isEmpty(span) && !span.includes('unreachable(')) {
         const indent = span.length - span.trimStart().length;
         const line = this.#text.slice(0, start + indent).split('\n').length;
-        const within = (this.#text.split('\n')[line - 1] ?? '').trim();
+        const firstLine = (this.#text.split('\n')[line - 1] ?? '').trim();
         const code = span.replaceAll(/\s+/g, ' ').trim();
-        const shown = code.length > codeMax ? `${code.slice(0, codeMax)}...` : code;
-        spans.push({ line, code: shown, within });
+        const excerpt = code.length > codeMax ? `${code.slice(0, codeMax)}...` : code;
+        spans.push({ line, code: excerpt, firstLine });
       }
       start = end;
     }

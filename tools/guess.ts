@@ -30,10 +30,10 @@ const rate = Number(values.rate);
 const seconds = Number(values.seconds);
 
 /** On Linux all of 127/8 is local, so the attacker can use its own source address. */
-const agentFrom = (localAddress: string, maxSockets: number): Agent =>
+const createAgent = (localAddress: string, maxSockets: number): Agent =>
   new Agent({ keepAlive: true, ca, maxSockets, localAddress });
-const guesser = agentFrom('127.0.0.2', 32);
-const worker = agentFrom('127.0.0.1', 1);
+const attackerAgent = createAgent('127.0.0.2', 32);
+const userAgent = createAgent('127.0.0.1', 1);
 
 interface GuessResponse {
   readonly status: number;
@@ -49,9 +49,9 @@ const sendRequest = (
   scheme = 'Basic',
 ): Promise<GuessResponse> =>
   new Promise((resolve, reject) => {
-    const started = performance.now();
+    const startMs = performance.now();
     const authorization = `${scheme} ${Buffer.from(`${name}:${secret}`).toString('base64')}`;
-    const sent = request(
+    const outgoing = request(
       { agent, host: url.hostname, port: url.port, path, headers: { authorization } },
       (incoming) => {
         let text = '';
@@ -59,36 +59,38 @@ const sendRequest = (
           text += chunk.toString();
         });
         incoming.on('end', () => {
-          resolve({ status: incoming.statusCode ?? 0, text, ms: performance.now() - started });
+          resolve({ status: incoming.statusCode ?? 0, text, ms: performance.now() - startMs });
         });
         incoming.on('error', reject);
       },
     );
-    sent.on('error', reject);
-    sent.end();
+    outgoing.on('error', reject);
+    outgoing.end();
   });
 
-const termNow = async (): Promise<number> => {
-  const { text } = await sendRequest(worker, '/status', user, password);
+const fetchTerm = async (): Promise<number> => {
+  const { text } = await sendRequest(userAgent, '/status', user, password);
   const found = /"(?:current_)?term":(\d+)/.exec(text)?.[1];
   return Number(found);
 };
 
-const percentile = (sorted: readonly number[], part: number): number =>
-  sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))] ?? 0;
+const percentile = (sorted: readonly number[], fraction: number): number =>
+  sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * fraction))] ?? 0;
 
 const percentiles = (times: readonly number[]): { readonly p50: number; readonly p99: number } => {
   const sorted = times.toSorted((left, right) => left - right);
-  const of = (part: number): number => Number(percentile(sorted, part).toFixed(2));
-  return { p50: of(0.5), p99: of(0.99) };
+  const rounded = (fraction: number): number => Number(percentile(sorted, fraction).toFixed(2));
+  return { p50: rounded(0.5), p99: rounded(0.99) };
 };
 
 /** Sends legitimate requests one at a time until stopped. */
-const work = async (until: () => boolean): Promise<{ times: number[]; refused: number }> => {
+const sendLegitimateRequests = async (
+  shouldStop: () => boolean,
+): Promise<{ times: number[]; refused: number }> => {
   const times: number[] = [];
   let refused = 0;
-  while (!until()) {
-    const { status, ms } = await sendRequest(worker, '/db/query?q=SELECT+1', user, password);
+  while (!shouldStop()) {
+    const { status, ms } = await sendRequest(userAgent, '/db/query?q=SELECT+1', user, password);
     times.push(ms);
     if (status !== 200) refused += 1;
     await new Promise((resolve) => setTimeout(resolve, 5));
@@ -97,24 +99,24 @@ const work = async (until: () => boolean): Promise<{ times: number[]; refused: n
 };
 
 const idleUntil = performance.now() + Math.min(3000, seconds * 1000);
-const before = await termNow();
-const idle = await work(() => performance.now() > idleUntil);
+const termBefore = await fetchTerm();
+const idle = await sendLegitimateRequests(() => performance.now() > idleUntil);
 
 const statuses = new Map<number, number>();
 let compared = 0;
-let open = 0;
-let sent = 0;
-const started = performance.now();
-const over = (): boolean => performance.now() - started > seconds * 1000;
-const guessing = setInterval(() => {
-  const due = Math.min(rate * seconds, ((performance.now() - started) / 1000) * rate);
+let inFlight = 0;
+let guessCount = 0;
+const startMs = performance.now();
+const isFinished = (): boolean => performance.now() - startMs > seconds * 1000;
+const guessTimer = setInterval(() => {
+  const due = Math.min(rate * seconds, ((performance.now() - startMs) / 1000) * rate);
   // Limit the guesses in flight. Those that cannot be sent count as throttled.
-  while (sent < due && open < 128) {
-    sent += 1;
-    open += 1;
+  while (guessCount < due && inFlight < 128) {
+    guessCount += 1;
+    inFlight += 1;
     // Half target a real user, and half use invented names.
-    const name = sent % 2 === 0 ? user : `user-${sent}`;
-    sendRequest(guesser, '/whoami', name, `guess ${sent}`)
+    const name = guessCount % 2 === 0 ? user : `user-${guessCount}`;
+    sendRequest(attackerAgent, '/whoami', name, `guess ${guessCount}`)
       .then(
         ({ status }) => {
           if (status === 401 && name === user) compared += 1;
@@ -123,28 +125,28 @@ const guessing = setInterval(() => {
         () => statuses.set(0, (statuses.get(0) ?? 0) + 1),
       )
       .finally(() => {
-        open -= 1;
+        inFlight -= 1;
       });
   }
 }, 5);
-const joiningNode = agentFrom('127.0.0.3', 1);
+const newClientAgent = createAgent('127.0.0.3', 1);
 const login = new Promise<GuessResponse>((resolve, reject) => {
   setTimeout(() => {
     // A differently spelled header misses the login cache and is verified again.
-    sendRequest(joiningNode, '/whoami', user, password, 'BASIC').then(resolve, reject);
+    sendRequest(newClientAgent, '/whoami', user, password, 'BASIC').then(resolve, reject);
   }, 1000);
 });
-const busy = await work(over);
-clearInterval(guessing);
-const loggedIn = await login;
-while (open > 0) await new Promise((resolve) => setTimeout(resolve, 10));
-const after = await termNow();
-for (const agent of [guesser, worker, joiningNode]) agent.destroy();
+const busy = await sendLegitimateRequests(isFinished);
+clearInterval(guessTimer);
+const loginResponse = await login;
+while (inFlight > 0) await new Promise((resolve) => setTimeout(resolve, 10));
+const termAfter = await fetchTerm();
+for (const agent of [attackerAgent, userAgent, newClientAgent]) agent.destroy();
 
 const report = {
   seconds,
-  guesses: sent,
-  perSecond: Math.round(sent / seconds),
+  guesses: guessCount,
+  perSecond: Math.round(guessCount / seconds),
   // Guesses at the real user's password that the server actually checked.
   compared,
   unknownNames: statuses.get(401) ?? 0,
@@ -152,7 +154,7 @@ const report = {
   failed: statuses.get(0) ?? 0,
   known: { requests: busy.times.length, refused: busy.refused, ms: percentiles(busy.times) },
   knownWhenIdle: { requests: idle.times.length, ms: percentiles(idle.times) },
-  joiningNode: { status: loggedIn.status, ms: Math.round(loggedIn.ms) },
-  terms: [before, after],
+  newClient: { status: loginResponse.status, ms: Math.round(loginResponse.ms) },
+  terms: [termBefore, termAfter],
 };
 process.stdout.write(`${JSON.stringify(report, null, 2)}\n`);

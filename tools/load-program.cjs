@@ -11,11 +11,11 @@ const { Script } = require('node:vm');
 const { crc32 } = require('node:zlib');
 
 /** File format: [checksum of source and code, u32][1 if written after startup, u32][V8 data]. */
-const headBytes = 8;
+const headerBytes = 8;
 
 const bundle = __filename.replace(/\.js$/, '.bundle.js');
 const source = readFileSync(bundle);
-const sourceSum = crc32(source);
+const sourceChecksum = crc32(source);
 // The cache is specific to the V8 version, its options and the user.
 const name = `${crc32(bundle).toString(16)}-${process.version}-${process.getuid?.() ?? 0}`;
 const directory = paths.join(__dirname, 'ROOT', 'build', 'code-cache');
@@ -24,37 +24,38 @@ const path = paths.join(directory, name);
 const read = () => {
   try {
     const bytes = readFileSync(path);
-    const code = bytes.subarray(headBytes);
-    if (bytes.readUInt32LE(0) !== crc32(code, sourceSum)) return undefined;
-    return { code, isWhole: bytes.readUInt32LE(4) === 1 };
+    const code = bytes.subarray(headerBytes);
+    if (bytes.readUInt32LE(0) !== crc32(code, sourceChecksum)) return undefined;
+    return { code, isComplete: bytes.readUInt32LE(4) === 1 };
   } catch {
     return undefined;
   }
 };
 
-const kept = read();
-const script = new Script(source.toString(), { filename: bundle, cachedData: kept?.code });
-const isTaken = kept !== undefined && !script.cachedDataRejected;
+const cache = read();
+const script = new Script(source.toString(), { filename: bundle, cachedData: cache?.code });
+const isCacheAccepted = cache !== undefined && !script.cachedDataRejected;
 
 /** Caching is skipped if the program's directory is read-only. */
-const write = (isWhole) => {
-  const unfinished = `${path}.${process.pid}.tmp`;
-  let isBegun = false;
+const write = (isComplete) => {
+  const temporary = `${path}.${process.pid}.tmp`;
+  let isCreated = false;
   try {
     mkdirSync(directory, { recursive: true });
-    writeFileSync(unfinished, '', { mode: 0o600 });
-    isBegun = true;
+    writeFileSync(temporary, '', { mode: 0o600 });
+    isCreated = true;
     const code = script.createCachedData();
-    const head = Buffer.alloc(headBytes);
-    head.writeUInt32LE(crc32(code, sourceSum), 0);
-    head.writeUInt32LE(Number(isWhole), 4);
-    writeFileSync(unfinished, Buffer.concat([head, code]));
-    renameSync(unfinished, path);
+    const header = Buffer.alloc(headerBytes);
+    header.writeUInt32LE(crc32(code, sourceChecksum), 0);
+    header.writeUInt32LE(Number(isComplete), 4);
+    writeFileSync(temporary, Buffer.concat([header, code]));
+    renameSync(temporary, path);
   } catch {
-    if (isBegun) rmSync(unfinished, { force: true });
+    if (isCreated) rmSync(temporary, { force: true });
   }
 };
 
-if (!isTaken) write(false);
-if (!(isTaken && kept.isWhole)) globalThis[Symbol.for('stockade.keepCode')] = () => write(true);
+if (!isCacheAccepted) write(false);
+if (!(isCacheAccepted && cache.isComplete))
+  globalThis[Symbol.for('stockade.writeCodeCache')] = () => write(true);
 script.runInThisContext()(require, __filename);

@@ -4,16 +4,16 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { type SqlStatement, splitSql } from '#cli/shell/split-sql.ts';
-import { type Reply, type ServerTarget, sendRequest, targetFrom } from './server-target.ts';
+import { type Reply, resolveTarget, type ServerTarget, sendRequest } from './server-target.ts';
 
 const help = `usage: node tools/run.mjs tools/load-sql.ts FILE [options]
 
   --cluster FILE         cluster.json of \`stockade up\`
   --url URL              a server that speaks rqlite's API
-  --ca FILE              its authority, PEM
+  --ca FILE              its CA certificate (PEM)
   --user NAME            with --password-file FILE
-  --bulk N               statements a request (100)
-  --transaction          each request all or nothing
+  --bulk N               statements per request (default: 100)
+  --transaction          run each request as a transaction
 
 example: node tools/run.mjs tools/load-sql.ts test/data/chinook/Chinook_Sqlite.sql \\
            --cluster stockade-data/cluster.json
@@ -22,26 +22,29 @@ exit codes: 0 loaded, 1 a statement failed, 2 wrong usage, 4 no server
 `;
 
 /** Skipped, because transactions and connection settings do not span requests. */
-const leftOut = new Set(['BEGIN', 'COMMIT', 'END', 'PRAGMA']);
+const skippedVerbs = new Set(['BEGIN', 'COMMIT', 'END', 'PRAGMA']);
 
 /** A request stays well under the server's limit on bodies. */
-const bulkBytesMax = 512 * 1024;
+const batchBytesMax = 512 * 1024;
 
-const bulksOf = (statements: readonly SqlStatement[], size: number): readonly SqlStatement[][] => {
-  const bulks: SqlStatement[][] = [];
+const splitIntoBatches = (
+  statements: readonly SqlStatement[],
+  size: number,
+): readonly SqlStatement[][] => {
+  const batches: SqlStatement[][] = [];
   let bytes = Number.POSITIVE_INFINITY;
   for (const statement of statements) {
     const length = Buffer.byteLength(statement.text);
-    const bulk = bulks.at(-1);
-    if (bulk === undefined || bulk.length >= size || bytes + length > bulkBytesMax) {
-      bulks.push([statement]);
+    const batch = batches.at(-1);
+    if (batch === undefined || batch.length >= size || bytes + length > batchBytesMax) {
+      batches.push([statement]);
       bytes = length;
     } else {
-      bulk.push(statement);
+      batch.push(statement);
       bytes += length;
     }
   }
-  return bulks;
+  return batches;
 };
 
 interface ExecuteReply {
@@ -50,10 +53,10 @@ interface ExecuteReply {
 }
 
 const triesMax = 10;
-const pauseMs = 500;
+const retryDelayMs = 500;
 
 /** Safe to retry: nothing was applied, or the idempotency key prevents a duplicate. */
-const mayBeSentAgain = ({ status, body }: Reply): boolean => {
+const isRetryable = ({ status, body }: Reply): boolean => {
   if (status !== 503 && status !== 504 && status !== 429) return false;
   try {
     const { applied } = JSON.parse(body.toString('utf8')) as { readonly applied?: unknown };
@@ -67,8 +70,8 @@ const post = async (target: ServerTarget, path: string, body: string): Promise<R
   const headers = { 'idempotency-key': randomUUID() };
   for (let tries = 1; ; tries++) {
     const response = await sendRequest(target, 'POST', path, body, headers);
-    if (tries === triesMax || !mayBeSentAgain(response)) return response;
-    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    if (tries === triesMax || !isRetryable(response)) return response;
+    await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
   }
 };
 
@@ -77,12 +80,12 @@ const post = async (target: ServerTarget, path: string, body: string): Promise<R
  *
  * @throws Error naming the failed statement
  */
-const load = async (
+const loadBatch = async (
   target: ServerTarget,
-  bulk: readonly SqlStatement[],
+  batch: readonly SqlStatement[],
   path: string,
 ): Promise<number> => {
-  const response = await post(target, path, JSON.stringify(bulk.map(({ text }) => text)));
+  const response = await post(target, path, JSON.stringify(batch.map(({ text }) => text)));
   const body = response.body.toString('utf8');
   if (response.status !== 200) throw new Error(`HTTP ${response.status}: ${body.trim()}`);
   const reply = JSON.parse(body) as ExecuteReply;
@@ -90,16 +93,16 @@ const load = async (
   let rows = 0;
   for (const [index, result] of (reply.results ?? []).entries()) {
     if (result.error !== undefined) {
-      throw new Error(`line ${bulk[index]?.line ?? 0}: ${result.error}`);
+      throw new Error(`line ${batch[index]?.line ?? 0}: ${result.error}`);
     }
     // For statements that change no rows, SQLite repeats the previous count.
-    const changes = /^(?:INSERT|UPDATE|DELETE|REPLACE|WITH)$/.test(bulk[index]?.verb ?? '');
+    const changes = /^(?:INSERT|UPDATE|DELETE|REPLACE|WITH)$/.test(batch[index]?.verb ?? '');
     if (changes) rows += result.rows_affected ?? 0;
   }
   return rows;
 };
 
-const optionsFrom = (parameters: readonly string[]) => {
+const parseOptions = (parameters: readonly string[]) => {
   const { values, positionals } = parseArgs({
     args: [...parameters],
     allowPositionals: true,
@@ -114,16 +117,16 @@ const optionsFrom = (parameters: readonly string[]) => {
       help: { type: 'boolean', default: false },
     },
   });
-  const place = values.url ?? values.cluster;
+  const server = values.url ?? values.cluster;
   const bulk = Number(values.bulk);
   const [file] = positionals;
   if (values.help) return undefined;
-  if (file === undefined || place === undefined || positionals.length > 1) {
+  if (file === undefined || server === undefined || positionals.length > 1) {
     throw new Error('name one file, and a server with --cluster or --url');
   }
   if (!Number.isInteger(bulk) || bulk < 1) throw new Error('--bulk is a whole number from 1');
   const targetOptions = {
-    place,
+    server,
     caFile: values.ca,
     user: values.user,
     passwordFile: values['password-file'],
@@ -132,9 +135,9 @@ const optionsFrom = (parameters: readonly string[]) => {
 };
 
 const main = async (): Promise<number> => {
-  let options: ReturnType<typeof optionsFrom>;
+  let options: ReturnType<typeof parseOptions>;
   try {
-    options = optionsFrom(process.argv.slice(2));
+    options = parseOptions(process.argv.slice(2));
   } catch (error) {
     process.stderr.write(`load-sql: ${String(error)}\n\n${help}`);
     return 2;
@@ -144,18 +147,18 @@ const main = async (): Promise<number> => {
     return 0;
   }
   const all = splitSql(readFileSync(options.file, 'utf8'));
-  const statements = all.filter(({ verb }) => !leftOut.has(verb));
-  for (const { verb, line } of all.filter((statement) => leftOut.has(statement.verb))) {
+  const statements = all.filter(({ verb }) => !skippedVerbs.has(verb));
+  for (const { verb, line } of all.filter((statement) => skippedVerbs.has(statement.verb))) {
     process.stderr.write(`load-sql: line ${line}: ${verb} is left out\n`);
   }
   const path = `/db/execute${options.transaction ? '?transaction' : ''}`;
   let rows = 0;
   let loaded = 0;
   try {
-    const target = await targetFrom(options.targetOptions);
-    for (const bulk of bulksOf(statements, options.bulk)) {
-      rows += await load(target, bulk, path);
-      loaded += bulk.length;
+    const target = await resolveTarget(options.targetOptions);
+    for (const batch of splitIntoBatches(statements, options.bulk)) {
+      rows += await loadBatch(target, batch, path);
+      loaded += batch.length;
     }
   } catch (error) {
     process.stderr.write(`load-sql: after ${loaded} statements: ${String(error)}\n`);

@@ -10,7 +10,7 @@ import { bundlePrograms } from './bundle.mjs';
 import { root } from './find-node.mjs';
 
 const tools = ['stockade.mjs', 'stockade-certs.mjs', 'run-program.mjs', 'find-node.mjs'];
-const copied = ['README.md', 'SECURITY.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'config'];
+const copiedPaths = ['README.md', 'SECURITY.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'config'];
 
 const manifestOf = ({ name, version, description, license, type, engines, bin, ...rest }) => {
   const { dependencies, optionalDependencies } = rest;
@@ -27,7 +27,7 @@ const manifestOf = ({ name, version, description, license, type, engines, bin, .
   };
 };
 
-const make = async (directory) => {
+const buildPackage = async (directory) => {
   rmSync(directory, { recursive: true, force: true });
   await bundlePrograms(directory);
   mkdirSync(join(directory, 'tools'));
@@ -37,19 +37,19 @@ const make = async (directory) => {
   }
   // An example may have been installed in place.
   const options = { recursive: true, filter: (path) => !path.endsWith('node_modules') };
-  for (const name of copied) cpSync(join(root, name), join(directory, name), options);
+  for (const name of copiedPaths) cpSync(join(root, name), join(directory, name), options);
   const manifest = manifestOf(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')));
   writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
 };
 
-const at = process.argv.indexOf('--directory');
-const only = at < 0 ? undefined : process.argv[at + 1];
-const directory = only ?? join(root, 'build', 'package');
-await make(directory);
-if (only === undefined) {
-  const packed = spawnSync('npm', ['pack', directory, '--pack-destination', dirname(directory)], {
+const optionIndex = process.argv.indexOf('--directory');
+const requestedDirectory = optionIndex < 0 ? undefined : process.argv[optionIndex + 1];
+const directory = requestedDirectory ?? join(root, 'build', 'package');
+await buildPackage(directory);
+if (requestedDirectory === undefined) {
+  const result = spawnSync('npm', ['pack', directory, '--pack-destination', dirname(directory)], {
     cwd: root,
     stdio: 'inherit',
   });
-  process.exitCode = packed.status ?? 1;
+  process.exitCode = result.status ?? 1;
 }

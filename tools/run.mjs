@@ -9,15 +9,15 @@ import { join } from 'node:path';
 import { root } from './find-node.mjs';
 import { requireNode, runInPlace, runProgram, runtimeOptions } from './run-program.mjs';
 
-const packagesIn = (lockFile) => JSON.parse(readFileSync(lockFile, 'utf8')).packages;
+const readPackages = (lockFile) => JSON.parse(readFileSync(lockFile, 'utf8')).packages;
 
 /** Compares the lock file with the record that npm writes at the end of every installation. */
-const installed = () => {
+const isInstalled = () => {
   const record = join(root, 'node_modules', '.package-lock.json');
   if (!existsSync(record)) return false;
-  const present = packagesIn(record);
-  return Object.entries(packagesIn(join(root, 'package-lock.json'))).every(([path, wanted]) =>
-    path in present ? present[path].version === wanted.version : path === '' || wanted.optional,
+  const installed = readPackages(record);
+  return Object.entries(readPackages(join(root, 'package-lock.json'))).every(([path, locked]) =>
+    path in installed ? installed[path].version === locked.version : path === '' || locked.optional,
   );
 };
 
@@ -47,7 +47,7 @@ if (first === undefined) {
   process.stderr.write('usage: node tools/run.mjs FILE | --bin NAME [ARGUMENT ...]\n');
   process.exit(2);
 }
-if (!installed()) install();
+if (!isInstalled()) install();
 const node = requireNode();
 if (first === '--bin') {
   const [name = '', ...parameters] = rest;

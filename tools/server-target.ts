@@ -26,7 +26,7 @@ export interface Reply {
 /** The command-line options that select a server. */
 export interface TargetOptions {
   /** A URL, or the path of a cluster.json. */
-  readonly place: string;
+  readonly server: string;
   readonly caFile?: string | undefined;
   readonly user?: string | undefined;
   readonly passwordFile?: string | undefined;
@@ -34,7 +34,7 @@ export interface TargetOptions {
 
 const responseTimeoutMs = 30_000;
 
-const basic = (user: string, passwordFile: string): string => {
+const basicAuthorization = (user: string, passwordFile: string): string => {
   const password = readFileSync(passwordFile, 'utf8').replace(/\r?\n$/, '');
   return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 };
@@ -47,7 +47,7 @@ export const sendRequest = (
   body?: string,
   headers: Readonly<Record<string, string>> = {},
 ): Promise<Reply> =>
-  new Promise((done, failed) => {
+  new Promise((done, reject) => {
     const secure = target.url.protocol === 'https:';
     const request = (secure ? https : http).request(
       new URL(path, target.url),
@@ -65,7 +65,7 @@ export const sendRequest = (
       (response) => {
         const chunks: Buffer[] = [];
         response.on('data', (chunk: Buffer) => chunks.push(chunk));
-        response.on('error', failed);
+        response.on('error', reject);
         response.on('end', () =>
           done({ status: response.statusCode ?? 0, body: Buffer.concat(chunks) }),
         );
@@ -74,7 +74,7 @@ export const sendRequest = (
     request.on('timeout', () =>
       request.destroy(new Error(`no response from ${target.url.origin}`)),
     );
-    request.on('error', failed);
+    request.on('error', reject);
     request.end(body);
   });
 
@@ -85,7 +85,7 @@ interface ClusterFile {
   readonly nodes: readonly { readonly name: string; readonly url: string; readonly pid: number }[];
 }
 
-const leaderUrl = async (nodes: readonly ServerTarget[]): Promise<URL | undefined> => {
+const findLeaderUrl = async (nodes: readonly ServerTarget[]): Promise<URL | undefined> => {
   for (const node of nodes) {
     const reply = await sendRequest(node, 'GET', '/nodes').catch(() => undefined);
     if (reply?.status !== 200) continue;
@@ -99,17 +99,20 @@ const leaderUrl = async (nodes: readonly ServerTarget[]): Promise<URL | undefine
   return undefined;
 };
 
-const fromCluster = async (path: string): Promise<ServerTarget> => {
+const resolveClusterTarget = async (path: string): Promise<ServerTarget> => {
   const cluster = JSON.parse(readFileSync(path, 'utf8')) as ClusterFile;
-  const at = (file: string): string => resolve(dirname(path), file);
-  const ca = readFileSync(at(cluster.ca), 'utf8');
-  const authorization = basic(cluster.admin.user, at(cluster.admin.passwordFile));
+  const resolvePath = (file: string): string => resolve(dirname(path), file);
+  const ca = readFileSync(resolvePath(cluster.ca), 'utf8');
+  const authorization = basicAuthorization(
+    cluster.admin.user,
+    resolvePath(cluster.admin.passwordFile),
+  );
   const pids = cluster.nodes.map((node) => node.pid);
   const nodes = cluster.nodes.map((node) => ({ url: new URL(node.url), ca, authorization, pids }));
-  const leader = await leaderUrl(nodes);
-  const chosen = nodes.find((node) => node.url.origin === leader?.origin) ?? nodes[0];
-  if (chosen === undefined) throw new Error(`${path} names no node`);
-  return chosen;
+  const leader = await findLeaderUrl(nodes);
+  const target = nodes.find((node) => node.url.origin === leader?.origin) ?? nodes[0];
+  if (target === undefined) throw new Error(`${path} names no node`);
+  return target;
 };
 
 /**
@@ -117,18 +120,18 @@ const fromCluster = async (path: string): Promise<ServerTarget> => {
  *
  * @throws Error if a file cannot be read or the options are incomplete
  */
-export const targetFrom = async (options: TargetOptions): Promise<ServerTarget> => {
-  if (!/^https?:\/\//.test(options.place)) return await fromCluster(options.place);
+export const resolveTarget = async (options: TargetOptions): Promise<ServerTarget> => {
+  if (!/^https?:\/\//.test(options.server)) return await resolveClusterTarget(options.server);
   if ((options.user === undefined) !== (options.passwordFile === undefined)) {
-    throw new Error('a user and a password file go together');
+    throw new Error('a user and a password file must be given together');
   }
   return {
-    url: new URL(options.place),
+    url: new URL(options.server),
     ca: options.caFile === undefined ? undefined : readFileSync(options.caFile, 'utf8'),
     authorization:
       options.user === undefined || options.passwordFile === undefined
         ? undefined
-        : basic(options.user, options.passwordFile),
+        : basicAuthorization(options.user, options.passwordFile),
     pids: [],
   };
 };

@@ -12,11 +12,11 @@ import { join, relative } from 'node:path';
 import { updatePrograms } from './bundle.mjs';
 import { root } from './find-node.mjs';
 
-const filesIn = (path) =>
+const findTestFiles = (path) =>
   statSync(path).isDirectory()
     ? readdirSync(path)
         .filter((name) => name !== 'node_modules')
-        .flatMap((name) => filesIn(join(path, name)))
+        .flatMap((name) => findTestFiles(join(path, name)))
         .filter((file) => file.endsWith('.test.ts'))
     : [path];
 
@@ -48,14 +48,14 @@ const long = process.argv.includes('--long');
 const options = process.argv
   .slice(2)
   .filter((argument) => argument.startsWith('--') && argument !== '--long');
-const wanted = process.argv.slice(2).filter((argument) => !argument.startsWith('--'));
-const missing = wanted.find((path) => !existsSync(path));
+const paths = process.argv.slice(2).filter((argument) => !argument.startsWith('--'));
+const missing = paths.find((path) => !existsSync(path));
 if (missing !== undefined) {
   process.stderr.write(`test: ${missing} does not exist\n`);
   process.exit(2);
 }
-const suite = () => filesIn(join(root, 'test')).filter((file) => isLong(file) === long);
-const files = (wanted.length === 0 ? suite() : wanted.flatMap(filesIn))
+const suite = () => findTestFiles(join(root, 'test')).filter((file) => isLong(file) === long);
+const files = (paths.length === 0 ? suite() : paths.flatMap(findTestFiles))
   .map((file) => relative(process.cwd(), file))
   .sort();
 

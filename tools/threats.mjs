@@ -11,9 +11,9 @@ import { httpThreats } from './threat-list-http.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 
-const id = /\b[A-Z]{2,5}-\d{2}\b/g;
+const idPattern = /\b[A-Z]{2,5}-\d{2}\b/g;
 /** Matches a string that starts with a threat ID or ends with one in parentheses. */
-const named =
+const testNamePattern =
   /(['"`])((?:LST-01 )?[A-Z]{2,5}-\d{2}\b(?:(?!\1)[^\\\n]|\\.)*|[^'"`\n]*\([A-Z]{2,5}-\d{2}\))\1/g;
 
 const testFiles = readdirSync(join(root, 'test'), { recursive: true })
@@ -23,9 +23,9 @@ const testFiles = readdirSync(join(root, 'test'), { recursive: true })
   .sort();
 
 /** The test names in a file that refer to a threat. */
-const namesIn = (path) => {
+const readTestNames = (path) => {
   const text = readFileSync(join(root, 'test', path), 'utf8');
-  return [...text.matchAll(named)].map(([, , name]) => name.replaceAll(/\\(.)/g, '$1'));
+  return [...text.matchAll(testNamePattern)].map(([, , name]) => name.replaceAll(/\\(.)/g, '$1'));
 };
 
 /** `SMUG-01..03` stands for three ids. */
@@ -33,17 +33,17 @@ const expand = (text) =>
   text.replaceAll(/\b([A-Z]{2,5}-)(\d{2})\.\.(\d{2})\b/g, (_all, kind, first, last) =>
     Array.from(
       { length: Number(last) - Number(first) + 1 },
-      (_none, at) => `${kind}${String(Number(first) + at).padStart(2, '0')}`,
+      (_none, index) => `${kind}${String(Number(first) + index).padStart(2, '0')}`,
     ).join(' '),
   );
 
-const testsOf = new Map();
+const testsByThreat = new Map();
 for (const path of testFiles) {
-  for (const name of namesIn(path)) {
-    for (const [threat] of expand(name).matchAll(id)) {
-      const files = testsOf.get(threat) ?? new Set();
+  for (const name of readTestNames(path)) {
+    for (const [threat] of expand(name).matchAll(idPattern)) {
+      const files = testsByThreat.get(threat) ?? new Set();
       files.add(path);
-      testsOf.set(threat, files);
+      testsByThreat.set(threat, files);
     }
   }
 }
@@ -55,10 +55,10 @@ const link = (path) => {
 
 const row = ({ id: threat, what, control, instead }) => {
   const ids = expand(threat).split(' ');
-  const bare = ids.filter((one) => !testsOf.has(one));
-  const files = new Set(ids.flatMap((one) => [...(testsOf.get(one) ?? [])]));
+  const untestedIds = ids.filter((id) => !testsByThreat.has(id));
+  const files = new Set(ids.flatMap((id) => [...(testsByThreat.get(id) ?? [])]));
   const tests = [...files].toSorted((a, b) => (a < b ? -1 : 1)).map(link);
-  if (bare.length > 0) tests.push(instead ?? `**no test: ${bare.join(', ')}**`);
+  if (untestedIds.length > 0) tests.push(instead ?? `**no test: ${untestedIds.join(', ')}**`);
   return `| ${threat} | ${what} | ${control} | ${tests.join(', ')} |`;
 };
 

@@ -48,7 +48,7 @@ export const trustName = (kind: AuthorityKind): string => `${kind}-ca.crt`;
 const isGeneration = (value: unknown): value is number =>
   Number.isSafeInteger(value) && Number(value) >= 1 && Number(value) <= generationMax;
 
-const authorityStateFrom = (value: unknown): AuthorityState | undefined => {
+const parseAuthorityState = (value: unknown): AuthorityState | undefined => {
   if (typeof value !== 'object' || value === null) return undefined;
   const { issuing, trusted, latest, crlNumber }: Record<string, unknown> = { ...value };
   if (!isGeneration(issuing) || !isGeneration(latest) || !Array.isArray(trusted)) return undefined;
@@ -59,7 +59,7 @@ const authorityStateFrom = (value: unknown): AuthorityState | undefined => {
 };
 
 const parseState = (path: string, text: string): AuthorityDirectory => {
-  const corrupt = new CodedError(
+  const corruptError = new CodedError(
     'config_invalid',
     `${statePath(path)} is corrupt or has an unsupported version`,
     {
@@ -70,13 +70,14 @@ const parseState = (path: string, text: string): AuthorityDirectory => {
   try {
     value = JSON.parse(text);
   } catch {
-    throw corrupt;
+    throw corruptError;
   }
-  if (typeof value !== 'object' || value === null) throw corrupt;
-  const { version: found, cluster, peer, client }: Record<string, unknown> = { ...value };
-  if (found !== version || typeof cluster !== 'string') throw corrupt;
-  const [peerState, clientState] = [peer, client].map(authorityStateFrom);
-  if ((peer !== undefined && !peerState) || (client !== undefined && !clientState)) throw corrupt;
+  if (typeof value !== 'object' || value === null) throw corruptError;
+  const { version: fileVersion, cluster, peer, client }: Record<string, unknown> = { ...value };
+  if (fileVersion !== version || typeof cluster !== 'string') throw corruptError;
+  const [peerState, clientState] = [peer, client].map(parseAuthorityState);
+  if ((peer !== undefined && !peerState) || (client !== undefined && !clientState))
+    throw corruptError;
   return {
     path,
     cluster: clusterIdFrom(cluster),
@@ -89,7 +90,7 @@ const parseState = (path: string, text: string): AuthorityDirectory => {
 
 /** @throws CodedError `file_permissions` if other users can access the directory */
 export const requirePrivate = (path: string, { files }: Machine): void => {
-  if (((files.stateOf(path)?.mode ?? 0) & 0o077) !== 0) {
+  if (((files.status(path)?.mode ?? 0) & 0o077) !== 0) {
     throw new CodedError('file_permissions', `${path} is accessible to other users`, {
       hint: `run \`chmod 700 ${path}\``,
     });
@@ -97,7 +98,7 @@ export const requirePrivate = (path: string, { files }: Machine): void => {
 };
 
 export const isAuthorityDirectory = (path: string, { files }: Machine): boolean =>
-  files.stateOf(path) !== undefined && files.stateOf(statePath(path)) !== undefined;
+  files.status(path) !== undefined && files.status(statePath(path)) !== undefined;
 
 /**
  * Reads the state of an authority directory.
@@ -121,7 +122,10 @@ export const openAuthorityDirectory = (path: string, machine: Machine): Authorit
  *
  * @throws CodedError `config_invalid` if the directory does not contain it
  */
-export const stateOf = (directory: AuthorityDirectory, kind: AuthorityKind): AuthorityState => {
+export const authorityState = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+): AuthorityState => {
   const state = directory.states[kind];
   if (state !== undefined) return state;
   throw new CodedError('config_invalid', `${directory.path} contains no ${kind} CA`, {
@@ -129,10 +133,10 @@ export const stateOf = (directory: AuthorityDirectory, kind: AuthorityKind): Aut
   });
 };
 
-const stateText = ({ cluster, states }: AuthorityDirectory): string =>
+const formatState = ({ cluster, states }: AuthorityDirectory): string =>
   `${JSON.stringify({ version, cluster, ...states }, undefined, 2)}\n`;
 
-const generationText = (
+const readGenerationPem = (
   { path }: AuthorityDirectory,
   kind: AuthorityKind,
   generation: number,
@@ -140,14 +144,14 @@ const generationText = (
 ): string => files.readText(certificatePath(path, kind, generation));
 
 /** The trusted certificates of one CA as a PEM bundle, newest first. */
-export const trustText = (
+export const readTrustBundle = (
   directory: AuthorityDirectory,
   kind: AuthorityKind,
   machine: Machine,
 ): string =>
-  stateOf(directory, kind)
+  authorityState(directory, kind)
     .trusted.toReversed()
-    .map((generation) => generationText(directory, kind, generation, machine))
+    .map((generation) => readGenerationPem(directory, kind, generation, machine))
     .join('');
 
 const trustFile = (
@@ -156,7 +160,7 @@ const trustFile = (
   machine: Machine,
 ): NewFile => ({
   path: trustPath(directory.path, kind),
-  text: trustText(directory, kind, machine),
+  text: readTrustBundle(directory, kind, machine),
   mode: publicMode,
 });
 
@@ -170,7 +174,7 @@ export const saveStates = (
   const changed = (['peer', 'client'] as const).filter((kind) => states[kind] !== undefined);
   // The state is replaced first because the trust files can be rebuilt from it.
   machine.files.replaceAll([
-    { path: statePath(directory.path), text: stateText(next), mode: secretMode },
+    { path: statePath(directory.path), text: formatState(next), mode: secretMode },
     ...changed.map((kind) => trustFile(next, kind, machine)),
   ]);
   return next;
@@ -191,8 +195,7 @@ export const repairTrustFile = (
 ): void => {
   const { files } = machine;
   const file = trustFile(directory, kind, machine);
-  const upToDate =
-    files.stateOf(file.path) !== undefined && files.readText(file.path) === file.text;
+  const upToDate = files.status(file.path) !== undefined && files.readText(file.path) === file.text;
   if (!upToDate) files.replace(file);
 };
 
@@ -201,7 +204,7 @@ export const readGeneration = (
   kind: AuthorityKind,
   generation: number,
   machine: Machine,
-): ParsedCertificate => parseCertificate(generationText(directory, kind, generation, machine));
+): ParsedCertificate => parseCertificate(readGenerationPem(directory, kind, generation, machine));
 
 /**
  * Loads a generation's certificate and decrypted key.
@@ -209,7 +212,7 @@ export const readGeneration = (
  * @param passphrase called only if the key is sealed
  * @throws CodedError `certificate_invalid` if the passphrase is wrong
  */
-export const signingAuthority = (
+export const loadSigningAuthority = (
   directory: AuthorityDirectory,
   kind: AuthorityKind,
   generation: number,
@@ -218,14 +221,14 @@ export const signingAuthority = (
 ): Authority => {
   const key = machine.files.readSecret(keyPath(directory.path, kind, generation));
   return {
-    certificate: generationText(directory, kind, generation, machine),
+    certificate: readGenerationPem(directory, kind, generation, machine),
     key: isSealedKey(key) ? unsealKey(key, passphrase()) : key,
   };
 };
 
 /** Finds the generation that signed a certificate, including retired generations. */
-export const issuerOf = (
-  view: ParsedCertificate,
+export const findIssuer = (
+  cert: ParsedCertificate,
   directory: AuthorityDirectory,
   machine: Machine,
 ): { readonly kind: AuthorityKind; readonly generation: number } | undefined => {
@@ -234,8 +237,8 @@ export const issuerOf = (
       const issuer = readGeneration(directory, kind, generation, machine);
       const identity = authorityIdentityOf(issuer);
       const matches = identity?.kind === kind && identity.generation === generation;
-      if (matches && view.certificate.checkIssued(issuer.certificate)) {
-        if (view.certificate.verify(issuer.certificate.publicKey)) return { kind, generation };
+      if (matches && cert.certificate.checkIssued(issuer.certificate)) {
+        if (cert.certificate.verify(issuer.certificate.publicKey)) return { kind, generation };
       }
     }
   }
@@ -251,11 +254,11 @@ export const issuerOf = (
 export const withLock = <Value>(path: string, machine: Machine, action: () => Value): Value => {
   const { files, isAlive, pid } = machine;
   const lock = join(path, 'lock');
-  if (files.stateOf(lock) !== undefined) {
-    const holder = Number(files.readText(lock));
-    if (Number.isSafeInteger(holder) && holder > 0 && isAlive(holder)) {
+  if (files.status(lock) !== undefined) {
+    const ownerPid = Number(files.readText(lock));
+    if (Number.isSafeInteger(ownerPid) && ownerPid > 0 && isAlive(ownerPid)) {
       throw new SafetyCheckError(
-        `${path} is locked by process ${holder}`,
+        `${path} is locked by process ${ownerPid}`,
         'wait for it to finish and try again',
       );
     }

@@ -24,7 +24,7 @@ import {
 } from './directory.ts';
 import { readIssued } from './inventory.ts';
 
-export interface NewAuthorityDirectory {
+export interface AuthorityDirectoryOptions {
   readonly path: string;
   /** Normally both CAs, unless the client CA is kept in a separate directory. */
   readonly kinds: readonly AuthorityKind[];
@@ -34,19 +34,19 @@ export interface NewAuthorityDirectory {
   readonly passphrase?: string;
 }
 
-const existingDirectory = (requested: NewAuthorityDirectory, machine: Machine) => {
-  if (!isAuthorityDirectory(requested.path, machine)) return undefined;
-  const directory = openAuthorityDirectory(requested.path, machine);
-  const existing = requested.kinds.find((kind) => directory.states[kind] !== undefined);
+const openExistingDirectory = (options: AuthorityDirectoryOptions, machine: Machine) => {
+  if (!isAuthorityDirectory(options.path, machine)) return undefined;
+  const directory = openAuthorityDirectory(options.path, machine);
+  const existing = options.kinds.find((kind) => directory.states[kind] !== undefined);
   if (existing !== undefined) {
     throw new SafetyCheckError(
-      `${requested.path} already contains a ${existing} CA for cluster ${directory.cluster}`,
+      `${options.path} already contains a ${existing} CA for cluster ${directory.cluster}`,
       'replace it with `stockade-certs rotate`, or choose another directory with --authority',
     );
   }
-  if (requested.cluster !== undefined && requested.cluster !== directory.cluster) {
+  if (options.cluster !== undefined && options.cluster !== directory.cluster) {
     throw new SafetyCheckError(
-      `${requested.path} belongs to cluster ${directory.cluster}`,
+      `${options.path} belongs to cluster ${directory.cluster}`,
       'omit --cluster, or choose another directory with --authority',
     );
   }
@@ -60,30 +60,34 @@ const existingDirectory = (requested: NewAuthorityDirectory, machine: Machine) =
  * @throws CodedError `file_permissions` if other users can access the directory
  */
 export const createAuthorityDirectory = (
-  requested: NewAuthorityDirectory,
+  options: AuthorityDirectoryOptions,
   machine: Machine,
 ): AuthorityDirectory => {
-  const { path, kinds, validDays, passphrase } = requested;
+  const { path, kinds, validDays, passphrase } = options;
   const { files } = machine;
-  const existing = files.stateOf(path)?.kind === 'directory';
-  if (existing) requirePrivate(path, machine);
-  const before = existing ? existingDirectory(requested, machine) : undefined;
+  const directoryExists = files.status(path)?.kind === 'directory';
+  if (directoryExists) requirePrivate(path, machine);
+  const existing = directoryExists ? openExistingDirectory(options, machine) : undefined;
   const cluster =
-    before?.cluster ?? requested.cluster ?? clusterIdFromBytes(machine.randomBytes(16));
-  const created = kinds.map((kind) => {
+    existing?.cluster ?? options.cluster ?? clusterIdFromBytes(machine.randomBytes(16));
+  const authorities = kinds.map((kind) => {
     const request = { kind, generation: 1, validDays, passphrase };
-    return { request, authority: newGeneration(cluster, request, machine) };
+    return { request, authority: createGeneration(cluster, request, machine) };
   });
-  files.makeDirectory(path);
+  files.ensureDirectory(path);
   requirePrivate(path, machine);
   return withLock(path, machine, () => {
     // Check again under the lock: another process may have created the CA.
-    const now = existingDirectory({ ...requested, cluster }, machine);
-    const directory = now ?? { path, cluster, states: {} };
-    for (const { request, authority } of created)
+    const current = openExistingDirectory({ ...options, cluster }, machine);
+    const directory = current ?? { path, cluster, states: {} };
+    for (const { request, authority } of authorities)
       writeGeneration(directory, request, authority, machine);
-    const first = { issuing: 1, trusted: [1], latest: 1, crlNumber: 0 };
-    return saveStates(directory, Object.fromEntries(kinds.map((kind) => [kind, first])), machine);
+    const initialState = { issuing: 1, trusted: [1], latest: 1, crlNumber: 0 };
+    return saveStates(
+      directory,
+      Object.fromEntries(kinds.map((kind) => [kind, initialState])),
+      machine,
+    );
   });
 };
 
@@ -99,7 +103,7 @@ export interface GenerationRequest {
  *
  * @throws CodedError `config_invalid` for an invalid lifetime or passphrase
  */
-export const newGeneration = (
+export const createGeneration = (
   cluster: ClusterId,
   { kind, generation, validDays, passphrase }: GenerationRequest,
   { now, randomBytes }: Machine,
@@ -123,35 +127,33 @@ const isInUse = (
 ): boolean => {
   const path = trustPath(directory.path, kind);
   const trusted =
-    machine.files.stateOf(path) === undefined
-      ? []
-      : parseCertificates(machine.files.readText(path));
-  const matches = (one: { kind: AuthorityKind; generation: number } | undefined): boolean =>
-    one?.kind === kind && one.generation === generation;
+    machine.files.status(path) === undefined ? [] : parseCertificates(machine.files.readText(path));
+  const matches = (identity: { kind: AuthorityKind; generation: number } | undefined): boolean =>
+    identity?.kind === kind && identity.generation === generation;
   return (
     trusted.map(authorityIdentityOf).some(matches) || readIssued(directory, machine).some(matches)
   );
 };
 
-const clearLeftover = (
+const removeLeftoverFiles = (
   directory: AuthorityDirectory,
   kind: AuthorityKind,
   generation: number,
   machine: Machine,
 ): void => {
   const { files } = machine;
-  const left = [keyPath, certificatePath]
+  const leftovers = [keyPath, certificatePath]
     .map((pathOf) => pathOf(directory.path, kind, generation))
-    .filter((path) => files.stateOf(path) !== undefined);
-  if (left.length === 0) return;
+    .filter((path) => files.status(path) !== undefined);
+  if (leftovers.length === 0) return;
   if (isInUse(directory, kind, generation, machine)) {
     throw new CodedError(
       'already_exists',
-      `${left[0]} has been used but is not listed in authority.json`,
+      `${leftovers[0]} has been used but is not listed in authority.json`,
       { hint: 'restore authority.json, or the whole directory, from the latest backup' },
     );
   }
-  for (const path of left) files.remove(path);
+  for (const path of leftovers) files.remove(path);
 };
 
 /**
@@ -166,7 +168,7 @@ export const writeGeneration = (
   { key, certificate }: Authority,
   machine: Machine,
 ): void => {
-  clearLeftover(directory, kind, generation, machine);
+  removeLeftoverFiles(directory, kind, generation, machine);
   machine.files.createAll([
     { path: keyPath(directory.path, kind, generation), text: key, mode: secretMode },
     {

@@ -30,12 +30,12 @@ export interface RevokedRecord {
 
 const version = 1;
 
-const recordLine = (record: IssuedRecord | RevokedRecord): string =>
+const formatRecord = (record: IssuedRecord | RevokedRecord): string =>
   JSON.stringify({ version, ...record });
 
 type Fields = Readonly<Record<string, unknown>>;
 
-const fieldsFrom = (line: string): Fields | undefined => {
+const parseFields = (line: string): Fields | undefined => {
   try {
     const value: unknown = JSON.parse(line);
     return typeof value === 'object' && value !== null && !Array.isArray(value)
@@ -46,39 +46,39 @@ const fieldsFrom = (line: string): Fields | undefined => {
   }
 };
 
-const dateOf = (value: unknown): Date | undefined => {
+const parseDate = (value: unknown): Date | undefined => {
   const date = typeof value === 'string' ? new Date(value) : undefined;
   return date === undefined || Number.isNaN(date.getTime()) ? undefined : date;
 };
 
-const textOf = (value: unknown, form: RegExp): string | undefined =>
-  typeof value === 'string' && form.test(value) ? value : undefined;
+const matchString = (value: unknown, pattern: RegExp): string | undefined =>
+  typeof value === 'string' && pattern.test(value) ? value : undefined;
 
-const commonFields = ({ serial: digits, holder: name, kind, generation }: Fields) => {
-  const serial = textOf(digits, /^[0-9a-f]{2,40}$/);
-  const holder = textOf(name, /^(node|user|https):[\x21-\x7e]{1,253}$/);
+const parseCommonFields = ({ serial: digits, holder: name, kind, generation }: Fields) => {
+  const serial = matchString(digits, /^[0-9a-f]{2,40}$/);
+  const holder = matchString(name, /^(node|user|https):[\x21-\x7e]{1,253}$/);
   if (serial === undefined || holder === undefined) return undefined;
   if (kind !== 'peer' && kind !== 'client') return undefined;
   if (typeof generation !== 'number' || !Number.isSafeInteger(generation)) return undefined;
   return { serial, holder, kind, generation } as const;
 };
 
-const issuedFrom = (fields: Fields): IssuedRecord | undefined => {
-  const { hosts, notAfter: end, keyPin: pin } = fields;
-  const common = commonFields(fields);
-  const notAfter = dateOf(end);
-  const keyPin = textOf(pin, /^[0-9a-f]{64}$/);
+const parseIssuedRecord = (fields: Fields): IssuedRecord | undefined => {
+  const { hosts, notAfter: notAfterText, keyPin: pin } = fields;
+  const common = parseCommonFields(fields);
+  const notAfter = parseDate(notAfterText);
+  const keyPin = matchString(pin, /^[0-9a-f]{64}$/);
   if (common === undefined || notAfter === undefined || keyPin === undefined) return undefined;
   return Array.isArray(hosts)
     ? { ...common, hosts: hosts.map(String), notAfter, keyPin }
     : undefined;
 };
 
-const revokedFrom = (fields: Fields): RevokedRecord | undefined => {
-  const { revokedAt: when, reason: name } = fields;
-  const common = commonFields(fields);
-  const revokedAt = dateOf(when);
-  const reason = textOf(name, /^[A-Za-z]+$/);
+const parseRevokedRecord = (fields: Fields): RevokedRecord | undefined => {
+  const { revokedAt: revokedAtText, reason: name } = fields;
+  const common = parseCommonFields(fields);
+  const revokedAt = parseDate(revokedAtText);
+  const reason = matchString(name, /^[A-Za-z]+$/);
   if (common === undefined || revokedAt === undefined) return undefined;
   return reason !== undefined && isRevocationReason(reason)
     ? { ...common, revokedAt, reason }
@@ -87,21 +87,21 @@ const revokedFrom = (fields: Fields): RevokedRecord | undefined => {
 
 const parseLine = <Record>(
   line: string,
-  recordFrom: (fields: Fields) => Record | undefined,
+  parseRecord: (fields: Fields) => Record | undefined,
 ): Record | undefined => {
-  const fields = fieldsFrom(line);
-  const { version: found } = fields ?? {};
-  return fields === undefined || found !== version ? undefined : recordFrom(fields);
+  const fields = parseFields(line);
+  const { version: recordVersion } = fields ?? {};
+  return fields === undefined || recordVersion !== version ? undefined : parseRecord(fields);
 };
 
 const parseRecords = <Record>(
   text: string,
   path: string,
-  recordFrom: (fields: Fields) => Record | undefined,
+  parseRecord: (fields: Fields) => Record | undefined,
 ): Record[] =>
   text.split('\n').flatMap((line, index) => {
     if (line === '') return [];
-    const record = parseLine(line, recordFrom);
+    const record = parseLine(line, parseRecord);
     if (record !== undefined) return [record];
     throw new CodedError('config_invalid', `${path}: line ${index + 1} is not a valid record`, {
       hint: 'restore the file from a backup; if a crash truncated the last line, delete that line',
@@ -121,9 +121,9 @@ export const readIssued = (
   { files }: Machine,
 ): readonly IssuedRecord[] => {
   const file = issuedPath(path);
-  return files.stateOf(file) === undefined
+  return files.status(file) === undefined
     ? []
-    : parseRecords(files.readText(file), file, issuedFrom);
+    : parseRecords(files.readText(file), file, parseIssuedRecord);
 };
 
 /**
@@ -136,9 +136,9 @@ export const readRevoked = (
   { files }: Machine,
 ): readonly RevokedRecord[] => {
   const file = revokedPath(path);
-  return files.stateOf(file) === undefined
+  return files.status(file) === undefined
     ? []
-    : parseRecords(files.readText(file), file, revokedFrom);
+    : parseRecords(files.readText(file), file, parseRevokedRecord);
 };
 
 /**
@@ -148,18 +148,18 @@ export const readRevoked = (
 const append = <Record extends IssuedRecord | RevokedRecord>(
   path: string,
   record: Record,
-  recordFrom: (fields: Fields) => Record | undefined,
+  parseRecord: (fields: Fields) => Record | undefined,
   { files }: Machine,
 ): void => {
-  const before = files.stateOf(path) === undefined ? '' : files.readText(path);
-  const ended = before === '' || before.endsWith('\n');
-  const end = ended ? before.length - 1 : before.length;
-  const last = end <= 0 ? '' : before.slice(before.lastIndexOf('\n', end - 1) + 1, end);
+  const content = files.status(path) === undefined ? '' : files.readText(path);
+  const endsWithNewline = content === '' || content.endsWith('\n');
+  const end = endsWithNewline ? content.length - 1 : content.length;
+  const lastLine = end <= 0 ? '' : content.slice(content.lastIndexOf('\n', end - 1) + 1, end);
   // Parsing the whole file throws an error with the line number.
-  if (last !== '' && parseLine(last, recordFrom) === undefined) {
-    parseRecords(before, path, recordFrom);
+  if (lastLine !== '' && parseLine(lastLine, parseRecord) === undefined) {
+    parseRecords(content, path, parseRecord);
   }
-  files.appendLine(path, `${ended ? '' : '\n'}${recordLine(record)}`);
+  files.appendLine(path, `${endsWithNewline ? '' : '\n'}${formatRecord(record)}`);
 };
 
 /**
@@ -171,11 +171,11 @@ export const recordIssued = (
   { path }: AuthorityDirectory,
   record: IssuedRecord,
   machine: Machine,
-): void => append(issuedPath(path), record, issuedFrom, machine);
+): void => append(issuedPath(path), record, parseIssuedRecord, machine);
 
 /** Records a revocation. Fails like {@link recordIssued}. */
 export const recordRevoked = (
   { path }: AuthorityDirectory,
   record: RevokedRecord,
   machine: Machine,
-): void => append(revokedPath(path), record, revokedFrom, machine);
+): void => append(revokedPath(path), record, parseRevokedRecord, machine);

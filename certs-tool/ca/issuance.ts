@@ -3,7 +3,7 @@
 
 import { join } from 'node:path';
 import {
-  type Issued,
+  type IssuedCertificate,
   type IssueRequest,
   issueHttps,
   issueNode,
@@ -11,7 +11,7 @@ import {
 } from '#certs-tool/pki/authority.ts';
 import { authorityKindOf, formatHolder, type Holder } from '#certs-tool/pki/holder.ts';
 import {
-  alreadyExists,
+  alreadyExistsError,
   type Machine,
   type NewFile,
   publicMode,
@@ -19,7 +19,12 @@ import {
 } from '#certs-tool/system.ts';
 import { type ParsedCertificate, parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
-import { type AuthorityDirectory, signingAuthority, stateOf, trustName } from './directory.ts';
+import {
+  type AuthorityDirectory,
+  authorityState,
+  loadSigningAuthority,
+  trustName,
+} from './directory.ts';
 import { recordIssued } from './inventory.ts';
 
 export interface IssueOptions {
@@ -32,12 +37,16 @@ export interface IssueOptions {
   readonly passphrase: () => string;
 }
 
-export interface IssuedFor extends Issued {
-  readonly view: ParsedCertificate;
+export interface RecordedCertificate extends IssuedCertificate {
+  readonly cert: ParsedCertificate;
   readonly keyPin: string;
 }
 
-const issue = (holder: Holder, hosts: readonly string[], request: IssueRequest): Issued => {
+const issue = (
+  holder: Holder,
+  hosts: readonly string[],
+  request: IssueRequest,
+): IssuedCertificate => {
   switch (holder.kind) {
     case 'node':
       return issueNode({ ...request, name: holder.name, hosts });
@@ -53,25 +62,25 @@ const issue = (holder: Holder, hosts: readonly string[], request: IssueRequest):
  *
  * @throws CodedError like {@link issueNode}, or `config_invalid` if the CA is missing
  */
-export const issueFor = (
+export const issueAndRecord = (
   holder: Holder,
   issueOptions: IssueOptions,
   directory: AuthorityDirectory,
   machine: Machine,
-): IssuedFor => {
+): RecordedCertificate => {
   const kind = authorityKindOf(holder);
-  const { issuing } = stateOf(directory, kind);
+  const { issuing } = authorityState(directory, kind);
   const issued = issue(holder, issueOptions.hosts, {
-    authority: signingAuthority(directory, kind, issuing, issueOptions.passphrase, machine),
+    authority: loadSigningAuthority(directory, kind, issuing, issueOptions.passphrase, machine),
     cluster: directory.cluster,
     now: machine.now(),
     randomBytes: machine.randomBytes,
     ...(issueOptions.validDays === undefined ? {} : { validDays: issueOptions.validDays }),
     ...(issueOptions.publicKey === undefined ? {} : { publicKey: issueOptions.publicKey }),
   });
-  const view = parseCertificate(issued.certificate);
+  const cert = parseCertificate(issued.certificate);
   const keyPin = keyPinOf(issued.certificate);
-  const { serial, notAfter, extensions } = view;
+  const { serial, notAfter, extensions } = cert;
   recordIssued(
     directory,
     {
@@ -85,7 +94,7 @@ export const issueFor = (
     },
     machine,
   );
-  return { ...issued, view, keyPin };
+  return { ...issued, cert, keyPin };
 };
 
 export interface LeafPaths {
@@ -110,7 +119,7 @@ export const leafPaths = (directory: string, holder: Holder): LeafPaths => {
 
 export const defaultDirectory = ({ name }: Holder): string => join('certs', name);
 
-export interface LeafTexts {
+export interface LeafPems {
   readonly certificate: string;
   /** Undefined if the holder already has its key. */
   readonly key: string | undefined;
@@ -125,16 +134,16 @@ export interface LeafTexts {
  */
 export const createLeafFiles = (
   paths: LeafPaths,
-  { certificate, key, trust }: LeafTexts,
+  { certificate, key, trust }: LeafPems,
   { files }: Machine,
 ): readonly string[] => {
-  const trustExists = files.stateOf(paths.trust) !== undefined;
-  const created: (NewFile | undefined)[] = [
+  const trustExists = files.status(paths.trust) !== undefined;
+  const newFiles: (NewFile | undefined)[] = [
     key === undefined ? undefined : { path: paths.key, text: key, mode: secretMode },
     { path: paths.certificate, text: certificate, mode: publicMode },
     trustExists ? undefined : { path: paths.trust, text: trust, mode: publicMode },
   ];
-  files.createAll(created.filter((file) => file !== undefined));
+  files.createAll(newFiles.filter((file) => file !== undefined));
   return trustExists && files.readText(paths.trust) !== trust
     ? [`kept the existing ${paths.trust}, which differs from the CA's trust file`]
     : [];
@@ -151,7 +160,7 @@ export const refuseExistingLeaf = (
   { files }: Machine,
 ): void => {
   const existing = (withKey ? [key, certificate] : [certificate]).find(
-    (path) => files.stateOf(path) !== undefined,
+    (path) => files.status(path) !== undefined,
   );
-  if (existing !== undefined) throw alreadyExists(existing);
+  if (existing !== undefined) throw alreadyExistsError(existing);
 };

@@ -8,7 +8,12 @@ import { type Machine, publicMode } from '#certs-tool/system.ts';
 import { parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { parsePem } from '#certs-tool/x509/der.ts';
 import { CodedError } from '#errors.ts';
-import { type AuthorityDirectory, saveState, signingAuthority, stateOf } from './directory.ts';
+import {
+  type AuthorityDirectory,
+  authorityState,
+  loadSigningAuthority,
+  saveState,
+} from './directory.ts';
 import { type IssuedRecord, type RevokedRecord, readIssued, readRevoked } from './inventory.ts';
 
 /** The file contains one CRL for each trusted generation. */
@@ -46,17 +51,17 @@ export interface WrittenCrl {
  *
  * @throws CodedError `certificate_invalid` if the passphrase is wrong
  */
-export const signersOf = (
+export const loadSigners = (
   directory: AuthorityDirectory,
   kind: AuthorityKind,
   passphrase: () => string,
   machine: Machine,
 ): readonly { readonly generation: number; readonly authority: Authority }[] =>
-  stateOf(directory, kind)
+  authorityState(directory, kind)
     .trusted.toReversed()
     .map((generation) => ({
       generation,
-      authority: signingAuthority(directory, kind, generation, passphrase, machine),
+      authority: loadSigningAuthority(directory, kind, generation, passphrase, machine),
     }));
 
 /** Signs a new CRL for each trusted generation. The caller must hold the directory lock. */
@@ -65,10 +70,10 @@ export const writeCrls = (
   { kind, validDays, passphrase }: CrlOptions,
   machine: Machine,
 ): WrittenCrl => {
-  const state = stateOf(directory, kind);
+  const state = authorityState(directory, kind);
   const number = state.crlNumber + 1;
   const records = readRevoked(directory, machine).filter((record) => record.kind === kind);
-  const lists = signersOf(directory, kind, passphrase, machine).map(({ generation, authority }) =>
+  const crls = loadSigners(directory, kind, passphrase, machine).map(({ generation, authority }) =>
     createRevocationList({
       authority,
       kind,
@@ -82,7 +87,7 @@ export const writeCrls = (
   // Save the number first: skipping one is harmless, but reusing one can hide a revocation.
   saveState(directory, kind, { ...state, crlNumber: number }, machine);
   const path = crlPath(directory, kind);
-  const text = lists.join('');
+  const text = crls.join('');
   machine.files.replace({ path, text, mode: publicMode });
   const revoked = records.filter(({ generation }) => state.trusted.includes(generation)).length;
   return { kind, path, number, revoked, text };
@@ -103,7 +108,7 @@ const findIssued = (
     readIssued(directory, machine).filter((record) => record.serial === serial);
   const serial = selector.toLowerCase().replaceAll(':', '');
   if (/^[0-9a-f]{16,40}$/.test(serial)) return bySerial(serial);
-  if (machine.files.stateOf(selector)?.kind === 'file') {
+  if (machine.files.status(selector)?.kind === 'file') {
     return bySerial(parseCertificate(machine.files.readText(selector)).serial);
   }
   const holder = formatHolder(parseHolder(selector));
@@ -141,9 +146,9 @@ export const findRevocationTargets = (
   return { pending: issued.filter(({ serial }) => !revoked.has(serial)), alreadyRevoked };
 };
 
-const serialsListed = (path: string, { files }: Machine): ReadonlySet<string> =>
+const readCrlSerials = (path: string, { files }: Machine): ReadonlySet<string> =>
   new Set(
-    files.stateOf(path) === undefined
+    files.status(path) === undefined
       ? []
       : parsePem(files.readText(path)).flatMap((block) => parseCrl(block).serials),
   );
@@ -160,10 +165,10 @@ export const crlIsOutdated = (
 ): boolean => {
   if (pending.some((record) => record.kind === kind)) return true;
   const trusted = directory.states[kind]?.trusted ?? [];
-  const listable = alreadyRevoked.filter(
+  const expectedRecords = alreadyRevoked.filter(
     (record) => record.kind === kind && trusted.includes(record.generation),
   );
-  if (listable.length === 0) return false;
-  const listed = serialsListed(crlPath(directory, kind), machine);
-  return listable.some(({ serial }) => !listed.has(serial));
+  if (expectedRecords.length === 0) return false;
+  const crlSerials = readCrlSerials(crlPath(directory, kind), machine);
+  return expectedRecords.some(({ serial }) => !crlSerials.has(serial));
 };

@@ -9,9 +9,9 @@ import { type ParsedCertificate, parseCertificates } from '#certs-tool/x509/cert
 import {
   type AuthorityDirectory,
   type AuthorityState,
-  issuerOf,
+  authorityState,
+  findIssuer,
   readGeneration,
-  stateOf,
 } from './directory.ts';
 import type { IssuedRecord } from './inventory.ts';
 import { leafPaths } from './issuance.ts';
@@ -40,21 +40,21 @@ export interface BlockingHolder {
   readonly message: string;
 }
 
-const fingerprints = (views: readonly ParsedCertificate[]): ReadonlySet<string> =>
-  new Set(views.map(({ certificate }) => certificate.fingerprint256));
+const fingerprints = (certificates: readonly ParsedCertificate[]): ReadonlySet<string> =>
+  new Set(certificates.map(({ certificate }) => certificate.fingerprint256));
 
-const leavesIn = (
+const readLeaves = (
   path: string,
   kind: AuthorityKind,
   { files }: Machine,
-): readonly { readonly holder: Holder; readonly view: ParsedCertificate }[] =>
+): readonly { readonly holder: Holder; readonly cert: ParsedCertificate }[] =>
   files
     .listDirectory(path)
     .filter((name) => name.endsWith('.crt'))
     .flatMap((name) => parseCertificates(files.readText(`${path}/${name}`)).slice(0, 1))
-    .flatMap((view) => {
-      const holder = holderOf(view)?.holder;
-      return holder !== undefined && authorityKindOf(holder) === kind ? [{ holder, view }] : [];
+    .flatMap((cert) => {
+      const holder = holderOf(cert)?.holder;
+      return holder !== undefined && authorityKindOf(holder) === kind ? [{ holder, cert }] : [];
     });
 
 /** The holders whose files in `path` show that they are ready for the next stage. */
@@ -64,14 +64,14 @@ const readyHolders = (
   kind: AuthorityKind,
   machine: Machine,
 ): readonly string[] => {
-  const state = stateOf(directory, kind);
-  return leavesIn(path, kind, machine)
-    .filter(({ holder, view }) => {
+  const state = authorityState(directory, kind);
+  return readLeaves(path, kind, machine)
+    .filter(({ holder, cert }) => {
       if (stageOf(state) === 'reissue') {
-        return issuerOf(view, directory, machine)?.generation === state.issuing;
+        return findIssuer(cert, directory, machine)?.generation === state.issuing;
       }
       const trust = leafPaths(path, holder).trust;
-      if (machine.files.stateOf(trust) === undefined) return false;
+      if (machine.files.status(trust) === undefined) return false;
       const trusted = fingerprints(parseCertificates(machine.files.readText(trust)));
       return state.trusted.every((generation) => {
         const { certificate } = readGeneration(directory, kind, generation, machine);
@@ -82,7 +82,7 @@ const readyHolders = (
 };
 
 /** Directories to inspect, and holders that the operator declares ready. */
-export interface Evidence {
+export interface ReadinessEvidence {
   readonly directories: readonly string[];
   readonly confirmed: readonly string[];
 }
@@ -91,10 +91,10 @@ export interface Evidence {
 export const blockingHolders = (
   directory: AuthorityDirectory,
   kind: AuthorityKind,
-  { directories, confirmed }: Evidence,
+  { directories, confirmed }: ReadinessEvidence,
   machine: Machine,
 ): readonly BlockingHolder[] => {
-  const state = stateOf(directory, kind);
+  const state = authorityState(directory, kind);
   const stage = stageOf(state);
   if (stage === 'settled') return [];
   const ready = new Set([

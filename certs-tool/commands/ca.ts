@@ -1,23 +1,28 @@
 // `ca new` creates the CAs of a cluster. `rotate` replaces one, advancing one stage per call.
 import {
   type AuthorityDirectory,
+  authorityState,
   keyPath,
+  loadSigningAuthority,
   openAuthorityDirectory,
   readGeneration,
   repairTrustFile,
   saveState,
-  signingAuthority,
-  stateOf,
   trustPath,
   withLock,
 } from '#certs-tool/ca/directory.ts';
 import {
   createAuthorityDirectory,
-  newGeneration,
+  createGeneration,
   writeGeneration,
 } from '#certs-tool/ca/generations.ts';
 import { crlPath, writeCrls } from '#certs-tool/ca/revocation.ts';
-import { activeHolders, blockingHolders, type Evidence, stageOf } from '#certs-tool/ca/rotation.ts';
+import {
+  activeHolders,
+  blockingHolders,
+  type ReadinessEvidence,
+  stageOf,
+} from '#certs-tool/ca/rotation.ts';
 import { formatDate, formatFields, SafetyCheckError } from '#certs-tool/messages.ts';
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
 import { formatHolder, parseHolder } from '#certs-tool/pki/holder.ts';
@@ -25,21 +30,21 @@ import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
 import type { Machine } from '#certs-tool/system.ts';
 import { CodedError } from '#errors.ts';
 import {
-  authorityDirectoryFrom,
   authorityOption,
   authorityPath,
   type Command,
   type CommandInput,
-  clusterFrom,
   clusterOption,
-  daysFrom,
+  createPassphraseReader,
   daysOption,
-  givenPassphrase,
-  kindFrom,
   kindOption,
-  passphraseFrom,
+  openSelectedAuthority,
+  parseClusterOption,
+  parseDaysOption,
+  parseKindOption,
   passphraseOption,
   type Report,
+  readPassphraseFile,
   usageError,
 } from './command.ts';
 
@@ -58,8 +63,8 @@ export const caNew: Command = {
   },
   run: (input, machine) => {
     const path = authorityPath(input);
-    const [kind, cluster] = [kindFrom(input), clusterFrom(input)];
-    const [validDays, passphrase] = [daysFrom(input), givenPassphrase(input, machine)];
+    const [kind, cluster] = [parseKindOption(input), parseClusterOption(input)];
+    const [validDays, passphrase] = [parseDaysOption(input), readPassphraseFile(input, machine)];
     const kinds: readonly AuthorityKind[] = kind === undefined ? ['peer', 'client'] : [kind];
     const directory = createAuthorityDirectory(
       {
@@ -71,27 +76,27 @@ export const caNew: Command = {
       },
       machine,
     );
-    const created = kinds.map((one) => {
-      const view = readGeneration(directory, one, 1, machine);
+    const authorities = kinds.map((caKind) => {
+      const cert = readGeneration(directory, caKind, 1, machine);
       return {
-        kind: one,
-        certificate: trustPath(path, one),
-        key: keyPath(path, one, 1),
+        kind: caKind,
+        certificate: trustPath(path, caKind),
+        key: keyPath(path, caKind, 1),
         sealed: passphrase !== undefined,
-        keyId: view.extensions.keyId,
-        notAfter: view.notAfter,
+        keyId: cert.extensions.keyId,
+        notAfter: cert.notAfter,
       };
     });
     return {
-      data: { cluster: directory.cluster, authorities: created },
+      data: { cluster: directory.cluster, authorities },
       lines: [
         `cluster ${directory.cluster}`,
-        ...created.flatMap((one) =>
-          formatFields(`${one.kind} CA`, {
-            certificate: one.certificate,
-            key: `${one.key}${one.sealed ? ' (encrypted)' : ''}`,
-            'key id': one.keyId,
-            'valid until': formatDate(one.notAfter),
+        ...authorities.flatMap((ca) =>
+          formatFields(`${ca.kind} CA`, {
+            certificate: ca.certificate,
+            key: `${ca.key}${ca.sealed ? ' (encrypted)' : ''}`,
+            'key id': ca.keyId,
+            'valid until': formatDate(ca.notAfter),
           }),
         ),
       ],
@@ -104,8 +109,8 @@ export const caNew: Command = {
   },
 };
 
-const statusOf = (directory: AuthorityDirectory, kind: AuthorityKind, machine: Machine) => {
-  const state = stateOf(directory, kind);
+const rotationStatus = (directory: AuthorityDirectory, kind: AuthorityKind, machine: Machine) => {
+  const state = authorityState(directory, kind);
   return {
     kind,
     stage: stageOf(state),
@@ -124,11 +129,11 @@ const retiredKeys = (
   kind: AuthorityKind,
   { files }: Machine,
 ): string[] => {
-  const { issuing, trusted, latest } = stateOf(directory, kind);
+  const { issuing, trusted, latest } = authorityState(directory, kind);
   return Array.from({ length: latest }, (_, index) => index + 1)
     .filter((generation) => generation !== issuing && !trusted.includes(generation))
     .map((generation) => keyPath(directory.path, kind, generation))
-    .filter((path) => files.stateOf(path) !== undefined);
+    .filter((path) => files.status(path) !== undefined);
 };
 
 const nextSteps = (
@@ -136,43 +141,43 @@ const nextSteps = (
   kind: AuthorityKind,
   machine: Machine,
 ): string[] => {
-  const again = `\`stockade-certs rotate --kind ${kind} --directory DIR ...\``;
-  const list = crlPath(directory, kind);
-  const shared = [
+  const rotateCommand = `\`stockade-certs rotate --kind ${kind} --directory DIR ...\``;
+  const crlFile = crlPath(directory, kind);
+  const sharedFiles = [
     trustPath(directory.path, kind),
-    ...(machine.files.stateOf(list) === undefined ? [] : [list]),
+    ...(machine.files.status(crlFile) === undefined ? [] : [crlFile]),
   ].join(' and ');
   const retired = retiredKeys(directory, kind, machine);
-  switch (stageOf(stateOf(directory, kind))) {
+  switch (stageOf(authorityState(directory, kind))) {
     case 'settled':
       return retired.length === 0
         ? []
         : [
-            `distribute ${shared} to all holders and reload, so that they stop trusting the dropped CA`,
+            `distribute ${sharedFiles} to all holders and reload, so that they stop trusting the dropped CA`,
             `then destroy ${retired.join(', ')} and every copy`,
           ];
     case 'trust-both':
       return [
-        `distribute ${shared} to all holders and reload`,
-        `then run ${again}, with --confirm HOLDER for holders on other machines`,
+        `distribute ${sharedFiles} to all holders and reload`,
+        `then run ${rotateCommand}, with --confirm HOLDER for holders on other machines`,
       ];
     case 'reissue':
       return [
         'renew every certificate with `stockade-certs renew`, install it and reload',
-        `then run ${again}, with --confirm HOLDER for holders on other machines`,
+        `then run ${rotateCommand}, with --confirm HOLDER for holders on other machines`,
       ];
   }
 };
 
-const reportOf = (
+const rotationReport = (
   directory: AuthorityDirectory,
   kinds: readonly AuthorityKind[],
   machine: Machine,
 ): Report => {
-  const all = kinds.map((kind) => statusOf(directory, kind, machine));
+  const statuses = kinds.map((kind) => rotationStatus(directory, kind, machine));
   return {
-    data: all,
-    lines: all.flatMap(({ kind, stage, issuing, trusted, holders }) =>
+    data: statuses,
+    lines: statuses.flatMap(({ kind, stage, issuing, trusted, holders }) =>
       formatFields(`${kind} CA`, {
         stage,
         signs: `g${issuing}`,
@@ -185,10 +190,10 @@ const reportOf = (
 };
 
 /** Catches mistyped directories and holders. */
-const requireEvidence = (
+const validateEvidence = (
   directory: AuthorityDirectory,
   kind: AuthorityKind,
-  { directories, confirmed }: Evidence,
+  { directories, confirmed }: ReadinessEvidence,
   machine: Machine,
 ): void => {
   const missing = directories.find((path) => !machine.files.isDirectory(path));
@@ -207,39 +212,48 @@ const requireEvidence = (
   );
 };
 
-const evidenceFrom = (input: CommandInput): Evidence => ({
+const parseEvidence = (input: CommandInput): ReadinessEvidence => ({
   directories: input.texts('directory'),
   confirmed: input.texts('confirm').map((text) => formatHolder(parseHolder(text))),
 });
 
-const begin = (
+const beginRotation = (
   directory: AuthorityDirectory,
   kind: AuthorityKind,
   input: CommandInput,
   machine: Machine,
 ) => {
-  const state = stateOf(directory, kind);
+  const state = authorityState(directory, kind);
   const generation = state.latest + 1;
   const sealed = isSealedKey(
     machine.files.readSecret(keyPath(directory.path, kind, state.issuing)),
   );
-  const readPassphrase = passphraseFrom(input, machine);
+  const readPassphrase = createPassphraseReader(input, machine);
   // The new key inherits the passphrase. Decrypting the old key proves that it was not mistyped.
-  if (sealed) signingAuthority(directory, kind, state.issuing, readPassphrase, machine);
+  if (sealed) loadSigningAuthority(directory, kind, state.issuing, readPassphrase, machine);
   const passphrase =
     sealed || input.text('passphrase-file') !== undefined ? readPassphrase() : undefined;
-  const requested = { kind, generation, validDays: daysFrom(input), passphrase };
+  const request = { kind, generation, validDays: parseDaysOption(input), passphrase };
   writeGeneration(
     directory,
-    requested,
-    newGeneration(directory.cluster, requested, machine),
+    request,
+    createGeneration(directory.cluster, request, machine),
     machine,
   );
   const trusted = [state.issuing, generation];
-  const after = saveState(directory, kind, { ...state, trusted, latest: generation }, machine);
+  const updatedDirectory = saveState(
+    directory,
+    kind,
+    { ...state, trusted, latest: generation },
+    machine,
+  );
   // A verifier that checks CRLs rejects all certificates of a CA that has none.
-  if (machine.files.stateOf(crlPath(directory, kind)) !== undefined) {
-    writeCrls(after, { kind, validDays: undefined, passphrase: readPassphrase }, machine);
+  if (machine.files.status(crlPath(directory, kind)) !== undefined) {
+    writeCrls(
+      updatedDirectory,
+      { kind, validDays: undefined, passphrase: readPassphrase },
+      machine,
+    );
   }
   return openAuthorityDirectory(directory.path, machine);
 };
@@ -250,33 +264,33 @@ const requireReadyHolders = (
   input: CommandInput,
   machine: Machine,
 ) => {
-  const missing = blockingHolders(directory, kind, evidenceFrom(input), machine);
-  if (missing.length === 0 || input.flag('force')) return;
+  const blockers = blockingHolders(directory, kind, parseEvidence(input), machine);
+  if (blockers.length === 0 || input.flag('force')) return;
   throw new SafetyCheckError(
-    missing.map(({ holder, message }) => `${holder} ${message}`).join('; '),
+    blockers.map(({ holder, message }) => `${holder} ${message}`).join('; '),
     'update these holders, then pass --directory or --confirm for each; --force continues and locks them out',
   );
 };
 
-const advance = (
+const advanceRotation = (
   directory: AuthorityDirectory,
   kind: AuthorityKind,
   input: CommandInput,
   machine: Machine,
 ) => {
-  const state = stateOf(directory, kind);
+  const state = authorityState(directory, kind);
   const newest = Math.max(...state.trusted);
   const stage = stageOf(state);
-  if (stage === 'settled') return begin(directory, kind, input, machine);
+  if (stage === 'settled') return beginRotation(directory, kind, input, machine);
   repairTrustFile(directory, kind, machine);
   requireReadyHolders(directory, kind, input, machine);
-  const after =
+  const nextState =
     stage === 'trust-both' ? { ...state, issuing: newest } : { ...state, trusted: [newest] };
-  return saveState(directory, kind, after, machine);
+  return saveState(directory, kind, nextState, machine);
 };
 
-const abort = (directory: AuthorityDirectory, kind: AuthorityKind, machine: Machine) => {
-  const state = stateOf(directory, kind);
+const abortRotation = (directory: AuthorityDirectory, kind: AuthorityKind, machine: Machine) => {
+  const state = authorityState(directory, kind);
   if (stageOf(state) === 'trust-both') {
     return saveState(directory, kind, { ...state, trusted: [state.issuing] }, machine);
   }
@@ -287,22 +301,22 @@ const abort = (directory: AuthorityDirectory, kind: AuthorityKind, machine: Mach
 };
 
 const run = (input: CommandInput, machine: Machine): Report => {
-  const directory = authorityDirectoryFrom(input, machine);
-  const kind = kindFrom(input);
+  const directory = openSelectedAuthority(input, machine);
+  const kind = parseKindOption(input);
   if (input.flag('status')) {
-    const present = (['peer', 'client'] as const).filter(
-      (one) => directory.states[one] !== undefined,
+    const existingKinds = (['peer', 'client'] as const).filter(
+      (candidate) => directory.states[candidate] !== undefined,
     );
-    return reportOf(directory, kind === undefined ? present : [kind], machine);
+    return rotationReport(directory, kind === undefined ? existingKinds : [kind], machine);
   }
   if (kind === undefined) throw usageError('--kind is required', input.command);
   return withLock(authorityPath(input), machine, () => {
-    const current = authorityDirectoryFrom(input, machine);
-    requireEvidence(current, kind, evidenceFrom(input), machine);
-    const after = input.flag('abort')
-      ? abort(current, kind, machine)
-      : advance(current, kind, input, machine);
-    return reportOf(after, [kind], machine);
+    const current = openSelectedAuthority(input, machine);
+    validateEvidence(current, kind, parseEvidence(input), machine);
+    const updatedDirectory = input.flag('abort')
+      ? abortRotation(current, kind, machine)
+      : advanceRotation(current, kind, input, machine);
+    return rotationReport(updatedDirectory, [kind], machine);
   });
 };
 

@@ -92,10 +92,10 @@ export const daysOption = (help: string): Option => ({ value: 'DAYS', help });
 export const authorityPath = (input: CommandInput): string =>
   input.text('authority') ?? authorityDefault;
 
-export const authorityDirectoryFrom = (input: CommandInput, machine: Machine): AuthorityDirectory =>
+export const openSelectedAuthority = (input: CommandInput, machine: Machine): AuthorityDirectory =>
   openAuthorityDirectory(authorityPath(input), machine);
 
-export const daysFrom = (input: CommandInput): number | undefined => {
+export const parseDaysOption = (input: CommandInput): number | undefined => {
   const text = input.text('days');
   if (text === undefined || /^[1-9][0-9]{0,4}$/.test(text)) {
     return text === undefined ? undefined : Number(text);
@@ -103,7 +103,7 @@ export const daysFrom = (input: CommandInput): number | undefined => {
   throw usageError(`--days must be a positive integer, not ${JSON.stringify(text)}`, input.command);
 };
 
-export const clusterFrom = (input: CommandInput): ClusterId | undefined => {
+export const parseClusterOption = (input: CommandInput): ClusterId | undefined => {
   const text = input.text('cluster');
   if (text === undefined) return undefined;
   try {
@@ -116,14 +116,14 @@ export const clusterFrom = (input: CommandInput): ClusterId | undefined => {
   }
 };
 
-export const kindFrom = (input: CommandInput): AuthorityKind | undefined => {
+export const parseKindOption = (input: CommandInput): AuthorityKind | undefined => {
   const kind = input.text('kind');
   if (kind === undefined || kind === 'peer' || kind === 'client') return kind;
   throw usageError(`--kind must be peer or client, not ${JSON.stringify(kind)}`, input.command);
 };
 
 /** Reads --passphrase-file, if given, and strips one trailing newline. */
-export const givenPassphrase = (input: CommandInput, machine: Machine): string | undefined => {
+export const readPassphraseFile = (input: CommandInput, machine: Machine): string | undefined => {
   const path = input.text('passphrase-file');
   if (path === undefined) return undefined;
   const text = path === '-' ? machine.standardInput() : machine.files.readSecret(path);
@@ -134,11 +134,11 @@ export const givenPassphrase = (input: CommandInput, machine: Machine): string |
  * Returns a function that reads the passphrase on first use and caches it. Create only one per
  * command, because standard input can be read only once.
  */
-export const passphraseFrom = (input: CommandInput, machine: Machine): (() => string) => {
-  let known: string | undefined;
+export const createPassphraseReader = (input: CommandInput, machine: Machine): (() => string) => {
+  let cached: string | undefined;
   return () => {
-    known ??= givenPassphrase(input, machine);
-    if (known !== undefined) return known;
+    cached ??= readPassphraseFile(input, machine);
+    if (cached !== undefined) return cached;
     throw new CodedError('config_invalid', 'the CA key requires a passphrase', {
       hint: 'add --passphrase-file FILE, or --passphrase-file - to read standard input',
     });

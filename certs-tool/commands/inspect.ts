@@ -8,11 +8,11 @@ import { parseCsr } from '#certs-tool/pki/csr.ts';
 import { formatHolder, holderOf } from '#certs-tool/pki/holder.ts';
 import { parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { encodePem, type PemBlock, parsePem } from '#certs-tool/x509/der.ts';
-import { keyPinOf, privateKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
+import { keyPinOf, parsePrivateKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
 import { formatTableLines } from '#table.ts';
-import { authorityDirectoryFrom, authorityOption, type Command } from './command.ts';
+import { authorityOption, type Command, openSelectedAuthority } from './command.ts';
 
 export const list: Command = {
   name: 'list',
@@ -22,12 +22,12 @@ export const list: Command = {
   failure: 'cannot list certificates',
   options: { authority: authorityOption },
   run: (input, machine) => {
-    const directory = authorityDirectoryFrom(input, machine);
+    const directory = openSelectedAuthority(input, machine);
     const revoked = new Set(readRevoked(directory, machine).map(({ serial }) => serial));
     const now = machine.now();
     const rows = readIssued(directory, machine).map((record) => {
-      const expired = record.notAfter <= now ? 'expired' : 'active';
-      return { ...record, state: revoked.has(record.serial) ? 'revoked' : expired };
+      const validity = record.notAfter <= now ? 'expired' : 'active';
+      return { ...record, state: revoked.has(record.serial) ? 'revoked' : validity };
     });
     return {
       data: rows,
@@ -44,7 +44,7 @@ export const list: Command = {
   },
 };
 
-interface Part {
+interface Section {
   readonly heading: string;
   readonly rows: Readonly<Record<string, string | undefined>>;
 }
@@ -57,10 +57,10 @@ const purposeName = (oid: string): string => {
   return oid === oidClientAuth ? 'clientAuth' : oid;
 };
 
-const certificatePart = (pem: string): Part => {
-  const view = parseCertificate(pem);
-  const { extensions, subject, issuer } = view;
-  const holder = holderOf(view)?.holder;
+const describeCertificate = (pem: string): Section => {
+  const cert = parseCertificate(pem);
+  const { extensions, subject, issuer } = cert;
+  const holder = holderOf(cert)?.holder;
   const { pathLength } = extensions;
   return {
     heading: 'certificate',
@@ -68,9 +68,9 @@ const certificatePart = (pem: string): Part => {
       holder: holder === undefined ? undefined : formatHolder(holder),
       subject: escapeUntrusted(subject.commonName ?? ''),
       issuer: escapeUntrusted(issuer.commonName ?? ''),
-      serial: view.serial,
-      'valid from': formatDate(view.notBefore),
-      'valid until': formatDate(view.notAfter),
+      serial: cert.serial,
+      'valid from': formatDate(cert.notBefore),
+      'valid until': formatDate(cert.notAfter),
       ca: extensions.authority ? `yes, path length ${pathLength ?? 'unbounded'}` : 'no',
       'key usage': commaList(extensions.keyUsage),
       purposes: commaList(extensions.purposes.map(purposeName)),
@@ -83,7 +83,7 @@ const certificatePart = (pem: string): Part => {
   };
 };
 
-const requestPart = (block: PemBlock): Part => {
+const describeCsr = (block: PemBlock): Section => {
   const { commonName, extensions, keyPin } = parseCsr(block.bytes);
   return {
     heading: 'certificate request',
@@ -97,39 +97,39 @@ const requestPart = (block: PemBlock): Part => {
   };
 };
 
-const listPart = (block: PemBlock): Part => {
-  const view = parseCrl(block);
+const describeCrl = (block: PemBlock): Section => {
+  const crl = parseCrl(block);
   return {
     heading: 'revocation list',
     rows: {
-      issuer: escapeUntrusted(view.issuer.commonName ?? ''),
-      'issuer key': view.authorityKeyId,
-      number: view.number?.toString(),
-      'valid from': formatDate(view.thisUpdate),
-      'valid until': formatDate(view.nextUpdate),
-      revoked: commaList(view.serials) ?? 'none',
+      issuer: escapeUntrusted(crl.issuer.commonName ?? ''),
+      'issuer key': crl.authorityKeyId,
+      number: crl.number?.toString(),
+      'valid from': formatDate(crl.thisUpdate),
+      'valid until': formatDate(crl.nextUpdate),
+      revoked: commaList(crl.serials) ?? 'none',
     },
   };
 };
 
-const keyPart = (block: PemBlock): Part => {
-  const key = privateKeyFrom(encodePem(block.label, block.bytes));
+const describeKey = (block: PemBlock): Section => {
+  const key = parsePrivateKey(encodePem(block.label, block.bytes));
   return {
     heading: 'private key (not shown)',
     rows: { 'key pin': publicKeyPinOf(createPublicKey(key)) },
   };
 };
 
-const partOf = (block: PemBlock): Part => {
+const describeBlock = (block: PemBlock): Section => {
   switch (block.label) {
     case 'CERTIFICATE':
-      return certificatePart(encodePem(block.label, block.bytes));
+      return describeCertificate(encodePem(block.label, block.bytes));
     case 'CERTIFICATE REQUEST':
-      return requestPart(block);
+      return describeCsr(block);
     case 'X509 CRL':
-      return listPart(block);
+      return describeCrl(block);
     case 'PRIVATE KEY':
-      return keyPart(block);
+      return describeKey(block);
     case 'STOCKADE SEALED KEY':
       return { heading: 'encrypted private key', rows: {} };
     default:
@@ -153,10 +153,10 @@ export const inspect: Command = {
         hint: 'specify a .crt, .csr, .crl or .key file',
       });
     }
-    const parts = blocks.map(partOf);
+    const sections = blocks.map(describeBlock);
     return {
-      data: parts.map(({ heading, rows }) => ({ type: heading, ...rows })),
-      lines: parts.flatMap(({ heading, rows }) => formatFields(heading, rows)),
+      data: sections.map(({ heading, rows }) => ({ type: heading, ...rows })),
+      lines: sections.flatMap(({ heading, rows }) => formatFields(heading, rows)),
     };
   },
 };

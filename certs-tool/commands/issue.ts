@@ -1,34 +1,34 @@
 // `node`, `https` and `client` generate a key and issue its certificate. `csr` and `sign` do the
 // same in two steps, so that the key never leaves the machine that uses it.
-import { trustText } from '#certs-tool/ca/directory.ts';
+import { readTrustBundle } from '#certs-tool/ca/directory.ts';
 import {
   createLeafFiles,
   defaultDirectory,
-  type IssuedFor,
-  issueFor,
+  issueAndRecord,
   type LeafPaths,
   leafPaths,
+  type RecordedCertificate,
   refuseExistingLeaf,
 } from '#certs-tool/ca/issuance.ts';
 import { formatDate, formatFields } from '#certs-tool/messages.ts';
-import { createRequest, validateCsr } from '#certs-tool/pki/csr.ts';
+import { createCsr, validateCsr } from '#certs-tool/pki/csr.ts';
 import { authorityKindOf, formatHolder, type Holder, parseHolder } from '#certs-tool/pki/holder.ts';
 import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
-import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
+import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
 import {
-  authorityDirectoryFrom,
   authorityOption,
   type Command,
   type CommandInput,
-  clusterFrom,
   clusterOption,
-  daysFrom,
+  createPassphraseReader,
   daysOption,
   hostOption,
+  openSelectedAuthority,
   outOption,
-  passphraseFrom,
+  parseClusterOption,
+  parseDaysOption,
   passphraseOption,
   type Report,
   usageError,
@@ -37,56 +37,56 @@ import {
 const issuedReport = (
   holder: Holder,
   paths: LeafPaths,
-  { key, view, keyPin }: IssuedFor,
+  { key, cert, keyPin }: RecordedCertificate,
   advice: readonly string[] = [],
 ): Report => {
-  const created = {
+  const summary = {
     holder: formatHolder(holder),
     certificate: paths.certificate,
     ...(key === undefined ? {} : { key: paths.key }),
     trust: paths.trust,
-    serial: view.serial,
+    serial: cert.serial,
     keyPin,
-    notAfter: view.notAfter,
+    notAfter: cert.notAfter,
   };
   return {
-    data: created,
-    lines: formatFields(created.holder, {
-      certificate: created.certificate,
-      key: created.key,
-      trust: created.trust,
-      serial: created.serial,
+    data: summary,
+    lines: formatFields(summary.holder, {
+      certificate: summary.certificate,
+      key: summary.key,
+      trust: summary.trust,
+      serial: summary.serial,
       'key pin': keyPin,
-      'valid until': formatDate(view.notAfter),
+      'valid until': formatDate(cert.notAfter),
     }),
     advice,
   };
 };
 
 const issue = (holder: Holder, input: CommandInput, machine: Machine): Report => {
-  const validDays = daysFrom(input);
-  const directory = authorityDirectoryFrom(input, machine);
-  const out = input.text('out') ?? defaultDirectory(holder);
-  const paths = leafPaths(out, holder);
-  machine.files.makeDirectory(out);
+  const validDays = parseDaysOption(input);
+  const directory = openSelectedAuthority(input, machine);
+  const outDirectory = input.text('out') ?? defaultDirectory(holder);
+  const paths = leafPaths(outDirectory, holder);
+  machine.files.ensureDirectory(outDirectory);
   refuseExistingLeaf(paths, true, machine);
-  const issued = issueFor(
+  const issued = issueAndRecord(
     holder,
     {
       hosts: input.texts('host'),
       validDays,
       publicKey: undefined,
-      passphrase: passphraseFrom(input, machine),
+      passphrase: createPassphraseReader(input, machine),
     },
     directory,
     machine,
   );
-  const trust = trustText(directory, authorityKindOf(holder), machine);
+  const trust = readTrustBundle(directory, authorityKindOf(holder), machine);
   const advice = createLeafFiles(paths, { ...issued, trust }, machine);
   return issuedReport(holder, paths, issued, advice);
 };
 
-const requiredHosts = (input: CommandInput): readonly string[] => {
+const requireHosts = (input: CommandInput): readonly string[] => {
   const hosts = input.texts('host');
   if (hosts.length === 0) throw usageError('--host is required', input.command);
   return hosts;
@@ -107,7 +107,7 @@ export const node: Command = {
   argument: '<NAME>',
   options: { host: hostOption, days: daysOption('lifetime (default: 365, ±10%)'), ...options },
   run: (input, machine) => {
-    requiredHosts(input);
+    requireHosts(input);
     return issue({ kind: 'node', name: nodeNameFrom(input.args[0] ?? '') }, input, machine);
   },
 };
@@ -125,7 +125,7 @@ export const https: Command = {
     out: { ...outOption, help: 'output directory (default: certs/HOST, using the first host)' },
   },
   run: (input, machine) =>
-    issue(parseHolder(`https:${requiredHosts(input)[0] ?? ''}`), input, machine),
+    issue(parseHolder(`https:${requireHosts(input)[0] ?? ''}`), input, machine),
 };
 
 export const client: Command = {
@@ -164,38 +164,38 @@ export const csr: Command = {
   },
   run: (input, machine) => {
     const holder = parseHolder(input.args[0] ?? '');
-    const cluster = requireOption(clusterFrom(input), 'cluster', input);
-    const out = input.text('out') ?? defaultDirectory(holder);
-    const paths = leafPaths(out, holder);
+    const cluster = requireOption(parseClusterOption(input), 'cluster', input);
+    const outDirectory = input.text('out') ?? defaultDirectory(holder);
+    const paths = leafPaths(outDirectory, holder);
     const keyFile = input.text('key');
-    const { request, key } = createRequest({
+    const { request, key } = createCsr({
       cluster,
       holder,
       hosts: input.texts('host'),
       ...(keyFile === undefined ? {} : { key: machine.files.readSecret(keyFile) }),
     });
-    machine.files.makeDirectory(out);
+    machine.files.ensureDirectory(outDirectory);
     machine.files.createAll([
       ...(keyFile === undefined ? [{ path: paths.key, text: key, mode: secretMode }] : []),
       { path: paths.request, text: request, mode: publicMode },
     ]);
-    const created = {
+    const summary = {
       holder: formatHolder(holder),
       request: paths.request,
       key: keyFile ?? paths.key,
-      keyPin: publicKeyPinOf(publicKeyFrom(key)),
+      keyPin: publicKeyPinOf(parsePublicKey(key)),
     };
     return {
-      data: created,
-      lines: formatFields(created.holder, {
-        request: created.request,
-        key: created.key,
-        'key pin': created.keyPin,
+      data: summary,
+      lines: formatFields(summary.holder, {
+        request: summary.request,
+        key: summary.key,
+        'key pin': summary.keyPin,
       }),
       advice: [
         `next, on the machine with the CA: \`stockade-certs sign ${[
           paths.request,
-          `--as ${created.holder}`,
+          `--as ${summary.holder}`,
           ...input.texts('host').map((host) => `--host ${host}`),
         ].join(' ')}\``,
       ],
@@ -221,11 +221,11 @@ export const sign: Command = {
   run: (input, machine) => {
     const [file = ''] = input.args;
     const holder = parseHolder(requireOption(input.text('as'), 'as', input));
-    const directory = authorityDirectoryFrom(input, machine);
-    const given = input.texts('host');
-    if (holder.kind === 'node' && given.length === 0)
+    const directory = openSelectedAuthority(input, machine);
+    const hosts = input.texts('host');
+    if (holder.kind === 'node' && hosts.length === 0)
       throw usageError('--host is required', input.command);
-    if (holder.kind === 'user' && given.length > 0) {
+    if (holder.kind === 'user' && hosts.length > 0) {
       throw usageError('--host does not apply to user certificates', input.command);
     }
     const result = validateCsr(machine.files.readText(file), holder, directory.cluster);
@@ -238,29 +238,29 @@ export const sign: Command = {
         },
       );
     }
-    const out = input.text('out') ?? defaultDirectory(holder);
-    const paths = leafPaths(out, holder);
-    machine.files.makeDirectory(out);
+    const outDirectory = input.text('out') ?? defaultDirectory(holder);
+    const paths = leafPaths(outDirectory, holder);
+    machine.files.ensureDirectory(outDirectory);
     refuseExistingLeaf(paths, false, machine);
-    const issued = issueFor(
+    const issued = issueAndRecord(
       holder,
       {
-        hosts: holder.kind === 'https' ? [holder.name, ...given] : given,
-        validDays: daysFrom(input),
+        hosts: holder.kind === 'https' ? [holder.name, ...hosts] : hosts,
+        validDays: parseDaysOption(input),
         publicKey: result.publicKey,
-        passphrase: passphraseFrom(input, machine),
+        passphrase: createPassphraseReader(input, machine),
       },
       directory,
       machine,
     );
-    const trust = trustText(directory, authorityKindOf(holder), machine);
-    const certified = issued.view.extensions.hosts;
-    const ignored = result.hosts.filter((host) => !certified.includes(host));
+    const trust = readTrustBundle(directory, authorityKindOf(holder), machine);
+    const certifiedHosts = issued.cert.extensions.hosts;
+    const ignoredHosts = result.hosts.filter((host) => !certifiedHosts.includes(host));
     return issuedReport(holder, paths, issued, [
       ...createLeafFiles(paths, { ...issued, trust }, machine),
-      ...(ignored.length === 0
+      ...(ignoredHosts.length === 0
         ? []
-        : [`requested but not included in the certificate: ${ignored.join(', ')}`]),
+        : [`requested but not included in the certificate: ${ignoredHosts.join(', ')}`]),
     ]);
   },
 };

@@ -2,72 +2,72 @@
 // certificates and needs no running cluster, so it can recover a cluster after they expire.
 
 import { join, resolve } from 'node:path';
-import { type AuthorityDirectory, issuerOf } from '#certs-tool/ca/directory.ts';
+import { type AuthorityDirectory, findIssuer } from '#certs-tool/ca/directory.ts';
 import { readRevoked } from '#certs-tool/ca/inventory.ts';
-import { issueFor } from '#certs-tool/ca/issuance.ts';
+import { issueAndRecord } from '#certs-tool/ca/issuance.ts';
 import { formatDate, formatFields, SafetyCheckError } from '#certs-tool/messages.ts';
 import { authorityKindOf, formatHolder, type Holder, holderOf } from '#certs-tool/pki/holder.ts';
 import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
 import { type ParsedCertificate, parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { CodedError } from '#errors.ts';
 import {
-  authorityDirectoryFrom,
   authorityOption,
   type Command,
   type CommandInput,
-  daysFrom,
+  createPassphraseReader,
   daysOption,
-  passphraseFrom,
+  openSelectedAuthority,
+  parseDaysOption,
   passphraseOption,
   type Report,
   usageError,
 } from './command.ts';
 
 /** The leaf certificates in a file or directory. */
-const leavesAt = (
+const readLeaves = (
   path: string,
   { files }: Machine,
-): { path: string; view: ParsedCertificate }[] => {
-  const directory = files.stateOf(path)?.kind === 'directory';
-  const paths = directory
+): { path: string; cert: ParsedCertificate }[] => {
+  const isDirectory = files.status(path)?.kind === 'directory';
+  const paths = isDirectory
     ? files
         .listDirectory(path)
         .filter((name) => name.endsWith('.crt'))
         .map((name) => join(path, name))
     : [path];
-  const found = paths
-    .map((file) => ({ path: file, view: parseCertificate(files.readText(file)) }))
-    .filter(({ view }) => !view.extensions.authority);
-  if (found.length > 0) return found;
+  const leaves = paths
+    .map((file) => ({ path: file, cert: parseCertificate(files.readText(file)) }))
+    .filter(({ cert }) => !cert.extensions.authority);
+  if (leaves.length > 0) return leaves;
   throw new CodedError('config_invalid', `${path} contains no certificate to renew`, {
     hint: 'specify a leaf certificate or its directory; to replace a CA, use `stockade-certs rotate`',
   });
 };
 
-const holderIn = (
+const requireRenewableHolder = (
   path: string,
-  view: ParsedCertificate,
+  cert: ParsedCertificate,
   directory: AuthorityDirectory,
   machine: Machine,
 ): Holder => {
-  const found = holderOf(view);
-  const issuer = issuerOf(view, directory, machine);
-  const ours =
-    found !== undefined &&
-    issuer?.kind === authorityKindOf(found.holder) &&
-    (found.cluster ?? directory.cluster) === directory.cluster;
-  if (!ours) {
+  const subject = holderOf(cert);
+  const issuer = findIssuer(cert, directory, machine);
+  const isIssuedHere =
+    subject !== undefined &&
+    issuer?.kind === authorityKindOf(subject.holder) &&
+    (subject.cluster ?? directory.cluster) === directory.cluster;
+  if (!isIssuedHere) {
     throw new CodedError('certificate_invalid', `${path} was not issued by ${directory.path}`, {
       hint: 'pass the directory of the issuing CA with --authority',
     });
   }
-  if (readRevoked(directory, machine).some(({ serial }) => serial === view.serial)) {
+  if (readRevoked(directory, machine).some(({ serial }) => serial === cert.serial)) {
     throw new SafetyCheckError(
       `${path} is revoked`,
       'create a new key and certificate with `stockade-certs node`, `https` or `client`',
     );
   }
-  return found.holder;
+  return subject.holder;
 };
 
 /** A node keeps its key because the cluster configuration pins it. */
@@ -78,40 +78,40 @@ const keyFileOf = (certificate: string): string => `${certificate.replace(/\.crt
 
 interface Renewal {
   readonly path: string;
-  readonly view: ParsedCertificate;
+  readonly cert: ParsedCertificate;
   readonly holder: Holder;
-  readonly keep: boolean;
+  readonly reuseKey: boolean;
   readonly keyFile: string;
 }
 
 const planRenewal = (
-  { path, view }: { path: string; view: ParsedCertificate },
+  { path, cert }: { path: string; cert: ParsedCertificate },
   directory: AuthorityDirectory,
   input: CommandInput,
   machine: Machine,
 ): Renewal => {
-  const holder = holderIn(path, view, directory, machine);
+  const holder = requireRenewableHolder(path, cert, directory, machine);
   if (holder.kind === 'node' && input.flag('new-key')) {
     throw new SafetyCheckError(
       `the key of ${formatHolder(holder)} is pinned by its cluster and cannot be changed`,
       `omit --new-key; to change the key, run \`stockade remove ${holder.name}\` and admit the node again`,
     );
   }
-  const keep = keepsKey(holder, input);
+  const reuseKey = keepsKey(holder, input);
   const keyFile = keyFileOf(path);
-  if (!keep && machine.files.stateOf(keyFile) === undefined) {
+  if (!reuseKey && machine.files.status(keyFile) === undefined) {
     throw new SafetyCheckError(
       `the key of ${path} is not in the same directory, so it cannot be replaced`,
       'add --reuse-key to keep the key, or run `stockade-certs csr` on the machine that has it',
     );
   }
-  return { path, view, holder, keep, keyFile };
+  return { path, cert, holder, reuseKey, keyFile };
 };
 
 /** Deduplicates certificates that several arguments refer to. */
-const leavesOf = (paths: readonly string[], machine: Machine) => [
+const readUniqueLeaves = (paths: readonly string[], machine: Machine) => [
   ...new Map(
-    paths.flatMap((path) => leavesAt(path, machine)).map((leaf) => [resolve(leaf.path), leaf]),
+    paths.flatMap((path) => readLeaves(path, machine)).map((leaf) => [resolve(leaf.path), leaf]),
   ).values(),
 ];
 
@@ -119,19 +119,19 @@ const run = (input: CommandInput, machine: Machine): Report => {
   if (input.flag('reuse-key') && input.flag('new-key')) {
     throw usageError('--reuse-key and --new-key are mutually exclusive', input.command);
   }
-  const directory = authorityDirectoryFrom(input, machine);
-  const passphrase = passphraseFrom(input, machine);
-  const validDays = daysFrom(input);
+  const directory = openSelectedAuthority(input, machine);
+  const passphrase = createPassphraseReader(input, machine);
+  const validDays = parseDaysOption(input);
   // Validate and issue everything before replacing any file.
-  const leaves = leavesOf(input.args, machine).map((leaf) =>
+  const leaves = readUniqueLeaves(input.args, machine).map((leaf) =>
     planRenewal(leaf, directory, input, machine),
   );
   const issued = leaves.map((leaf) => {
-    const { holder, view, keep } = leaf;
-    const spki = view.certificate.publicKey.export({ type: 'spki', format: 'pem' }).toString();
-    const publicKey = keep ? spki : undefined;
-    const issueOptions = { hosts: view.extensions.hosts, validDays, publicKey, passphrase };
-    return { leaf, ...issueFor(holder, issueOptions, directory, machine) };
+    const { holder, cert, reuseKey } = leaf;
+    const spki = cert.certificate.publicKey.export({ type: 'spki', format: 'pem' }).toString();
+    const publicKey = reuseKey ? spki : undefined;
+    const issueOptions = { hosts: cert.extensions.hosts, validDays, publicKey, passphrase };
+    return { leaf, ...issueAndRecord(holder, issueOptions, directory, machine) };
   });
   // Replace the key first: after a crash in between, the old certificate can be renewed again.
   machine.files.replaceAll(
@@ -140,23 +140,23 @@ const run = (input: CommandInput, machine: Machine): Report => {
       { path: leaf.path, text: certificate, mode: publicMode },
     ]),
   );
-  const renewed = issued.map(({ leaf, view, keyPin }) => ({
+  const renewals = issued.map(({ leaf, cert, keyPin }) => ({
     holder: formatHolder(leaf.holder),
     certificate: leaf.path,
-    key: leaf.keep ? 'kept' : leaf.keyFile,
-    serial: view.serial,
+    key: leaf.reuseKey ? 'kept' : leaf.keyFile,
+    serial: cert.serial,
     keyPin,
-    notAfter: view.notAfter,
+    notAfter: cert.notAfter,
   }));
   return {
-    data: renewed,
-    lines: renewed.flatMap((one) =>
-      formatFields(one.holder, {
-        certificate: one.certificate,
-        key: one.key === 'kept' ? 'kept' : `${one.key} (new)`,
-        serial: one.serial,
-        'key pin': one.keyPin,
-        'valid until': formatDate(one.notAfter),
+    data: renewals,
+    lines: renewals.flatMap((renewal) =>
+      formatFields(renewal.holder, {
+        certificate: renewal.certificate,
+        key: renewal.key === 'kept' ? 'kept' : `${renewal.key} (new)`,
+        serial: renewal.serial,
+        'key pin': renewal.keyPin,
+        'valid until': formatDate(renewal.notAfter),
       }),
     ),
   };

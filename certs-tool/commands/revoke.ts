@@ -12,8 +12,8 @@ import {
   crlIsOutdated,
   crlPath,
   findRevocationTargets,
+  loadSigners,
   type RevocationTargets,
-  signersOf,
   type WrittenCrl,
   writeCrls,
 } from '#certs-tool/ca/revocation.ts';
@@ -29,22 +29,22 @@ import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
 import type { Machine } from '#certs-tool/system.ts';
 import { parsePem } from '#certs-tool/x509/der.ts';
 import {
-  authorityDirectoryFrom,
   authorityOption,
   authorityPath,
   type Command,
   type CommandInput,
-  daysFrom,
+  createPassphraseReader,
   daysOption,
-  kindFrom,
   kindOption,
-  passphraseFrom,
+  openSelectedAuthority,
+  parseDaysOption,
+  parseKindOption,
   passphraseOption,
   type Report,
   usageError,
 } from './command.ts';
 
-const reasonFrom = (input: CommandInput): RevocationReason => {
+const parseReasonOption = (input: CommandInput): RevocationReason => {
   const reason = input.text('reason') ?? 'unspecified';
   if (isRevocationReason(reason)) return reason;
   throw usageError(
@@ -64,7 +64,7 @@ const canSign = (
     isSealedKey(machine.files.readSecret(keyPath(directory.path, kind, generation))),
   );
 
-const listFields = (list: WrittenCrl): string[] => {
+const formatCrl = (list: WrittenCrl): string[] => {
   const [first] = parsePem(list.text);
   return formatFields(`${list.kind} CA revocation list`, {
     file: list.path,
@@ -74,7 +74,7 @@ const listFields = (list: WrittenCrl): string[] => {
   });
 };
 
-const listData = ({ kind, path, number, revoked }: WrittenCrl) => ({
+const crlSummary = ({ kind, path, number, revoked }: WrittenCrl) => ({
   kind,
   path,
   number,
@@ -82,7 +82,7 @@ const listData = ({ kind, path, number, revoked }: WrittenCrl) => ({
 });
 
 /** Repeating a revocation is an error, unless it brings an outdated CRL up to date. */
-const refuseRevoked = (
+const refuseRepeatedRevocation = (
   selector: string,
   { pending, alreadyRevoked }: RevocationTargets,
   listKinds: readonly AuthorityKind[],
@@ -96,17 +96,17 @@ const refuseRevoked = (
 };
 
 const revokeLocked = (selector: string, input: CommandInput, machine: Machine): Report => {
-  const directory = authorityDirectoryFrom(input, machine);
-  const reason = reasonFrom(input);
+  const directory = openSelectedAuthority(input, machine);
+  const reason = parseReasonOption(input);
   const targets = findRevocationTargets(selector, directory, machine);
   const kinds = (['peer', 'client'] as const).filter((kind) =>
     crlIsOutdated(directory, kind, targets, machine),
   );
-  const signable = kinds.filter((kind) => canSign(directory, kind, input, machine));
-  refuseRevoked(selector, targets, signable);
-  const passphrase = passphraseFrom(input, machine);
+  const signableKinds = kinds.filter((kind) => canSign(directory, kind, input, machine));
+  refuseRepeatedRevocation(selector, targets, signableKinds);
+  const passphrase = createPassphraseReader(input, machine);
   // Check the passphrase first, so that a wrong one changes nothing.
-  for (const kind of signable) signersOf(directory, kind, passphrase, machine);
+  for (const kind of signableKinds) loadSigners(directory, kind, passphrase, machine);
   const records = targets.pending.map((record) => ({
     ...record,
     issuerKeyId:
@@ -116,7 +116,7 @@ const revokeLocked = (selector: string, input: CommandInput, machine: Machine): 
   for (const { serial, holder, kind, generation } of records) {
     recordRevoked(directory, { serial, holder, kind, generation, revokedAt, reason }, machine);
   }
-  const lists = signable.map((kind) =>
+  const lists = signableKinds.map((kind) =>
     writeCrls(
       openAuthorityDirectory(directory.path, machine),
       { kind, validDays: undefined, passphrase },
@@ -124,14 +124,14 @@ const revokeLocked = (selector: string, input: CommandInput, machine: Machine): 
     ),
   );
   const [earlier] = records.length === 0 ? targets.alreadyRevoked : [];
-  const names = new Set(
+  const nodeNames = new Set(
     records.filter(({ kind }) => kind === 'peer').map(({ holder }) => holder.slice(5)),
   );
   return {
     data: {
       revoked: records.map(({ serial, holder, issuerKeyId }) => ({ serial, holder, issuerKeyId })),
       reason,
-      lists: lists.map(listData),
+      lists: lists.map(crlSummary),
     },
     lines: [
       ...records.flatMap((record) =>
@@ -141,13 +141,13 @@ const revokeLocked = (selector: string, input: CommandInput, machine: Machine): 
           reason,
         }),
       ),
-      ...lists.flatMap(listFields),
+      ...lists.flatMap(formatCrl),
     ],
     advice: [
       ...(earlier === undefined
         ? []
         : [`${selector} was revoked on ${formatDate(earlier.revokedAt)}; the CRL now includes it`]),
-      ...[...names].map(
+      ...[...nodeNames].map(
         (name) =>
           `in a running cluster, block the node with \`stockade deny ${name}\` or remove it with \`stockade remove ${name}\``,
       ),
@@ -158,7 +158,7 @@ const revokeLocked = (selector: string, input: CommandInput, machine: Machine): 
             `in a running cluster, block the certificate with \`stockade deny --serial ${serial}\``,
         ),
       ...kinds
-        .filter((kind) => !signable.includes(kind))
+        .filter((kind) => !signableKinds.includes(kind))
         .map(
           (kind) =>
             `${crlPath(directory, kind)} was not updated because the CA key requires a passphrase: ` +
@@ -169,7 +169,7 @@ const revokeLocked = (selector: string, input: CommandInput, machine: Machine): 
 };
 
 const checkedAuthorityPath = (input: CommandInput, machine: Machine): string => {
-  authorityDirectoryFrom(input, machine);
+  openSelectedAuthority(input, machine);
   return authorityPath(input);
 };
 
@@ -195,20 +195,20 @@ export const revoke: Command = {
 };
 
 const crlLocked = (input: CommandInput, machine: Machine): Report => {
-  const requested = kindFrom(input);
-  const passphrase = passphraseFrom(input, machine);
-  const { states } = authorityDirectoryFrom(input, machine);
-  const present = (['peer', 'client'] as const).filter((kind) => states[kind] !== undefined);
-  const lists = (requested === undefined ? present : [requested]).map((kind) =>
+  const requestedKind = parseKindOption(input);
+  const passphrase = createPassphraseReader(input, machine);
+  const { states } = openSelectedAuthority(input, machine);
+  const existingKinds = (['peer', 'client'] as const).filter((kind) => states[kind] !== undefined);
+  const lists = (requestedKind === undefined ? existingKinds : [requestedKind]).map((kind) =>
     writeCrls(
-      authorityDirectoryFrom(input, machine),
-      { kind, validDays: daysFrom(input), passphrase },
+      openSelectedAuthority(input, machine),
+      { kind, validDays: parseDaysOption(input), passphrase },
       machine,
     ),
   );
   return {
-    data: lists.map(listData),
-    lines: lists.flatMap(listFields),
+    data: lists.map(crlSummary),
+    lines: lists.flatMap(formatCrl),
     advice: ['servers that check a CRL need a new one before it expires'],
   };
 };

@@ -23,33 +23,33 @@ interface Finding {
   readonly problems: readonly Problem[];
 }
 
-const reasonOf = (error: unknown): string =>
+const errorMessage = (error: unknown): string =>
   error instanceof Error ? error.message : String(error);
 
 const keyProblems = (
   path: string,
-  view: ParsedCertificate,
+  cert: ParsedCertificate,
   machine: Machine,
 ): readonly Problem[] => {
-  const state = machine.files.stateOf(path);
+  const state = machine.files.status(path);
   if (state === undefined) return [{ code: 'key_missing', message: `${path} does not exist` }];
   try {
     const key = createPrivateKey(machine.files.readSecret(path));
-    return view.certificate.checkPrivateKey(key)
+    return cert.certificate.checkPrivateKey(key)
       ? []
       : [{ code: 'key_mismatch', message: `${path} does not match the certificate` }];
   } catch (error) {
     const exposed = error instanceof CodedError && error.code === 'file_permissions';
     const irregular = state.kind !== 'file';
     if (exposed || irregular) {
-      const message = irregular ? `${path} is not a regular file` : reasonOf(error);
+      const message = irregular ? `${path} is not a regular file` : errorMessage(error);
       return [{ code: 'key_exposed', message }];
     }
     return [{ code: 'unreadable', message: `${path} cannot be read as a key` }];
   }
 };
 
-/** Skips unreadable files, which `leafFinding` reports. */
+/** Skips unreadable files, which `verifyLeaf` reports. */
 const readTrustedCas = (
   paths: readonly string[],
   { files }: Machine,
@@ -72,24 +72,24 @@ const expectedKinds: Readonly<Record<string, Holder['kind']>> = {
 };
 
 const fileNameProblems = (path: string, holder: Holder): readonly Problem[] => {
-  const requested = expectedKinds[basename(path)];
-  if (requested === undefined || requested === holder.kind) return [];
-  const message = `expected a ${requested} certificate in this file, found ${formatHolder(holder)}`;
+  const expectedKind = expectedKinds[basename(path)];
+  if (expectedKind === undefined || expectedKind === holder.kind) return [];
+  const message = `expected a ${expectedKind} certificate in this file, found ${formatHolder(holder)}`;
   return [{ code: 'wrong_place', message }];
 };
 
 /** Uses only the trust file that a node would read, ignoring other CAs in the directory. */
 const chainProblems = (
   path: string,
-  view: ParsedCertificate,
+  cert: ParsedCertificate,
   holder: Holder | undefined,
   machine: Machine,
 ): readonly Problem[] => {
   const now = machine.now();
-  if (holder === undefined) return leafProblems(view, [], now);
+  if (holder === undefined) return leafProblems(cert, [], now);
   const { trust } = leafPaths(dirname(path), holder);
-  const missing = machine.files.stateOf(trust) === undefined;
-  const problems = leafProblems(view, missing ? [] : readTrustedCas([trust], machine), now);
+  const missing = machine.files.status(trust) === undefined;
+  const problems = leafProblems(cert, missing ? [] : readTrustedCas([trust], machine), now);
   return missing
     ? [
         ...problems.filter(({ code }) => code !== 'unknown_issuer'),
@@ -98,22 +98,22 @@ const chainProblems = (
     : problems;
 };
 
-const leafFinding = (path: string, machine: Machine): Finding | undefined => {
-  let view: ParsedCertificate | undefined;
+const verifyLeaf = (path: string, machine: Machine): Finding | undefined => {
+  let cert: ParsedCertificate | undefined;
   try {
-    [view] = parseCertificates(machine.files.readText(path));
+    [cert] = parseCertificates(machine.files.readText(path));
   } catch (error) {
-    return { path, problems: [{ code: 'unreadable', message: reasonOf(error) }] };
+    return { path, problems: [{ code: 'unreadable', message: errorMessage(error) }] };
   }
-  if (view === undefined || view.extensions.authority) return undefined;
-  const holder = holderOf(view)?.holder;
+  if (cert === undefined || cert.extensions.authority) return undefined;
+  const holder = holderOf(cert)?.holder;
   return {
     path,
     ...(holder === undefined ? {} : { holder: formatHolder(holder) }),
     problems: [
-      ...chainProblems(path, view, holder, machine),
+      ...chainProblems(path, cert, holder, machine),
       ...(holder === undefined ? [] : fileNameProblems(path, holder)),
-      ...keyProblems(`${path.replace(/\.crt$/, '')}.key`, view, machine),
+      ...keyProblems(`${path.replace(/\.crt$/, '')}.key`, cert, machine),
     ],
   };
 };
@@ -133,13 +133,13 @@ const holdsAuthorityKey = (
   }
 };
 
-const directoryFinding = (
+const verifyDirectory = (
   path: string,
   names: readonly string[],
   trust: readonly ParsedCertificate[],
   machine: Machine,
 ): Finding => {
-  const mode = machine.files.stateOf(path)?.mode ?? 0;
+  const mode = machine.files.status(path)?.mode ?? 0;
   const exposed: Problem = { code: 'directory_exposed', message: 'it is writable by other users' };
   const keys = names
     .filter((name) => name.endsWith('.key'))
@@ -159,7 +159,7 @@ const directoryFinding = (
 
 const runVerify = (input: CommandInput, machine: Machine): Report => {
   const [directory = ''] = input.args;
-  if (machine.files.stateOf(directory)?.kind !== 'directory') {
+  if (machine.files.status(directory)?.kind !== 'directory') {
     throw new CodedError('config_invalid', `${directory} is not a directory`, {
       hint: 'specify the directory that contains a certificate, its key and the CA certificate',
     });
@@ -168,14 +168,14 @@ const runVerify = (input: CommandInput, machine: Machine): Report => {
   const paths = names.filter((name) => name.endsWith('.crt')).map((name) => join(directory, name));
   const trust = readTrustedCas(paths, machine);
   const leaves = paths
-    .map((path) => leafFinding(path, machine))
+    .map((path) => verifyLeaf(path, machine))
     .filter((finding) => finding !== undefined);
   if (leaves.length === 0) {
     throw new CodedError('config_invalid', `${directory} contains no leaf certificate`, {
       hint: 'specify the directory that contains a certificate, its key and the CA certificate',
     });
   }
-  const findings = [...leaves, directoryFinding(directory, names, trust, machine)].filter(
+  const findings = [...leaves, verifyDirectory(directory, names, trust, machine)].filter(
     ({ holder, problems }) => holder !== undefined || problems.length > 0,
   );
   return {
@@ -204,7 +204,7 @@ const warnDefault = '30d';
 /** Limits the search depth, which also stops symbolic link cycles. */
 const depthMax = 3;
 
-const warnMs = (input: CommandInput): number => {
+const parseWarnOption = (input: CommandInput): number => {
   const text = input.text('warn') ?? warnDefault;
   const ms = parseDurationMs(text);
   if (ms === undefined) {
@@ -216,10 +216,10 @@ const warnMs = (input: CommandInput): number => {
 const findPemFiles = (path: string, depth: number, machine: Machine): string[] => {
   if (!machine.files.isDirectory(path)) return [path];
   return machine.files.listDirectory(path).flatMap((name) => {
-    const inner = join(path, name);
-    if (machine.files.isDirectory(inner))
-      return depth < depthMax ? findPemFiles(inner, depth + 1, machine) : [];
-    return /\.(crt|pem|crl)$/.test(name) ? [inner] : [];
+    const entryPath = join(path, name);
+    if (machine.files.isDirectory(entryPath))
+      return depth < depthMax ? findPemFiles(entryPath, depth + 1, machine) : [];
+    return /\.(crt|pem|crl)$/.test(name) ? [entryPath] : [];
   });
 };
 
@@ -231,9 +231,9 @@ interface Expiry {
 
 const readExpiries = (path: string, { files }: Machine): Expiry[] => {
   const text = files.readText(path);
-  const lists = parsePem(text).filter(({ label }) => label === 'X509 CRL');
-  if (lists.length > 0) {
-    return lists.map((block) => ({
+  const crls = parsePem(text).filter(({ label }) => label === 'X509 CRL');
+  if (crls.length > 0) {
+    return crls.map((block) => ({
       path,
       what: 'revocation list',
       end: parseCrl(block).nextUpdate,
@@ -247,7 +247,7 @@ const readExpiries = (path: string, { files }: Machine): Expiry[] => {
 };
 
 const runCheck = (input: CommandInput, machine: Machine): Report => {
-  const [now, warn] = [machine.now().getTime(), warnMs(input)];
+  const [now, warnMs] = [machine.now().getTime(), parseWarnOption(input)];
   const paths = input.args.length === 0 ? ['certs'] : input.args;
   const expiries = paths
     .flatMap((path) => findPemFiles(path, 1, machine))
@@ -257,10 +257,10 @@ const runCheck = (input: CommandInput, machine: Machine): Report => {
       hint: 'specify the files or directories to check',
     });
   }
-  const rows = expiries.map((end) => {
-    const left = end.end.getTime() - now;
-    const state = left > warn ? 'ok' : left > 0 ? 'soon' : 'expired';
-    return { ...end, daysLeft: Math.floor(left / dayMs), state } as const;
+  const rows = expiries.map((expiry) => {
+    const remainingMs = expiry.end.getTime() - now;
+    const state = remainingMs > warnMs ? 'ok' : remainingMs > 0 ? 'soon' : 'expired';
+    return { ...expiry, daysLeft: Math.floor(remainingMs / dayMs), state } as const;
   });
   return {
     data: rows,

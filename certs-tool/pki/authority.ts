@@ -11,7 +11,7 @@ import {
   type ParsedCertificate,
   parseCertificate,
 } from '#certs-tool/x509/certificate.ts';
-import { copyOf } from '#certs-tool/x509/der.ts';
+import { copyNode } from '#certs-tool/x509/der.ts';
 import {
   authorityConstraints,
   authorityKeyIdentifier,
@@ -22,8 +22,8 @@ import {
   subjectAltName,
   subjectKeyIdentifier,
 } from '#certs-tool/x509/extensions.ts';
-import { type Host, hostsFrom } from '#certs-tool/x509/host.ts';
-import { keyIdOf, newKeyPair, privateKeyFrom, publicKeyFrom } from '#certs-tool/x509/key-pair.ts';
+import { type Host, parseHosts } from '#certs-tool/x509/host.ts';
+import { keyIdOf, newKeyPair, parsePrivateKey, parsePublicKey } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import {
   authorityLifetime,
@@ -63,7 +63,7 @@ export interface AuthorityRequest {
 
 /** A validated CA that is ready to sign. */
 export interface OpenAuthority {
-  readonly view: ParsedCertificate;
+  readonly cert: ParsedCertificate;
   readonly key: KeyObject;
   readonly keyId: Buffer;
 }
@@ -105,11 +105,11 @@ export const createAuthority = (request: AuthorityRequest): Authority => {
 };
 
 /** Parses the subject of a CA certificate. Returns undefined if it is not a Stockade CA. */
-export const authorityIdentityOf = (view: ParsedCertificate): AuthorityIdentity | undefined => {
-  const { commonName = '', unit } = view.subject;
+export const authorityIdentityOf = (cert: ParsedCertificate): AuthorityIdentity | undefined => {
+  const { commonName = '', unit } = cert.subject;
   const match = /^([0-9a-f]{32}) (peer|client) CA g([1-9][0-9]{0,5})$/.exec(commonName);
   const [, cluster, kind, generation] = match ?? [];
-  if (!view.extensions.authority || cluster === undefined || cluster !== unit) return undefined;
+  if (!cert.extensions.authority || cluster === undefined || cluster !== unit) return undefined;
   return {
     kind: kind === 'peer' ? 'peer' : 'client',
     cluster: clusterIdFrom(cluster),
@@ -117,12 +117,12 @@ export const authorityIdentityOf = (view: ParsedCertificate): AuthorityIdentity 
   };
 };
 
-const invalid = (message: string, hint: string): CodedError =>
+const certificateError = (message: string, hint: string): CodedError =>
   new CodedError('certificate_invalid', message, { hint });
 
-const caKeyFrom = (pem: string): KeyObject => {
-  if (!isSealedKey(pem)) return privateKeyFrom(pem);
-  throw invalid('the CA key requires a passphrase', 'unseal the key first');
+const parseCaKey = (pem: string): KeyObject => {
+  if (!isSealedKey(pem)) return parsePrivateKey(pem);
+  throw certificateError('the CA key requires a passphrase', 'unseal the key first');
 };
 
 /**
@@ -132,34 +132,37 @@ const caKeyFrom = (pem: string): KeyObject => {
  */
 export const openAuthority = (
   authority: Authority,
-  requested: { readonly kind: AuthorityKind; readonly cluster: ClusterId },
+  expected: { readonly kind: AuthorityKind; readonly cluster: ClusterId },
   now: Date,
 ): OpenAuthority => {
-  const view = parseCertificate(authority.certificate);
-  const identity = authorityIdentityOf(view);
-  if (identity?.kind !== requested.kind) {
-    throw invalid(
-      `this is not a ${requested.kind} CA`,
+  const cert = parseCertificate(authority.certificate);
+  const identity = authorityIdentityOf(cert);
+  if (identity?.kind !== expected.kind) {
+    throw certificateError(
+      `this is not a ${expected.kind} CA`,
       'nodes are signed by the peer CA, others by the client CA',
     );
   }
-  if (identity.cluster !== requested.cluster) {
-    throw invalid(
+  if (identity.cluster !== expected.cluster) {
+    throw certificateError(
       `this CA belongs to cluster ${identity.cluster}`,
-      `use the CA of ${requested.cluster}`,
+      `use the CA of ${expected.cluster}`,
     );
   }
-  if (now < view.notBefore || now >= view.notAfter) {
-    throw invalid(
+  if (now < cert.notBefore || now >= cert.notAfter) {
+    throw certificateError(
       'the CA has expired or is not yet valid',
       'check the clock, or replace the CA with `stockade-certs rotate`',
     );
   }
-  const key = caKeyFrom(authority.key);
-  if (!view.certificate.checkPrivateKey(key)) {
-    throw invalid('the CA key does not match the CA certificate', 'restore the matching key');
+  const key = parseCaKey(authority.key);
+  if (!cert.certificate.checkPrivateKey(key)) {
+    throw certificateError(
+      'the CA key does not match the CA certificate',
+      'restore the matching key',
+    );
   }
-  return { view, key, keyId: Buffer.from(view.extensions.keyId ?? '', 'hex') };
+  return { cert, key, keyId: Buffer.from(cert.extensions.keyId ?? '', 'hex') };
 };
 
 export interface IssueRequest {
@@ -189,12 +192,12 @@ export interface UserRequest extends IssueRequest {
 }
 
 /** PEM texts. `key` is undefined if the request supplied a public key. */
-export interface Issued {
+export interface IssuedCertificate {
   readonly certificate: string;
   readonly key: string | undefined;
 }
 
-export interface IssuedWithKey extends Issued {
+export interface IssuedWithKey extends IssuedCertificate {
   readonly key: string;
 }
 
@@ -217,21 +220,21 @@ const holderKey = (
 ): { readonly publicKey: KeyObject; readonly key: string | undefined } =>
   request.publicKey === undefined
     ? newKeyPair()
-    : { publicKey: publicKeyFrom(request.publicKey), key: undefined };
+    : { publicKey: parsePublicKey(request.publicKey), key: undefined };
 
-const issueLeaf = (profile: LeafProfile, request: IssueRequest): Issued => {
+const issueLeaf = (profile: LeafProfile, request: IssueRequest): IssuedCertificate => {
   const { now = new Date(), cluster } = request;
   const random = request.randomBytes ?? randomBytes;
   const authority = openAuthority(request.authority, { kind: profile.kind, cluster }, now);
   const validityMs = lifetimeMs(profile.lifetime, request.validDays, random);
-  const end = Math.min(now.getTime() + validityMs, authority.view.notAfter.getTime());
+  const notAfterMs = Math.min(now.getTime() + validityMs, authority.cert.notAfter.getTime());
   const { publicKey, key } = holderKey(request);
   const certificate = buildCertificate(
     {
       serial: newSerial(random),
-      issuer: copyOf(authority.view.subject.node),
+      issuer: copyNode(authority.cert.subject.node),
       notBefore: new Date(now.getTime() - backdateMs),
-      notAfter: new Date(end),
+      notAfter: new Date(notAfterMs),
       subject: leafName(profile.commonName),
       publicKey,
       extensions: [
@@ -255,8 +258,8 @@ const issueLeaf = (profile: LeafProfile, request: IssueRequest): Issued => {
  *   an invalid host or lifetime
  */
 export function issueNode(request: Keyless<NodeRequest>): IssuedWithKey;
-export function issueNode(request: NodeRequest): Issued;
-export function issueNode(request: NodeRequest): Issued {
+export function issueNode(request: NodeRequest): IssuedCertificate;
+export function issueNode(request: NodeRequest): IssuedCertificate {
   const { cluster, name, hosts } = request;
   return issueLeaf(
     {
@@ -265,7 +268,7 @@ export function issueNode(request: NodeRequest): Issued {
       purposes: [oidServerAuth, oidClientAuth],
       commonName: name,
       uri: certificateUriOf({ kind: 'node', cluster, name }),
-      hosts: hostsFrom(hosts),
+      hosts: parseHosts(hosts),
     },
     request,
   );
@@ -273,9 +276,9 @@ export function issueNode(request: NodeRequest): Issued {
 
 /** Issues an HTTPS server certificate from the client CA. Fails like {@link issueNode}. */
 export function issueHttps(request: Keyless<HttpsRequest>): IssuedWithKey;
-export function issueHttps(request: HttpsRequest): Issued;
-export function issueHttps(request: HttpsRequest): Issued {
-  const hosts = hostsFrom(request.hosts);
+export function issueHttps(request: HttpsRequest): IssuedCertificate;
+export function issueHttps(request: HttpsRequest): IssuedCertificate {
+  const hosts = parseHosts(request.hosts);
   return issueLeaf(
     {
       kind: 'client',
@@ -291,8 +294,8 @@ export function issueHttps(request: HttpsRequest): Issued {
 
 /** Issues a user certificate from the client CA. Fails like {@link issueNode}. */
 export function issueUser(request: Keyless<UserRequest>): IssuedWithKey;
-export function issueUser(request: UserRequest): Issued;
-export function issueUser(request: UserRequest): Issued {
+export function issueUser(request: UserRequest): IssuedCertificate;
+export function issueUser(request: UserRequest): IssuedCertificate {
   const { cluster, name } = request;
   return issueLeaf(
     {

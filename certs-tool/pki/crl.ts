@@ -7,32 +7,32 @@ import {
   type ParsedName,
   parseName,
   signatureAlgorithm,
-  signed,
+  signDer,
 } from '#certs-tool/x509/certificate.ts';
 import {
-  copyOf,
+  copyNode,
   DerError,
   type DerValue,
+  decodeAlignedBitString,
+  decodeHexInteger,
+  decodeSequence,
+  decodeSmallInteger,
+  decodeTime,
   encodePem,
-  hexIntegerOf,
   type PemBlock,
   parseDer,
-  partsOf,
   sequence,
   smallInteger,
-  smallIntegerOf,
   tagSequence,
   time,
-  timeOf,
   unsignedInteger,
-  wholeBytesOf,
 } from '#certs-tool/x509/der.ts';
 import {
   authorityKeyIdentifier,
   crlNumber,
-  extensionsUnder,
   parseExtensions,
   reasonCode,
+  taggedExtensions,
 } from '#certs-tool/x509/extensions.ts';
 import { oidCrlNumber } from '#certs-tool/x509/oid.ts';
 import { backdateMs, type Lifetime, lifetimeMs } from '#certs-tool/x509/profile.ts';
@@ -75,7 +75,7 @@ export interface RevocationListRequest {
 
 export const revocationListLifetime: Lifetime = { days: 30, daysMax: 366, jitter: 0 };
 
-const entry = ({ serial, revokedAt, reason }: Revocation): DerValue =>
+const encodeEntry = ({ serial, revokedAt, reason }: Revocation): DerValue =>
   sequence(
     unsignedInteger(Buffer.from(serial, 'hex')),
     time(revokedAt),
@@ -91,22 +91,22 @@ const entry = ({ serial, revokedAt, reason }: Revocation): DerValue =>
  */
 export const createRevocationList = (request: RevocationListRequest): string => {
   const { now = new Date(), revoked } = request;
-  const { key, keyId, view } = openAuthority(request.authority, request, now);
+  const { key, keyId, cert } = openAuthority(request.authority, request, now);
   const validityMs = lifetimeMs(revocationListLifetime, request.validDays, randomBytes);
   const toBeSigned = sequence(
     smallInteger(1),
     signatureAlgorithm(),
-    copyOf(view.subject.node),
+    copyNode(cert.subject.node),
     time(new Date(now.getTime() - backdateMs)),
     time(new Date(now.getTime() + validityMs)),
-    revoked.length === 0 ? undefined : sequence(...revoked.map(entry)),
-    extensionsUnder(0, [authorityKeyIdentifier(keyId), crlNumber(request.number)]),
+    revoked.length === 0 ? undefined : sequence(...revoked.map(encodeEntry)),
+    taggedExtensions(0, [authorityKeyIdentifier(keyId), crlNumber(request.number)]),
   );
-  return encodePem('X509 CRL', signed(toBeSigned, key));
+  return encodePem('X509 CRL', signDer(toBeSigned, key));
 };
 
 /** A list of 100,000 entries is about 5 MiB. */
-const listBytesMax = 8 * 1024 * 1024;
+const crlBytesMax = 8 * 1024 * 1024;
 
 export interface ParsedCrl {
   readonly issuer: ParsedName;
@@ -120,24 +120,26 @@ export interface ParsedCrl {
 }
 
 const parseFields = (der: Buffer): ParsedCrl => {
-  const [list, algorithm, signature] = partsOf(parseDer(der));
-  const [version, , issuer, thisUpdate, nextUpdate, ...rest] = partsOf(list);
-  if (list === undefined || smallIntegerOf(version) !== 1)
+  const [list, algorithm, signature] = decodeSequence(parseDer(der));
+  const [version, , issuer, thisUpdate, nextUpdate, ...rest] = decodeSequence(list);
+  if (list === undefined || decodeSmallInteger(version) !== 1)
     throw new DerError('it is not version 2');
   const revoked = rest.find((part) => part.tag === tagSequence);
   const extensions = parseExtensions(rest.find((part) => part.tag === 0xa0)?.children[0]);
   const number = extensions.all.find(({ oid }) => oid === oidCrlNumber);
   const supported = isSupportedAlgorithm(algorithm);
-  const bytes = wholeBytesOf(signature);
+  const signatureBytes = decodeAlignedBitString(signature);
   return {
     issuer: parseName(issuer),
     authorityKeyId: extensions.authorityKeyId,
-    number: number === undefined ? undefined : smallIntegerOf(parseDer(number.value)),
-    thisUpdate: timeOf(thisUpdate),
-    nextUpdate: timeOf(nextUpdate),
+    number: number === undefined ? undefined : decodeSmallInteger(parseDer(number.value)),
+    thisUpdate: decodeTime(thisUpdate),
+    nextUpdate: decodeTime(nextUpdate),
     serials:
-      revoked === undefined ? [] : revoked.children.map((one) => hexIntegerOf(partsOf(one)[0])),
-    isSignedBy: (key) => supported && verify('sha256', list.bytes, key, bytes),
+      revoked === undefined
+        ? []
+        : revoked.children.map((entry) => decodeHexInteger(decodeSequence(entry)[0])),
+    isSignedBy: (key) => supported && verify('sha256', list.bytes, key, signatureBytes),
   };
 };
 
@@ -148,7 +150,7 @@ const parseFields = (der: Buffer): ParsedCrl => {
  */
 export const parseCrl = ({ bytes }: PemBlock): ParsedCrl => {
   try {
-    if (bytes.length > listBytesMax) throw new DerError('it is too large');
+    if (bytes.length > crlBytesMax) throw new DerError('it is too large');
     return parseFields(bytes);
   } catch (cause) {
     if (!(cause instanceof DerError)) throw cause;

@@ -4,35 +4,40 @@
 
 import { createPublicKey, type KeyObject, verify } from 'node:crypto';
 import { escapeUntrusted } from '#certs-tool/messages.ts';
-import { isSupportedAlgorithm, leafName, parseName, signed } from '#certs-tool/x509/certificate.ts';
+import {
+  isSupportedAlgorithm,
+  leafName,
+  parseName,
+  signDer,
+} from '#certs-tool/x509/certificate.ts';
 import {
   DerError,
   type DerNode,
+  decodeAlignedBitString,
+  decodeObjectIdentifier,
+  decodeSequence,
+  decodeSmallInteger,
   encodePem,
   expectTag,
   objectIdentifier,
-  objectIdentifierOf,
   parseDer,
   parsePem,
-  partsOf,
   sequence,
   setOf,
   smallInteger,
-  smallIntegerOf,
   tagged,
   tagSet,
-  wholeBytesOf,
 } from '#certs-tool/x509/der.ts';
 import {
   type ParsedExtensions,
   parseExtensions,
   subjectAltName,
 } from '#certs-tool/x509/extensions.ts';
-import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/x509/host.ts';
 import {
   isP256,
   newKeyPair,
-  privateKeyFrom,
+  parsePrivateKey,
   publicKeyInfo,
   publicKeyPinOf,
 } from '#certs-tool/x509/key-pair.ts';
@@ -64,7 +69,7 @@ export type CsrValidation =
     }
   | { readonly kind: 'refused'; readonly reason: RequestRefusal; readonly message: string };
 
-export interface NewRequest {
+export interface CsrOptions {
   readonly cluster: ClusterId;
   readonly holder: Holder;
   /** Empty for a user. */
@@ -78,21 +83,21 @@ export interface NewRequest {
  *
  * @throws CodedError `config_invalid` for an invalid host, `certificate_invalid` for an invalid key
  */
-export const createRequest = (requested: NewRequest): { request: string; key: string } => {
-  const key = requested.key ?? newKeyPair().key;
-  const privateKey = privateKeyFrom(key);
-  const hosts = requested.hosts.length === 0 ? [] : hostsFrom(requested.hosts);
-  const names = subjectAltName(holderUri(requested.holder, requested.cluster), hosts);
+export const createCsr = (options: CsrOptions): { request: string; key: string } => {
+  const key = options.key ?? newKeyPair().key;
+  const privateKey = parsePrivateKey(key);
+  const hosts = options.hosts.length === 0 ? [] : parseHosts(options.hosts);
+  const names = subjectAltName(holderUri(options.holder, options.cluster), hosts);
   const info = sequence(
     smallInteger(0),
-    leafName(requested.holder.name),
+    leafName(options.holder.name),
     publicKeyInfo(createPublicKey(privateKey)),
     tagged(0, sequence(objectIdentifier(oidExtensionRequest), setOf(sequence(names)))),
   );
-  return { request: encodePem('CERTIFICATE REQUEST', signed(info, privateKey)), key };
+  return { request: encodePem('CERTIFICATE REQUEST', signDer(info, privateKey)), key };
 };
 
-const refused = (reason: RequestRefusal, message: string): CsrValidation => ({
+const refusal = (reason: RequestRefusal, message: string): CsrValidation => ({
   kind: 'refused',
   reason,
   message,
@@ -109,8 +114,8 @@ interface ParsedCsr {
 
 const requestedExtensions = (attributes: DerNode): ParsedExtensions => {
   const requests = attributes.children
-    .map(partsOf)
-    .filter(([oid]) => objectIdentifierOf(oid) === oidExtensionRequest);
+    .map(decodeSequence)
+    .filter(([oid]) => decodeObjectIdentifier(oid) === oidExtensionRequest);
   if (requests.length > 1) throw new DerError('duplicate extensionRequest attribute');
   const values = requests[0] === undefined ? [] : expectTag(requests[0][1], tagSet).children;
   if (requests.length === 1 && values.length !== 1)
@@ -119,23 +124,23 @@ const requestedExtensions = (attributes: DerNode): ParsedExtensions => {
 };
 
 const parseFields = (der: Buffer): ParsedCsr => {
-  const [info, algorithm, signature, ...more] = partsOf(parseDer(der));
-  const [version, subject, keyInfo, attributes, ...rest] = partsOf(info);
-  if (info === undefined || keyInfo === undefined || more.length + rest.length > 0) {
+  const [info, algorithm, signature, ...extra] = decodeSequence(parseDer(der));
+  const [version, subject, keyInfo, attributes, ...rest] = decodeSequence(info);
+  if (info === undefined || keyInfo === undefined || extra.length + rest.length > 0) {
     throw new DerError('invalid CSR structure');
   }
-  if (smallIntegerOf(version) !== 0) throw new DerError('unsupported version');
+  if (decodeSmallInteger(version) !== 0) throw new DerError('unsupported version');
   return {
     commonName: parseName(subject).commonName,
     extensions: requestedExtensions(expectTag(attributes, 0xa0)),
     keyInfo,
     hasSupportedAlgorithm: isSupportedAlgorithm(algorithm),
     toBeSigned: info.bytes,
-    signature: wholeBytesOf(signature),
+    signature: decodeAlignedBitString(signature),
   };
 };
 
-const publicKeyIn = (keyInfo: DerNode): KeyObject | undefined => {
+const parseKeyInfo = (keyInfo: DerNode): KeyObject | undefined => {
   try {
     return createPublicKey({ key: keyInfo.bytes, format: 'der', type: 'spki' });
   } catch {
@@ -153,19 +158,19 @@ const checkRequestedIdentity = (
 ): CsrValidation | undefined => {
   const { authority, keyUsage, uris, otherNames } = extensions;
   if (authority || keyUsage.includes('keyCertSign') || keyUsage.includes('cRLSign')) {
-    return refused('asks_for_authority', 'it requests CA rights');
+    return refusal('asks_for_authority', 'it requests CA rights');
   }
-  if (uris.length > 1) return refused('two_uris', 'it requests more than one identity');
+  if (uris.length > 1) return refusal('two_uris', 'it requests more than one identity');
   const [uri] = uris;
   if (uri !== undefined && uri !== holderUri(holder, cluster)) {
-    return refused(
+    return refusal(
       'other_name',
       `it requests the identity of another holder or cluster: ${printable(uri)}`,
     );
   }
-  if (otherNames > 0) return refused('other_name', 'it requests an unsupported type of name');
+  if (otherNames > 0) return refusal('other_name', 'it requests an unsupported type of name');
   if (holder.kind !== 'https' && commonName !== undefined && commonName !== holder.name) {
-    return refused(
+    return refusal(
       'other_name',
       `its common name is ${printable(commonName)}, expected ${holder.name}`,
     );
@@ -173,23 +178,20 @@ const checkRequestedIdentity = (
   return undefined;
 };
 
-const validateParsed = (view: ParsedCsr, holder: Holder, cluster: ClusterId): CsrValidation => {
-  const publicKey = publicKeyIn(view.keyInfo);
+const validateParsed = (csr: ParsedCsr, holder: Holder, cluster: ClusterId): CsrValidation => {
+  const publicKey = parseKeyInfo(csr.keyInfo);
   if (publicKey === undefined || !isP256(publicKey)) {
-    return refused('key_type', 'its key is not an ECDSA P-256 key');
+    return refusal('key_type', 'its key is not an ECDSA P-256 key');
   }
-  if (
-    !view.hasSupportedAlgorithm ||
-    !verify('sha256', view.toBeSigned, publicKey, view.signature)
-  ) {
-    return refused('bad_signature', 'it is not signed by its own key with ECDSA and SHA-256');
+  if (!csr.hasSupportedAlgorithm || !verify('sha256', csr.toBeSigned, publicKey, csr.signature)) {
+    return refusal('bad_signature', 'it is not signed by its own key with ECDSA and SHA-256');
   }
   return (
-    checkRequestedIdentity(view, holder, cluster) ?? {
+    checkRequestedIdentity(csr, holder, cluster) ?? {
       kind: 'accepted',
       publicKey: publicKey.export({ type: 'spki', format: 'pem' }).toString(),
       keyPin: publicKeyPinOf(publicKey),
-      hosts: view.extensions.hosts,
+      hosts: csr.extensions.hosts,
     }
   );
 };
@@ -203,9 +205,9 @@ export const parseCsr = (
   der: Buffer,
 ): Pick<ParsedCsr, 'commonName' | 'extensions'> & { readonly keyPin: string | undefined } => {
   try {
-    const view = parseFields(der);
-    const key = publicKeyIn(view.keyInfo);
-    return { ...view, keyPin: key === undefined ? undefined : publicKeyPinOf(key) };
+    const csr = parseFields(der);
+    const key = parseKeyInfo(csr.keyInfo);
+    return { ...csr, keyPin: key === undefined ? undefined : publicKeyPinOf(key) };
   } catch (cause) {
     if (!(cause instanceof DerError)) throw cause;
     throw new CodedError('certificate_invalid', `a request cannot be read: ${cause.message}`, {
@@ -220,19 +222,19 @@ export const parseCsr = (
  * @param pem untrusted input of any size
  */
 export const validateCsr = (pem: string, holder: Holder, cluster: ClusterId): CsrValidation => {
-  if (pem.length > requestTextBytesMax) return refused('too_large', 'it is larger than 16 KiB');
+  if (pem.length > requestTextBytesMax) return refusal('too_large', 'it is larger than 16 KiB');
   const [block, second] = parsePem(pem);
   if (
     block === undefined ||
     second !== undefined ||
     !/^(NEW )?CERTIFICATE REQUEST$/.test(block.label)
   ) {
-    return refused('malformed', 'expected exactly one PEM certificate request');
+    return refusal('malformed', 'expected exactly one PEM certificate request');
   }
   try {
     return validateParsed(parseFields(block.bytes), holder, cluster);
   } catch (error) {
-    if (error instanceof DerError) return refused('malformed', `it is malformed: ${error.message}`);
+    if (error instanceof DerError) return refusal('malformed', `it is malformed: ${error.message}`);
     throw error;
   }
 };

@@ -1,7 +1,7 @@
 // The holder of a certificate, written as `node:n1`, `user:ada` or `https:n1.example.com`.
 
 import type { ParsedCertificate } from '#certs-tool/x509/certificate.ts';
-import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/x509/host.ts';
 import { oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
 import { certificateUriOf, identityFromUri } from '#identity/certificate-uri.ts';
@@ -31,7 +31,7 @@ export const parseHolder = (text: string): Holder => {
   const [, kind, name = ''] = /^(node|user|https):(.+)$/.exec(text) ?? [];
   if (kind === 'node') return { kind, name: nodeNameFrom(name) };
   if (kind === 'user') return { kind, name: userNameFrom(name) };
-  if (kind === 'https') return { kind, name: hostsFrom([name])[0]?.text ?? name };
+  if (kind === 'https') return { kind, name: parseHosts([name])[0]?.text ?? name };
   throw new CodedError('usage', `invalid certificate holder ${JSON.stringify(text)}`, {
     hint: 'use node:NAME, user:NAME or https:HOST',
   });
@@ -52,9 +52,9 @@ const identityOf = (holder: Exclude<Holder, { kind: 'https' }>, cluster: Cluster
 
 /** The holder and cluster of a certificate, or undefined if it is not a Stockade leaf. */
 export const holderOf = (
-  view: ParsedCertificate,
+  cert: ParsedCertificate,
 ): { readonly holder: Holder; readonly cluster: ClusterId | undefined } | undefined => {
-  const { authority, uris, hosts, otherNames, purposes } = view.extensions;
+  const { authority, uris, hosts, otherNames, purposes } = cert.extensions;
   if (authority || otherNames > 0 || uris.length > 1) return undefined;
   const [[uri], [host]] = [uris, hosts];
   if (uri === undefined) {

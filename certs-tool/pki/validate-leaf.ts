@@ -43,32 +43,32 @@ const purposesOf = ({ kind }: Holder): readonly string[] => {
   }
 };
 
-const same = (left: readonly string[], right: readonly string[]): boolean =>
+const haveSameItems = (left: readonly string[], right: readonly string[]): boolean =>
   left.toSorted().join() === right.toSorted().join();
 
 const issuerProblem = (
-  view: ParsedCertificate,
-  found: { readonly holder: Holder; readonly cluster: string | undefined },
+  cert: ParsedCertificate,
+  subject: { readonly holder: Holder; readonly cluster: string | undefined },
   trust: readonly ParsedCertificate[],
   now: Date,
 ): Problem | undefined => {
   const issuer = trust.find(
     ({ certificate, extensions }) =>
       extensions.authority &&
-      view.certificate.checkIssued(certificate) &&
-      view.certificate.verify(certificate.publicKey),
+      cert.certificate.checkIssued(certificate) &&
+      cert.certificate.verify(certificate.publicKey),
   );
   if (issuer === undefined) {
     return { code: 'unknown_issuer', message: 'it is not signed by a CA in the trust file' };
   }
   const identity = authorityIdentityOf(issuer);
-  if (identity !== undefined && identity.kind !== authorityKindOf(found.holder)) {
+  if (identity !== undefined && identity.kind !== authorityKindOf(subject.holder)) {
     return {
       code: 'wrong_authority',
       message: `the ${identity.kind} CA must not issue this type of certificate`,
     };
   }
-  if (identity !== undefined && (found.cluster ?? identity.cluster) !== identity.cluster) {
+  if (identity !== undefined && (subject.cluster ?? identity.cluster) !== identity.cluster) {
     return { code: 'other_cluster', message: 'it belongs to a different cluster than its CA' };
   }
   return issuer.notAfter <= now
@@ -78,28 +78,28 @@ const issuerProblem = (
 
 /** Returns all problems found. An empty list means that nodes will accept the certificate. */
 export const leafProblems = (
-  view: ParsedCertificate,
+  cert: ParsedCertificate,
   trust: readonly ParsedCertificate[],
   now: Date,
 ): readonly Problem[] => {
-  const found = holderOf(view);
-  if (found === undefined) {
+  const subject = holderOf(cert);
+  if (subject === undefined) {
     return [{ code: 'no_identity', message: 'it does not identify a node, user or HTTPS server' }];
   }
-  const { keyUsage, purposes } = view.extensions;
+  const { keyUsage, purposes } = cert.extensions;
   const problems: (Problem | false | undefined)[] = [
-    !same(keyUsage, ['digitalSignature']) && {
+    !haveSameItems(keyUsage, ['digitalSignature']) && {
       code: 'wrong_usage',
       message: 'its key usage must be exactly digitalSignature',
     },
-    !same(purposes, purposesOf(found.holder)) && {
+    !haveSameItems(purposes, purposesOf(subject.holder)) && {
       code: 'wrong_purpose',
-      message: `its extended key usage is wrong for a ${found.holder.kind} certificate`,
+      message: `its extended key usage is wrong for a ${subject.holder.kind} certificate`,
     },
-    !isP256(view.certificate.publicKey) && { code: 'key_type', message: 'its key is not P-256' },
-    now < view.notBefore && { code: 'not_yet_valid', message: 'it is not valid yet' },
-    now >= view.notAfter && { code: 'expired', message: 'it has expired' },
-    issuerProblem(view, found, trust, now),
+    !isP256(cert.certificate.publicKey) && { code: 'key_type', message: 'its key is not P-256' },
+    now < cert.notBefore && { code: 'not_yet_valid', message: 'it is not valid yet' },
+    now >= cert.notAfter && { code: 'expired', message: 'it has expired' },
+    issuerProblem(cert, subject, trust, now),
   ];
   return problems.filter((problem) => problem !== false && problem !== undefined);
 };

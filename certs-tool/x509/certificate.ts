@@ -8,24 +8,24 @@ import {
   DerError,
   type DerNode,
   type DerValue,
+  decodeHexInteger,
+  decodeObjectIdentifier,
+  decodeSequence,
+  decodeTime,
   encodeDer,
   encodePem,
-  hexIntegerOf,
   objectIdentifier,
-  objectIdentifierOf,
   parseDer,
   parsePem,
-  partsOf,
   sequence,
   setOf,
   smallInteger,
   tagged,
   time,
-  timeOf,
   unsignedInteger,
   utf8String,
 } from './der.ts';
-import { extensionsUnder, type ParsedExtensions, parseExtensions } from './extensions.ts';
+import { type ParsedExtensions, parseExtensions, taggedExtensions } from './extensions.ts';
 import { publicKeyInfo } from './key-pair.ts';
 import {
   oidCommonName,
@@ -53,7 +53,7 @@ export const isSupportedAlgorithm = (algorithm: DerNode | undefined): boolean =>
   algorithm?.bytes.equals(encodeDer(signatureAlgorithm())) === true;
 
 /** Signs a structure and wraps it in the envelope shared by certificates, CSRs and CRLs. */
-export const signed = (toBeSigned: DerValue, key: KeyObject): Buffer =>
+export const signDer = (toBeSigned: DerValue, key: KeyObject): Buffer =>
   encodeDer(
     sequence(
       toBeSigned,
@@ -93,9 +93,9 @@ export const buildCertificate = (parts: CertificateParts, signer: KeyObject): st
     sequence(time(parts.notBefore), time(parts.notAfter)),
     parts.subject,
     publicKeyInfo(parts.publicKey),
-    extensionsUnder(3, parts.extensions),
+    taggedExtensions(3, parts.extensions),
   );
-  return encodePem('CERTIFICATE', signed(toBeSigned, signer));
+  return encodePem('CERTIFICATE', signDer(toBeSigned, signer));
 };
 
 /** Stockade's certificates are under 1 KiB; those of other tools can be larger. */
@@ -126,10 +126,10 @@ export interface ParsedCertificate {
  */
 export const parseName = (node: DerNode | undefined): ParsedName => {
   const attributes = new Map<string, string>();
-  for (const set of partsOf(node)) {
+  for (const set of decodeSequence(node)) {
     for (const attribute of set.children) {
-      const [oid, value] = partsOf(attribute);
-      const type = objectIdentifierOf(oid);
+      const [oid, value] = decodeSequence(attribute);
+      const type = decodeObjectIdentifier(oid);
       if (type === oidCommonName && attributes.has(type)) {
         throw new DerError('a name has two common names');
       }
@@ -145,18 +145,18 @@ export const parseName = (node: DerNode | undefined): ParsedName => {
 };
 
 const parseFields = (der: Buffer): ParsedCertificate => {
-  const [toBeSigned] = partsOf(parseDer(der));
-  const [version, serial, , issuer, validity, subject, , ...rest] = partsOf(toBeSigned);
+  const [toBeSigned] = decodeSequence(parseDer(der));
+  const [version, serial, , issuer, validity, subject, , ...rest] = decodeSequence(toBeSigned);
   if (version?.tag !== 0xa0) throw new DerError('only X.509 version 3 is supported');
-  const [notBefore, notAfter] = partsOf(validity);
+  const [notBefore, notAfter] = decodeSequence(validity);
   const extensions = rest.find((part) => part.tag === 0xa3)?.children[0];
   return {
     certificate: new X509Certificate(der),
-    serial: hexIntegerOf(serial),
+    serial: decodeHexInteger(serial),
     issuer: parseName(issuer),
     subject: parseName(subject),
-    notBefore: timeOf(notBefore),
-    notAfter: timeOf(notAfter),
+    notBefore: decodeTime(notBefore),
+    notAfter: decodeTime(notAfter),
     extensions: parseExtensions(extensions),
   };
 };

@@ -29,51 +29,51 @@ export const tagGeneralizedTime = 0x18;
 export const tagSequence = 0x30;
 export const tagSet = 0x31;
 
-const byteAt = (bytes: Buffer, at: number): number => {
-  const byte = bytes[at];
+const byteAt = (bytes: Buffer, offset: number): number => {
+  const byte = bytes[offset];
   if (byte === undefined) throw new DerError('truncated value');
   return byte;
 };
 
 /** Reads a length field and returns it with the offset of the content. */
-const lengthAt = (bytes: Buffer, at: number): { length: number; start: number } => {
-  const first = byteAt(bytes, at);
-  if (first < 0x80) return { length: first, start: at + 1 };
-  const digits = first & 0x7f;
-  if (digits === 0) throw new DerError('indefinite length');
-  if (digits > 4) throw new DerError('length is too large');
-  if (at + 1 + digits > bytes.length) throw new DerError('truncated length');
-  const length = bytes.readUIntBE(at + 1, digits);
-  if (length < 0x80 || byteAt(bytes, at + 1) === 0) throw new DerError('non-minimal length');
-  return { length, start: at + 1 + digits };
+const readLength = (bytes: Buffer, offset: number): { length: number; start: number } => {
+  const first = byteAt(bytes, offset);
+  if (first < 0x80) return { length: first, start: offset + 1 };
+  const lengthBytes = first & 0x7f;
+  if (lengthBytes === 0) throw new DerError('indefinite length');
+  if (lengthBytes > 4) throw new DerError('length is too large');
+  if (offset + 1 + lengthBytes > bytes.length) throw new DerError('truncated length');
+  const length = bytes.readUIntBE(offset + 1, lengthBytes);
+  if (length < 0x80 || byteAt(bytes, offset + 1) === 0) throw new DerError('non-minimal length');
+  return { length, start: offset + 1 + lengthBytes };
 };
 
-const nodeAt = (bytes: Buffer, at: number, depth: number): DerNode => {
+const readNode = (bytes: Buffer, offset: number, depth: number): DerNode => {
   if (depth > depthMax) throw new DerError('nesting is too deep');
-  const tag = byteAt(bytes, at);
+  const tag = byteAt(bytes, offset);
   if ((tag & 0x1f) === 0x1f) throw new DerError('multi-byte tags are not supported');
-  const { length, start } = lengthAt(bytes, at + 1);
+  const { length, start } = readLength(bytes, offset + 1);
   const end = start + length;
   if (end > bytes.length) throw new DerError('value exceeds its container');
   const content = bytes.subarray(start, end);
-  const children = (tag & 0x20) === 0 ? [] : nodesIn(content, depth + 1);
-  return { tag, content, bytes: bytes.subarray(at, end), children };
+  const children = (tag & 0x20) === 0 ? [] : readNodes(content, depth + 1);
+  return { tag, content, bytes: bytes.subarray(offset, end), children };
 };
 
-const nodesIn = (bytes: Buffer, depth: number): DerNode[] => {
+const readNodes = (bytes: Buffer, depth: number): DerNode[] => {
   const nodes: DerNode[] = [];
-  let at = 0;
-  while (at < bytes.length) {
-    const node = nodeAt(bytes, at, depth);
+  let offset = 0;
+  while (offset < bytes.length) {
+    const node = readNode(bytes, offset, depth);
     nodes.push(node);
-    at += node.bytes.length;
+    offset += node.bytes.length;
   }
   return nodes;
 };
 
 /** Parses exactly one value. The caller must limit the size of the input. */
 export const parseDer = (bytes: Buffer): DerNode => {
-  const node = nodeAt(bytes, 0, 0);
+  const node = readNode(bytes, 0, 0);
   if (node.bytes.length !== bytes.length) throw new DerError('trailing bytes');
   return node;
 };
@@ -85,31 +85,31 @@ export const expectTag = (node: DerNode | undefined, tag: number): DerNode => {
 };
 
 /** The elements of a SEQUENCE. */
-export const partsOf = (node: DerNode | undefined): readonly DerNode[] =>
+export const decodeSequence = (node: DerNode | undefined): readonly DerNode[] =>
   expectTag(node, tagSequence).children;
 
 /** Decodes an OBJECT IDENTIFIER to dotted notation. */
-export const objectIdentifierOf = (node: DerNode | undefined): string => {
+export const decodeObjectIdentifier = (node: DerNode | undefined): string => {
   const { content } = expectTag(node, tagObjectIdentifier);
   const arcs: number[] = [];
   let value = 0;
-  let fresh = true;
+  let atArcStart = true;
   for (const byte of content) {
-    if (fresh && byte === 0x80) throw new DerError('an object identifier is not minimal');
+    if (atArcStart && byte === 0x80) throw new DerError('an object identifier is not minimal');
     value = value * 128 + (byte & 0x7f);
     if (value > 0xffff_ffff) throw new DerError('an object identifier is too large');
-    fresh = byte < 0x80;
-    if (!fresh) continue;
+    atArcStart = byte < 0x80;
+    if (!atArcStart) continue;
     arcs.push(value);
     value = 0;
   }
   const [first] = arcs;
-  if (first === undefined || !fresh) throw new DerError('truncated object identifier');
+  if (first === undefined || !atArcStart) throw new DerError('truncated object identifier');
   const root = Math.min(2, Math.floor(first / 40));
   return [root, first - root * 40, ...arcs.slice(1)].join('.');
 };
 
-const unsignedIntegerOf = (node: DerNode | undefined): Buffer => {
+const decodeUnsignedInteger = (node: DerNode | undefined): Buffer => {
   const { content } = expectTag(node, tagInteger);
   const [first, second] = content;
   if (first === undefined || first >= 0x80) throw new DerError('an integer is negative or empty');
@@ -120,19 +120,19 @@ const unsignedIntegerOf = (node: DerNode | undefined): Buffer => {
 };
 
 /** Decodes a non-negative INTEGER, such as a serial number, to lowercase hexadecimal. */
-export const hexIntegerOf = (node: DerNode | undefined): string =>
-  unsignedIntegerOf(node)
+export const decodeHexInteger = (node: DerNode | undefined): string =>
+  decodeUnsignedInteger(node)
     .toString('hex')
     .replace(/^00(?=.)/, '');
 
 /** Decodes a non-negative INTEGER of at most six bytes. */
-export const smallIntegerOf = (node: DerNode | undefined): number => {
-  const bytes = unsignedIntegerOf(node);
+export const decodeSmallInteger = (node: DerNode | undefined): number => {
+  const bytes = decodeUnsignedInteger(node);
   if (bytes.length > 6) throw new DerError('an integer is too large');
   return bytes.readUIntBE(0, bytes.length);
 };
 
-export const booleanOf = (node: DerNode | undefined): boolean => {
+export const decodeBoolean = (node: DerNode | undefined): boolean => {
   const { content } = expectTag(node, tagBoolean);
   if (content.length !== 1 || (content[0] !== 0 && content[0] !== 0xff)) {
     throw new DerError('invalid boolean');
@@ -141,7 +141,9 @@ export const booleanOf = (node: DerNode | undefined): boolean => {
 };
 
 /** Decodes a BIT STRING. `unusedBits` is the padding in the last byte. */
-export const bitsOf = (node: DerNode | undefined): { bytes: Buffer; unusedBits: number } => {
+export const decodeBitString = (
+  node: DerNode | undefined,
+): { bytes: Buffer; unusedBits: number } => {
   const { content } = expectTag(node, tagBitString);
   const unusedBits = byteAt(content, 0);
   if (unusedBits > 7 || (unusedBits > 0 && content.length === 1)) {
@@ -151,14 +153,14 @@ export const bitsOf = (node: DerNode | undefined): { bytes: Buffer; unusedBits: 
 };
 
 /** Decodes a BIT STRING without padding, as used for keys and signatures. */
-export const wholeBytesOf = (node: DerNode | undefined): Buffer => {
-  const { bytes, unusedBits } = bitsOf(node);
+export const decodeAlignedBitString = (node: DerNode | undefined): Buffer => {
+  const { bytes, unusedBits } = decodeBitString(node);
   if (unusedBits !== 0) throw new DerError('bit string is not byte-aligned');
   return bytes;
 };
 
 /** Decodes a UTCTime or GeneralizedTime (RFC 5280 4.1.2.5). */
-export const timeOf = (node: DerNode | undefined): Date => {
+export const decodeTime = (node: DerNode | undefined): Date => {
   const text = node?.content.toString('latin1') ?? '';
   const digits = node?.tag === tagUtcTime ? `${text < '5' ? '20' : '19'}${text}` : text;
   const match = /^(\d{4})(\d\d)(\d\d)(\d\d)(\d\d)(\d\d)Z$/.exec(digits);
@@ -176,10 +178,10 @@ const { Class, Type, create, oidToDer } = forge.asn1;
 /** A value to be encoded, built with the functions below. */
 export type DerValue = forge.asn1.Asn1;
 
-const binary = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
+const toBinaryString = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
 
 const primitive = (type: forge.asn1.Type, bytes: Uint8Array): DerValue =>
-  create(Class.UNIVERSAL, type, false, binary(bytes));
+  create(Class.UNIVERSAL, type, false, toBinaryString(bytes));
 
 /** A SEQUENCE. Undefined elements are omitted, for OPTIONAL fields. */
 export const sequence = (...parts: readonly (DerValue | undefined)[]): DerValue =>
@@ -239,20 +241,21 @@ export const tagged = (tag: number, ...parts: readonly DerValue[]): DerValue =>
 
 /** An IMPLICIT context-specific tag on a primitive value. */
 export const taggedBytes = (tag: number, bytes: Uint8Array): DerValue =>
-  create(Class.CONTEXT_SPECIFIC, tag, false, binary(bytes));
+  create(Class.CONTEXT_SPECIFIC, tag, false, toBinaryString(bytes));
 
 /** Re-encodes a parsed value unchanged, for example to copy an issuer name. */
-export const copyOf = (node: DerNode): DerValue => {
+export const copyNode = (node: DerNode): DerValue => {
   const [tagClass, type] = [node.tag & 0xc0, node.tag & 0x1f];
   return (node.tag & 0x20) === 0
-    ? create(tagClass, type, false, binary(node.content))
-    : create(tagClass, type, true, node.children.map(copyOf));
+    ? create(tagClass, type, false, toBinaryString(node.content))
+    : create(tagClass, type, true, node.children.map(copyNode));
 };
 
 export const encodeDer = (value: DerValue): Buffer =>
   Buffer.from(forge.asn1.toDer(value).getBytes(), 'latin1');
 
-const block = /-----BEGIN ([A-Z0-9 ]{1,40})-----\r?\n([A-Za-z0-9+/=\r\n]*?)-----END \1-----/g;
+const pemBlockPattern =
+  /-----BEGIN ([A-Z0-9 ]{1,40})-----\r?\n([A-Za-z0-9+/=\r\n]*?)-----END \1-----/g;
 
 export interface PemBlock {
   readonly label: string;
@@ -270,7 +273,7 @@ export const encodePem = (label: string, bytes: Uint8Array): string => {
 
 /** Returns all PEM blocks in order, ignoring any text around them. */
 export const parsePem = (text: string): PemBlock[] =>
-  [...text.matchAll(block)].map(([, label = '', body = '']) => ({
+  [...text.matchAll(pemBlockPattern)].map(([, label = '', body = '']) => ({
     label,
     bytes: Buffer.from(body, 'base64'),
   }));

@@ -2,29 +2,29 @@
 // without interpreting them.
 import {
   bitString,
-  bitsOf,
-  booleanOf,
   booleanTrue,
   DerError,
   type DerNode,
   type DerValue,
+  decodeBitString,
+  decodeBoolean,
+  decodeObjectIdentifier,
+  decodeSequence,
+  decodeSmallInteger,
   encodeDer,
   enumerated,
   expectTag,
   objectIdentifier,
-  objectIdentifierOf,
   octetString,
   parseDer,
-  partsOf,
   sequence,
   smallInteger,
-  smallIntegerOf,
   tagBoolean,
   tagged,
   taggedBytes,
   tagOctetString,
 } from './der.ts';
-import { addressText, type Host } from './host.ts';
+import { formatIpAddress, type Host } from './host.ts';
 import {
   oidAuthorityKeyIdentifier,
   oidBasicConstraints,
@@ -91,7 +91,7 @@ export const reasonCode = (reason: number): DerValue =>
   extension(oidReasonCode, false, enumerated(reason));
 
 /** Wraps extensions in their context tag: 3 in a certificate, 0 in a CRL. */
-export const extensionsUnder = (tag: number, extensions: readonly DerValue[]): DerValue =>
+export const taggedExtensions = (tag: number, extensions: readonly DerValue[]): DerValue =>
   tagged(tag, sequence(...extensions));
 
 /** In bit order (RFC 5280 4.2.1.3). */
@@ -128,47 +128,49 @@ export interface ParsedExtensions {
   readonly authorityKeyId: string | undefined;
 }
 
-const extensionFrom = (node: DerNode): Extension => {
-  const parts = partsOf(node);
-  const marked = parts[1]?.tag === tagBoolean;
-  if (parts.length !== (marked ? 3 : 2)) throw new DerError('malformed extension');
+const parseExtension = (node: DerNode): Extension => {
+  const parts = decodeSequence(node);
+  const hasCriticalFlag = parts[1]?.tag === tagBoolean;
+  if (parts.length !== (hasCriticalFlag ? 3 : 2)) throw new DerError('malformed extension');
   return {
-    oid: objectIdentifierOf(parts[0]),
-    critical: marked && booleanOf(parts[1]),
-    value: expectTag(parts[marked ? 2 : 1], tagOctetString).content,
+    oid: decodeObjectIdentifier(parts[0]),
+    critical: hasCriticalFlag && decodeBoolean(parts[1]),
+    value: expectTag(parts[hasCriticalFlag ? 2 : 1], tagOctetString).content,
   };
 };
 
-const keyUsageFrom = (node: DerNode): string[] => {
-  const { bytes } = bitsOf(node);
+const parseKeyUsage = (node: DerNode): string[] => {
+  const { bytes } = decodeBitString(node);
   return keyUsageNames.filter((_, bit) => ((bytes[bit >> 3] ?? 0) & (0x80 >> (bit & 7))) !== 0);
 };
 
-const constraintsFrom = (node: DerNode): { authority: boolean; pathLength?: number } => {
-  const [first, second] = partsOf(node);
+const parseConstraints = (node: DerNode): { authority: boolean; pathLength?: number } => {
+  const [first, second] = decodeSequence(node);
   if (first === undefined) return { authority: false };
-  const authority = booleanOf(first);
-  return second === undefined ? { authority } : { authority, pathLength: smallIntegerOf(second) };
+  const authority = decodeBoolean(first);
+  return second === undefined
+    ? { authority }
+    : { authority, pathLength: decodeSmallInteger(second) };
 };
 
 /** Rejects control characters, so the result is safe to print. */
-const asciiOf = (content: Buffer): string => {
+const decodeAscii = (content: Buffer): string => {
   const text = content.toString('latin1');
   if (/^[\x20-\x7e]*$/.test(text)) return text;
   throw new DerError('a name has characters outside printable ASCII');
 };
 
-const namesFrom = (
+const parseAltNames = (
   node: DerNode | undefined,
 ): Pick<ParsedExtensions, 'uris' | 'hosts' | 'otherNames'> => {
-  const names = node === undefined ? [] : partsOf(node);
+  const names = node === undefined ? [] : decodeSequence(node);
   const uris = names.filter((name) => name.tag === 0x86);
   const hosts = names.filter((name) => name.tag === 0x82 || name.tag === 0x87);
   return {
-    uris: uris.map((name) => asciiOf(name.content)),
+    uris: uris.map((name) => decodeAscii(name.content)),
     hosts: hosts.map(({ tag, content }) => {
-      if (tag === 0x82) return asciiOf(content);
-      if (content.length === 4 || content.length === 16) return addressText(content);
+      if (tag === 0x82) return decodeAscii(content);
+      if (content.length === 4 || content.length === 16) return formatIpAddress(content);
       throw new DerError('an IP address must have 4 or 16 bytes');
     }),
     otherNames: names.length - uris.length - hosts.length,
@@ -181,32 +183,32 @@ const namesFrom = (
  * @throws DerError if an extension is malformed or duplicated
  */
 export const parseExtensions = (node: DerNode | undefined): ParsedExtensions => {
-  const all = node === undefined ? [] : partsOf(node).map(extensionFrom);
+  const all = node === undefined ? [] : decodeSequence(node).map(parseExtension);
   if (new Set(all.map(({ oid }) => oid)).size !== all.length) {
     throw new DerError('duplicate extension');
   }
-  const innerOf = (oid: string): DerNode | undefined => {
+  const findValue = (oid: string): DerNode | undefined => {
     const found = all.find((extension) => extension.oid === oid);
     return found === undefined ? undefined : parseDer(found.value);
   };
-  const constraints = innerOf(oidBasicConstraints);
-  const keyUsage = innerOf(oidKeyUsage);
-  const purposes = innerOf(oidExtendedKeyUsage);
-  const keyId = innerOf(oidSubjectKeyIdentifier);
-  const authorityKeyId = innerOf(oidAuthorityKeyIdentifier);
+  const constraints = findValue(oidBasicConstraints);
+  const keyUsage = findValue(oidKeyUsage);
+  const purposes = findValue(oidExtendedKeyUsage);
+  const keyId = findValue(oidSubjectKeyIdentifier);
+  const authorityKeyId = findValue(oidAuthorityKeyIdentifier);
   return {
     all,
     pathLength: undefined,
-    ...(constraints === undefined ? { authority: false } : constraintsFrom(constraints)),
-    keyUsage: keyUsage === undefined ? [] : keyUsageFrom(keyUsage),
-    purposes: purposes === undefined ? [] : partsOf(purposes).map(objectIdentifierOf),
-    ...namesFrom(innerOf(oidSubjectAltName)),
+    ...(constraints === undefined ? { authority: false } : parseConstraints(constraints)),
+    keyUsage: keyUsage === undefined ? [] : parseKeyUsage(keyUsage),
+    purposes: purposes === undefined ? [] : decodeSequence(purposes).map(decodeObjectIdentifier),
+    ...parseAltNames(findValue(oidSubjectAltName)),
     keyId:
       keyId === undefined ? undefined : expectTag(keyId, tagOctetString).content.toString('hex'),
     authorityKeyId:
       authorityKeyId === undefined
         ? undefined
-        : partsOf(authorityKeyId)
+        : decodeSequence(authorityKeyId)
             .find((part) => part.tag === 0x80)
             ?.content.toString('hex'),
   };

@@ -23,19 +23,19 @@ const refuse = (text: string, message: string): never => {
 };
 
 /** Formats an IP address of 4 or 16 bytes. */
-export const addressText = (bytes: Uint8Array): string => {
+export const formatIpAddress = (bytes: Uint8Array): string => {
   if (bytes.length === 4) return bytes.join('.');
   const groups = Buffer.from(bytes).toString('hex').match(/.{4}/g) ?? [];
   return new SocketAddress({ address: groups.join(':'), family: 'ipv6' }).address;
 };
 
-const hostFrom = (text: string): Host => {
+const parseHost = (text: string): Host => {
   const version = text.includes('%') ? 0 : isIP(text);
   if (version !== 0) {
     // ipaddr.js would read ::1.2.3.4 as ::ffff:1.2.3.4; the URL parser converts it to hexadecimal.
     const normalized = version === 4 ? text : new URL(`https://[${text}]`).hostname.slice(1, -1);
     const bytes = Uint8Array.from(ipaddr.parse(normalized).toByteArray());
-    return { kind: 'ip', text: addressText(bytes), bytes };
+    return { kind: 'ip', text: formatIpAddress(bytes), bytes };
   }
   const name = text.toLowerCase();
   if (name.includes('*')) return refuse(text, 'wildcards are not supported');
@@ -51,8 +51,8 @@ const hostFrom = (text: string): Host => {
  *
  * @throws CodedError `config_invalid` if one is malformed, or there are none or too many
  */
-export const hostsFrom = (texts: readonly string[]): readonly Host[] => {
-  const hosts = new Map(texts.map(hostFrom).map((host) => [host.text, host]));
+export const parseHosts = (texts: readonly string[]): readonly Host[] => {
+  const hosts = new Map(texts.map(parseHost).map((host) => [host.text, host]));
   if (hosts.size > 0 && hosts.size <= hostsMax) return [...hosts.values()];
   throw new CodedError('config_invalid', `a certificate requires 1 to ${hostsMax} hosts`, {
     hint: 'list each DNS name and IP address used to reach this machine',

@@ -26,7 +26,7 @@ export const newKeyPair = (): KeyPair => {
 export const isP256 = (key: KeyObject): boolean =>
   key.asymmetricKeyType === 'ec' && key.asymmetricKeyDetails?.namedCurve === 'prime256v1';
 
-const p256 = (key: KeyObject): KeyObject => {
+const requireP256 = (key: KeyObject): KeyObject => {
   if (isP256(key)) return key;
   throw new CodedError('certificate_invalid', 'the key is not an ECDSA P-256 key', {
     hint: 'generate a key with `stockade-certs csr`',
@@ -38,14 +38,14 @@ const p256 = (key: KeyObject): KeyObject => {
  *
  * @throws CodedError `certificate_invalid` if the key is malformed or not P-256
  */
-export const publicKeyFrom = (pem: string): KeyObject => {
+export const parsePublicKey = (pem: string): KeyObject => {
   let key: KeyObject;
   try {
     key = createPublicKey(pem);
   } catch (cause) {
     throw new CodedError('certificate_invalid', 'a public key cannot be read', { cause });
   }
-  return p256(key);
+  return requireP256(key);
 };
 
 /**
@@ -53,7 +53,7 @@ export const publicKeyFrom = (pem: string): KeyObject => {
  *
  * @throws CodedError `certificate_invalid` if the key is malformed or not P-256
  */
-export const privateKeyFrom = (pem: string): KeyObject => {
+export const parsePrivateKey = (pem: string): KeyObject => {
   let key: KeyObject;
   try {
     key = createPrivateKey(pem);
@@ -63,7 +63,7 @@ export const privateKeyFrom = (pem: string): KeyObject => {
       hint: 'use an unencrypted PKCS#8 PEM file',
     });
   }
-  return p256(key);
+  return requireP256(key);
 };
 
 /** The uncompressed curve point (65 bytes). */

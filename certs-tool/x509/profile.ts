@@ -33,12 +33,12 @@ export const lifetimeMs = (
   days: number | undefined,
   randomBytes: RandomBytes,
 ): number => {
-  const requested = days ?? lifetime.days;
-  if (!(requested > 0 && requested <= lifetime.daysMax)) {
-    throw new CodedError('config_invalid', `a lifetime of ${requested} days is out of range`, {
+  const validDays = days ?? lifetime.days;
+  if (!(validDays > 0 && validDays <= lifetime.daysMax)) {
+    throw new CodedError('config_invalid', `a lifetime of ${validDays} days is out of range`, {
       hint: `use more than 0 and at most ${lifetime.daysMax} days`,
     });
   }
-  const share = Buffer.from(randomBytes(4)).readUInt32BE(0) / 0xffff_ffff;
-  return requested * dayMs * (1 + lifetime.jitter * (2 * share - 1));
+  const fraction = Buffer.from(randomBytes(4)).readUInt32BE(0) / 0xffff_ffff;
+  return validDays * dayMs * (1 + lifetime.jitter * (2 * fraction - 1));
 };

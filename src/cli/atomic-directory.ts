@@ -31,7 +31,7 @@ export interface DirectoryEffects {
 /** Writes a new file. The default mode is 0600. */
 export type WriteText = (path: string, text: string, mode?: number) => void;
 
-export const textWriter =
+export const createTextWriter =
   (effects: DirectoryEffects): WriteText =>
   (path, text, mode) => {
     const content = Buffer.from(text);
@@ -39,32 +39,32 @@ export const textWriter =
   };
 
 /**
- * Creates `root`, which must be missing or empty. `fill` populates the temporary directory.
+ * Creates `root`, which must be missing or empty. `populate` populates the temporary directory.
  *
- * @throws CodedError `file_permissions`, `disk_full`, `already_exists`, or the error of `fill`
+ * @throws CodedError `file_permissions`, `disk_full`, `already_exists`, or the error of `populate`
  */
 export const createDirectoryAtomically = (
   root: string,
   { files, random }: DirectoryEffects,
-  fill: (temporary: string) => void,
+  populate: (temporary: string) => void,
 ): void => {
-  const temporary = unfinishedName(root, { files, random });
+  const temporary = temporaryName(root, { files, random });
   try {
     createDirectories(dirname(root), files);
-    clearUnfinished(root, files);
+    removeAbandoned(root, files);
     withSignalsDeferred(() => {
       files.createDirectory(temporary);
       try {
-        fill(temporary);
+        populate(temporary);
         files.rename(temporary, root);
       } catch (error) {
-        removeUnfinished(temporary, files);
+        removeTemporary(temporary, files);
         throw error;
       }
     });
     files.syncDirectory(dirname(root));
   } catch (error) {
-    throw unwritable(root, error);
+    throw toCodedError(root, error);
   }
 };
 
@@ -74,7 +74,7 @@ const createDirectories = (directory: string, files: FileSystem): void => {
   files.createDirectory(directory);
 };
 
-const unwritable = (root: string, error: unknown): unknown => {
+const toCodedError = (root: string, error: unknown): unknown => {
   const code = systemErrorCode(error);
   if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS') {
     return new CodedError('file_permissions', `${root} cannot be written by this user`, {
@@ -97,12 +97,12 @@ const unwritable = (root: string, error: unknown): unknown => {
   return error;
 };
 
-const othersWrite = 0o022;
-const sticky = 0o1000;
-const superuser = 0;
+const groupOrOtherWriteBits = 0o022;
+const stickyBit = 0o1000;
+const rootUid = 0;
 
 /** The suffix of a temporary directory: process ID, PID namespace hash, random part. */
-const suffix = /^\.(\d{1,10})-([0-9a-f]{8})-[0-9a-f]{8}\.tmp$/;
+const suffixPattern = /^\.(\d{1,10})-([0-9a-f]{8})-[0-9a-f]{8}\.tmp$/;
 
 /**
  * Identifies the scope in which process IDs are valid: this boot of this host, and this container
@@ -111,60 +111,60 @@ const suffix = /^\.(\d{1,10})-([0-9a-f]{8})-[0-9a-f]{8}\.tmp$/;
 const pidScopeOf = (files: FileSystem): string => {
   const boot = readProcFile('/proc/sys/kernel/random/boot_id', files);
   // Field 22 of /proc/PID/stat is the start time.
-  const began = statFieldsOf(1, files)[19] ?? '';
+  const startTime = statFieldsOf(1, files)[19] ?? '';
   return createHash('sha256')
-    .update([hostname(), boot, began].join('\n'))
+    .update([hostname(), boot, startTime].join('\n'))
     .digest('hex')
     .slice(0, 8);
 };
 
 /** A unique temporary name next to `root`. */
-const unfinishedName = (
+const temporaryName = (
   root: string,
   { files, random }: { readonly files: FileSystem; readonly random: Random },
 ): string => {
-  const drawn = Buffer.from(random.bytes(4)).toString('hex');
-  return `${root}.${process.pid}-${pidScopeOf(files)}-${drawn}.tmp`;
+  const randomPart = Buffer.from(random.bytes(4)).toString('hex');
+  return `${root}.${process.pid}-${pidScopeOf(files)}-${randomPart}.tmp`;
 };
 
 /** Removes a temporary directory, or prints a warning. */
-const removeUnfinished = (path: string, files: FileSystem): void => {
+const removeTemporary = (path: string, files: FileSystem): void => {
   try {
     removeAll(path, files);
   } catch (error) {
     report(
-      `${path} could not be removed (${systemErrorCode(error) ?? 'unknown'}): ${advice(path)}`,
+      `${path} could not be removed (${systemErrorCode(error) ?? 'unknown'}): ${removalHint(path)}`,
     );
   }
 };
 
-const advice = (path: string): string =>
+const removalHint = (path: string): string =>
   `it may hold keys; once no command is using it, run: rm -r ${path}`;
 
 /** Removes temporary directories whose creator is certainly dead, and reports the others. */
-const clearUnfinished = (root: string, files: FileSystem): void => {
+const removeAbandoned = (root: string, files: FileSystem): void => {
   const parent = dirname(root);
-  const start = basename(root);
-  for (const name of namesIn(parent, files)) {
-    if (!name.startsWith(start)) continue;
-    const rest = name.slice(start.length);
-    const [, pid = '', scope = ''] = suffix.exec(rest) ?? [];
+  const prefix = basename(root);
+  for (const name of tryListDirectory(parent, files)) {
+    if (!name.startsWith(prefix)) continue;
+    const suffix = name.slice(prefix.length);
+    const [, pid = '', scope = ''] = suffixPattern.exec(suffix) ?? [];
     const path = join(parent, name);
-    if (pid === '' || !isOwn(path, files)) continue;
-    const fromHere = scope === pidScopeOf(files);
-    if (fromHere && isAlive(Number(pid))) {
+    if (pid === '' || !isOwnDirectory(path, files)) continue;
+    const isSameScope = scope === pidScopeOf(files);
+    if (isSameScope && isAlive(Number(pid))) {
       report(`${path} is being made by process ${pid}`);
-    } else if (fromHere && isSafeParent(parent, files)) {
-      removeUnfinished(path, files);
+    } else if (isSameScope && isSafeParent(parent, files)) {
+      removeTemporary(path, files);
       if (files.status(path) === undefined) report(`removed ${path}, which a killed run had left`);
     } else {
-      report(`${path} was left by another run: ${advice(path)}`);
+      report(`${path} was left by another run: ${removalHint(path)}`);
     }
   }
 };
 
 /** Ignores errors: an unreadable parent may still be writable. */
-const namesIn = (parent: string, files: FileSystem): readonly string[] => {
+const tryListDirectory = (parent: string, files: FileSystem): readonly string[] => {
   try {
     return files.list(parent);
   } catch {
@@ -173,7 +173,7 @@ const namesIn = (parent: string, files: FileSystem): readonly string[] => {
 };
 
 /** Whether `path` is a real directory with our owner and mode. */
-const isOwn = (path: string, files: FileSystem): boolean => {
+const isOwnDirectory = (path: string, files: FileSystem): boolean => {
   const status = files.status(path);
   return (
     status?.kind === 'directory' &&
@@ -186,8 +186,10 @@ const isOwn = (path: string, files: FileSystem): boolean => {
 const isSafeParent = (parent: string, files: FileSystem): boolean => {
   const status = files.status(parent);
   if (status?.kind !== 'directory') return false;
-  const safeOwner = status.owner === process.geteuid?.() || status.owner === superuser;
-  return safeOwner && ((status.mode & othersWrite) === 0 || (status.mode & sticky) !== 0);
+  const safeOwner = status.owner === process.geteuid?.() || status.owner === rootUid;
+  return (
+    safeOwner && ((status.mode & groupOrOtherWriteBits) === 0 || (status.mode & stickyBit) !== 0)
+  );
 };
 
 const isAlive = (pid: number): boolean => {
@@ -207,18 +209,18 @@ const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
  * then reaches its listeners, or terminates the process if there are none.
  */
 const withSignalsDeferred = (work: () => void): void => {
-  const act = (signal: NodeJS.Signals): void => {
-    process.removeListener(signal, act);
+  const onSignal = (signal: NodeJS.Signals): void => {
+    process.removeListener(signal, onSignal);
     if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
   };
-  for (const signal of signals) process.on(signal, act);
+  for (const signal of signals) process.on(signal, onSignal);
   try {
     work();
   } finally {
     // Signals are delivered in the poll phase. Only the second immediate is sure to run after it.
     setImmediate(() =>
       setImmediate(() => {
-        for (const signal of signals) process.removeListener(signal, act);
+        for (const signal of signals) process.removeListener(signal, onSignal);
       }),
     );
   }

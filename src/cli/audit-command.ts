@@ -3,14 +3,14 @@
 import { join, resolve } from 'node:path';
 import { auditFiles, changedFiles, firstSequenceOf } from '#audit/audit-writer.ts';
 import { type ChainHead, verifyAudit } from '#audit/chain.ts';
-import { dataDirectoryFrom } from '#cli/cluster/node-directory.ts';
+import { resolveDataDirectory } from '#cli/cluster/node-directory.ts';
 import { dataOption } from '#cli/cluster/options.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import type { Command, CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 
-const expectedFrom = (text: string): ChainHead | undefined => {
+const parseExpectedHead = (text: string): ChainHead | undefined => {
   if (text === '') return undefined;
   const [, sequence, hash] = /^(\d{1,15}):([0-9a-f]{64})$/.exec(text) ?? [];
   if (sequence !== undefined && hash !== undefined) return { sequence: Number(sequence), hash };
@@ -19,15 +19,15 @@ const expectedFrom = (text: string): ChainHead | undefined => {
   });
 };
 
-const pathOf = (input: CommandInput): string => {
-  const [path, ...more] = input.args;
-  if (more.length > 0) throw new CodedError('usage', 'specify only the current audit log file');
+const auditLogPath = (input: CommandInput): string => {
+  const [path, ...extra] = input.args;
+  if (extra.length > 0) throw new CodedError('usage', 'specify only the current audit log file');
   if (path !== undefined) return resolve(path);
-  return join(dataDirectoryFrom(input.text('data')), 'audit', 'audit.log');
+  return join(resolveDataDirectory(input.text('data')), 'audit', 'audit.log');
 };
 
 const verify = async (input: CommandInput): Promise<number> => {
-  const path = pathOf(input);
+  const path = auditLogPath(input);
   if (systemFiles.status(path) === undefined) {
     throw new CodedError('usage', `there is no ${path}`, {
       hint: 'Name the audit log, or the directory of the node with --data DIR.',
@@ -36,7 +36,7 @@ const verify = async (input: CommandInput): Promise<number> => {
   const report = verifyAudit(
     auditFiles(path, systemFiles),
     systemFiles,
-    expectedFrom(input.text('expect')),
+    parseExpectedHead(input.text('expect')),
   );
   const changed = changedFiles(path, systemFiles);
   if (input.flag('json')) process.stdout.write(`${JSON.stringify({ ...report, changed })}\n`);
@@ -66,10 +66,10 @@ const verify = async (input: CommandInput): Promise<number> => {
       },
     );
   }
-  const torn = tornBytes === 0 ? '' : `; ${tornBytes} bytes of writes that were cut off`;
+  const tornNote = tornBytes === 0 ? '' : `; ${tornBytes} bytes of writes that were cut off`;
   if (!input.flag('json')) {
     process.stdout.write(
-      `lines ${first} to ${head.sequence} are intact${torn}\n${head.sequence}:${head.hash}\n`,
+      `lines ${first} to ${head.sequence} are intact${tornNote}\n${head.sequence}:${head.hash}\n`,
     );
   }
   return exitCodes.done;

@@ -13,8 +13,8 @@ import { exitCodes } from './exit-code.ts';
 
 const example = 'stockade import --auth /etc/rqlite/auth.json --database backup.db --force';
 
-const report = (text: string): void => {
-  process.stderr.write(text);
+const report = (textOption: string): void => {
+  process.stderr.write(textOption);
 };
 
 const importDatabase = async (input: CommandInput): Promise<void> => {
@@ -49,9 +49,9 @@ const run = async (input: CommandInput): Promise<number> => {
   return exitCodes.done;
 };
 
-const text = (name: string, value: string, description: string) =>
+const textOption = (name: string, value: string, description: string) =>
   ({ name, kind: 'text', value, defaultValue: '', description }) as const;
-const on = (name: string, description: string) =>
+const switchOption = (name: string, description: string) =>
   ({ name, kind: 'switch', value: '', defaultValue: 'false', description }) as const;
 
 export const importCommand: Command = {
@@ -61,11 +61,11 @@ export const importCommand: Command = {
   example,
   takesSettings: false,
   options: [
-    text('auth', 'FILE', "rqlite's auth file; passwords are hashed on import"),
+    textOption('auth', 'FILE', "rqlite's auth file; passwords are hashed on import"),
     ...fileOptions,
-    on('replace', 'replace users of the same name'),
-    text('database', 'FILE', 'a backup of rqlite: an SQLite file or SQL, gzipped or not'),
-    on('force', 'confirm that the current data may be replaced'),
+    switchOption('replace', 'replace users of the same name'),
+    textOption('database', 'FILE', 'a backup of rqlite: an SQLite file or SQL, gzipped or not'),
+    switchOption('force', 'confirm that the current data may be replaced'),
     ...connectionOptions,
   ],
   run,

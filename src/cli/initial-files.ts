@@ -4,8 +4,8 @@ import { userNameFrom } from '#identity/names.ts';
 import type { Random } from '#io/random.ts';
 
 /** The variable parts of node.yaml. Addresses are host:port. */
-export interface NodeConfigChoices {
-  readonly madeBy: string;
+export interface NodeConfigValues {
+  readonly createdBy: string;
   readonly name: string;
   readonly httpListen: string;
   readonly peerListen: string;
@@ -17,28 +17,28 @@ export interface NodeConfigChoices {
   readonly foreignKeys?: boolean;
 }
 
-const advertised = (address: string | undefined): string =>
+const advertiseLine = (address: string | undefined): string =>
   address === undefined ? '' : `  advertise: '${address}'\n`;
 
 /** The text of node.yaml. Addresses are quoted: YAML reads `[` as the start of a list. */
-export const nodeConfigText = (choices: NodeConfigChoices): string =>
-  `# Made by \`${choices.madeBy}\`. Paths are relative to this file.
+export const formatNodeConfig = (values: NodeConfigValues): string =>
+  `# Made by \`${values.createdBy}\`. Paths are relative to this file.
 node:
-  name: '${choices.name}'
+  name: '${values.name}'
   data: data
 http:
-  listen: '${choices.httpListen}'
-${advertised(choices.httpAdvertise)}  certificate: certs/https.crt
+  listen: '${values.httpListen}'
+${advertiseLine(values.httpAdvertise)}  certificate: certs/https.crt
   key: certs/https.key
   clientCa: certs/client-ca.crt
 peer:
-  listen: '${choices.peerListen}'
-${advertised(choices.peerAdvertise)}  certificate: certs/peer.crt
+  listen: '${values.peerListen}'
+${advertiseLine(values.peerAdvertise)}  certificate: certs/peer.crt
   key: certs/peer.key
   ca: certs/peer-ca.crt
 auth:
-  file: ${choices.authFile}
-${choices.foreignKeys === true ? 'db:\n  foreignKeys: true\n' : ''}`;
+  file: ${values.authFile}
+${values.foreignKeys === true ? 'db:\n  foreignKeys: true\n' : ''}`;
 
 export const adminName = userNameFrom('admin');
 
@@ -56,7 +56,7 @@ export interface Administrator {
  *
  * @param hashCost overrides the default bcrypt cost
  */
-export const newAdministrator = (
+export const createAdministrator = (
   random: Random,
   hashCost?: number,
   otherUsers: readonly object[] = [],

@@ -1,10 +1,10 @@
 // Standard streams and signals of a running command.
 import { exitCodes } from './exit-code.ts';
 
-let readerGone = false;
+let isPipeClosed = false;
 
 /** Whether the reader has closed standard output. A command that only prints may then exit. */
-export const isOutputClosed = (): boolean => readerGone;
+export const isOutputClosed = (): boolean => isPipeClosed;
 
 /**
  * Keeps output errors from aborting a command, which may be in the middle of a cluster change. A
@@ -14,8 +14,8 @@ export const handleOutputErrors = (): void => {
   let failed = false;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // Node.js never closes this stream, so each write fails again.
-    if (error.code === 'EPIPE') readerGone = true;
-    if (readerGone || failed) return;
+    if (error.code === 'EPIPE') isPipeClosed = true;
+    if (isPipeClosed || failed) return;
     failed = true;
     process.stderr.write(`stockade: the output cannot be written: ${error.message}\n`);
   });
@@ -26,8 +26,8 @@ export const handleOutputErrors = (): void => {
 };
 
 /** Prints a progress line on standard error; standard output is reserved for data. */
-export const report = (what: string): void => {
-  process.stderr.write(`stockade: ${what}\n`);
+export const report = (message: string): void => {
+  process.stderr.write(`stockade: ${message}\n`);
 };
 
 /** Tracks whether SIGINT or SIGTERM has been received. */
@@ -37,7 +37,7 @@ export interface StopRequest {
 }
 
 /** Installs the signal handlers. */
-export const stopRequest = (): StopRequest => {
+export const listenForStop = (): StopRequest => {
   let requested = false;
   const promise = new Promise<void>((done) => {
     const stop = (): void => {

@@ -66,7 +66,7 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
     .allowExcessArguments(command.takesNoArguments !== true)
     .addHelpText('after', `\nExample: ${command.example}`);
 
-  const given = new Map<string, string>();
+  const optionValues = new Map<string, string>();
   for (const { name, kind, value, defaultValue, description } of command.options) {
     if (kind === 'switch') parser.option(`--${name}`, description);
     else
@@ -75,7 +75,7 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
         description,
         defaultValue === '' ? undefined : defaultValue,
       );
-    parser.on(`option:${name}`, (text?: string) => given.set(name, text ?? 'true'));
+    parser.on(`option:${name}`, (text?: string) => optionValues.set(name, text ?? 'true'));
   }
 
   const givenSettings = new Map<string, string>();
@@ -86,14 +86,16 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
   }
 
   const text = (name: string): string =>
-    given.get(name) ?? command.options.find((option) => option.name === name)?.defaultValue ?? '';
+    optionValues.get(name) ??
+    command.options.find((option) => option.name === name)?.defaultValue ??
+    '';
   return () => {
     for (const option of command.options) checkRange(option, text(option.name));
     return {
       text,
       integer: (name) => Number(text(name)),
       flag: (name) => text(name) === 'true',
-      given: (name) => given.has(name),
+      given: (name) => optionValues.has(name),
       args: parser.args,
       settings: givenSettings,
     };

@@ -25,14 +25,14 @@ const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
 
-const names = (text: string): readonly string[] => (text === '' ? [] : text.split(','));
+const splitNames = (text: string): readonly string[] => (text === '' ? [] : text.split(','));
 
-const usage = (message: string, hint: string): CodedError =>
+const usageError = (message: string, hint: string): CodedError =>
   new CodedError('usage', message, { hint });
 
 /** Accepts a data directory or, like other commands, the node directory that contains it. */
-const dataDirectoryOf = (word: string): string => {
-  const { root, config, data } = nodeDirectory(resolve(word));
+const dataDirectoryOf = (argument: string): string => {
+  const { root, config, data } = nodeDirectory(resolve(argument));
   return systemEffects.files.status(config) === undefined ? root : data;
 };
 
@@ -47,27 +47,27 @@ const requireStarted = (directory: string): void => {
 
 const run = async (input: CommandInput): Promise<number> => {
   if (input.args.length === 0) {
-    throw usage(
+    throw usageError(
       'specify the data directories',
       'For example: stockade recover /var/lib/stockade/data',
     );
   }
   if (input.given('neutralize') && input.given('voters')) {
-    throw usage(
+    throw usageError(
       '--neutralize and --voters cannot be combined',
       'Run one recovery, then start the nodes and check whether the other is still needed.',
     );
   }
   const nodes: StoppedNode[] = [];
   try {
-    for (const word of input.args) {
-      const directory = dataDirectoryOf(word);
+    for (const argument of input.args) {
+      const directory = dataDirectoryOf(argument);
       finishRewrite(directory, systemEffects.files);
       requireStarted(directory);
       nodes.push(await openStoppedNode(directory, systemEffects));
     }
     requireOneCluster(nodes);
-    print(directoriesText(nodes));
+    print(formatDirectories(nodes));
     if (input.given('neutralize')) return await runNeutralize(nodes, input);
     if (input.given('voters')) return await runEpoch(nodes, input);
     return exitCodes.done;
@@ -128,13 +128,13 @@ const runNeutralize = async (
   return exitCodes.done;
 };
 
-const survivorsOf = (input: CommandInput): readonly Survivor[] => [
-  ...names(input.text('voters')).map((name) => ({ name, voter: true })),
-  ...names(input.text('read-replicas')).map((name) => ({ name, voter: false })),
+const parseSurvivors = (input: CommandInput): readonly Survivor[] => [
+  ...splitNames(input.text('voters')).map((name) => ({ name, voter: true })),
+  ...splitNames(input.text('read-replicas')).map((name) => ({ name, voter: false })),
 ];
 
 const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Promise<number> => {
-  const survivors = survivorsOf(input);
+  const survivors = parseSurvivors(input);
   const plans = nodes.map((node): [StoppedNode, EpochPlan] => [
     node,
     planEpoch(node, node.identity.name, survivors),
@@ -148,11 +148,11 @@ const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Pro
       `permanently excluded: ${fenced.join(', ')} (their disks and keys; the names can be reused)`,
     );
   }
-  const kept = denied.map(({ name, serial }) => name || `certificate ${serial}`);
+  const stillDenied = denied.map(({ name, serial }) => name || `certificate ${serial}`);
   if (lifted.length > 0) {
     print(`no longer denied, because a voter would be blocked: ${lifted.join(', ')}`);
   }
-  if (kept.length > 0) print(`still denied: ${kept.join(', ')}`);
+  if (stillDenied.length > 0) print(`still denied: ${stillDenied.join(', ')}`);
   if (!input.flag('apply')) {
     print(
       'Writes that only the excluded nodes have will be lost. Make sure that they are stopped, then add --apply.',
@@ -163,11 +163,11 @@ const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Pro
     await beginEpoch(node.stopped, node.stopped.log.recovered, plan);
     print(`${node.directory} is in epoch ${plan.epoch}${plan.isDone ? ' already' : ''}`);
   }
-  const here = new Set(nodes.map(({ identity }) => `${identity.name}`));
-  const others = survivors.filter(({ name }) => !here.has(name)).map(({ name }) => name);
-  if (others.length > 0) {
+  const localNames = new Set(nodes.map(({ identity }) => `${identity.name}`));
+  const remoteNames = survivors.filter(({ name }) => !localNames.has(name)).map(({ name }) => name);
+  if (remoteNames.length > 0) {
     print(
-      `Run the same command on the directory of ${others.join(' and ')}, before any is started.`,
+      `Run the same command on the directory of ${remoteNames.join(' and ')}, before any is started.`,
     );
   }
   print('Start the survivors. Add replacement nodes with: stockade admit NAME, then join.');
@@ -238,5 +238,5 @@ const rowOf = (node: StoppedNode): readonly string[] => {
 };
 
 /** One row per directory. `committed` is the last commit index that the node persisted. */
-const directoriesText = (nodes: readonly StoppedNode[]): string =>
+const formatDirectories = (nodes: readonly StoppedNode[]): string =>
   formatTable([headings, ...nodes.map(rowOf)]).trimEnd();

@@ -5,7 +5,7 @@ import { CodedError } from '#errors.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import type { Command, CommandInput } from './command.ts';
 
-const onlyOwner = 0o077;
+const ownerOnlyUmask = 0o077;
 
 const run = async (input: CommandInput): Promise<number> => {
   requireSafeEnvironment(processEnvironment());
@@ -15,7 +15,7 @@ const run = async (input: CommandInput): Promise<number> => {
     });
   }
   // Keeps the files that SQLite and child processes create private.
-  process.umask(onlyOwner);
+  process.umask(ownerOnlyUmask);
   // An unhandled SIGHUP would terminate the node, and there is nothing to reload yet.
   process.on('SIGHUP', () => {});
   // Imported here so that other commands do not load the server.

@@ -1,6 +1,6 @@
 // Reads the configuration, starts a node, notifies systemd and handles signals.
 
-import { addressText, configFrom, unknownVariables } from '#config/config.ts';
+import { formatAddress, parseConfig, unknownVariables } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
@@ -17,7 +17,7 @@ import { type Notification, notifySystemd, startWatchdog } from './systemd.ts';
 /** Runs a node until it is asked to stop. */
 export const runNode = async (input: CommandInput): Promise<number> => {
   const path = input.text('config');
-  const config = configFrom({
+  const config = parseConfig({
     flags: input.settings,
     environment: processEnvironment(),
     file: { path, text: readPublicText(path, systemFiles) },
@@ -31,13 +31,13 @@ export const runNode = async (input: CommandInput): Promise<number> => {
   if (!disableCoreDumps()) {
     log.warn('cannot disable core dumps: a crash may write keys to disk');
   }
-  const fatal = (error: Error): void => {
+  const onFatal = (error: Error): void => {
     log.fatal({ err: error }, 'fatal error; the node is exiting');
     exitNow(exitCodes.failed);
   };
-  process.on('uncaughtException', fatal);
+  process.on('uncaughtException', onFatal);
   process.on('unhandledRejection', (reason) => {
-    fatal(reason instanceof Error ? reason : new Error(String(reason)));
+    onFatal(reason instanceof Error ? reason : new Error(String(reason)));
   });
   // A reload requested during startup is deferred until the node is running.
   let isReloadPending = false;
@@ -49,7 +49,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     config,
     effects: systemEffects,
     log,
-    onFatal: fatal,
+    onFatal,
   });
   const notify = (notification: Notification): Promise<void> =>
     notifySystemd(notification, processEnvironment(), (reason) => {
@@ -57,7 +57,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     });
   void node.serving.then(() => {
     log.info(
-      { http: addressText(config.http.listen), peer: addressText(config.peer.listen) },
+      { http: formatAddress(config.http.listen), peer: formatAddress(config.peer.listen) },
       'serving',
     );
     // Each notification is a separate process, so wait for READY=1 to keep them in order.
@@ -65,7 +65,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
       startWatchdog({
         environment: processEnvironment(),
         pid: process.pid,
-        turns: () => node.tickCount,
+        tickCount: () => node.tickCount,
         feed: () => void notify('WATCHDOG=1'),
       }),
     );

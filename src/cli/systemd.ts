@@ -50,7 +50,7 @@ export interface WatchdogOptions {
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly pid: number;
   /** The number of iterations of the node's main loop so far. */
-  readonly turns: () => number;
+  readonly tickCount: () => number;
   readonly feed: () => void;
 }
 
@@ -58,13 +58,13 @@ export interface WatchdogOptions {
  * Half the watchdog timeout in milliseconds, or undefined if the watchdog is not enabled for this
  * process. See sd_watchdog_enabled(3).
  */
-export const watchdogEveryMs = (
+export const watchdogIntervalMs = (
   environment: WatchdogOptions['environment'],
   pid: number,
 ): number | undefined => {
-  const { WATCHDOG_USEC: microseconds = '', WATCHDOG_PID: meant = '' } = environment;
+  const { WATCHDOG_USEC: microseconds = '', WATCHDOG_PID: watchedPid = '' } = environment;
   if (!/^[1-9]\d{0,15}$/.test(microseconds)) return undefined;
-  if (meant !== '' && meant !== String(pid)) return undefined;
+  if (watchedPid !== '' && watchedPid !== String(pid)) return undefined;
   return Math.max(1, Math.floor(Number(microseconds) / 2000));
 };
 
@@ -72,23 +72,23 @@ export const watchdogEveryMs = (
  * Returns a check that feeds the watchdog only if the main loop has advanced. A timer alone would
  * keep firing in a node that is stuck.
  */
-export const watchdogCheck = ({
-  turns,
+export const createWatchdogCheck = ({
+  tickCount,
   feed,
-}: Pick<WatchdogOptions, 'turns' | 'feed'>): (() => void) => {
-  let seen = turns();
+}: Pick<WatchdogOptions, 'tickCount' | 'feed'>): (() => void) => {
+  let previous = tickCount();
   return () => {
-    const now = turns();
-    if (now === seen) return;
-    seen = now;
+    const current = tickCount();
+    if (current === previous) return;
+    previous = current;
     feed();
   };
 };
 
 /** Feeds the watchdog, if enabled, until the process exits. */
 export const startWatchdog = (options: WatchdogOptions): void => {
-  const everyMs = watchdogEveryMs(options.environment, options.pid);
-  if (everyMs === undefined) return;
+  const intervalMs = watchdogIntervalMs(options.environment, options.pid);
+  if (intervalMs === undefined) return;
   // Timers support at most 2^31 - 1 ms.
-  setInterval(watchdogCheck(options), Math.min(everyMs, 2 ** 31 - 1)).unref();
+  setInterval(createWatchdogCheck(options), Math.min(intervalMs, 2 ** 31 - 1)).unref();
 };

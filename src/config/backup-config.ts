@@ -21,19 +21,19 @@ export interface RestoreConfig {
     | { readonly kind: 'file'; readonly path: string }
     | { readonly kind: 'store'; readonly storeFile: string; readonly name: string | undefined };
   /** Start with an empty database if the restore fails. */
-  readonly continues: boolean;
+  readonly continueOnFailure: boolean;
 }
 
-const invalid = (message: string, hint: string): CodedError =>
+const configError = (message: string, hint: string): CodedError =>
   new CodedError('config_invalid', message, { hint });
 
 /** Returns undefined if backups are off. @throws CodedError `config_invalid` */
-export const backupConfigFrom = (text: (key: string) => string): BackupConfig | undefined => {
+export const parseBackupConfig = (text: (key: string) => string): BackupConfig | undefined => {
   const intervalMs = parseDurationMs(text('backup.auto.interval'));
   const storeFile = text('backup.auto.store');
   if (intervalMs === undefined && storeFile === '') return undefined;
   if (intervalMs === undefined || storeFile === '') {
-    throw invalid(
+    throw configError(
       'backup.auto.store and backup.auto.interval must be set together',
       'Set both the store file and the interval, for example 1h.',
     );
@@ -52,21 +52,21 @@ export const backupConfigFrom = (text: (key: string) => string): BackupConfig | 
 };
 
 /** Returns undefined if no restore is configured. @throws CodedError `config_invalid` */
-export const restoreConfigFrom = (text: (key: string) => string): RestoreConfig | undefined => {
+export const parseRestoreConfig = (text: (key: string) => string): RestoreConfig | undefined => {
   const [path, storeFile, name] = [
     text('restore.auto.file'),
     text('restore.auto.store'),
     text('restore.auto.name'),
   ];
   if (path !== '' && storeFile !== '') {
-    throw invalid('restore.auto.file and restore.auto.store are both set', 'Set one of them.');
+    throw configError('restore.auto.file and restore.auto.store are both set', 'Set one of them.');
   }
   if (name !== '' && storeFile === '') {
-    throw invalid('restore.auto.name is set without restore.auto.store', 'Set the store, too.');
+    throw configError('restore.auto.name is set without restore.auto.store', 'Set the store, too.');
   }
-  const continues = text('restore.auto.onFailure') === 'continue';
-  if (path !== '') return { from: { kind: 'file', path }, continues };
+  const continueOnFailure = text('restore.auto.onFailure') === 'continue';
+  if (path !== '') return { from: { kind: 'file', path }, continueOnFailure };
   if (storeFile === '') return undefined;
   const from = { kind: 'store', storeFile, name: name === '' ? undefined : name } as const;
-  return { from, continues };
+  return { from, continueOnFailure };
 };

@@ -2,7 +2,7 @@
 
 import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
 import type { Setting } from './setting.ts';
-import { type WebhookSettings, webhookFrom, webhookSettings } from './webhook-config.ts';
+import { parseWebhookSettings, type WebhookSettings, webhookSettings } from './webhook-config.ts';
 
 export interface CdcConfig {
   /** Maximum size of retained events. The oldest are dropped first. */
@@ -31,8 +31,8 @@ export const cdcSettings: readonly Setting[] = [
 ];
 
 /** Returns undefined if capture is off. @throws CodedError `config_invalid` */
-export const cdcConfigFrom = (text: (key: string) => string): CdcConfig | undefined => {
-  const webhook = webhookFrom(text);
+export const parseCdcConfig = (text: (key: string) => string): CdcConfig | undefined => {
+  const webhook = parseWebhookSettings(text);
   if (text('cdc.enabled') !== 'true') return undefined;
   return { retentionBytes: Number(text('cdc.retentionBytes')), webhook };
 };

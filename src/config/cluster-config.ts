@@ -28,7 +28,7 @@ export interface ClusterConfig {
   };
 }
 
-const invalid = (message: string, hint: string): CodedError =>
+const configError = (message: string, hint: string): CodedError =>
   new CodedError('config_invalid', message, { hint });
 
 const isMode = (text: string): text is DiscoveryConfig['mode'] =>
@@ -38,24 +38,24 @@ const isMode = (text: string): text is DiscoveryConfig['mode'] =>
 const defaultPrefix = 'stockade';
 
 /** @throws CodedError `config_invalid` when settings contradict each other */
-export const clusterConfigFrom = (
+export const parseClusterConfig = (
   text: (key: string) => string,
   advertisedHost: string,
 ): ClusterConfig => {
-  const join = listFrom('cluster.join', text('cluster.join'));
+  const join = parseAddressList('cluster.join', text('cluster.join'));
   const bootstrapExpect = Number(text('cluster.bootstrapExpect'));
-  const discovery = discoveryFrom(text);
+  const discovery = parseDiscovery(text);
   if (join.length > 0 && discovery !== undefined) {
-    throw invalid('cluster.join and cluster.discovery.mode are both set', 'Set one of them.');
+    throw configError('cluster.join and cluster.discovery.mode are both set', 'Set one of them.');
   }
   if (bootstrapExpect > 0 && join.length === 0 && discovery === undefined) {
-    throw invalid(
+    throw configError(
       'cluster.bootstrapExpect requires a way to find the other nodes',
       'Set cluster.join to their addresses, or cluster.discovery.mode.',
     );
   }
   if (bootstrapExpect > 0 && isWildcardAddress(advertisedHost)) {
-    throw invalid(
+    throw configError(
       `the others cannot reach this node at ${advertisedHost}`,
       'Set peer.advertise to a host that other nodes can reach.',
     );
@@ -73,40 +73,40 @@ export const clusterConfigFrom = (
   };
 };
 
-const listFrom = (key: string, text: string): readonly string[] => {
+const parseAddressList = (key: string, text: string): readonly string[] => {
   const list = text === '' ? [] : text.split(',').map((address) => address.trim());
-  const wrong = list.find((address) => parseHostPort(address) === undefined);
-  if (wrong === undefined) return list;
-  throw invalid(
-    `${key} contains the invalid value ${JSON.stringify(wrong)}`,
+  const malformed = list.find((address) => parseHostPort(address) === undefined);
+  if (malformed === undefined) return list;
+  throw configError(
+    `${key} contains the invalid value ${JSON.stringify(malformed)}`,
     'Use a comma-separated list of host:port.',
   );
 };
 
-const discoveryFrom = (text: (key: string) => string): DiscoveryConfig | undefined => {
+const parseDiscovery = (text: (key: string) => string): DiscoveryConfig | undefined => {
   const mode = text('cluster.discovery.mode');
   if (!isMode(mode)) return undefined;
   const name = text('cluster.discovery.name');
   const file = text('cluster.discovery.config');
-  const isStore = mode === 'consul' || mode === 'etcd';
-  if (isStore && file === '') {
-    throw invalid(
+  const isKeyValueStore = mode === 'consul' || mode === 'etcd';
+  if (isKeyValueStore && file === '') {
+    throw configError(
       `cluster.discovery.mode is ${mode}, but cluster.discovery.config is not set`,
       `Set it to a file that contains the address of ${mode}.`,
     );
   }
-  if (!isStore && name === '') {
-    throw invalid(
+  if (!isKeyValueStore && name === '') {
+    throw configError(
       `cluster.discovery.mode is ${mode}, but cluster.discovery.name is not set`,
       'Set it to the DNS name to resolve.',
     );
   }
-  if (isStore && !/^[A-Za-z0-9._/-]*$/.test(name)) {
-    throw invalid(
+  if (isKeyValueStore && !/^[A-Za-z0-9._/-]*$/.test(name)) {
+    throw configError(
       `cluster.discovery.name is ${JSON.stringify(name)}`,
       'Use letters, digits, dots, hyphens and slashes.',
     );
   }
   const prefix = name === '' ? defaultPrefix : name.replace(/^\/+|\/+$/g, '');
-  return { mode, name: isStore ? prefix : name, file: file === '' ? undefined : file };
+  return { mode, name: isKeyValueStore ? prefix : name, file: file === '' ? undefined : file };
 };

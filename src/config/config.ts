@@ -15,12 +15,12 @@ import { unreachable } from '#invariant.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import {
   type BackupConfig,
-  backupConfigFrom,
+  parseBackupConfig,
+  parseRestoreConfig,
   type RestoreConfig,
-  restoreConfigFrom,
 } from './backup-config.ts';
-import { type CdcConfig, cdcConfigFrom } from './cdc-config.ts';
-import { type ClusterConfig, clusterConfigFrom } from './cluster-config.ts';
+import { type CdcConfig, parseCdcConfig } from './cdc-config.ts';
+import { type ClusterConfig, parseClusterConfig } from './cluster-config.ts';
 import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import type { QueueSettings } from './queue-config.ts';
 import type { Setting } from './setting.ts';
@@ -63,7 +63,7 @@ export interface NodeConfig {
   readonly audit: {
     readonly file: string;
     /** Refuse actions that cannot be written to the audit log. */
-    readonly refuses: boolean;
+    readonly refuseOnFailure: boolean;
     readonly fileBytes: number;
     readonly filesMax: number;
   };
@@ -126,31 +126,33 @@ export interface ConfigSources {
   readonly file: { readonly path: string; readonly text: string } | undefined;
 }
 
-const byKey = new Map(settings.map((setting) => [setting.key, setting]));
+const settingsByKey = new Map(settings.map((setting) => [setting.key, setting]));
 
-const invalid = (message: string, hint: string): CodedError =>
+const configError = (message: string, hint: string): CodedError =>
   new CodedError('config_invalid', message, { hint });
 
 /** @throws CodedError `config_invalid`, naming the setting and its valid values */
-export const configFrom = (sources: ConfigSources): NodeConfig => {
-  const values = valuesFrom(sources);
-  const base = sources.file === undefined ? process.cwd() : dirname(resolve(sources.file.path));
-  const text = (key: string): string => validateValue(settingOf(key), values.get(key) ?? '', base);
+export const parseConfig = (sources: ConfigSources): NodeConfig => {
+  const values = mergeSources(sources);
+  const baseDirectory =
+    sources.file === undefined ? process.cwd() : dirname(resolve(sources.file.path));
+  const text = (key: string): string =>
+    validateValue(requireSetting(key), values.get(key) ?? '', baseDirectory);
   const integer = (key: string): number => Number(text(key));
-  const address = (key: string): Address => addressFrom(key, text(key));
+  const address = (key: string): Address => parseAddress(key, text(key));
   const advertised = (key: string, listen: string): Address =>
-    addressFrom(key, text(key) === '' ? text(listen) : text(key));
+    parseAddress(key, text(key) === '' ? text(listen) : text(key));
   const optional = (key: string): string | undefined => (text(key) === '' ? undefined : text(key));
-  const own = {
+  const listenAddresses = {
     http: address('http.listen'),
     peer: address('peer.listen'),
     join: text('join.listen') === '' ? nextPort(address('peer.listen')) : address('join.listen'),
   };
-  requireDistinctAddresses(own);
+  requireDistinctAddresses(listenAddresses);
   const verifyClient = text('http.verifyClient') === 'true';
   const certificateUser = userFields.find((field) => field === text('http.certificateUser'));
   if ((verifyClient || certificateUser !== undefined) && text('http.clientCa') === '') {
-    throw invalid(
+    throw configError(
       `http.${verifyClient ? 'verifyClient' : 'certificateUser'} is set, but http.clientCa is not`,
       'Set http.clientCa to the CA that issues client certificates.',
     );
@@ -164,7 +166,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       drainMs: integer('node.drainMs'),
     },
     http: {
-      listen: own.http,
+      listen: listenAddresses.http,
       advertise: advertised('http.advertise', 'http.listen'),
       certificate: text('http.certificate'),
       key: text('http.key'),
@@ -172,29 +174,29 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       verifyClient,
       certificateUser,
       bodyBytesMax: integer('http.limits.bodyBytes'),
-      allowOrigins: originsFrom('http.allowOrigins', text('http.allowOrigins')),
-      allowHosts: hostsFrom('http.allowHosts', text('http.allowHosts')),
-      proxyProtocolFrom: rangesFrom('http.proxyProtocolFrom', text('http.proxyProtocolFrom')),
+      allowOrigins: parseOrigins('http.allowOrigins', text('http.allowOrigins')),
+      allowHosts: parseHosts('http.allowHosts', text('http.allowHosts')),
+      proxyProtocolFrom: parseRanges('http.proxyProtocolFrom', text('http.proxyProtocolFrom')),
     },
     peer: {
-      listen: own.peer,
+      listen: listenAddresses.peer,
       advertise: advertised('peer.advertise', 'peer.listen'),
       certificate: text('peer.certificate'),
       key: text('peer.key'),
       ca: text('peer.ca'),
     },
     join: {
-      listen: own.join,
+      listen: listenAddresses.join,
       advertise: text('join.advertise') === '' ? undefined : address('join.advertise'),
     },
     auth: { file: text('auth.file'), replicate: text('auth.source') === 'cluster' },
     audit: {
       file: optional('audit.file') ?? join(text('node.data'), 'audit', 'audit.log'),
-      refuses: text('audit.onFailure') === 'refuse',
+      refuseOnFailure: text('audit.onFailure') === 'refuse',
       fileBytes: integer('audit.fileBytes'),
       filesMax: integer('audit.files'),
     },
-    cluster: clusterConfigFrom(text, advertised('peer.advertise', 'peer.listen').host),
+    cluster: parseClusterConfig(text, advertised('peer.advertise', 'peer.listen').host),
     raft: {
       heartbeatMs: integer('raft.heartbeatMs'),
       electionMs: integer('raft.electionMs'),
@@ -223,9 +225,9 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       bytesMax: integer('db.maxBytes'),
       quotaBytes: integer('db.quotaBytes'),
     },
-    cdc: cdcConfigFrom(text),
-    backup: backupConfigFrom(text),
-    restore: restoreConfigFrom(text),
+    cdc: parseCdcConfig(text),
+    backup: parseBackupConfig(text),
+    restore: parseRestoreConfig(text),
     consistency: { checkHours: integer('consistency.checkHours') },
     queue: {
       depth: integer('queue.depth'),
@@ -239,34 +241,35 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       plaintextPasswords: text('compat.plaintextPasswords') === 'true',
     },
     insecure: {
-      anonymous: anonymousFrom(text('insecure.anonymous'), address('http.listen')),
+      anonymous: parseAnonymousPermissions(text('insecure.anonymous'), address('http.listen')),
       cdcEndpoint: text('insecure.cdcEndpoint') === 'true',
       trustedVoters: (text('insecure.trustedVoters').match(/[^,\s]+/g) ?? []).map(nodeNameFrom),
     },
   };
 };
 
-const settingOf = (key: string): Setting => {
-  const setting = byKey.get(key);
+const requireSetting = (key: string): Setting => {
+  const setting = settingsByKey.get(key);
   if (setting !== undefined) return setting;
-  const nearest = closestName(key, [...byKey.keys()]);
-  throw invalid(`there is no setting ${key}`, `Did you mean ${nearest}?`);
+  const nearest = closestName(key, [...settingsByKey.keys()]);
+  throw configError(`there is no setting ${key}`, `Did you mean ${nearest}?`);
 };
 
-const valuesFrom = (sources: ConfigSources): Map<string, string> => {
+const mergeSources = (sources: ConfigSources): Map<string, string> => {
   const values = new Map<string, string>();
   for (const setting of settings) {
     if (setting.defaultValue !== undefined) values.set(setting.key, setting.defaultValue);
   }
   if (sources.file !== undefined) {
     for (const [key, value] of fileValues(sources.file.path, sources.file.text)) {
-      values.set(settingOf(key).key, value);
+      values.set(requireSetting(key).key, value);
     }
   }
   for (const [key, value] of environmentValues(sources.environment)) values.set(key, value);
-  for (const [key, value] of sources.flags) values.set(settingOf(key).key, value);
+  for (const [key, value] of sources.flags) values.set(requireSetting(key).key, value);
   for (const { key } of settings) {
-    if (!values.has(key)) throw invalid(`${key} is not set`, `Set ${key} in the configuration.`);
+    if (!values.has(key))
+      throw configError(`${key} is not set`, `Set ${key} in the configuration.`);
   }
   return values;
 };
@@ -293,7 +296,10 @@ const flatten = (prefix: string, value: unknown, path: string): [string, string]
   if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean') {
     return [[prefix, String(value)]];
   }
-  throw invalid(`${prefix} in ${path} must be a string or a number`, 'Give it one plain value.');
+  throw configError(
+    `${prefix} in ${path} must be a string or a number`,
+    'Give it one plain value.',
+  );
 };
 
 type Environment = ConfigSources['environment'];
@@ -318,7 +324,7 @@ const environmentValues = (environment: Environment): [string, string][] => {
   const sections = new Set(known.map((name) => name.split('_')[1]));
   const misspelt = unknownVariables(environment).find((name) => sections.has(name.split('_')[1]));
   if (misspelt !== undefined) {
-    throw invalid(
+    throw configError(
       `the environment variable ${misspelt} does not match any setting`,
       `Did you mean ${closestName(misspelt, known)}?`,
     );
@@ -329,7 +335,7 @@ const environmentValues = (environment: Environment): [string, string][] => {
   });
 };
 
-const validateValue = (setting: Setting, text: string, base: string): string => {
+const validateValue = (setting: Setting, text: string, baseDirectory: string): string => {
   const { key, kind } = setting;
   switch (kind) {
     case 'text':
@@ -337,23 +343,26 @@ const validateValue = (setting: Setting, text: string, base: string): string => 
       return text;
     case 'path':
       if (text === '') return text;
-      return isAbsolute(text) ? text : resolve(base, text);
+      return isAbsolute(text) ? text : resolve(baseDirectory, text);
     case 'flag':
       if (text === 'true' || text === 'false') return text;
-      throw invalid(`${key} is ${JSON.stringify(text)}`, 'Use true or false.');
+      throw configError(`${key} is ${JSON.stringify(text)}`, 'Use true or false.');
     case 'choice':
       if (setting.choices?.includes(text) === true) return text;
-      throw invalid(`${key} is ${JSON.stringify(text)}`, `Use ${setting.choices?.join(', ')}.`);
+      throw configError(`${key} is ${JSON.stringify(text)}`, `Use ${setting.choices?.join(', ')}.`);
     case 'integer': {
       const [min, max] = [setting.min ?? 0, setting.max ?? Number.MAX_SAFE_INTEGER];
       if (/^\d{1,15}$/.test(text) && Number(text) >= min && Number(text) <= max) return text;
-      throw invalid(`${key} is ${JSON.stringify(text)}`, `Use an integer from ${min} to ${max}.`);
+      throw configError(
+        `${key} is ${JSON.stringify(text)}`,
+        `Use an integer from ${min} to ${max}.`,
+      );
     }
     case 'duration': {
       const ms = parseDurationMs(text);
       const [min, max] = [setting.min ?? 0, setting.max ?? Number.MAX_SAFE_INTEGER];
       if (text === durationOff || (ms !== undefined && ms >= min && ms <= max)) return text;
-      throw invalid(
+      throw configError(
         `${key} is ${JSON.stringify(text)}`,
         `Use off, or ${min / 1000}s to ${Math.floor(max / 3_600_000)}h, as in 90s, 30m or 24h.`,
       );
@@ -365,22 +374,22 @@ const validateValue = (setting: Setting, text: string, base: string): string => 
 
 const durationOff = 'off';
 
-const addressFrom = (key: string, text: string): Address => {
+const parseAddress = (key: string, text: string): Address => {
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]\s]+)):(\d{1,5})$/.exec(text);
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
   if (host === undefined || port > 65_535) {
-    throw invalid(`${key} is ${JSON.stringify(text)}`, 'Use host:port, as in 127.0.0.1:4001.');
+    throw configError(`${key} is ${JSON.stringify(text)}`, 'Use host:port, as in 127.0.0.1:4001.');
   }
   return { host, port };
 };
 
 /** Origins must match what browsers send: no trailing slash, no uppercase letters. */
-const originsFrom = (key: string, text: string): readonly string[] => {
-  const origins = listFrom(text);
+const parseOrigins = (key: string, text: string): readonly string[] => {
+  const origins = splitList(text);
   for (const origin of origins) {
     if (URL.canParse(origin) && new URL(origin).origin === origin) continue;
-    throw invalid(
+    throw configError(
       `${key} contains the invalid value ${JSON.stringify(origin)}`,
       'Use https://host, with a port if any.',
     );
@@ -388,47 +397,50 @@ const originsFrom = (key: string, text: string): readonly string[] => {
   return origins;
 };
 
-const listFrom = (text: string): readonly string[] =>
-  text === '' ? [] : text.split(',').map((word) => word.trim());
+const splitList = (text: string): readonly string[] =>
+  text === '' ? [] : text.split(',').map((item) => item.trim());
 
-const hostsFrom = (key: string, text: string): readonly string[] =>
-  listFrom(text).map((written) => {
-    const host = written.toLowerCase();
+const parseHosts = (key: string, text: string): readonly string[] =>
+  splitList(text).map((item) => {
+    const host = item.toLowerCase();
     if (/^[\w-]+(?:\.[\w-]+)*$/.test(host) || isIPv6(host)) return host;
-    throw invalid(
+    throw configError(
       `${key} contains the invalid value ${JSON.stringify(host)}`,
       'Use names or addresses, without ports.',
     );
   });
 
-const rangesFrom = (key: string, text: string): readonly string[] =>
-  listFrom(text).map((written) => {
-    const range = parseAddressRange(written);
-    if (typeof range !== 'string') return written;
-    throw invalid(`${key}: ${range}`, 'Use IP addresses or CIDR ranges, separated by commas.');
+const parseRanges = (key: string, text: string): readonly string[] =>
+  splitList(text).map((item) => {
+    const range = parseAddressRange(item);
+    if (typeof range !== 'string') return item;
+    throw configError(`${key}: ${range}`, 'Use IP addresses or CIDR ranges, separated by commas.');
   });
 
 /** Anonymous access is limited to loopback and never includes administration. */
-const anonymousFrom = (text: string, listen: Address): readonly Permission[] => {
+const parseAnonymousPermissions = (text: string, listen: Address): readonly Permission[] => {
   const key = 'insecure.anonymous';
-  const names = listFrom(text);
+  const names = splitList(text);
   if (names.length > 0 && !isLoopbackAddress(listen.host)) {
-    throw invalid(`${key} is set, but http.listen is not on loopback`, 'Use 127.0.0.1 or [::1].');
+    throw configError(
+      `${key} is set, but http.listen is not on loopback`,
+      'Use 127.0.0.1 or [::1].',
+    );
   }
   return names.map((name) => {
     if (isPermission(name) && name !== 'all' && name !== 'admin') return name;
-    const open = permissionNames.filter((known) => known !== 'all' && known !== 'admin');
-    throw invalid(
+    const allowedNames = permissionNames.filter((known) => known !== 'all' && known !== 'admin');
+    throw configError(
       `${key} contains the invalid value ${JSON.stringify(name)}`,
-      `Use ${open.join(', ')}.`,
+      `Use ${allowedNames.join(', ')}.`,
     );
   });
 };
 
 /** `host:port`, with brackets around an IPv6 address. */
-export const addressText = ({ host, port }: Address): string =>
+export const formatAddress = ({ host, port }: Address): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 
 /** Reads `db.foreignKeys` from an encoded cluster record. A joining node must match it. */
-export const foreignKeysIn = (clusterRecord: Uint8Array): boolean =>
+export const readForeignKeysSetting = (clusterRecord: Uint8Array): boolean =>
   settingsIn(clusterRecord)?.foreignKeys ?? false;

@@ -7,7 +7,7 @@ export interface Address {
   readonly port: number;
 }
 
-export interface OwnAddresses {
+export interface ListenAddresses {
   readonly http: Address;
   readonly peer: Address;
   /** Open only while a node is being admitted. */
@@ -23,34 +23,37 @@ export const nextPort = ({ host, port }: Address): Address => ({
 /** Whether the host means "all interfaces", and so cannot be advertised. */
 export const isWildcardAddress = (host: string): boolean => {
   const url = `http://${host.includes(':') ? `[${host}]` : host}`;
-  return URL.canParse(url) && everywhere.includes(new URL(url).hostname);
+  return URL.canParse(url) && wildcardHosts.includes(new URL(url).hostname);
 };
 
 /** In the canonical form that URL parsing produces. */
-const everywhere: readonly string[] = ['0.0.0.0', '[::]', '[::ffff:0:0]'];
+const wildcardHosts: readonly string[] = ['0.0.0.0', '[::]', '[::ffff:0:0]'];
 
-const settingOf = { http: 'http.listen', peer: 'peer.listen', join: 'join.listen' } as const;
+const settingKeys = { http: 'http.listen', peer: 'peer.listen', join: 'join.listen' } as const;
 
 const overlap = (a: Address, b: Address): boolean =>
   a.port !== 0 &&
   a.port === b.port &&
-  (isWildcardAddress(a.host) || isWildcardAddress(b.host) || plain(a.host) === plain(b.host));
+  (isWildcardAddress(a.host) ||
+    isWildcardAddress(b.host) ||
+    normalizeHost(a.host) === normalizeHost(b.host));
 
-const plain = (host: string): string => (host === 'localhost' ? '127.0.0.1' : host.toLowerCase());
+const normalizeHost = (host: string): string =>
+  host === 'localhost' ? '127.0.0.1' : host.toLowerCase();
 
 /** @throws CodedError `config_invalid` if two addresses overlap */
-export const requireDistinctAddresses = (own: OwnAddresses): void => {
+export const requireDistinctAddresses = (addresses: ListenAddresses): void => {
   const pairs = [
     ['http', 'peer'],
     ['http', 'join'],
     ['peer', 'join'],
   ] as const;
   for (const [one, other] of pairs) {
-    if (!overlap(own[one], own[other])) continue;
-    const [first, second] = [settingOf[one], settingOf[other]];
+    if (!overlap(addresses[one], addresses[other])) continue;
+    const [first, second] = [settingKeys[one], settingKeys[other]];
     throw new CodedError(
       'config_invalid',
-      `${first} and ${second} are both on port ${own[one].port}`,
+      `${first} and ${second} are both on port ${addresses[one].port}`,
       {
         hint:
           other === 'join'

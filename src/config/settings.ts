@@ -56,22 +56,22 @@ const flag = (key: string, defaultValue: boolean, description: string): Setting 
 const reapMsMin = 5000;
 const yearMs = 365 * 24 * 3_600_000;
 
-const reapAfter = (key: string, who: string, limit: string): Setting => ({
+const reapSetting = (key: string, subject: string, limit: string): Setting => ({
   key,
   kind: 'duration',
   defaultValue: 'off',
   min: reapMsMin,
   max: yearMs,
-  description: `${who} that is unreachable for this long (for example 30m or 24h) is removed permanently${limit}. \`off\` disables removal.`,
+  description: `${subject} that is unreachable for this long (for example 30m or 24h) is removed permanently${limit}. \`off\` disables removal.`,
 });
 
-const maintainedEvery = (key: string, what: string): Setting => ({
+const maintenanceSetting = (key: string, operation: string): Setting => ({
   key,
   kind: 'duration',
   defaultValue: 'off',
   min: 1000,
   max: yearMs,
-  description: `Interval between runs of ${what}. Runs on all nodes, for databases of up to 256 MiB. \`off\` disables it.`,
+  description: `Interval between runs of ${operation}. Runs on all nodes, for databases of up to 256 MiB. \`off\` disables it.`,
 });
 
 /** All settings, in the order in which the documentation shows them. */
@@ -213,8 +213,8 @@ export const settings: readonly Setting[] = [
     description:
       'Accept writes that read replicas forward. Set it to false on every voter to make the key of a replica read-only.',
   },
-  reapAfter('cluster.reap.voter', 'A voter', ', while three voters or more are left'),
-  reapAfter('cluster.reap.readReplica', 'A read replica', ''),
+  reapSetting('cluster.reap.voter', 'A voter', ', while three voters or more are left'),
+  reapSetting('cluster.reap.readReplica', 'A read replica', ''),
   path('auth.file', 'The auth file: users, bcrypt hashes, permissions (mode 0600).'),
   {
     key: 'auth.source',
@@ -360,8 +360,8 @@ export const settings: readonly Setting[] = [
     'Log data requests that take longer than this. 0 disables the log.',
   ),
   integer('db.maxRows', rowsMax, 1, 100_000_000, 'Maximum rows in one result.'),
-  maintainedEvery('db.autoVacuum', 'VACUUM, which removes free pages and preserves rowids'),
-  maintainedEvery('db.autoOptimize', 'ANALYZE, which updates query planner statistics'),
+  maintenanceSetting('db.autoVacuum', 'VACUUM, which removes free pages and preserves rowids'),
+  maintenanceSetting('db.autoOptimize', 'ANALYZE, which updates query planner statistics'),
   integer('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Maximum result size of one request.'),
   integer(
     'db.quotaBytes',

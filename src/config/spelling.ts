@@ -1,7 +1,7 @@
 // Spelling suggestions for error messages.
 
-const distance = (a: string, b: string): number => {
-  let row = Array.from({ length: b.length + 1 }, (_, at) => at);
+const editDistance = (a: string, b: string): number => {
+  let row = Array.from({ length: b.length + 1 }, (_, index) => index);
   for (let i = 1; i <= a.length; i++) {
     const next = [i];
     for (let j = 1; j <= b.length; j++) {
@@ -17,7 +17,7 @@ const distance = (a: string, b: string): number => {
 export const closestName = (name: string, known: readonly string[]): string => {
   let best = known[0] ?? '';
   for (const candidate of known) {
-    if (distance(name, candidate) < distance(name, best)) best = candidate;
+    if (editDistance(name, candidate) < editDistance(name, best)) best = candidate;
   }
   return best;
 };

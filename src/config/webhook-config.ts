@@ -37,21 +37,21 @@ export interface WebhookSettings {
   readonly highWatermarkIntervalMs: number;
 }
 
-const textOf = (key: string, description: string): Setting => ({
+const textSetting = (key: string, description: string): Setting => ({
   key,
   kind: 'text',
   defaultValue: '',
   description,
 });
 
-const pathOf = (key: string, description: string): Setting => ({
+const pathSetting = (key: string, description: string): Setting => ({
   key,
   kind: 'path',
   defaultValue: '',
   description,
 });
 
-const integerOf = (
+const integerSetting = (
   key: string,
   defaultValue: number,
   [min, max]: readonly [number, number],
@@ -62,44 +62,47 @@ const hourMs = 3_600_000;
 
 /** The webhook's entries in the settings table. */
 export const webhookSettings: readonly Setting[] = [
-  textOf(
+  textSetting(
     'cdc.endpoint',
     'The https:// URL to which the leader posts changes. If empty, the webhook is disabled.',
   ),
-  textOf('cdc.serviceId', 'Sent to the receiver as service_id, unless empty.'),
+  textSetting('cdc.serviceId', 'Sent to the receiver as service_id, unless empty.'),
   {
     key: 'cdc.rowIdsOnly',
     kind: 'flag',
     defaultValue: 'false',
     description: 'Post rowids without the values of rows.',
   },
-  textOf('cdc.tableFilter', 'Regular expression: only tables whose names match are posted.'),
-  pathOf('cdc.tls.ca', 'CA (PEM) that verifies the receiver. Defaults to the system CAs.'),
-  pathOf('cdc.tls.certificate', 'Optional client certificate (PEM) presented to the receiver.'),
-  pathOf('cdc.tls.key', 'Key of that certificate (mode 0600).'),
-  textOf(
+  textSetting('cdc.tableFilter', 'Regular expression: only tables whose names match are posted.'),
+  pathSetting('cdc.tls.ca', 'CA (PEM) that verifies the receiver. Defaults to the system CAs.'),
+  pathSetting(
+    'cdc.tls.certificate',
+    'Optional client certificate (PEM) presented to the receiver.',
+  ),
+  pathSetting('cdc.tls.key', 'Key of that certificate (mode 0600).'),
+  textSetting(
     'cdc.tls.serverName',
     "Name expected in the receiver's certificate. Defaults to the host of the endpoint.",
   ),
-  pathOf(
+  pathSetting(
     'cdc.signatureKeyFile',
     'File (mode 0600) with a key of at least 32 characters: requests are signed with HMAC-SHA256.',
   ),
-  pathOf('cdc.bearerFile', 'File (mode 0600) with a token, sent as Authorization: Bearer.'),
-  integerOf('cdc.maxBatchSize', 10, [1, 1000], 'Maximum log entries in one request.'),
-  integerOf(
+  pathSetting('cdc.bearerFile', 'File (mode 0600) with a token, sent as Authorization: Bearer.'),
+  integerSetting('cdc.maxBatchSize', 10, [1, 1000], 'Maximum log entries in one request.'),
+  integerSetting(
     'cdc.maxBatchDelayMs',
     200,
     [10, 60_000],
     'How long changes wait for their batch to fill.',
   ),
-  integerOf(
+  integerSetting(
     'cdc.highWatermarkIntervalMs',
     1000,
     [100, 60_000],
     'Interval at which the leader reports delivery progress to the other nodes.',
   ),
-  integerOf('cdc.transmitTimeoutMs', 5000, [100, 600_000], 'Timeout of one request.'),
+  integerSetting('cdc.transmitTimeoutMs', 5000, [100, 600_000], 'Timeout of one request.'),
   {
     key: 'cdc.transmitRetryPolicy',
     kind: 'choice',
@@ -108,51 +111,64 @@ export const webhookSettings: readonly Setting[] = [
     description:
       'Delay between attempts: `linear` always uses the minimum, `exponential` doubles it each time. Retries are unlimited.',
   },
-  integerOf('cdc.transmitMinBackoffMs', 1000, [10, hourMs], 'Minimum delay between attempts.'),
-  integerOf('cdc.transmitMaxBackoffMs', 30_000, [10, hourMs], 'Maximum delay between attempts.'),
+  integerSetting('cdc.transmitMinBackoffMs', 1000, [10, hourMs], 'Minimum delay between attempts.'),
+  integerSetting(
+    'cdc.transmitMaxBackoffMs',
+    30_000,
+    [10, hourMs],
+    'Maximum delay between attempts.',
+  ),
 ];
 
-const invalid = (message: string, hint: string): CodedError =>
+const configError = (message: string, hint: string): CodedError =>
   new CodedError('config_invalid', message, { hint });
 
-const endpointFrom = (text: string, insecure: boolean): string => {
+const parseEndpoint = (text: string, insecure: boolean): string => {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url === undefined || url.hash !== '') {
-    throw invalid('cdc.endpoint must be a URL', 'For example https://events.example.com/changes.');
+    throw configError(
+      'cdc.endpoint must be a URL',
+      'For example https://events.example.com/changes.',
+    );
   }
   if (url.username !== '' || url.password !== '') {
-    throw invalid(
+    throw configError(
       'cdc.endpoint must not contain credentials',
       'Put a token into a file: cdc.bearerFile.',
     );
   }
   if (url.protocol === 'https:') return url.href;
   if (url.protocol === 'http:' && insecure && isLoopback(url.hostname)) return url.href;
-  throw invalid(
+  throw configError(
     'cdc.endpoint is not https',
     'Use https://. insecure.cdcEndpoint allows http:// on loopback only.',
   );
 };
 
 /** Returns undefined if no endpoint is set. @throws CodedError `config_invalid` */
-export const webhookFrom = (text: (key: string) => string): WebhookSettings | undefined => {
+export const parseWebhookSettings = (
+  text: (key: string) => string,
+): WebhookSettings | undefined => {
   if (text('cdc.endpoint') === '') return undefined;
   if (text('cdc.enabled') !== 'true') {
-    throw invalid('cdc.endpoint is set, but cdc.enabled is not', 'Set cdc.enabled to true.');
+    throw configError('cdc.endpoint is set, but cdc.enabled is not', 'Set cdc.enabled to true.');
   }
   const integer = (key: string): number => Number(text(key));
   const tableFilter = text('cdc.tableFilter');
   try {
     new RegExp(tableFilter, 'u');
   } catch {
-    throw invalid(
+    throw configError(
       'cdc.tableFilter is not a regular expression',
       'For example ^(orders|customers)$.',
     );
   }
   const [certificate, key] = [text('cdc.tls.certificate'), text('cdc.tls.key')];
   if ((certificate === '') !== (key === '')) {
-    throw invalid('cdc.tls.certificate and cdc.tls.key must be set together', 'Set both or none.');
+    throw configError(
+      'cdc.tls.certificate and cdc.tls.key must be set together',
+      'Set both or none.',
+    );
   }
   const retry = {
     policy: text('cdc.transmitRetryPolicy') === 'exponential' ? 'exponential' : 'linear',
@@ -160,10 +176,10 @@ export const webhookFrom = (text: (key: string) => string): WebhookSettings | un
     maxBackoffMs: integer('cdc.transmitMaxBackoffMs'),
   } as const;
   if (retry.minBackoffMs > retry.maxBackoffMs) {
-    throw invalid('cdc.transmitMinBackoffMs is above cdc.transmitMaxBackoffMs', 'Swap them.');
+    throw configError('cdc.transmitMinBackoffMs is above cdc.transmitMaxBackoffMs', 'Swap them.');
   }
   return {
-    endpoint: endpointFrom(text('cdc.endpoint'), text('insecure.cdcEndpoint') === 'true'),
+    endpoint: parseEndpoint(text('cdc.endpoint'), text('insecure.cdcEndpoint') === 'true'),
     serviceId: text('cdc.serviceId'),
     rowIdsOnly: text('cdc.rowIdsOnly') === 'true',
     tableFilter,

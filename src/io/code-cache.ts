@@ -18,7 +18,7 @@ export const enableCodeCache = (): void => {
 const startupMs = 3000;
 
 /** The hook that tools/load-program.cjs installs for bundles. */
-const writeBundleCacheKey = Symbol.for('stockade.keepCode');
+const writeBundleCacheKey = Symbol.for('stockade.writeCodeCache');
 
 /** Flushes explicitly, because a process ended by SIGKILL would not. */
 export const writeCodeCache = (): void => {

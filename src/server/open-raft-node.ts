@@ -9,7 +9,7 @@ import { Introductions } from '#cluster/peers/introductions.ts';
 import { OwnKey } from '#cluster/peers/own-key.ts';
 import { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { EngineFingerprints } from '#cluster/peers/sqlite-versions.ts';
-import { addressText } from '#config/config.ts';
+import { formatAddress } from '#config/config.ts';
 import { seedsFileName } from '#data-directory/identity-file.ts';
 import { readMemberList } from '#data-directory/node-files.ts';
 import { closeOnFailure } from '#io/file-system.ts';
@@ -84,7 +84,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         self: identity.name,
         storeId: identity.store,
         engine: engines.own,
-        advertise: addressText(config.peer.advertise),
+        advertise: formatAddress(config.peer.advertise),
         listenHost: config.peer.listen.host,
         listenPort: config.peer.listen.port,
         material: options.material,

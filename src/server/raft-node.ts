@@ -21,7 +21,7 @@ import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { healthPollIntervalMs, PeerHealth } from '#cluster/peers/peer-health.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
 import type { EngineFingerprints } from '#cluster/peers/sqlite-versions.ts';
-import { addressText, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
@@ -210,7 +210,7 @@ export class RaftNode {
 
   get peerCallsContext(): PeerCallsContext {
     const { raft, transport, members, rounds, options } = this;
-    const apiUrl = `https://${addressText(options.config.http.advertise)}`;
+    const apiUrl = `https://${formatAddress(options.config.http.advertise)}`;
     return {
       raft,
       transport,

@@ -9,7 +9,7 @@ import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
-import { addressText, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
 import { bootstrapFileName, type DirectoryIdentity } from '#data-directory/identity-file.ts';
 import {
@@ -335,15 +335,15 @@ const apiServerSettings = (
   dataDirectory: config.node.data,
   capturesChanges: config.cdc !== undefined,
   electionMs: config.raft.electionMs,
-  advertise: addressText(config.http.advertise),
-  peerAdvertise: addressText(config.peer.advertise),
+  advertise: formatAddress(config.http.advertise),
+  peerAdvertise: formatAddress(config.peer.advertise),
   certificate: config.http.certificate,
   key: config.http.key,
   clientCa: config.http.clientCa,
   verifyClient: config.http.verifyClient,
   certificateUser: config.http.certificateUser,
   plaintextPasswords: config.compat.plaintextPasswords,
-  auditRefuses: config.audit.refuses,
+  auditRefuses: config.audit.refuseOnFailure,
   anonymousPermissions: [...anonymousPermissionsDefault, ...config.insecure.anonymous],
   bodyBytesMax: config.http.bodyBytesMax,
   allowOrigins: config.http.allowOrigins,

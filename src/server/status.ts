@@ -2,7 +2,7 @@
 
 import type { AuditState } from '#audit/audit-log.ts';
 import { votingNames } from '#cluster/membership/members.ts';
-import { addressText, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import { formatGoDuration } from '#duration.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -24,7 +24,7 @@ const auditStatus = (
         audit: {
           state: audit.fault === '' ? 'kept' : 'failing',
           ...(audit.fault === '' ? {} : { fault: audit.fault }),
-          on_failure: config.audit.refuses ? 'refuse' : 'alarm',
+          on_failure: config.audit.refuseOnFailure ? 'refuse' : 'alarm',
           lines: audit.lines,
           hash: audit.hash,
           waiting: audit.waiting,
@@ -50,7 +50,7 @@ export const collectStatus = (node: RaftNode): Record<string, unknown> => {
     store: {
       open: true,
       node_id: config.node.name,
-      addr: addressText(config.peer.advertise),
+      addr: formatAddress(config.peer.advertise),
       cluster_id: identity.cluster,
       store_id: identity.store,
       leader: { node_id: view.leader?.name ?? '', addr: view.leader?.peerAddress ?? '' },

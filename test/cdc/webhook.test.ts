@@ -7,7 +7,11 @@ import { type TestContext, test } from 'node:test';
 import { Sender } from '#cdc/sender.ts';
 import type { SenderState } from '#cdc/sender-rpc.ts';
 import { WebhookClient } from '#cdc/webhook-client.ts';
-import { type WebhookSettings, webhookFrom, webhookSettings } from '#config/webhook-config.ts';
+import {
+  parseWebhookSettings,
+  type WebhookSettings,
+  webhookSettings,
+} from '#config/webhook-config.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -20,7 +24,9 @@ const settingsFrom = (values: Readonly<Record<string, string>>): WebhookSettings
     webhookSettings.map(({ key, defaultValue }) => [key, defaultValue ?? '']),
   );
   const overrides = { 'cdc.enabled': 'true', 'insecure.cdcEndpoint': 'false', ...values };
-  return webhookFrom((key) => new Map([...defaults, ...Object.entries(overrides)]).get(key) ?? '');
+  return parseWebhookSettings(
+    (key) => new Map([...defaults, ...Object.entries(overrides)]).get(key) ?? '',
+  );
 };
 
 const wallMs = (): number => 1_764_061_200_999;

@@ -16,7 +16,7 @@ export const ada = userNameFrom('ada');
 export const now = new Date('2026-06-01T12:00:00.789Z');
 
 /** Deterministic bytes that select a jitter just above zero. */
-export const evenBytes = (size: number): Uint8Array => new Uint8Array(size).fill(0x80);
+export const fixedBytes = (size: number): Uint8Array => new Uint8Array(size).fill(0x80);
 
 export const peerCa = createAuthority({ kind: 'peer', cluster, now });
 export const clientCa = createAuthority({ kind: 'client', cluster, now });

@@ -8,14 +8,14 @@ import { runProgram } from '#certs-tool/program.ts';
 import { diskFiles, type Machine } from '#certs-tool/system.ts';
 import { temporaryDirectory } from './fixture.ts';
 
-export interface Run {
+export interface RunResult {
   readonly exit: number;
   readonly out: readonly string[];
   readonly err: readonly string[];
 }
 
 export interface Workspace {
-  readonly run: (...args: readonly string[]) => Run;
+  readonly run: (...args: readonly string[]) => RunResult;
   /** Runs a command that must succeed and returns its JSON output. */
   readonly json: (...args: readonly string[]) => unknown;
   readonly machine: Machine;
@@ -33,9 +33,9 @@ const countingBytes = (): Machine['randomBytes'] => {
 
 /** Changes the working directory, so tests that use it cannot run concurrently. */
 export const createWorkspace = (context: TestContext): Workspace => {
-  const before = process.cwd();
+  const previousDirectory = process.cwd();
   process.chdir(temporaryDirectory(context));
-  context.after(() => process.chdir(before));
+  context.after(() => process.chdir(previousDirectory));
   const machine: Machine = {
     files: diskFiles,
     now: () => workspace.now,
@@ -44,7 +44,7 @@ export const createWorkspace = (context: TestContext): Workspace => {
     isAlive: (pid) => pid === 4711,
     pid: 42,
   };
-  const run = (...args: readonly string[]): Run => {
+  const run = (...args: readonly string[]): RunResult => {
     const [out, err]: [string[], string[]] = [[], []];
     const exit = runProgram(args, {
       machine,
@@ -68,7 +68,7 @@ export const createWorkspace = (context: TestContext): Workspace => {
   return workspace;
 };
 
-export const text = (path: string): string => readFileSync(path, 'utf8');
+export const readText = (path: string): string => readFileSync(path, 'utf8');
 export const cluster = '0123456789abcdef0123456789abcdef';
 
 /** A workspace with both CAs and a certificate for node n1 in certs/n1. */
@@ -80,14 +80,14 @@ export const workspaceWithNode = (context: TestContext): Workspace => {
 };
 
 /** Runs a command that must fail and returns its exit code and error. */
-export const failure = (workspace: Workspace, ...args: readonly string[]) => {
+export const runFailing = (workspace: Workspace, ...args: readonly string[]) => {
   const { exit, err } = workspace.run(...args, '--json');
   const { error }: { error?: { code: string; message: string } } = JSON.parse(err.join('\n'));
   return { exit, code: error?.code, message: error?.message ?? '' };
 };
 
 /** The problem codes that `verify` reports for a directory. */
-export const problemsIn = (workspace: Workspace, directory: string): string[] => {
+export const verifyProblems = (workspace: Workspace, directory: string): string[] => {
   const { exit, out } = workspace.run('verify', directory, '--json');
   const findings: { problems: { code: string }[] }[] = JSON.parse(out.join('\n'));
   const codes = findings.flatMap(({ problems }) => problems.map(({ code }) => code));

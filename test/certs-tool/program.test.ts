@@ -18,7 +18,7 @@ import { test } from 'node:test';
 import { parseCrl } from '#certs-tool/pki/crl.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
 import { buildCertificate, leafName, parseCertificate } from '#certs-tool/x509/certificate.ts';
-import { copyOf, parsePem } from '#certs-tool/x509/der.ts';
+import { copyNode, parsePem } from '#certs-tool/x509/der.ts';
 import {
   authorityKeyIdentifier,
   extendedKeyUsage,
@@ -26,15 +26,15 @@ import {
   leafKeyUsage,
   subjectAltName,
 } from '#certs-tool/x509/extensions.ts';
-import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/x509/host.ts';
 import { keyPinOf, newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import {
   cluster,
   createWorkspace,
-  failure,
-  problemsIn,
-  text,
+  readText,
+  runFailing,
+  verifyProblems,
   workspaceWithNode,
 } from './program-run.ts';
 
@@ -64,15 +64,15 @@ test('the executable separates stdout from stderr and creates private files', (c
 test('a passphrase on standard input encrypts and decrypts the CA keys', (context) => {
   const workspace = createWorkspace(context);
   workspace.standardInput = 'six random words are enough\n';
-  const piped = ['--passphrase-file', '-'];
-  assert.equal(workspace.run('ca', 'new', ...piped).exit, 0);
-  assert.ok(isSealedKey(text('authority/peer-ca.g1.key')));
-  const without = failure(workspace, 'node', 'n1', '--host', 'n1.lan');
-  assert.deepEqual([without.exit, without.code], [78, 'config_invalid']);
-  assert.match(without.message, /requires a passphrase/);
-  assert.equal(workspace.run('node', 'n1', '--host', 'n1.lan', ...piped).exit, 0);
+  const fromStdin = ['--passphrase-file', '-'];
+  assert.equal(workspace.run('ca', 'new', ...fromStdin).exit, 0);
+  assert.ok(isSealedKey(readText('authority/peer-ca.g1.key')));
+  const noPassphrase = runFailing(workspace, 'node', 'n1', '--host', 'n1.lan');
+  assert.deepEqual([noPassphrase.exit, noPassphrase.code], [78, 'config_invalid']);
+  assert.match(noPassphrase.message, /requires a passphrase/);
+  assert.equal(workspace.run('node', 'n1', '--host', 'n1.lan', ...fromStdin).exit, 0);
   workspace.standardInput = 'six other words are no use\n';
-  const wrong = failure(workspace, 'node', 'n2', '--host', 'n2.lan', ...piped);
+  const wrong = runFailing(workspace, 'node', 'n2', '--host', 'n2.lan', ...fromStdin);
   assert.deepEqual([wrong.exit, wrong.code], [1, 'certificate_invalid']);
   assert.ok(!existsSync('certs/n2/node.key'));
 });
@@ -93,7 +93,7 @@ test('standard input is read once even if several keys need the passphrase', (co
 test('a passphrase file that others can read is refused', (context) => {
   const workspace = createWorkspace(context);
   writeFileSync('passphrase', 'six random words are enough\n', { mode: 0o644 });
-  const { exit, code } = failure(workspace, 'ca', 'new', '--passphrase-file', 'passphrase');
+  const { exit, code } = runFailing(workspace, 'ca', 'new', '--passphrase-file', 'passphrase');
   assert.deepEqual([exit, code], [78, 'file_permissions']);
   assert.ok(!existsSync('authority/authority.json'));
 });
@@ -102,15 +102,15 @@ test('rotating a sealed CA requires the correct passphrase', (context) => {
   const workspace = createWorkspace(context);
   writeFileSync('passphrase', 'six random words are enough\n', { mode: 0o600 });
   workspace.run('ca', 'new', '--passphrase-file', 'passphrase');
-  assert.equal(failure(workspace, 'rotate', '--kind', 'peer').exit, 78);
+  assert.equal(runFailing(workspace, 'rotate', '--kind', 'peer').exit, 78);
   writeFileSync('mistyped', 'six random words are enuogh\n', { mode: 0o600 });
   assert.equal(
-    failure(workspace, 'rotate', '--kind', 'peer', '--passphrase-file', 'mistyped').exit,
+    runFailing(workspace, 'rotate', '--kind', 'peer', '--passphrase-file', 'mistyped').exit,
     1,
   );
   assert.ok(!existsSync('authority/peer-ca.g2.key'));
   workspace.run('rotate', '--kind', 'peer', '--passphrase-file', 'passphrase');
-  assert.ok(isSealedKey(text('authority/peer-ca.g2.key')));
+  assert.ok(isSealedKey(readText('authority/peer-ca.g2.key')));
 });
 
 test('revoking without the passphrase records the revocation and defers the CRL', (context) => {
@@ -123,9 +123,9 @@ test('revoking without the passphrase records the revocation and defers the CRL'
   assert.equal(exit, 0);
   assert.match(err.join('\n'), /client-ca.crl was not updated/);
   assert.ok(!existsSync('authority/client-ca.crl'));
-  assert.equal(failure(workspace, 'renew', 'certs/ada', ...file).code, 'safety_check');
+  assert.equal(runFailing(workspace, 'renew', 'certs/ada', ...file).code, 'safety_check');
   workspace.run('crl', ...file);
-  const [list] = parsePem(text('authority/client-ca.crl')).map(parseCrl);
+  const [list] = parsePem(readText('authority/client-ca.crl')).map(parseCrl);
   assert.equal(list?.serials.length, 1);
 });
 
@@ -136,33 +136,33 @@ test('a wrong passphrase revokes nothing, and repeating a revocation updates a d
   const file = ['--passphrase-file', 'passphrase'];
   workspace.run('ca', 'new', ...file);
   workspace.run('client', 'ada', ...file);
-  const wrong = failure(workspace, 'revoke', 'user:ada', '--passphrase-file', 'mistyped');
+  const wrong = runFailing(workspace, 'revoke', 'user:ada', '--passphrase-file', 'mistyped');
   assert.deepEqual([wrong.exit, wrong.code], [1, 'certificate_invalid']);
   assert.ok(!existsSync('authority/revoked.jsonl'));
   assert.equal(workspace.run('revoke', 'user:ada').exit, 0);
-  const again = failure(workspace, 'revoke', 'user:ada');
-  assert.deepEqual([again.exit, again.code], [5, 'safety_check']);
-  assert.match(again.message, /was revoked on 2026-06-01/);
+  const repeated = runFailing(workspace, 'revoke', 'user:ada');
+  assert.deepEqual([repeated.exit, repeated.code], [5, 'safety_check']);
+  assert.match(repeated.message, /was revoked on 2026-06-01/);
   const { exit, err } = workspace.run('revoke', 'user:ada', ...file);
   assert.equal(exit, 0);
   assert.match(err.join('\n'), /was revoked on 2026-06-01T12:00:00Z; the CRL now includes it/);
-  const [list] = parsePem(text('authority/client-ca.crl')).map(parseCrl);
+  const [list] = parsePem(readText('authority/client-ca.crl')).map(parseCrl);
   assert.equal(list?.serials.length, 1);
-  assert.equal(failure(workspace, 'revoke', 'user:ada', ...file).code, 'safety_check');
-  assert.equal(text('authority/revoked.jsonl').trim().split('\n').length, 1);
+  assert.equal(runFailing(workspace, 'revoke', 'user:ada', ...file).code, 'safety_check');
+  assert.equal(readText('authority/revoked.jsonl').trim().split('\n').length, 1);
 });
 
 test('T19 an authority directory accessible to other users is rejected', (context) => {
   const workspace = workspaceWithNode(context);
   chmodSync('authority', 0o750);
-  const { exit, code } = failure(workspace, 'client', 'ada');
+  const { exit, code } = runFailing(workspace, 'client', 'ada');
   assert.deepEqual([exit, code], [78, 'file_permissions']);
 });
 
 test('T19 a CA key readable by other users is rejected', (context) => {
   const workspace = workspaceWithNode(context);
   chmodSync('authority/client-ca.g1.key', 0o640);
-  const { exit, code } = failure(workspace, 'client', 'ada');
+  const { exit, code } = runFailing(workspace, 'client', 'ada');
   assert.deepEqual([exit, code], [78, 'file_permissions']);
   assert.ok(!existsSync('certs/ada/user.ada.crt'));
 });
@@ -171,19 +171,19 @@ test('PERM-03 a symbolic link at the key path is rejected before signing', (cont
   const workspace = workspaceWithNode(context);
   mkdirSync('certs/ada', { mode: 0o700 });
   symlinkSync('/dev/null', 'certs/ada/user.ada.key');
-  const before = text('authority/issued.jsonl');
-  assert.equal(failure(workspace, 'client', 'ada').code, 'already_exists');
-  assert.equal(text('authority/issued.jsonl'), before);
+  const before = readText('authority/issued.jsonl');
+  assert.equal(runFailing(workspace, 'client', 'ada').code, 'already_exists');
+  assert.equal(readText('authority/issued.jsonl'), before);
   assert.deepEqual(readdirSync('certs/ada'), ['user.ada.key']);
 });
 
 test('renewing keeps name, hosts and key of a node, and changes serial and dates', (context) => {
   const workspace = workspaceWithNode(context);
-  const [before, key] = [text('certs/n1/node.crt'), text('certs/n1/node.key')];
+  const [before, key] = [readText('certs/n1/node.crt'), readText('certs/n1/node.key')];
   workspace.now = new Date('2030-01-01T00:00:00Z');
   workspace.json('renew', 'certs/n1');
-  const after = text('certs/n1/node.crt');
-  assert.equal(text('certs/n1/node.key'), key);
+  const after = readText('certs/n1/node.crt');
+  assert.equal(readText('certs/n1/node.key'), key);
   assert.equal(keyPinOf(after), keyPinOf(before));
   const [old, renewed] = [before, after].map((pem) => new X509Certificate(pem));
   assert.ok(old !== undefined && renewed !== undefined);
@@ -196,13 +196,13 @@ test('renewing keeps name, hosts and key of a node, and changes serial and dates
 test('renewing gives users and servers a new key, unless told to reuse it', (context) => {
   const workspace = workspaceWithNode(context);
   workspace.run('client', 'ada');
-  const pin = () => keyPinOf(text('certs/ada/user.ada.crt'));
+  const pin = () => keyPinOf(readText('certs/ada/user.ada.crt'));
   const first = pin();
   workspace.json('renew', 'certs/ada', '--reuse-key');
   assert.equal(pin(), first);
   workspace.json('renew', 'certs/ada');
   assert.notEqual(pin(), first);
-  assert.deepEqual(problemsIn(workspace, 'certs/ada'), []);
+  assert.deepEqual(verifyProblems(workspace, 'certs/ada'), []);
   const { mode } = lstatSync('certs/ada/user.ada.key');
   assert.equal(mode & 0o777, 0o600);
 });
@@ -212,16 +212,16 @@ test('if one certificate cannot be renewed, no file changes', (context) => {
   workspace.run('https', '--host', 'n1.lan', '--out', 'certs/n1');
   workspace.json('revoke', 'node:n1');
   const names = readdirSync('certs/n1');
-  const before = names.map((name) => text(join('certs/n1', name)));
-  const issued = text('authority/issued.jsonl');
-  const { exit, code } = failure(workspace, 'renew', 'certs/n1');
+  const before = names.map((name) => readText(join('certs/n1', name)));
+  const issued = readText('authority/issued.jsonl');
+  const { exit, code } = runFailing(workspace, 'renew', 'certs/n1');
   assert.deepEqual([exit, code], [5, 'safety_check']);
   assert.deepEqual(readdirSync('certs/n1'), names);
   assert.deepEqual(
-    names.map((name) => text(join('certs/n1', name))),
+    names.map((name) => readText(join('certs/n1', name))),
     before,
   );
-  assert.equal(text('authority/issued.jsonl'), issued);
+  assert.equal(readText('authority/issued.jsonl'), issued);
 });
 
 test('a certificate that cannot be written leaves the old key and certificate as they were', (context) => {
@@ -229,24 +229,24 @@ test('a certificate that cannot be written leaves the old key and certificate as
   workspace.run('client', 'ada');
   workspace.run('client', 'bob');
   mkdirSync('certs/bob/user.bob.crt.new/x', { recursive: true });
-  assert.equal(failure(workspace, 'renew', 'certs/ada', 'certs/bob').code, 'storage_failed');
-  assert.deepEqual(problemsIn(workspace, 'certs/ada'), []);
-  assert.deepEqual(problemsIn(workspace, 'certs/bob'), []);
+  assert.equal(runFailing(workspace, 'renew', 'certs/ada', 'certs/bob').code, 'storage_failed');
+  assert.deepEqual(verifyProblems(workspace, 'certs/ada'), []);
+  assert.deepEqual(verifyProblems(workspace, 'certs/bob'), []);
   assert.ok(!existsSync('certs/bob/user.bob.key.new'));
   rmSync('certs/bob/user.bob.crt.new', { recursive: true });
   // A certificate listed twice is renewed once.
   assert.equal(workspace.run('renew', 'certs/bob', './certs/bob/user.bob.crt').exit, 0);
-  assert.deepEqual(problemsIn(workspace, 'certs/bob'), []);
+  assert.deepEqual(verifyProblems(workspace, 'certs/bob'), []);
 });
 
 test('the pinned key of a node cannot be replaced', (context) => {
   const workspace = workspaceWithNode(context);
-  const before = ['node.crt', 'node.key'].map((name) => text(join('certs/n1', name)));
-  const { exit, code, message } = failure(workspace, 'renew', 'certs/n1', '--new-key');
+  const before = ['node.crt', 'node.key'].map((name) => readText(join('certs/n1', name)));
+  const { exit, code, message } = runFailing(workspace, 'renew', 'certs/n1', '--new-key');
   assert.deepEqual([exit, code], [5, 'safety_check']);
   assert.match(message, /node:n1 is pinned by its cluster/);
   assert.deepEqual(
-    ['node.crt', 'node.key'].map((name) => text(join('certs/n1', name))),
+    ['node.crt', 'node.key'].map((name) => readText(join('certs/n1', name))),
     before,
   );
 });
@@ -254,22 +254,22 @@ test('the pinned key of a node cannot be replaced', (context) => {
 test('a new key is not generated if the old key file is absent', (context) => {
   const workspace = workspaceWithNode(context);
   workspace.run('client', 'ada');
-  const before = text('certs/ada/user.ada.crt');
+  const before = readText('certs/ada/user.ada.crt');
   rmSync('certs/ada/user.ada.key');
-  assert.deepEqual(failure(workspace, 'renew', 'certs/ada').code, 'safety_check');
-  assert.equal(text('certs/ada/user.ada.crt'), before);
+  assert.deepEqual(runFailing(workspace, 'renew', 'certs/ada').code, 'safety_check');
+  assert.equal(readText('certs/ada/user.ada.crt'), before);
   workspace.json('renew', 'certs/ada', '--reuse-key');
-  assert.notEqual(text('certs/ada/user.ada.crt'), before);
+  assert.notEqual(readText('certs/ada/user.ada.crt'), before);
 });
 
 test('T16 a forged certificate is not renewed', (context) => {
   const workspace = workspaceWithNode(context);
-  const { subject, extensions } = parseCertificate(text('authority/peer-ca.crt'));
+  const { subject, extensions } = parseCertificate(readText('authority/peer-ca.crt'));
   const signer = createPrivateKey(newKeyPair().key);
   const forged = buildCertificate(
     {
       serial: Uint8Array.of(0x40, 1),
-      issuer: copyOf(subject.node),
+      issuer: copyNode(subject.node),
       notBefore: workspace.now,
       notAfter: new Date('2026-07-01T00:00:00Z'),
       subject: leafName('n1'),
@@ -278,16 +278,16 @@ test('T16 a forged certificate is not renewed', (context) => {
         leafConstraints(),
         leafKeyUsage(),
         extendedKeyUsage([oidServerAuth, oidClientAuth]),
-        subjectAltName(`spiffe://${cluster}/node/n1`, hostsFrom(['n1.lan'])),
+        subjectAltName(`spiffe://${cluster}/node/n1`, parseHosts(['n1.lan'])),
         authorityKeyIdentifier(Buffer.from(extensions.keyId ?? '', 'hex')),
       ],
     },
     signer,
   );
   writeFileSync('certs/n1/node.crt', forged);
-  const { exit, code } = failure(workspace, 'renew', 'certs/n1');
+  const { exit, code } = runFailing(workspace, 'renew', 'certs/n1');
   assert.deepEqual([exit, code], [1, 'certificate_invalid']);
-  assert.equal(text('certs/n1/node.crt'), forged);
+  assert.equal(readText('certs/n1/node.crt'), forged);
 });
 
 test('a serial or file revokes one certificate, and a holder revokes all active ones', (context) => {
@@ -297,25 +297,25 @@ test('a serial or file revokes one certificate, and a holder revokes all active 
   workspace.run('renew', 'certs/ada');
   copyFileSync('certs/ada/user.ada.crt', 'second.crt');
   workspace.run('renew', 'certs/ada');
-  const serialIn = (path: string) => new X509Certificate(text(path)).serialNumber;
-  const spelled = serialIn('second.crt').match(/../g)?.join(':') ?? '';
-  const revoked = (word: string) => {
-    workspace.json('revoke', word);
-    const [list] = parsePem(text('authority/client-ca.crl')).map(parseCrl);
+  const readSerial = (path: string) => new X509Certificate(readText(path)).serialNumber;
+  const colonHex = readSerial('second.crt').match(/../g)?.join(':') ?? '';
+  const revoke = (selector: string) => {
+    workspace.json('revoke', selector);
+    const [list] = parsePem(readText('authority/client-ca.crl')).map(parseCrl);
     return list?.serials.map((serial) => serial.toUpperCase());
   };
-  const [one, two] = [serialIn('first.crt'), serialIn('second.crt')];
-  assert.deepEqual(revoked('first.crt'), [one]);
-  assert.deepEqual(revoked(spelled), [one, two]);
-  assert.deepEqual(revoked('user:ada'), [one, two, serialIn('certs/ada/user.ada.crt')]);
-  assert.equal(failure(workspace, 'revoke', 'first.crt').code, 'safety_check');
+  const [one, two] = [readSerial('first.crt'), readSerial('second.crt')];
+  assert.deepEqual(revoke('first.crt'), [one]);
+  assert.deepEqual(revoke(colonHex), [one, two]);
+  assert.deepEqual(revoke('user:ada'), [one, two, readSerial('certs/ada/user.ada.crt')]);
+  assert.equal(runFailing(workspace, 'revoke', 'first.crt').code, 'safety_check');
 });
 
 test('REV-06 CRL numbers always increase', (context) => {
   const workspace = workspaceWithNode(context);
   const numbers = [1, 2, 3].map(() => {
     workspace.json('crl', '--kind', 'peer');
-    return parsePem(text('authority/peer-ca.crl')).map(parseCrl)[0]?.number;
+    return parsePem(readText('authority/peer-ca.crl')).map(parseCrl)[0]?.number;
   });
   assert.deepEqual(numbers, [1, 2, 3]);
 });
@@ -324,7 +324,7 @@ test('during a rotation each CRL lists only certificates of its own generation',
   const workspace = workspaceWithNode(context);
   workspace.json('rotate', '--kind', 'peer');
   workspace.json('revoke', 'node:n1');
-  const lists = parsePem(text('authority/peer-ca.crl')).map(parseCrl);
+  const lists = parsePem(readText('authority/peer-ca.crl')).map(parseCrl);
   assert.deepEqual(
     lists.map(({ issuer, serials }) => [issuer.commonName?.slice(-2), serials.length]),
     [
@@ -338,7 +338,7 @@ test('the lock of a live process is respected and a stale lock is taken over', (
   const workspace = workspaceWithNode(context);
   writeFileSync('authority/lock', '4711\n');
   for (const args of [['crl'], ['revoke', 'node:n1'], ['rotate', '--kind', 'peer']]) {
-    const { exit, code, message } = failure(workspace, ...args);
+    const { exit, code, message } = runFailing(workspace, ...args);
     assert.deepEqual([exit, code], [5, 'safety_check'], message);
   }
   writeFileSync('authority/lock', '4712\n');
@@ -348,10 +348,10 @@ test('the lock of a live process is respected and a stale lock is taken over', (
 
 test('a truncated inventory line or an unknown version is reported', (context) => {
   const workspace = workspaceWithNode(context);
-  const good = text('authority/issued.jsonl');
+  const good = readText('authority/issued.jsonl');
   for (const bad of ['{"version":1,"serial":"4', good.replace('"version":1', '"version":2')]) {
     writeFileSync('authority/issued.jsonl', good + bad);
-    const { exit, message } = failure(workspace, 'list');
+    const { exit, message } = runFailing(workspace, 'list');
     assert.equal(exit, 78);
     assert.match(message, /issued\.jsonl: line 2 is not a valid record/);
   }
@@ -369,7 +369,7 @@ test('a closed output pipe is not an error', (context) => {
 
 test('a state file of another version or shape is refused', (context) => {
   const workspace = workspaceWithNode(context);
-  const good: Record<string, unknown> = JSON.parse(text('authority/authority.json'));
+  const good: Record<string, unknown> = JSON.parse(readText('authority/authority.json'));
   for (const bad of [
     { ...good, version: 2 },
     { ...good, cluster: 7 },
@@ -380,7 +380,7 @@ test('a state file of another version or shape is refused', (context) => {
     undefined,
   ]) {
     writeFileSync('authority/authority.json', JSON.stringify(bad) ?? '');
-    assert.equal(failure(workspace, 'list').exit, 78, JSON.stringify(bad));
+    assert.equal(runFailing(workspace, 'list').exit, 78, JSON.stringify(bad));
   }
 });
 
@@ -388,7 +388,7 @@ test('the two CAs of a cluster can be kept in separate directories', (context) =
   const workspace = createWorkspace(context);
   workspace.json('ca', 'new', '--kind', 'peer', '--authority', 'peer', '--cluster', cluster);
   workspace.json('ca', 'new', '--kind', 'client', '--authority', 'client', '--cluster', cluster);
-  const { exit, message } = failure(workspace, 'client', 'ada', '--authority', 'peer');
+  const { exit, message } = runFailing(workspace, 'client', 'ada', '--authority', 'peer');
   assert.equal(exit, 78);
   assert.match(message, /contains no client CA/);
   workspace.json('client', 'ada', '--authority', 'client');

@@ -13,16 +13,16 @@ const program = '$ stockade-certs';
 const mask = (line: string): string =>
   line.replace(/\b[0-9a-f]{64}\b/g, 'KEY-PIN').replace(/\b[0-9a-f]{40}\b/g, 'KEY-ID');
 
-const prefixLines = (mark: string, lines: readonly string[]): string[] =>
-  lines.map((line) => mask(`${mark}${line}`).trimEnd());
+const prefixLines = (prefix: string, lines: readonly string[]): string[] =>
+  lines.map((line) => mask(`${prefix}${line}`).trimEnd());
 
 const runLine = (line: string, workspace: Workspace): string[] => {
   if (line.startsWith('@ ')) workspace.now = new Date(line.slice(2));
   if (!line.startsWith(program)) return [line];
   const args = line.slice(program.length).split(' ').filter(Boolean);
   const { exit, out, err } = workspace.run(...args);
-  const end = exit === 0 ? [] : [`= ${exit}`];
-  return [line, ...prefixLines('', out), ...prefixLines('! ', err), ...end];
+  const exitLine = exit === 0 ? [] : [`= ${exit}`];
+  return [line, ...prefixLines('', out), ...prefixLines('! ', err), ...exitLine];
 };
 
 const steps = (text: string): string[] =>
@@ -51,19 +51,19 @@ for (const name of readdirSync(directory)) {
 const runPage = (page: string, workspace: Workspace): string =>
   page.replace(/```console\n([^`]*(?:`[^`]+`[^`]*)*)```/g, (_, block: string) => {
     const lines = block.split('\n').filter((line) => line.startsWith('$ '));
-    const shown = lines.flatMap((line) => {
+    const output = lines.flatMap((line) => {
       const { out, err } = workspace.run(...line.slice(program.length).split(' ').filter(Boolean));
       return [line, ...out, ...err];
     });
-    return `\`\`\`console\n${shown.join('\n')}\n\`\`\``;
+    return `\`\`\`console\n${output.join('\n')}\n\`\`\``;
   });
 
 test('the output matches the examples in docs/reference/stockade-certs.md', (context) => {
   const path = join(import.meta.dirname, '..', '..', 'docs', 'reference/stockade-certs.md');
   const page = readFileSync(path, 'utf8');
-  const again = runPage(page, createWorkspace(context));
+  const regenerated = runPage(page, createWorkspace(context));
   const { STOCKADE_WRITE_SCRIPTS: write } = process.env;
-  if (write === '1') writeFileSync(path, again);
+  if (write === '1') writeFileSync(path, regenerated);
   assert.ok(page.split('$ stockade-certs').length > 10);
-  assert.equal(mask(again), mask(page));
+  assert.equal(mask(regenerated), mask(page));
 });

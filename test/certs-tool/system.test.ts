@@ -27,7 +27,7 @@ for (const mask of [0o000, 0o022, 0o077, 0o777]) {
     const inner = join(directory, 'inner');
     // A umask of 0777 removes even the owner's permissions from a new directory.
     if (mask === 0o777) mkdirSync(inner);
-    else diskFiles.makeDirectory(inner);
+    else diskFiles.ensureDirectory(inner);
     if (mask === 0o777) chmodSync(inner, 0o700);
     const [key, crt, log] = ['a.key', 'a.crt', 'a.jsonl'].map((name) => join(inner, name));
     assert.ok(key !== undefined && crt !== undefined && log !== undefined);
@@ -113,14 +113,14 @@ test('PERM-01 a secret that others can read, or that is a link, is refused', (co
 test('PERM-04 a directory that others can write to, or that is a link, is refused', (context) => {
   const directory = temporaryDirectory(context);
   const inner = join(directory, 'inner');
-  diskFiles.makeDirectory(inner);
+  diskFiles.ensureDirectory(inner);
   symlinkSync(inner, join(directory, 'link'));
-  assert.throws(() => diskFiles.makeDirectory(join(directory, 'link')), {
+  assert.throws(() => diskFiles.ensureDirectory(join(directory, 'link')), {
     code: 'file_permissions',
   });
   for (const mode of [0o770, 0o702, 0o777]) {
     chmodSync(inner, mode);
-    assert.throws(() => diskFiles.makeDirectory(inner), { code: 'file_permissions' });
+    assert.throws(() => diskFiles.ensureDirectory(inner), { code: 'file_permissions' });
   }
 });
 

@@ -16,22 +16,22 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { createDirectoryAtomically, textWriter } from '#cli/atomic-directory.ts';
+import { createDirectoryAtomically, createTextWriter } from '#cli/atomic-directory.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 
 const effects = { files: systemFiles, random: cryptoRandom };
 
-const parentFor = (t: TestContext): string => {
-  const parent = mkdtempSync(join(tmpdir(), 'stockade-whole-'));
+const createParent = (t: TestContext): string => {
+  const parent = mkdtempSync(join(tmpdir(), 'stockade-atomic-'));
   t.after(() => rmSync(parent, { recursive: true, force: true }));
   return parent;
 };
 
 /** Creates the directory as a command would. */
-const make = (root: string): void =>
+const create = (root: string): void =>
   createDirectoryAtomically(root, effects, (directory) =>
-    textWriter(effects)(join(directory, 'ca.key'), 'secret'),
+    createTextWriter(effects)(join(directory, 'ca.key'), 'secret'),
   );
 
 const moduleUrl = (path: string): string =>
@@ -41,16 +41,16 @@ const moduleUrl = (path: string): string =>
  * Starts a process that blocks after writing a key into its temporary directory. Like a real
  * command, it has already yielded to the event loop.
  */
-const makerInside = async (t: TestContext, root: string) => {
+const startBlockedCreator = async (t: TestContext, root: string) => {
   const text = `
     import { readFile } from 'node:fs/promises';
-    import { createDirectoryAtomically, textWriter } from ${moduleUrl('cli/atomic-directory.ts')};
+    import { createDirectoryAtomically, createTextWriter } from ${moduleUrl('cli/atomic-directory.ts')};
     import { systemFiles } from ${moduleUrl('io/file-system.ts')};
     import { cryptoRandom } from ${moduleUrl('io/random.ts')};
     const effects = { files: systemFiles, random: cryptoRandom };
     await readFile(new URL(${moduleUrl('io/random.ts')}));
     createDirectoryAtomically(${JSON.stringify(root)}, effects, (directory) => {
-      textWriter(effects)(directory + '/ca.key', 'secret');
+      createTextWriter(effects)(directory + '/ca.key', 'secret');
       process.stdout.write('inside');
       const cell = new Int32Array(new SharedArrayBuffer(4));
       while (systemFiles.status(${JSON.stringify(`${root}.go`)}) === undefined) {
@@ -60,21 +60,21 @@ const makerInside = async (t: TestContext, root: string) => {
   const child = spawn(process.execPath, ['--input-type=module', '-e', text], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
-  const ended: Promise<unknown[]> = once(child, 'close');
+  const exit: Promise<unknown[]> = once(child, 'close');
   const kill = async (): Promise<void> => {
     child.kill('SIGKILL');
-    await ended;
+    await exit;
   };
   t.after(kill);
   await once(child.stdout, 'data');
-  return { kill, child, ended };
+  return { kill, child, exit };
 };
 
-const leftIn = (parent: string): readonly string[] =>
+const listTemporaries = (parent: string): readonly string[] =>
   readdirSync(parent).filter((name) => name.endsWith('.tmp'));
 
 test('a failure removes the temporary directory and reports its cause', (t) => {
-  const parent = parentFor(t);
+  const parent = createParent(t);
   const root = join(parent, 'n1');
   const failing = (): void =>
     createDirectoryAtomically(root, effects, (directory) => {
@@ -87,12 +87,12 @@ test('a failure removes the temporary directory and reports its cause', (t) => {
 });
 
 test('of two runs that create the same directory, the first wins and the second is refused', (t) => {
-  const parent = parentFor(t);
+  const parent = createParent(t);
   const root = join(parent, 'n1');
   const second = (): void =>
     createDirectoryAtomically(root, effects, (directory) => {
       writeFileSync(join(directory, 'ca.key'), 'of the second');
-      make(root);
+      create(root);
     });
   assert.throws(second, { code: 'already_exists' });
   assert.deepEqual(readdirSync(parent), ['n1']);
@@ -100,74 +100,75 @@ test('of two runs that create the same directory, the first wins and the second 
 });
 
 test('the next run removes the temporary directory of a killed run', async (t) => {
-  const parent = parentFor(t);
+  const parent = createParent(t);
   const root = join(parent, 'n1');
-  const { kill } = await makerInside(t, root);
+  const { kill } = await startBlockedCreator(t, root);
   await kill();
-  assert.equal(leftIn(parent).length, 1);
-  make(join(parent, 'n10'));
-  make(join(parent, 'n'));
-  assert.equal(leftIn(parent).length, 1, 'an unrelated directory is kept');
-  make(root);
+  assert.equal(listTemporaries(parent).length, 1);
+  create(join(parent, 'n10'));
+  create(join(parent, 'n'));
+  assert.equal(listTemporaries(parent).length, 1, 'an unrelated directory is kept');
+  create(root);
   assert.deepEqual(readdirSync(parent), ['n', 'n1', 'n10']);
 });
 
 test('the temporary directory of a live process is kept', async (t) => {
-  const parent = parentFor(t);
+  const parent = createParent(t);
   const root = join(parent, 'n1');
-  await makerInside(t, root);
-  const [making = ''] = leftIn(parent);
-  make(root);
-  assert.deepEqual(leftIn(parent), [making]);
-  assert.ok(existsSync(join(parent, making, 'ca.key')));
+  await startBlockedCreator(t, root);
+  const [temporary = ''] = listTemporaries(parent);
+  create(root);
+  assert.deepEqual(listTemporaries(parent), [temporary]);
+  assert.ok(existsSync(join(parent, temporary, 'ca.key')));
 });
 
 test('Ctrl-C takes effect after the directory is complete', async (t) => {
-  const parent = parentFor(t);
+  const parent = createParent(t);
   const root = join(parent, 'n1');
-  const { child, ended } = await makerInside(t, root);
+  const { child, exit } = await startBlockedCreator(t, root);
   child.kill('SIGINT');
   writeFileSync(`${root}.go`, '');
-  assert.deepEqual(await ended, [null, 'SIGINT']);
+  assert.deepEqual(await exit, [null, 'SIGINT']);
   assert.deepEqual(readdirSync(parent), ['n1', 'n1.go']);
   assert.deepEqual(readdirSync(root), ['ca.key']);
 });
 
 test('a directory of uncertain origin is kept', async (t) => {
-  const parent = parentFor(t);
+  const parent = createParent(t);
   const root = join(parent, 'n1');
-  const { kill } = await makerInside(t, root);
+  const { kill } = await startBlockedCreator(t, root);
   await kill();
-  const [left = ''] = leftIn(parent);
-  rmSync(join(parent, left), { recursive: true });
+  const [leftover = ''] = listTemporaries(parent);
+  rmSync(join(parent, leftover), { recursive: true });
   const elsewhere = join(parent, 'elsewhere');
   mkdirSync(elsewhere, { mode: 0o700 });
   writeFileSync(join(elsewhere, 'kept'), '');
-  const otherPlace = left.replace(/-[0-9a-f]{8}-/, '-00000000-');
-  const otherDraw = (hex: string): string => left.replace(/[0-9a-f]{8}\.tmp$/, `${hex}.tmp`);
-  symlinkSync(elsewhere, join(parent, otherDraw('0000000a')));
-  writeFileSync(join(parent, otherDraw('0000000b')), '');
-  mkdirSync(join(parent, otherDraw('0000000c')));
-  chmodSync(join(parent, otherDraw('0000000c')), 0o755);
-  for (const name of [otherPlace, 'n1.0123abcd.tmp', 'n1.notes.tmp', `${left}.tmp`]) {
+  const otherScope = leftover.replace(/-[0-9a-f]{8}-/, '-00000000-');
+  const withRandomPart = (hex: string): string =>
+    leftover.replace(/[0-9a-f]{8}\.tmp$/, `${hex}.tmp`);
+  symlinkSync(elsewhere, join(parent, withRandomPart('0000000a')));
+  writeFileSync(join(parent, withRandomPart('0000000b')), '');
+  mkdirSync(join(parent, withRandomPart('0000000c')));
+  chmodSync(join(parent, withRandomPart('0000000c')), 0o755);
+  for (const name of [otherScope, 'n1.0123abcd.tmp', 'n1.notes.tmp', `${leftover}.tmp`]) {
     mkdirSync(join(parent, name), { mode: 0o700 });
   }
   const before = readdirSync(parent);
-  make(root);
+  create(root);
   assert.deepEqual(readdirSync(parent), [...before, basename(root)].sort());
   assert.deepEqual(readdirSync(elsewhere), ['kept']);
 });
 
 test('a leftover is only reported if other users could replace it with a link', async (t) => {
-  const parent = parentFor(t);
+  const parent = createParent(t);
   const root = join(parent, 'n1');
-  const { kill } = await makerInside(t, root);
+  const { kill } = await startBlockedCreator(t, root);
   await kill();
   chmodSync(parent, 0o777);
-  make(root);
-  assert.equal(leftIn(parent).length, 1);
+  create(root);
+  assert.equal(listTemporaries(parent).length, 1);
   chmodSync(parent, 0o1777);
   rmSync(root, { recursive: true });
-  make(root);
-  assert.equal(leftIn(parent).length, 0, 'the sticky bit prevents replacement');
+  create(root);
+  assert.equal(listTemporaries(parent).length, 0, 'the sticky bit prevents replacement');
 });

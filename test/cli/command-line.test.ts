@@ -13,12 +13,12 @@ import { stockadeProgram } from '../programs.ts';
 const options = ['--disable-warning=ExperimentalWarning', stockadeProgram];
 const environment = { PATH: '/usr/bin:/bin' };
 
-const run = (...words: readonly string[]) =>
-  spawnSync(process.execPath, [...options, ...words], { encoding: 'utf8', env: environment });
+const run = (...args: readonly string[]) =>
+  spawnSync(process.execPath, [...options, ...args], { encoding: 'utf8', env: environment });
 
 test('unexpected arguments are rejected, so `ready n2` cannot report on the wrong node', async () => {
-  const strict = commands.filter(({ takesNoArguments }) => takesNoArguments);
-  assert.deepEqual(strict.map(({ name }) => name).toSorted(), [
+  const withoutArguments = commands.filter(({ takesNoArguments }) => takesNoArguments);
+  assert.deepEqual(withoutArguments.map(({ name }) => name).toSorted(), [
     'check',
     'init',
     'nodes',
@@ -33,7 +33,7 @@ test('unexpected arguments are rejected, so `ready n2` cannot report on the wron
     'user export',
     'user list',
   ]);
-  for (const command of strict) {
+  for (const command of withoutArguments) {
     await assert.rejects(
       dispatch(commands, [...command.name.split(' '), 'n2']),
       (error) => error instanceof CodedError && error.code === 'usage',

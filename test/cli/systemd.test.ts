@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { notifySystemd, watchdogCheck, watchdogEveryMs } from '#cli/systemd.ts';
+import { createWatchdogCheck, notifySystemd, watchdogIntervalMs } from '#cli/systemd.ts';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
@@ -57,20 +57,20 @@ const listen = async (
   return { path, received: () => received };
 };
 
-const missing = !existsSync(command) || !existsSync(python);
+const toolsMissing = !existsSync(command) || !existsSync(python);
 
 test('an unset NOTIFY_SOCKET sends nothing, and a missing socket is not fatal', async () => {
   const failures: string[] = [];
-  const failed = (reason: string): void => void failures.push(reason);
-  await notifySystemd('READY=1', {}, failed);
-  await notifySystemd('READY=1', { NOTIFY_SOCKET: '' }, failed);
+  const onFailed = (reason: string): void => void failures.push(reason);
+  await notifySystemd('READY=1', {}, onFailed);
+  await notifySystemd('READY=1', { NOTIFY_SOCKET: '' }, onFailed);
   assert.deepEqual(failures, []);
-  await notifySystemd('READY=1', { NOTIFY_SOCKET: '/nowhere/notify' }, failed);
+  await notifySystemd('READY=1', { NOTIFY_SOCKET: '/nowhere/notify' }, onFailed);
   assert.equal(failures.length, 1);
 });
 
 test('READY=1 is delivered even if systemd is temporarily busy', async (t) => {
-  if (missing) return t.skip('systemd-notify or python3 is not installed');
+  if (toolsMissing) return t.skip('systemd-notify or python3 is not installed');
   const { path, received } = await listen(t, 6);
   const failures: string[] = [];
   await notifySystemd('READY=1', { NOTIFY_SOCKET: path }, (reason) => failures.push(reason));
@@ -81,33 +81,33 @@ test('READY=1 is delivered even if systemd is temporarily busy', async (t) => {
 });
 
 test('the watchdog is fed at half its timeout, by the right process, while the main loop advances', () => {
-  const every = (environment: Record<string, string>) => watchdogEveryMs(environment, 42);
-  assert.equal(every({ WATCHDOG_USEC: '60000000' }), 30_000);
-  assert.equal(every({ WATCHDOG_USEC: '60000000', WATCHDOG_PID: '42' }), 30_000);
-  assert.equal(every({ WATCHDOG_USEC: '60000000', WATCHDOG_PID: '41' }), undefined);
-  assert.equal(every({}), undefined);
-  for (const odd of ['0', '-5', 'x', '1e6', '']) {
-    assert.equal(every({ WATCHDOG_USEC: odd }), undefined, odd);
+  const intervalMs = (environment: Record<string, string>) => watchdogIntervalMs(environment, 42);
+  assert.equal(intervalMs({ WATCHDOG_USEC: '60000000' }), 30_000);
+  assert.equal(intervalMs({ WATCHDOG_USEC: '60000000', WATCHDOG_PID: '42' }), 30_000);
+  assert.equal(intervalMs({ WATCHDOG_USEC: '60000000', WATCHDOG_PID: '41' }), undefined);
+  assert.equal(intervalMs({}), undefined);
+  for (const invalid of ['0', '-5', 'x', '1e6', '']) {
+    assert.equal(intervalMs({ WATCHDOG_USEC: invalid }), undefined, invalid);
   }
-  let [turns, fed] = [7, 0];
+  let [tickCount, feedCount] = [7, 0];
   const feed = (): void => {
-    fed += 1;
+    feedCount += 1;
   };
-  const poll = watchdogCheck({ turns: () => turns, feed });
+  const poll = createWatchdogCheck({ tickCount: () => tickCount, feed });
   poll();
-  assert.equal(fed, 0, 'the loop has not advanced yet');
-  turns = 8;
+  assert.equal(feedCount, 0, 'the loop has not advanced yet');
+  tickCount = 8;
   poll();
-  assert.equal(fed, 1);
+  assert.equal(feedCount, 1);
   for (let times = 0; times < 3; times++) poll();
-  assert.equal(fed, 1, 'the loop is stuck');
-  turns = 900;
+  assert.equal(feedCount, 1, 'the loop is stuck');
+  tickCount = 900;
   poll();
-  assert.equal(fed, 2);
+  assert.equal(feedCount, 2);
 });
 
 test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shutdown', async (t) => {
-  if (missing) return t.skip('systemd-notify or python3 is not installed');
+  if (toolsMissing) return t.skip('systemd-notify or python3 is not installed');
   const { path, received } = await listen(t);
   const nodes = await BootstrapNodes.prepare(1);
   t.after(() => nodes.remove());

@@ -23,8 +23,8 @@ const userCommands = [
   userImportCommand,
   ...userTokenCommands,
 ];
-const good = 'a password long enough';
-const root = { username: 'root', password: hashPassword(good, 10), perms: ['all'] };
+const goodPassword = 'a password long enough';
+const root = { username: 'root', password: hashPassword(goodPassword, 10), perms: ['all'] };
 
 interface RawUser {
   readonly username: string;
@@ -32,29 +32,29 @@ interface RawUser {
   readonly perms: readonly string[];
 }
 
-interface Ended {
+interface CommandResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
 /** Runs a command in this process, which is much faster than spawning one. */
-const run = async (args: readonly string[]): Promise<Ended> => {
-  const written = { stdout: '', stderr: '' };
+const run = async (args: readonly string[]): Promise<CommandResult> => {
+  const output = { stdout: '', stderr: '' };
   const mocks = (['stdout', 'stderr'] as const).map((stream) =>
     mock.method(process[stream], 'write', (text: string | Uint8Array) => {
-      written[stream] += String(text);
+      output[stream] += String(text);
       return true;
     }),
   );
   try {
     const code = await dispatch(userCommands, args);
-    return { code, ...written };
+    return { code, ...output };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return {
       code: exitCodeOf(error.code),
-      ...written,
+      ...output,
       stderr: `${error.message} ${error.details.hint}`,
     };
   } finally {
@@ -69,10 +69,12 @@ const setUp = (context: TestContext, users: readonly object[] = [root]) => {
   writeFileSync(file, JSON.stringify(users), { mode: 0o600 });
   const secret = join(directory, 'secret');
   /** `--password-file SECRET` refers to a file that contains `secret`. */
-  const user = (args: string, password = ''): Promise<Ended> => {
+  const user = (args: string, password = ''): Promise<CommandResult> => {
     writeFileSync(secret, password, { mode: 0o600 });
-    const named = args.split(' ').map((word) => (word === 'SECRET' ? secret : word));
-    return run(['user', ...named, '--file', file]);
+    const resolvedArgs = args
+      .split(' ')
+      .map((argument) => (argument === 'SECRET' ? secret : argument));
+    return run(['user', ...resolvedArgs, '--file', file]);
   };
   const text = (): string => readFileSync(file, 'utf8');
   const userOf = (name: string): RawUser =>
@@ -82,7 +84,7 @@ const setUp = (context: TestContext, users: readonly object[] = [root]) => {
 };
 
 /** Runs a command in a separate process. */
-const runProcess = (args: readonly string[], input = ''): Ended => {
+const runProcess = (args: readonly string[], input = ''): CommandResult => {
   const options = { input, encoding: 'utf8', timeout: timeoutMs } as const;
   const { status, stdout, stderr } = spawnSync(
     process.execPath,
@@ -92,18 +94,21 @@ const runProcess = (args: readonly string[], input = ''): Ended => {
   return { code: status ?? -1, stdout, stderr };
 };
 
-const strict = { plaintextPasswords: false, anonymousPermissions: ['ready'] as const };
+const defaultRules = { plaintextPasswords: false, anonymousPermissions: ['ready'] as const };
 
 test('user add hashes the password from standard input and keeps the file private', async (context) => {
   const { file, user, text, userOf } = setUp(context);
-  const added = await user('add app --perms query,execute --password-file SECRET', `${good}\n`);
+  const added = await user(
+    'add app --perms query,execute --password-file SECRET',
+    `${goodPassword}\n`,
+  );
   assert.equal(added.code, 0, added.stderr);
   const { password, perms } = userOf('app');
   assert.match(password, /^\$2b\$12\$/);
-  assert.ok(compareSync(good, password));
+  assert.ok(compareSync(goodPassword, password));
   assert.deepEqual(perms, ['query', 'execute']);
   assert.equal(statSync(file).mode & 0o777, 0o600);
-  assert.equal(parseAuthFile(text(), strict).size, 2);
+  assert.equal(parseAuthFile(text(), defaultRules).size, 2);
   assert.equal(added.stdout + added.stderr, `app is added to ${file}\n`);
 });
 
@@ -123,19 +128,19 @@ test('a missing auth file is created only when adding an administrator', async (
   assert.equal(refused.code, 2);
   assert.match(refused.stderr, /^there is no .*stockade user add admin --perms all$/);
   const elsewhere = join(directory, 'nowhere', 'auth.json');
-  const adding = ['user', 'add', 'admin', '--perms', 'all', '--generate', '--file'];
-  assert.equal((await run([...adding, elsewhere])).code, 2);
-  const made = await run([...adding, file]);
-  assert.equal(made.code, 0, made.stderr);
+  const addAdmin = ['user', 'add', 'admin', '--perms', 'all', '--generate', '--file'];
+  assert.equal((await run([...addAdmin, elsewhere])).code, 2);
+  const creation = await run([...addAdmin, file]);
+  assert.equal(creation.code, 0, creation.stderr);
   assert.equal(statSync(file).mode & 0o777, 0o600);
-  assert.equal(parseAuthFile(text(), strict).size, 1);
+  assert.equal(parseAuthFile(text(), defaultRules).size, 1);
 });
 
 test("changing the administrator's password warns that admin.password is outdated", async (context) => {
   const admin = { ...root, username: 'admin' };
   const { directory, user } = setUp(context, [admin]);
   assert.doesNotMatch((await user('passwd admin --generate')).stderr, /old one/);
-  writeFileSync(join(directory, 'admin.password'), good, { mode: 0o600 });
+  writeFileSync(join(directory, 'admin.password'), goodPassword, { mode: 0o600 });
   const changed = await user('passwd admin --generate');
   assert.match(changed.stderr, /admin\.password still has the old one/);
 });
@@ -166,16 +171,16 @@ test('a password is never read from arguments, and prompted for only on a termin
   const argv = runProcess(['user', 'add', 'app', '--password', 'x'.repeat(20), '--file', file]);
   assert.equal(argv.code, 2);
   assert.match(argv.stderr, /unknown option '--password'/);
-  const nowhere = runProcess(['user', 'add', 'app', '--file', file]);
-  assert.equal(nowhere.code, 2);
-  assert.match(nowhere.stderr, /no terminal to ask/);
+  const noTerminal = runProcess(['user', 'add', 'app', '--file', file]);
+  assert.equal(noTerminal.code, 2);
+  assert.match(noTerminal.stderr, /no terminal to ask/);
   assert.equal(text(), before);
   const piped = runProcess(
     ['user', 'add', 'app', '--password-file', '-', '--file', file],
-    `${good}\n`,
+    `${goodPassword}\n`,
   );
   assert.equal(piped.code, 0, piped.stderr);
-  assert.ok(compareSync(good, userOf('app').password));
+  assert.ok(compareSync(goodPassword, userOf('app').password));
 });
 
 test('a generated password is printed once and is valid', async (context) => {
@@ -189,7 +194,7 @@ test('a generated password is printed once and is valid', async (context) => {
 test('a password file that others can read is refused', async (context) => {
   const { directory, user } = setUp(context);
   const path = join(directory, 'pass');
-  writeFileSync(path, good);
+  writeFileSync(path, goodPassword);
   chmodSync(path, 0o644);
   const { code, stderr } = await user(`add app --password-file ${path}`);
   assert.equal(code, 78);
@@ -295,14 +300,14 @@ test("importing rqlite's auth file hashes the passwords and gives a valid file",
   const bob = { username: 'bob', password: 'secret1', perms: ['all'] };
   const mary = { username: 'mary', password: 'a much longer secret', perms: ['query', 'backup'] };
   rqlite([bob, mary, { username: '*', perms: ['status', 'ready'] }]);
-  const done = await user(`import ${source}`);
-  assert.equal(done.code, 0, done.stderr);
+  const result = await user(`import ${source}`);
+  assert.equal(result.code, 0, result.stderr);
   assert.ok(compareSync('secret1', userOf('bob').password));
   assert.ok(compareSync('a much longer secret', userOf('mary').password));
   assert.deepEqual(userOf('*').perms, ['ready']);
-  assert.equal(parseAuthFile(text(), strict).size, 4);
-  assert.match(done.stderr, /bob: its password is short/);
-  assert.match(done.stderr, /\*: status for anonymous clients was not imported/);
+  assert.equal(parseAuthFile(text(), defaultRules).size, 4);
+  assert.match(result.stderr, /bob: its password is short/);
+  assert.match(result.stderr, /\*: status for anonymous clients was not imported/);
   assert.doesNotMatch(text(), /secret1/);
   const before = text();
   assert.equal((await user(`import ${source}`)).code, 5, 'existing users require --replace');
@@ -336,10 +341,10 @@ test('an import creates a missing auth file if it includes an administrator', as
 
 test('check validates the file like a server and reports the line', async (context) => {
   const { file, user } = setUp(context);
-  const fine = await user('check');
-  assert.equal(fine.code, 0, fine.stderr);
-  assert.match(fine.stdout, /1 users, the file is valid/);
-  assert.match(fine.stderr, /line 1: root: its hash has a cost below 12/);
+  const validResult = await user('check');
+  assert.equal(validResult.code, 0, validResult.stderr);
+  assert.match(validResult.stdout, /1 users, the file is valid/);
+  assert.match(validResult.stderr, /line 1: root: its hash has a cost below 12/);
   writeFileSync(file, JSON.stringify([{ ...root, password: 'plain text here' }]));
   const wrong = await user('check');
   assert.equal(wrong.code, 78);
@@ -358,7 +363,7 @@ test('the group and each command have help, and a mistyped command gets a sugges
 });
 
 /** Responds to prompts in a pseudo-terminal and prints everything that was displayed. */
-const atTerminal = `
+const terminalScript = `
 import json, os, pty, signal, sys
 signal.alarm(${timeoutMs / 1000})
 pid, fd = pty.fork()
@@ -384,26 +389,26 @@ test('a terminal prompts for the password twice and never echoes it', async (con
     context.skip('needs python3 for a pseudo-terminal');
     return;
   }
-  const typing = (...lines: readonly string[]): Promise<string> =>
+  const typeLines = (...lines: readonly string[]): Promise<string> =>
     new Promise((resolve) => {
       const keys = JSON.stringify(lines);
       const args = [stockadeProgram, 'user', 'add', 'app', '--file', file];
-      const child = spawn('python3', ['-c', atTerminal, process.execPath, ...args, keys]);
-      let shown = '';
+      const child = spawn('python3', ['-c', terminalScript, process.execPath, ...args, keys]);
+      let screen = '';
       child.stdout.on('data', (chunk: Buffer) => {
-        shown += chunk.toString();
+        screen += chunk.toString();
       });
-      child.on('close', () => resolve(shown));
+      child.on('close', () => resolve(screen));
     });
   const before = text();
-  const different = await typing(`${good}\r`, 'something else entirely\r');
+  const different = await typeLines(`${goodPassword}\r`, 'something else entirely\r');
   assert.match(different, /the passwords do not match/);
   assert.match(different, /\|exit 2$/);
-  const given = await typing(`${good}\u0003`);
-  assert.match(given, /cancelled/);
+  const cancellation = await typeLines(`${goodPassword}\u0003`);
+  assert.match(cancellation, /cancelled/);
   assert.equal(text(), before);
-  const shown = await typing(`${good}x\u007f\r`, `${good}\r`);
-  assert.match(shown, /New password of app: [\s\S]*Once more: [\s\S]*\|exit 0$/);
-  assert.doesNotMatch(shown, /password long/);
-  assert.ok(compareSync(good, userOf('app').password));
+  const screen = await typeLines(`${goodPassword}x\u007f\r`, `${goodPassword}\r`);
+  assert.match(screen, /New password of app: [\s\S]*Once more: [\s\S]*\|exit 0$/);
+  assert.doesNotMatch(screen, /password long/);
+  assert.ok(compareSync(goodPassword, userOf('app').password));
 });

@@ -2,28 +2,33 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { addressText, type ConfigSources, configFrom, unknownVariables } from '#config/config.ts';
+import {
+  type ConfigSources,
+  formatAddress,
+  parseConfig,
+  unknownVariables,
+} from '#config/config.ts';
 import { settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import { version } from '#version.ts';
 
-const complete = `
+const minimalYaml = `
 node: { name: n1, data: data }
 http: { certificate: https.crt, key: https.key }
 peer: { certificate: peer.crt, key: peer.key, ca: ca.crt }
 auth: { file: /etc/auth.json }
 `;
 
-const sources = (over: Partial<ConfigSources> = {}): ConfigSources => ({
+const sources = (overrides: Partial<ConfigSources> = {}): ConfigSources => ({
   flags: new Map(),
   environment: {},
-  file: { path: '/srv/stockade/node.yaml', text: complete },
-  ...over,
+  file: { path: '/srv/stockade/node.yaml', text: minimalYaml },
+  ...overrides,
 });
 
-const refusal = (over: Partial<ConfigSources>): CodedError => {
+const configErrorFor = (overrides: Partial<ConfigSources>): CodedError => {
   try {
-    configFrom(sources(over));
+    parseConfig(sources(overrides));
   } catch (error) {
     if (error instanceof CodedError) return error;
     throw error;
@@ -32,43 +37,43 @@ const refusal = (over: Partial<ConfigSources>): CodedError => {
 };
 
 test('paths are relative to the configuration file, and omitted settings get defaults', () => {
-  const config = configFrom(sources());
+  const config = parseConfig(sources());
   assert.equal(config.node.data, '/srv/stockade/data');
   assert.equal(config.auth.file, '/etc/auth.json');
-  assert.equal(addressText(config.http.listen), '127.0.0.1:4001');
-  assert.equal(addressText(config.http.advertise), '127.0.0.1:4001');
+  assert.equal(formatAddress(config.http.listen), '127.0.0.1:4001');
+  assert.equal(formatAddress(config.http.advertise), '127.0.0.1:4001');
   assert.equal(config.http.clientCa, undefined);
 });
 
 test('the precedence is flags, environment, file, defaults', () => {
-  const file = { path: '/x/node.yaml', text: `${complete}\nraft: { heartbeatMs: 101 }` };
+  const file = { path: '/x/node.yaml', text: `${minimalYaml}\nraft: { heartbeatMs: 101 }` };
   const environment = { STOCKADE_RAFT_HEARTBEAT_MS: '102', HOME: '/root' };
   const flags = new Map([['raft.heartbeatMs', '103']]);
-  assert.equal(configFrom(sources({ file })).raft.heartbeatMs, 101);
-  assert.equal(configFrom(sources({ file, environment })).raft.heartbeatMs, 102);
-  assert.equal(configFrom(sources({ file, environment, flags })).raft.heartbeatMs, 103);
+  assert.equal(parseConfig(sources({ file })).raft.heartbeatMs, 101);
+  assert.equal(parseConfig(sources({ file, environment })).raft.heartbeatMs, 102);
+  assert.equal(parseConfig(sources({ file, environment, flags })).raft.heartbeatMs, 103);
 });
 
 test('two listeners cannot share a port, on the same host or through a wildcard', () => {
-  const refused = (settings: readonly [string, string][]): string =>
-    refusal({ flags: new Map(settings) }).message;
+  const errorMessage = (settings: readonly [string, string][]): string =>
+    configErrorFor({ flags: new Map(settings) }).message;
   assert.match(
-    refused([['peer.listen', '127.0.0.1:4001']]),
+    errorMessage([['peer.listen', '127.0.0.1:4001']]),
     /^http\.listen and peer\.listen are both/,
   );
-  assert.match(refused([['peer.listen', '0.0.0.0:4001']]), /^http\.listen and peer\.listen/);
-  assert.match(refused([['peer.listen', 'localhost:4001']]), /^http\.listen and peer\.listen/);
+  assert.match(errorMessage([['peer.listen', '0.0.0.0:4001']]), /^http\.listen and peer\.listen/);
+  assert.match(errorMessage([['peer.listen', 'localhost:4001']]), /^http\.listen and peer\.listen/);
   // The join listener defaults to the port after the peer port.
-  assert.match(refused([['peer.listen', '127.0.0.1:4000']]), /^http\.listen and join\.listen/);
-  const join = (at: string): string => refused([['join.listen', at]]);
+  assert.match(errorMessage([['peer.listen', '127.0.0.1:4000']]), /^http\.listen and join\.listen/);
+  const join = (address: string): string => errorMessage([['join.listen', address]]);
   assert.match(join('127.0.0.1:4001'), /^http\.listen and join\.listen/);
   assert.match(join('127.0.0.1:4002'), /^peer\.listen and join\.listen/);
-  const apart = [
+  const distinct = [
     ['peer.listen', '127.0.0.2:4001'],
     ['join.listen', '127.0.0.1:0'],
   ] as const;
-  configFrom(sources({ flags: new Map(apart) }));
-  configFrom(
+  parseConfig(sources({ flags: new Map(distinct) }));
+  parseConfig(
     sources({
       flags: new Map([
         ['peer.listen', '127.0.0.1:0'],
@@ -79,28 +84,32 @@ test('two listeners cannot share a port, on the same host or through a wildcard'
 });
 
 test('an unknown key from any source is refused with a suggestion', () => {
-  const file = { path: '/x/node.yaml', text: `${complete}\nraft: { heartbeetMs: 1 }` };
-  assert.match(refusal({ file }).details.hint ?? '', /raft\.heartbeatMs/);
+  const file = { path: '/x/node.yaml', text: `${minimalYaml}\nraft: { heartbeetMs: 1 }` };
+  assert.match(configErrorFor({ file }).details.hint ?? '', /raft\.heartbeatMs/);
   const environment = { STOCKADE_HTTP_LISTN: 'x' };
-  assert.match(refusal({ environment }).details.hint ?? '', /STOCKADE_HTTP_LISTEN/);
+  assert.match(configErrorFor({ environment }).details.hint ?? '', /STOCKADE_HTTP_LISTEN/);
   const flags = new Map([['htp.listen', 'x']]);
-  assert.match(refusal({ flags }).details.hint ?? '', /http\.listen/);
+  assert.match(configErrorFor({ flags }).details.hint ?? '', /http\.listen/);
 });
 
 test('a missing setting, invalid number or invalid address gives an error with a hint', () => {
-  const file = { path: '/x/node.yaml', text: complete.replace('name: n1, ', '') };
-  assert.match(refusal({ file }).message, /node\.name is not set/);
-  const short = refusal({ flags: new Map([['raft.heartbeatMs', '1']]) });
+  const file = { path: '/x/node.yaml', text: minimalYaml.replace('name: n1, ', '') };
+  assert.match(configErrorFor({ file }).message, /node\.name is not set/);
+  const short = configErrorFor({ flags: new Map([['raft.heartbeatMs', '1']]) });
   assert.match(short.details.hint ?? '', /10 to 10000/);
-  const address = refusal({ flags: new Map([['http.listen', 'https://x:1']]) });
+  const address = configErrorFor({ flags: new Map([['http.listen', 'https://x:1']]) });
   assert.match(address.details.hint ?? '', /host:port/);
-  const flag = refusal({ flags: new Map([['db.foreignKeys', 'yes']]) });
+  const flag = configErrorFor({ flags: new Map([['db.foreignKeys', 'yes']]) });
   assert.match(flag.details.hint ?? '', /true or false/);
 });
 
 test('invalid YAML, duplicate keys and lists are refused', () => {
   for (const text of ['{', 'node: {name: a}\nnode: {name: b}', 'node: { name: [a] }', 'x: *y']) {
-    assert.equal(refusal({ file: { path: '/x/node.yaml', text } }).code, 'config_invalid', text);
+    assert.equal(
+      configErrorFor({ file: { path: '/x/node.yaml', text } }).code,
+      'config_invalid',
+      text,
+    );
   }
 });
 
@@ -128,13 +137,13 @@ test('the version matches package.json', () => {
 
 test('origins must be in the form that browsers send', () => {
   const origins = (text: string): readonly string[] =>
-    configFrom(sources({ flags: new Map([['http.allowOrigins', text]]) })).http.allowOrigins;
+    parseConfig(sources({ flags: new Map([['http.allowOrigins', text]]) })).http.allowOrigins;
   assert.deepEqual(origins(''), []);
   assert.deepEqual(origins('https://a.example, http://b.example:8080'), [
     'https://a.example',
     'http://b.example:8080',
   ]);
-  for (const wrong of [
+  for (const invalid of [
     '*',
     'null',
     'https://A.example',
@@ -142,60 +151,62 @@ test('origins must be in the form that browsers send', () => {
     'a.example',
     'https://a,',
   ]) {
-    const { message } = refusal({ flags: new Map([['http.allowOrigins', wrong]]) });
-    assert.match(message, /http\.allowOrigins contains/, wrong);
+    const { message } = configErrorFor({ flags: new Map([['http.allowOrigins', invalid]]) });
+    assert.match(message, /http\.allowOrigins contains/, invalid);
   }
 });
 
 test('the queue settings and compat.statusCodes are parsed', () => {
-  assert.deepEqual(configFrom(sources()).queue, {
+  assert.deepEqual(parseConfig(sources()).queue, {
     depth: 1024,
     batch: 128,
     timeoutMs: 50,
     transaction: false,
   });
-  assert.equal(configFrom(sources()).compat.statusCodes, false);
+  assert.equal(parseConfig(sources()).compat.statusCodes, false);
   const flags = new Map([
     ['queue.transaction', 'true'],
     ['compat.statusCodes', 'true'],
   ]);
-  const { queue, compat } = configFrom(sources({ flags }));
+  const { queue, compat } = parseConfig(sources({ flags }));
   assert.deepEqual([queue.transaction, compat.statusCodes], [true, true]);
 });
 
 test('a duration is "off", or a number with a unit within its bounds', () => {
   const voterMs = (text: string): number | undefined =>
-    configFrom(sources({ flags: new Map([['cluster.reap.voter', text]]) })).cluster.reap.voterMs;
+    parseConfig(sources({ flags: new Map([['cluster.reap.voter', text]]) })).cluster.reap.voterMs;
   assert.deepEqual(
     [voterMs('off'), voterMs('90s'), voterMs('24h')],
     [undefined, 90_000, 86_400_000],
   );
-  for (const wrong of ['0', '0h', '4s', '30', '1y', '10000h', '']) {
-    const { message } = refusal({ flags: new Map([['cluster.reap.voter', wrong]]) });
-    assert.match(message, /cluster\.reap\.voter is/, wrong);
+  for (const invalid of ['0', '0h', '4s', '30', '1y', '10000h', '']) {
+    const { message } = configErrorFor({ flags: new Map([['cluster.reap.voter', invalid]]) });
+    assert.match(message, /cluster\.reap\.voter is/, invalid);
   }
 });
 
 test('CFG-01 insecure.anonymous is off by default, excludes administration and requires loopback', () => {
-  const of = (value: string, listen = '127.0.0.1:4001'): Partial<ConfigSources> => ({
+  const withAnonymous = (value: string, listen = '127.0.0.1:4001'): Partial<ConfigSources> => ({
     flags: new Map([
       ['insecure.anonymous', value],
       ['http.listen', listen],
     ]),
   });
-  assert.deepEqual(configFrom(sources()).insecure.anonymous, []);
-  assert.deepEqual(configFrom(sources(of('query, status'))).insecure.anonymous, [
+  assert.deepEqual(parseConfig(sources()).insecure.anonymous, []);
+  assert.deepEqual(parseConfig(sources(withAnonymous('query, status'))).insecure.anonymous, [
     'query',
     'status',
   ]);
-  assert.deepEqual(configFrom(sources(of('query', '[::1]:4001'))).insecure.anonymous, ['query']);
+  assert.deepEqual(parseConfig(sources(withAnonymous('query', '[::1]:4001'))).insecure.anonymous, [
+    'query',
+  ]);
   for (const listen of ['0.0.0.0:4001', '192.0.2.1:4001', '[::]:4001', 'localhost:4001']) {
-    assert.match(refusal(of('query', listen)).message, /not on loopback/, listen);
-    assert.deepEqual(configFrom(sources(of('', listen))).insecure.anonymous, []);
+    assert.match(configErrorFor(withAnonymous('query', listen)).message, /not on loopback/, listen);
+    assert.deepEqual(parseConfig(sources(withAnonymous('', listen))).insecure.anonymous, []);
   }
   for (const value of ['all', 'admin', 'query,admin', 'nothing', 'query,']) {
     assert.match(
-      refusal(of(value)).message,
+      configErrorFor(withAnonymous(value)).message,
       /insecure\.anonymous contains the invalid value/,
       value,
     );
@@ -203,22 +214,25 @@ test('CFG-01 insecure.anonymous is off by default, excludes administration and r
 });
 
 test('contradictory discovery settings are refused with a hint', () => {
-  const wrong = (entries: readonly [string, string][]): string =>
-    refusal({ flags: new Map(entries) }).message;
+  const errorMessage = (entries: readonly [string, string][]): string =>
+    configErrorFor({ flags: new Map(entries) }).message;
   const expect: [string, string] = ['cluster.bootstrapExpect', '3'];
-  assert.match(wrong([expect]), /requires a way to find the other nodes/);
-  assert.match(wrong([['cluster.join', 'n1']]), /cluster\.join contains the invalid value "n1"/);
-  const dns: [string, string] = ['cluster.discovery.mode', 'dns'];
-  assert.match(wrong([dns]), /cluster\.discovery\.name is not set/);
+  assert.match(errorMessage([expect]), /requires a way to find the other nodes/);
   assert.match(
-    wrong([['cluster.discovery.mode', 'etcd']]),
+    errorMessage([['cluster.join', 'n1']]),
+    /cluster\.join contains the invalid value "n1"/,
+  );
+  const dns: [string, string] = ['cluster.discovery.mode', 'dns'];
+  assert.match(errorMessage([dns]), /cluster\.discovery\.name is not set/);
+  assert.match(
+    errorMessage([['cluster.discovery.mode', 'etcd']]),
     /cluster\.discovery\.config is not set/,
   );
-  const named: [string, string] = ['cluster.discovery.name', 'peers.example'];
-  assert.match(wrong([dns, named, ['cluster.join', 'n1:4002']]), /are both set/);
-  const nowhere: [string, string][] = [['peer.listen', '0.0.0.0:4002'], dns, named, expect];
-  assert.match(wrong(nowhere), /cannot reach this node at 0\.0\.0\.0/);
-  const { cluster } = configFrom(sources({ flags: new Map([dns, named, expect]) }));
+  const dnsName: [string, string] = ['cluster.discovery.name', 'peers.example'];
+  assert.match(errorMessage([dns, dnsName, ['cluster.join', 'n1:4002']]), /are both set/);
+  const wildcard: [string, string][] = [['peer.listen', '0.0.0.0:4002'], dns, dnsName, expect];
+  assert.match(errorMessage(wildcard), /cannot reach this node at 0\.0\.0\.0/);
+  const { cluster } = parseConfig(sources({ flags: new Map([dns, dnsName, expect]) }));
   assert.deepEqual([cluster.bootstrapExpect, cluster.discovery?.name], [3, 'peers.example']);
 });
 
@@ -232,12 +246,15 @@ test('the variables of Kubernetes Services and other programs do not stop a node
     STOCKADE_DB_SERVICE_PORT: '4001',
     STOCKADE_VERSION: '1',
   };
-  configFrom({ flags: new Map(), environment, file: { path: '/x/node.yaml', text: complete } });
+  parseConfig({ flags: new Map(), environment, file: { path: '/x/node.yaml', text: minimalYaml } });
   assert.deepEqual(unknownVariables(environment), ['STOCKADE_VERSION']);
-  assert.match(refusal({ environment: { STOCKADE_HTTP_PORT: '4001' } }).message, /any setting/);
+  assert.match(
+    configErrorFor({ environment: { STOCKADE_HTTP_PORT: '4001' } }).message,
+    /any setting/,
+  );
 });
 
 test('mandatory client certificates need a client CA', () => {
   const flags = new Map(Object.entries({ 'http.verifyClient': 'true', 'http.clientCa': '' }));
-  assert.match(refusal({ flags }).message, /http\.clientCa is not/);
+  assert.match(configErrorFor({ flags }).message, /http\.clientCa is not/);
 });

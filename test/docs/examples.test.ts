@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { loadAll } from 'js-yaml';
-import { configFrom } from '#config/config.ts';
+import { parseConfig } from '#config/config.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 
 const example = (name: string): string =>
@@ -39,16 +39,16 @@ test('config/node.yaml sets everything that has no default', () => {
 test('config/node.yaml is valid, also with its defaults uncommented', () => {
   const text = example('node.yaml');
   const uncommented = text.replaceAll(/^( *)# ( *[a-z]\w*:)/gm, '$1$2');
-  const [asItIs, withDefaults] = [text, uncommented].map((one) =>
-    configFrom({
+  const [original, withDefaults] = [text, uncommented].map((yaml) =>
+    parseConfig({
       flags: new Map(),
       environment: {},
-      file: { path: '/etc/stockade/node.yaml', text: one },
+      file: { path: '/etc/stockade/node.yaml', text: yaml },
     }),
   );
   assert.notEqual(uncommented, text);
-  assert.equal(asItIs?.cluster.join.length, 3);
-  assert.deepEqual(withDefaults, asItIs, 'what the comments show are the defaults');
+  assert.equal(original?.cluster.join.length, 3);
+  assert.deepEqual(withDefaults, original, 'the commented values are the defaults');
 });
 
 test('config/node.yaml turns nothing insecure on, not even as a comment', () => {
@@ -98,10 +98,10 @@ test('config/stockade.service keeps the restrictions that the threat model count
 });
 
 /** The documents in a YAML file. */
-const documentsIn = (name: string): readonly unknown[] => loadAll(example(name));
+const readDocuments = (name: string): readonly unknown[] => loadAll(example(name));
 
 test('pods in config/kubernetes are not root, hold no capability, no token and no secret', () => {
-  const [set] = documentsIn('kubernetes/nodes/nodes.yaml') as readonly StatefulSet[];
+  const [set] = readDocuments('kubernetes/nodes/nodes.yaml') as readonly StatefulSet[];
   const { spec } = set?.spec.template ?? {};
   assert.ok(spec !== undefined);
   assert.equal(spec.automountServiceAccountToken, false);
@@ -127,7 +127,7 @@ test('the ports of the manifests and of the container are those of a node', () =
 });
 
 test('the peer and the join port are open to the pods of the cluster only', () => {
-  const policies = documentsIn('kubernetes/base/protection.yaml') as readonly NetworkPolicy[];
+  const policies = readDocuments('kubernetes/base/protection.yaml') as readonly NetworkPolicy[];
   const policy = policies.find(({ kind }) => kind === 'NetworkPolicy');
   for (const { from, ports } of policy?.spec.ingress ?? []) {
     const names = ports.map(({ port }) => port);

@@ -9,10 +9,10 @@ import { parseYaml } from '#io/yaml-text.ts';
 import { families } from '#telemetry/families.ts';
 
 const config = join(import.meta.dirname, '..', '..', 'config');
-const textOf = (path: string): string => readFileSync(join(config, path), 'utf8');
+const readConfig = (path: string): string => readFileSync(join(config, path), 'utf8');
 
 /** Metric names. A histogram is queried by the names of its series. */
-const namesIn = (expression: string): readonly string[] =>
+const metricNames = (expression: string): readonly string[] =>
   (expression.match(/\bstockade_[a-z_]+\b/g) ?? []).map((name) => {
     const family = name.replace(/_(?:bucket|sum|count)$/, '');
     return families[family]?.type === 'histogram' ? family : name;
@@ -29,7 +29,7 @@ interface Rules {
   }[];
 }
 
-interface Board {
+interface Dashboard {
   readonly panels: readonly {
     readonly type: string;
     readonly title: string;
@@ -37,15 +37,16 @@ interface Board {
   }[];
 }
 
-const rules = (parseYaml(textOf('prometheus/alerts.yaml')) as Rules).groups.flatMap(
+const rules = (parseYaml(readConfig('prometheus/alerts.yaml')) as Rules).groups.flatMap(
   (group) => group.rules,
 );
-const { panels } = JSON.parse(textOf('grafana/stockade.json')) as Board;
+const { panels } = JSON.parse(readConfig('grafana/stockade.json')) as Dashboard;
 const expressions = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
 
 test('every metric in an alert or panel is exported', () => {
   for (const expression of [...rules.map(({ expr }) => expr), ...expressions]) {
-    for (const name of namesIn(expression)) assert.ok(name in families, `${name} in ${expression}`);
+    for (const name of metricNames(expression))
+      assert.ok(name in families, `${name} in ${expression}`);
     for (const [, codes = ''] of expression.matchAll(/code=~"([^"]+)"/g)) {
       for (const code of codes.split('|')) assert.ok(code in errorDescriptions, code);
     }
@@ -65,10 +66,10 @@ test('the dashboard rows are in troubleshooting order', () => {
     panels.filter(({ type }) => type === 'row').map(({ title }) => title),
     ['Health', 'Security', 'Performance', 'Cluster and resources'],
   );
-  const shown = new Set(expressions.flatMap(namesIn));
+  const dashboardMetrics = new Set(expressions.flatMap(metricNames));
   // Every metric intended for operators appears on the dashboard.
-  const left = Object.keys(families).filter((name) => !shown.has(name));
-  assert.deepEqual(left.sort(), [
+  const omittedMetrics = Object.keys(families).filter((name) => !dashboardMetrics.has(name));
+  assert.deepEqual(omittedMetrics.sort(), [
     'stockade_audit_failing',
     'stockade_audit_lines_total',
     'stockade_audit_lost_total',
@@ -99,12 +100,12 @@ const promtool = '/usr/bin/promtool';
 
 test('the alert rules pass their promtool tests', (t) => {
   if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not installed');
-  const ran = spawnSync(
+  const result = spawnSync(
     promtool,
     ['test', 'rules', join(config, 'prometheus', 'alerts.test.yaml')],
     {
       encoding: 'utf8',
     },
   );
-  assert.equal(ran.status, 0, ran.stdout + ran.stderr);
+  assert.equal(result.status, 0, result.stdout + result.stderr);
 });

@@ -8,9 +8,9 @@ import { test } from 'node:test';
 const root = join(import.meta.dirname, '..', '..');
 
 test('docs/THREATS.md is up to date: node tools/threats.mjs', () => {
-  const made = execFileSync(process.execPath, [join(root, 'tools', 'threats.mjs'), '--print'], {
+  const page = execFileSync(process.execPath, [join(root, 'tools', 'threats.mjs'), '--print'], {
     encoding: 'utf8',
   });
-  assert.equal(readFileSync(join(root, 'docs', 'THREATS.md'), 'utf8'), made);
-  assert.doesNotMatch(made, /\*\*no test\*\*/);
+  assert.equal(readFileSync(join(root, 'docs', 'THREATS.md'), 'utf8'), page);
+  assert.doesNotMatch(page, /\*\*no test/);
 });

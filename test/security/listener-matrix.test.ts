@@ -8,7 +8,7 @@ import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { issueHttps } from '#certs-tool/pki/authority.ts';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { joinFrame } from '#cluster/join/join-messages.ts';
-import { configFrom } from '#config/config.ts';
+import { parseConfig } from '#config/config.ts';
 import { settings } from '#config/settings.ts';
 import { timeoutMs } from '#test/e2e/support/cluster.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
@@ -264,7 +264,7 @@ test('TLS-02 no setting enables plaintext, and unknown settings are refused', ()
   assert.deepEqual(matchingKeys, ['http.verifyClient']);
   for (const flag of ['peer.tls', 'peer.insecure', 'http.tls', 'insecure.peer']) {
     assert.throws(
-      () => configFrom({ flags: new Map([[flag, 'false']]), environment: {}, file: undefined }),
+      () => parseConfig({ flags: new Map([[flag, 'false']]), environment: {}, file: undefined }),
       { code: 'config_invalid' },
       flag,
     );

@@ -8,7 +8,7 @@ import type { TestContext } from 'node:test';
 import { bcryptCostMin } from '#auth/credentials.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
-import { configFrom } from '#config/config.ts';
+import { parseConfig } from '#config/config.ts';
 import { readIdentity, readMemberList } from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -36,7 +36,7 @@ const monotonicMs = (): number => frozenMs ?? systemEffects.clock.monotonicMs() 
 
 const openNode = async (path: string) => {
   const file = { path, text: readFileSync(path, 'utf8') };
-  const config = configFrom({ flags: new Map(), environment: {}, file });
+  const config = parseConfig({ flags: new Map(), environment: {}, file });
   const { name, data: directory } = config.node;
   const effects = { ...systemEffects, clock: { ...systemEffects.clock, monotonicMs } };
   const log = createLogger('fatal', 'json', { node: name, part: 'test' });

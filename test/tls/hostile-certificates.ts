@@ -12,10 +12,10 @@ import {
   leafName,
   parseCertificate,
   signatureAlgorithm,
-  signed,
+  signDer,
 } from '#certs-tool/x509/certificate.ts';
 import {
-  copyOf,
+  copyNode,
   type DerValue,
   encodeDer,
   encodePem,
@@ -33,12 +33,12 @@ import {
   authorityConstraints,
   authorityKeyUsage,
   extendedKeyUsage,
-  extensionsUnder,
   leafConstraints,
   leafKeyUsage,
   subjectAltName,
+  taggedExtensions,
 } from '#certs-tool/x509/extensions.ts';
-import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/x509/host.ts';
 import { oidClientAuth, oidServerAuth, oidSubjectAltName } from '#certs-tool/x509/oid.ts';
 import { clusterIdFrom } from '#identity/names.ts';
 
@@ -84,7 +84,7 @@ export const urisOf = (...uris: readonly string[]): DerValue =>
 
 /** Names of a certificate: this URI and the loopback address. */
 export const namesOf = (uri: string | undefined): DerValue =>
-  subjectAltName(uri, hostsFrom(['127.0.0.1', 'localhost']));
+  subjectAltName(uri, parseHosts(['127.0.0.1', 'localhost']));
 
 export const issueHostile = (changes: Changes = {}): Leaf => {
   const { authority = peerCa, purposes = [oidServerAuth, oidClientAuth] } = changes;
@@ -100,14 +100,14 @@ export const issueHostile = (changes: Changes = {}): Leaf => {
     tagged(0, smallInteger(2)),
     unsignedInteger(changes.serial ?? Uint8Array.of(0x41, ...randomBytes(15))),
     signatureAlgorithm(),
-    copyOf(parseCertificate(authority.certificate).subject.node),
+    copyNode(parseCertificate(authority.certificate).subject.node),
     sequence(time(changes.notBefore ?? daysFromNow(-1)), time(changes.notAfter ?? daysFromNow(1))),
     leafName(changes.subject ?? 'n2'),
-    copyOf(parseDer(publicKey.export({ type: 'spki', format: 'der' }))),
-    extensionsUnder(3, extensions),
+    copyNode(parseDer(publicKey.export({ type: 'spki', format: 'der' }))),
+    taggedExtensions(3, extensions),
   );
   return {
-    certificate: encodePem('CERTIFICATE', signed(toBeSigned, createPrivateKey(authority.key))),
+    certificate: encodePem('CERTIFICATE', signDer(toBeSigned, createPrivateKey(authority.key))),
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
   };
 };

@@ -37,11 +37,11 @@ test('a range is reported with its line only if no process ran it', () => {
   const text = new CoveredText(source);
   text.add(processThatMissed(many, after));
   text.add(processThatMissed(many));
-  assert.deepEqual(text.neverRun(), [
-    { line: 2, code: "{ return 'many'; // more than one }", within: 'if (n > 1) {' },
+  assert.deepEqual(text.uncoveredRanges(), [
+    { line: 2, code: "{ return 'many'; // more than one }", firstLine: 'if (n > 1) {' },
   ]);
   text.add(processThatMissed());
-  assert.deepEqual(text.neverRun(), []);
+  assert.deepEqual(text.uncoveredRanges(), []);
 });
 
 test('a covered range inside an uncovered one counts as covered, and unreachable code is ignored', () => {
@@ -49,12 +49,12 @@ test('a covered range inside an uncovered one counts as covered, and unreachable
   const { url, functions } = processThatMissed(after, ' : unreachable(n)');
   text.add({ url, functions: [...functions, { ranges: [rangeOf("'one'", 3)] }] });
   assert.deepEqual(
-    text.neverRun().map(({ code }) => code),
+    text.uncoveredRanges().map(({ code }) => code),
     ['return n === 1 ?'],
   );
 });
 
 test('comments, brackets and whitespace are ignored', () => {
   const text = new CoveredText('{ }\n// nothing\n/* still\nnothing */;');
-  assert.deepEqual(text.neverRun(), []);
+  assert.deepEqual(text.uncoveredRanges(), []);
 });

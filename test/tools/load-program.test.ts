@@ -15,7 +15,7 @@ const program = (t: TestContext) => {
   writeFileSync(join(directory, 'package.json'), '{"type":"commonjs"}');
   writeFileSync(join(directory, 'main.js'), readFileSync(loader, 'utf8').replace("'ROOT'", "'.'"));
   const emit = (word: string): void => {
-    const body = `const keep = globalThis[Symbol.for('stockade.keepCode')];
+    const body = `const keep = globalThis[Symbol.for('stockade.writeCodeCache')];
       process.stdout.write((() => '${word}')() + (keep ? ' again' : ' kept')); keep?.();`;
     writeFileSync(join(directory, 'main.bundle.js'), `(function () { ${body} })`);
   };

@@ -41,7 +41,7 @@ await new Promise((resolve, reject) => {
     output += chunk;
     if (output.includes('Ctrl-C stops everything')) resolve();
   });
-  up.once('exit', () => reject(new Error(`stockade up ended: ${output}`)));
+  up.once('exit', () => reject(new Error(`stockade up exited: ${output}`)));
 });
 const cluster = JSON.parse(readFileSync(join(directory, 'cluster/cluster.json'), 'utf8'));
 const token = readFileSync(join(directory, 'cluster/application.token'), 'utf8').trim();
@@ -49,10 +49,11 @@ const password = readFileSync(cluster.admin.passwordFile, 'utf8').trim();
 const env = { ...process.env, SSL_CERT_FILE: cluster.ca, NODE_EXTRA_CA_CERTS: cluster.ca };
 const outcomes = {};
 
-const has = (command) => spawnSync(command, ['version'], { stdio: 'ignore' }).error === undefined;
+const isInstalled = (command) =>
+  spawnSync(command, ['version'], { stdio: 'ignore' }).error === undefined;
 
 /** A node's role and term. */
-const raftOf = async (url) => {
+const fetchRaftStatus = async (url) => {
   const options = { ca: readFileSync(cluster.ca), auth: `admin:${password}`, agent: false };
   const [response] = await once(get(`${url}/status`, options), 'response');
   return (await json(response)).store.raft;
@@ -61,7 +62,7 @@ const raftOf = async (url) => {
 /** A current follower, with credentials in its URL. */
 const findFollower = async () => {
   for (const { url } of cluster.nodes) {
-    const { state, term } = await raftOf(url);
+    const { state, term } = await fetchRaftStatus(url);
     if (state !== 'Follower') continue;
     return { url: Object.assign(new URL(url), { username: 'admin', password }), term };
   }
@@ -69,19 +70,20 @@ const findFollower = async () => {
 };
 
 /** Installs a client and runs the command that `check` builds from a follower's URL. */
-const attempt = async (name, installs, check) => {
-  for (const [command, ...words] of installs) {
+const checkClient = async (name, installs, check) => {
+  for (const [command, ...args] of installs) {
     // Installers need the system CAs, not the cluster's.
-    const { status, stderr } = spawnSync(command, words, { cwd: directory, encoding: 'utf8' });
+    const { status, stderr } = spawnSync(command, args, { cwd: directory, encoding: 'utf8' });
     if (status === 0) continue;
-    outcomes[name] = `failed: ${command} ${words.join(' ')}\n${stderr}`;
+    outcomes[name] = `failed: ${command} ${args.join(' ')}\n${stderr}`;
     return;
   }
   const { url, term } = await findFollower();
-  const [command, ...words] = check(url);
-  const { status } = spawnSync(command, words, { cwd: directory, env, stdio: 'inherit' });
+  const [command, ...args] = check(url);
+  const { status } = spawnSync(command, args, { cwd: directory, env, stdio: 'inherit' });
   // Becoming leader would have changed the term.
-  if ((await raftOf(url.origin)).term !== term) outcomes[name] = 'failed: an election came between';
+  if ((await fetchRaftStatus(url.origin)).term !== term)
+    outcomes[name] = 'failed: an election interrupted it';
   else outcomes[name] = status === 0 ? `ok (${versions[name]})` : 'failed: see above';
 };
 
@@ -96,7 +98,7 @@ const checkPython = async () => {
     'admin',
     password,
   ];
-  await attempt(
+  await checkClient(
     'pyrqlite',
     [
       ['python3', '-m', 'venv', 'venv'],
@@ -104,12 +106,12 @@ const checkPython = async () => {
     ],
     script('check_pyrqlite.py'),
   );
-  await attempt(
+  await checkClient(
     'sqlalchemy-rqlite',
     [[...pip, `sqlalchemy-rqlite==${versions['sqlalchemy-rqlite']}`, 'sqlalchemy==2.1.9']],
     script('check_sqlalchemy.py'),
   );
-  await attempt('libsql', [[...pip, `libsql==${versions.libsql}`]], (url) => [
+  await checkClient('libsql', [[...pip, `libsql==${versions.libsql}`]], (url) => [
     python,
     join(here, 'check_libsql.py'),
     url.origin,
@@ -120,7 +122,7 @@ const checkPython = async () => {
 const checkGoClient = (name, importPath, argumentsFor) => {
   cpSync(join(here, name), join(directory, name), { recursive: true });
   const go = ['go', '-C', name];
-  return attempt(
+  return checkClient(
     name,
     [
       [...go, 'mod', 'init', 'check'],
@@ -151,7 +153,7 @@ const checkJavaScript = () => {
     '--no-audit',
     '--no-fund',
   ];
-  return attempt(
+  return checkClient(
     'rqlite-client',
     [[...install, `rqlite-client@${versions['rqlite-client']}`]],
     // The client appends the slash itself.
@@ -159,18 +161,18 @@ const checkJavaScript = () => {
   );
 };
 
-const ended = once(up, 'exit');
+const upExit = once(up, 'exit');
 try {
   const checks = { python3: checkPython, go: checkGo, npm: checkJavaScript };
   for (const [program, check] of Object.entries(checks)) {
-    if (has(program)) await check();
+    if (isInstalled(program)) await check();
     else outcomes[program] = `skipped: no ${program} here`;
   }
 } finally {
   up.kill('SIGINT');
-  await ended;
+  await upExit;
   rmSync(directory, { recursive: true, force: true });
 }
 for (const [name, outcome] of Object.entries(outcomes))
   process.stdout.write(`${name}: ${outcome}\n`);
-process.exitCode = Object.values(outcomes).some((one) => one.startsWith('failed')) ? 1 : 0;
+process.exitCode = Object.values(outcomes).some((outcome) => outcome.startsWith('failed')) ? 1 : 0;

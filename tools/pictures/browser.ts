@@ -25,7 +25,7 @@ interface Message {
   readonly sessionId?: string;
 }
 
-interface Waiting {
+interface PendingCall {
   readonly resolve: (result: Parameters) => void;
   readonly reject: (error: Error) => void;
 }
@@ -37,7 +37,7 @@ export interface Login {
 }
 
 /** The address that a starting browser writes to its standard error. */
-const addressOf = (child: ChildProcess): Promise<string> =>
+const waitForDevToolsUrl = (child: ChildProcess): Promise<string> =>
   new Promise((resolve, reject) => {
     let text = '';
     child.stderr?.on('data', (chunk: Buffer) => {
@@ -46,7 +46,7 @@ const addressOf = (child: ChildProcess): Promise<string> =>
       if (address !== undefined) resolve(address);
     });
     child.once('error', reject);
-    child.once('exit', () => reject(new Error(`chromium ended: ${text.slice(-500)}`)));
+    child.once('exit', () => reject(new Error(`chromium exited: ${text.slice(-500)}`)));
   });
 
 const connect = (address: string): Promise<WebSocket> =>
@@ -61,10 +61,10 @@ export class Browser {
   readonly #child: ChildProcess;
   readonly #directory: string;
   readonly #socket: WebSocket;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #pendingCalls = new Map<number, PendingCall>();
   readonly #login: Login;
   #session = '';
-  #evaluation = 0;
+  #lastCallId = 0;
   /** Script errors and Content Security Policy violations. */
   readonly consoleErrors: string[] = [];
   /** The URLs that the page requested. */
@@ -99,10 +99,15 @@ export class Browser {
       stdio: ['ignore', 'ignore', 'pipe'],
       timeout: browserMsMax,
     });
-    const browser = new Browser(child, directory, await connect(await addressOf(child)), login);
+    const browser = new Browser(
+      child,
+      directory,
+      await connect(await waitForDevToolsUrl(child)),
+      login,
+    );
     const { targetId } = await browser.#call('Target.createTarget', { url: 'about:blank' });
-    const attached = { targetId, flatten: true };
-    const { sessionId } = await browser.#call('Target.attachToTarget', attached);
+    const attachOptions = { targetId, flatten: true };
+    const { sessionId } = await browser.#call('Target.attachToTarget', attachOptions);
     browser.#session = String(sessionId);
     for (const domain of ['Page', 'Runtime', 'Log', 'Network']) {
       await browser.#call(`${domain}.enable`, {});
@@ -134,15 +139,15 @@ export class Browser {
 
   /** Waits until an expression is true in the page. */
   async until(expression: string): Promise<void> {
-    const end = performance.now() + timeoutMs;
+    const deadline = performance.now() + timeoutMs;
     for (;;) {
       // Evaluation fails during navigation.
       const value = await this.value(`Boolean(${expression})`).catch(() => false);
       if (value === true) return;
-      if (performance.now() > end) {
+      if (performance.now() > deadline) {
         const text = await this.value('document.body.innerText').catch(() => '');
         throw new Error(
-          `in vain: ${expression}; ${this.consoleErrors.join('; ')}; ${String(text)}`,
+          `timed out waiting for ${expression}; ${this.consoleErrors.join('; ')}; ${String(text)}`,
         );
       }
       await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
@@ -178,27 +183,27 @@ export class Browser {
   }
 
   async close(): Promise<void> {
-    const ended = new Promise((resolve) => this.#child.once('exit', resolve));
+    const exit = new Promise((resolve) => this.#child.once('exit', resolve));
     this.#socket.close();
     this.#child.kill();
-    await ended;
+    await exit;
     rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
   }
 
   #call(method: string, params: Parameters): Promise<Parameters> {
-    this.#evaluation += 1;
-    const id = this.#evaluation;
+    this.#lastCallId += 1;
+    const id = this.#lastCallId;
     const session = this.#session === '' ? {} : { sessionId: this.#session };
     this.#socket.send(JSON.stringify({ id, method, params, ...session }));
-    return new Promise((resolve, reject) => this.#waiting.set(id, { resolve, reject }));
+    return new Promise((resolve, reject) => this.#pendingCalls.set(id, { resolve, reject }));
   }
 
   #receive({ id, method, params = {}, result, error }: Message): void {
     if (id !== undefined) {
-      const waiting = this.#waiting.get(id);
-      this.#waiting.delete(id);
-      if (error === undefined) waiting?.resolve(result ?? {});
-      else waiting?.reject(new Error(error.message));
+      const call = this.#pendingCalls.get(id);
+      this.#pendingCalls.delete(id);
+      if (error === undefined) call?.resolve(result ?? {});
+      else call?.reject(new Error(error.message));
       return;
     }
     if (method === 'Fetch.requestPaused') this.#reply('Fetch.continueRequest', params, {});
@@ -217,8 +222,8 @@ export class Browser {
     }
   }
 
-  #reply(method: string, { requestId }: Parameters, more: Parameters): void {
+  #reply(method: string, { requestId }: Parameters, extra: Parameters): void {
     // Navigation cancels pending requests.
-    this.#call(method, { requestId, ...more }).catch(() => {});
+    this.#call(method, { requestId, ...extra }).catch(() => {});
   }
 }

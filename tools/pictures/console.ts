@@ -9,7 +9,7 @@ INSERT INTO book (title, author, year) VALUES
 SELECT * FROM book ORDER BY year;`;
 
 /** A picture: its name, and a PNG. */
-export interface Shot {
+export interface Screenshot {
   readonly name: string;
   readonly png: Buffer;
 }
@@ -17,7 +17,7 @@ export interface Shot {
 /**
  * Captures the console at `https://host:port`. The narrow and dark variants are for review only.
  */
-export const consoleShots = async (url: string, login: Login): Promise<readonly Shot[]> => {
+export const captureConsole = async (url: string, login: Login): Promise<readonly Screenshot[]> => {
   const browser = await Browser.open(login);
   try {
     await browser.show(1000, 830, false);

@@ -68,7 +68,7 @@ const escapeHtml = (text: string): string => text.replaceAll('&', '&amp;').repla
 const labelOf = (format: string, metric: Series['metric']): string =>
   format.replaceAll(/\{\{(\w+)\}\}/g, (_, name: string) => metric[name] ?? '');
 
-const scaled = (value: number, steps: readonly (readonly [number, string])[]): string => {
+const formatScaled = (value: number, steps: readonly (readonly [number, string])[]): string => {
   const [factor, suffix] = steps.find(([from]) => Math.abs(value) >= from) ?? [1, ''];
   const rounded = value / factor;
   return `${Number(rounded.toFixed(Math.abs(rounded) < 10 ? 2 : 1))}${suffix}`;
@@ -84,19 +84,19 @@ const secondsSteps = [
 ];
 
 /** Formats a number in its panel's unit. */
-export const numberText = (value: number, unit: string): string => {
+export const formatNumber = (value: number, unit: string): string => {
   if (!Number.isFinite(value)) return '-';
-  if (unit === 'bytes') return scaled(value, bytesSteps);
-  if (unit === 's') return value === 0 ? '0' : scaled(value, secondsSteps);
+  if (unit === 'bytes') return formatScaled(value, bytesSteps);
+  if (unit === 's') return value === 0 ? '0' : formatScaled(value, secondsSteps);
   if (unit === 'percentunit') return `${Number((value * 100).toFixed(1))} %`;
   if (unit === 'dateTimeAsIso') return new Date(value).toISOString().slice(0, 19);
-  return scaled(value, [[1_000_000, ' M'] as const, [10_000, ' K'] as const].map(thousands));
+  return formatScaled(value, [[1_000_000, ' M'] as const, [10_000, ' K'] as const].map(thousands));
 };
 
 const thousands = ([from, suffix]: readonly [number, string]): readonly [number, string] =>
   from === 10_000 ? [1000, suffix] : [from, suffix];
 
-const linesOf = async (panel: Panel, source: Source): Promise<readonly Line[]> => {
+const fetchLines = async (panel: Panel, source: Source): Promise<readonly Line[]> => {
   const found = await Promise.all(
     (panel.targets ?? []).map(async ({ expr, legendFormat }) => {
       const query = encodeURIComponent(shorten(expr));
@@ -113,11 +113,11 @@ const linesOf = async (panel: Panel, source: Source): Promise<readonly Line[]> =
   return found.flat().filter(({ points }) => points.length > 0);
 };
 
-const drawing = (lines: readonly Line[], panel: Panel, { from, to }: Source): string => {
+const renderGraph = (lines: readonly Line[], panel: Panel, { from, to }: Source): string => {
   const unit = panel.fieldConfig?.defaults.unit ?? 'short';
   const width = panel.gridPos.w * cellWidth - 20;
-  const shown = lines.slice(0, legendMax);
-  const height = panel.gridPos.h * cellHeight - 52 - 13 * Math.ceil(shown.length / 3);
+  const legendLines = lines.slice(0, legendMax);
+  const height = panel.gridPos.h * cellHeight - 52 - 13 * Math.ceil(legendLines.length / 3);
   const top = Math.max(...lines.flatMap(({ points }) => points.map(([, value]) => value)), 0) || 1;
   const paths = lines.map(({ points }, at) => {
     const path = points
@@ -125,45 +125,45 @@ const drawing = (lines: readonly Line[], panel: Panel, { from, to }: Source): st
         const x = 48 + ((time - from) / (to - from)) * (width - 50);
         const before = points[index - 1];
         // Leave a gap where a node was down.
-        const begins = before === undefined || time - before[0] > 3 * stepSeconds;
-        return `${begins ? 'M' : 'L'}${x.toFixed(1)} ${(height - 4 - (value / top) * (height - 12)).toFixed(1)}`;
+        const startsSegment = before === undefined || time - before[0] > 3 * stepSeconds;
+        return `${startsSegment ? 'M' : 'L'}${x.toFixed(1)} ${(height - 4 - (value / top) * (height - 12)).toFixed(1)}`;
       })
       .join('');
     return `<path d="${path}" stroke="${colors[at % colors.length]}" fill="none" stroke-width="1.3"/>`;
   });
-  const legend = shown.map(
+  const legend = legendLines.map(
     ({ label }, at) =>
       `<span style="color:${colors[at % colors.length]}">${escapeHtml(label === '' ? panel.title : label)}</span>`,
   );
   const more = lines.length > legendMax ? `<span>and ${lines.length - legendMax} more</span>` : '';
   return (
     `<svg width="${width}" height="${height}"><line x1="48" x2="${width}" y1="${height - 4}" y2="${height - 4}" stroke="#444"/>` +
-    `<text x="2" y="14">${numberText(top, unit)}</text><text x="2" y="${height - 4}">0</text>${paths.join('')}</svg>` +
+    `<text x="2" y="14">${formatNumber(top, unit)}</text><text x="2" y="${height - 4}">0</text>${paths.join('')}</svg>` +
     `<div class="legend">${legend.join(' ')} ${more}</div>`
   );
 };
 
-const table = async (panel: Panel, source: Source): Promise<string> => {
+const renderTable = async (panel: Panel, source: Source): Promise<string> => {
   const [target] = panel.targets ?? [];
   const query = encodeURIComponent(target?.expr ?? '');
   const series = await fetchSeries(source.port, `/api/v1/query?query=${query}&time=${source.to}`);
   const unit = panel.fieldConfig?.defaults.unit ?? 'short';
   const rows = series.map(({ metric, value }) => {
     const { instance = '', version } = metric;
-    const text = version ?? numberText(Number(value?.[1]), unit);
+    const text = version ?? formatNumber(Number(value?.[1]), unit);
     return `<tr><td>${escapeHtml(instance)}</td><td>${escapeHtml(text)}</td></tr>`;
   });
   return `<table>${rows.join('')}</table>`;
 };
 
-const bodyOf = async (panel: Panel, source: Source): Promise<string> => {
-  if (panel.type === 'table') return table(panel, source);
-  const lines = await linesOf(panel, source);
+const renderPanel = async (panel: Panel, source: Source): Promise<string> => {
+  if (panel.type === 'table') return renderTable(panel, source);
+  const lines = await fetchLines(panel, source);
   if (panel.type === 'stat') {
     const last = lines[0]?.points.at(-1)?.[1] ?? Number.NaN;
-    return `<div class="stat">${numberText(last, panel.fieldConfig?.defaults.unit ?? 'short')}</div>`;
+    return `<div class="stat">${formatNumber(last, panel.fieldConfig?.defaults.unit ?? 'short')}</div>`;
   }
-  return lines.length === 0 ? '<div class="none">nothing</div>' : drawing(lines, panel, source);
+  return lines.length === 0 ? '<div class="none">nothing</div>' : renderGraph(lines, panel, source);
 };
 
 const style = `body{margin:0;background:#111217;color:#ccccdc;font:12px sans-serif;position:relative}
@@ -174,7 +174,7 @@ const style = `body{margin:0;background:#111217;color:#ccccdc;font:12px sans-ser
 .label{position:absolute;left:4px;color:#999}`;
 
 /** The page and its dimensions. */
-export const boardPage = async (
+export const renderDashboard = async (
   panels: readonly Panel[],
   source: Source,
   label: string,
@@ -182,14 +182,14 @@ export const boardPage = async (
   const parts: string[] = [];
   for (const panel of panels) {
     const { x, y, w, h } = panel.gridPos;
-    const place = `left:${x * cellWidth}px;top:${y * cellHeight}px`;
+    const position = `left:${x * cellWidth}px;top:${y * cellHeight}px`;
     const size = `width:${w * cellWidth - 6}px;height:${h * cellHeight - 6}px`;
     const title = escapeHtml(panel.title);
-    if (panel.type === 'row') parts.push(`<div class="row" style="${place}">${title}</div>`);
+    if (panel.type === 'row') parts.push(`<div class="row" style="${position}">${title}</div>`);
     else {
-      const body = await bodyOf(panel, source);
+      const body = await renderPanel(panel, source);
       parts.push(
-        `<div class="panel" style="${place};${size}"><div class="title">${title}</div>${body}</div>`,
+        `<div class="panel" style="${position};${size}"><div class="title">${title}</div>${body}</div>`,
       );
     }
   }

@@ -11,9 +11,9 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Load } from '../soak/load.ts';
 import { Nodes, pause } from '../soak/nodes.ts';
-import { consoleShots } from './console.ts';
-import { boardPage, type Panel } from './dashboard.ts';
-import { Screen, screenPage } from './screen.ts';
+import { captureConsole } from './console.ts';
+import { type Panel, renderDashboard } from './dashboard.ts';
+import { renderScreen, Screen } from './screen.ts';
 
 const prometheusFile = '/usr/bin/prometheus';
 const chromiumFile = '/usr/bin/chromium';
@@ -63,10 +63,10 @@ const takePicture = (name: string, { html, width, height }: Page): void => {
 };
 
 /** Runs a command in a pseudo-terminal, types the lines, and captures the screen. */
-const shown = async (
+const captureTerminal = async (
   args: readonly string[],
-  typed: readonly string[],
-  restMs: number,
+  inputLines: readonly string[],
+  delayMs: number,
 ): Promise<string> => {
   const options = '--disable-warning=ExperimentalWarning';
   const command = ['stty cols 112 rows 40;', process.execPath, options, program, ...args].join(' ');
@@ -76,26 +76,26 @@ const shown = async (
   });
   const screen = new Screen();
   child.stdout.on('data', (chunk: Buffer) => screen.write(chunk.toString()));
-  await pause(restMs);
-  for (const line of typed) {
+  await pause(delayMs);
+  for (const line of inputLines) {
     child.stdin.write(`${line}\r`);
-    await pause(restMs / 2);
+    await pause(delayMs / 2);
   }
   const { text } = screen;
   child.kill();
   return text;
 };
 
-const scraper = (nodes: Nodes): ChildProcess => {
+const startPrometheus = (nodes: Nodes): ChildProcess => {
   const password = join(directory, 'password');
   const first = nodes.directoryOf(0);
   writeFileSync(password, readFileSync(join(first, 'admin.password'), 'utf8').trim(), {
     mode: 0o600,
   });
   const targets = nodes.all.map(
-    (at) => `
-      - targets: ['127.0.0.1:${nodes.portBase + 10 * at}']
-        labels: { instance: n${at + 1} }`,
+    (index) => `
+      - targets: ['127.0.0.1:${nodes.portBase + 10 * index}']
+        labels: { instance: n${index + 1} }`,
   );
   const file = join(directory, 'prometheus.yaml');
   writeFileSync(
@@ -117,7 +117,7 @@ scrape_configs:
   return spawn(prometheusFile, args, { stdio: 'ignore' });
 };
 
-const typedInShell = [
+const shellInput = [
   'CREATE TABLE novel (id INTEGER PRIMARY KEY, title TEXT, year INTEGER);',
   "INSERT INTO novel(title, year) VALUES ('The Sea', 2005), ('Stoner', 1965);",
   'SELECT * FROM novel',
@@ -130,23 +130,23 @@ const typedInShell = [
 
 const shellPicture = async (nodes: Nodes): Promise<void> => {
   const args = ['shell', '--server', nodes.directoryOf(0)];
-  takePicture('shell', screenPage(await shown(args, typedInShell, 8000)));
+  takePicture('shell', renderScreen(await captureTerminal(args, shellInput, 8000)));
 };
 
-const boardPictures = async (nodes: Nodes): Promise<void> => {
-  const prometheus = scraper(nodes);
+const dashboardPictures = async (nodes: Nodes): Promise<void> => {
+  const prometheus = startPrometheus(nodes);
   const from = Date.now() / 1000;
-  const load = await Load.start(nodes, 6, (what) => process.stderr.write(`${what}\n`));
+  const load = await Load.start(nodes, 6, (message) => process.stderr.write(`${message}\n`));
   const third = (Number(values.seconds) * 1000) / 3;
   await pause(third);
   // Produce data for the dashboard's last row.
-  await nodes.end(1, 'SIGKILL');
+  await nodes.kill(1, 'SIGKILL');
   nodes.start(1);
-  await nodes.serves(1);
+  await nodes.waitForReady(1);
   await nodes.stockade('transfer', 'n3', '--data', nodes.directoryOf(0));
   await pause(third);
   const first = nodes.directoryOf(0);
-  const watch = await shown(['status', '--watch', '--data', first], [], 15_000);
+  const watch = await captureTerminal(['status', '--watch', '--data', first], [], 15_000);
   await pause(third);
   const { panels } = JSON.parse(
     readFileSync(join(root, 'config', 'grafana', 'stockade.json'), 'utf8'),
@@ -154,25 +154,25 @@ const boardPictures = async (nodes: Nodes): Promise<void> => {
   const label =
     'Drawn by tools/pictures from the queries of config/grafana/stockade.json and the results of a real Prometheus; not by Grafana. Rates are over 20 seconds here.';
   const source = { port: prometheusPort, from, to: Date.now() / 1000 };
-  const board = await boardPage(panels, source, label);
+  const dashboard = await renderDashboard(panels, source, label);
   await load.stop();
   prometheus.kill();
-  takePicture('board', board);
-  takePicture('status-watch', screenPage(watch));
+  takePicture('board', dashboard);
+  takePicture('status-watch', renderScreen(watch));
 };
 
 /** The screenshots used in the documentation. */
-const shownShots: ReadonlySet<string> = new Set(['console']);
+const publishedScreenshots: ReadonlySet<string> = new Set(['console']);
 
 const consolePictures = async (nodes: Nodes): Promise<void> => {
   const password = readFileSync(join(nodes.directoryOf(0), 'admin.password'), 'utf8').trim();
-  const shots = await consoleShots(`https://127.0.0.1:${nodes.portBase}`, {
+  const shots = await captureConsole(`https://127.0.0.1:${nodes.portBase}`, {
     username: 'admin',
     password,
   });
-  const aside = values['console-only'] ?? directory;
+  const reviewDirectory = values['console-only'] ?? directory;
   for (const { name, png } of shots) {
-    const file = join(shownShots.has(name) ? target : aside, `${name}.png`);
+    const file = join(publishedScreenshots.has(name) ? target : reviewDirectory, `${name}.png`);
     if (png.length > pictureBytesMax) throw new Error(`${file} is ${png.length} bytes`);
     writeFileSync(file, png);
     process.stdout.write(`${file}: ${png.length} bytes\n`);
@@ -189,7 +189,7 @@ try {
   await nodes.form(numbers.map((number) => join(directory, `n${number}`)));
   const onlyConsole = values['console-only'] !== undefined;
   if (!values['shell-only']) await consolePictures(nodes);
-  if (!values['shell-only'] && !onlyConsole) await boardPictures(nodes);
+  if (!values['shell-only'] && !onlyConsole) await dashboardPictures(nodes);
   if (!onlyConsole) await shellPicture(nodes);
 } finally {
   await nodes.stop();

@@ -1,8 +1,11 @@
 // A minimal terminal emulator, sufficient for the shell and `--watch`.
 
-const escapeSign = String.fromCharCode(27);
+const escapeCharacter = String.fromCharCode(27);
 /** Control sequences, and single characters. */
-const spans = new RegExp(`${escapeSign}\\[[\\d;?]*[A-Za-z]|${escapeSign}.|[\\s\\S]`, 'g');
+const tokenPattern = new RegExp(
+  `${escapeCharacter}\\[[\\d;?]*[A-Za-z]|${escapeCharacter}.|[\\s\\S]`,
+  'g',
+);
 
 /** A screen of unlimited height. */
 export class Screen {
@@ -12,12 +15,12 @@ export class Screen {
 
   /** Processes program output. */
   write(text: string): void {
-    for (const [part] of text.matchAll(spans)) {
-      if (part.length > 1) this.#control(part);
-      else if (part === '\n') this.#moveTo(this.#row + 1, 0);
-      else if (part === '\r') this.#column = 0;
-      else if (part === '\b') this.#column = Math.max(0, this.#column - 1);
-      else if (part >= ' ') this.#put(part);
+    for (const [token] of text.matchAll(tokenPattern)) {
+      if (token.length > 1) this.#control(token);
+      else if (token === '\n') this.#moveTo(this.#row + 1, 0);
+      else if (token === '\r') this.#column = 0;
+      else if (token === '\b') this.#column = Math.max(0, this.#column - 1);
+      else if (token >= ' ') this.#put(token);
     }
   }
 
@@ -39,16 +42,16 @@ export class Screen {
   }
 
   /** Colours and modes are ignored. */
-  #control(part: string): void {
-    const [first = 0, second = 0] = part.slice(2, -1).split(';').map(Number);
-    const many = first || 1;
-    const kind = part.at(-1) ?? '';
-    if (kind === 'A') this.#moveTo(this.#row - many, this.#column);
-    if (kind === 'B') this.#moveTo(this.#row + many, this.#column);
-    if (kind === 'C') this.#moveTo(this.#row, this.#column + many);
-    if (kind === 'D') this.#moveTo(this.#row, this.#column - many);
-    if (kind === 'G') this.#moveTo(this.#row, many - 1);
-    if (kind === 'H') this.#moveTo(many - 1, (second || 1) - 1);
+  #control(token: string): void {
+    const [first = 0, second = 0] = token.slice(2, -1).split(';').map(Number);
+    const count = first || 1;
+    const kind = token.at(-1) ?? '';
+    if (kind === 'A') this.#moveTo(this.#row - count, this.#column);
+    if (kind === 'B') this.#moveTo(this.#row + count, this.#column);
+    if (kind === 'C') this.#moveTo(this.#row, this.#column + count);
+    if (kind === 'D') this.#moveTo(this.#row, this.#column - count);
+    if (kind === 'G') this.#moveTo(this.#row, count - 1);
+    if (kind === 'H') this.#moveTo(count - 1, (second || 1) - 1);
     if (kind === 'J' && first >= 2) this.#lines.splice(0, this.#lines.length, '');
     else if (kind === 'J') this.#lines.splice(this.#row + 1);
     if (kind === 'J' || kind === 'K') {
@@ -63,7 +66,7 @@ const characterWidth = 8.45;
 const escapeHtml = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
 
 /** Renders a screen as a page and returns it with its dimensions. */
-export const screenPage = (
+export const renderScreen = (
   text: string,
 ): { readonly html: string; readonly width: number; readonly height: number } => {
   const lines = text.trimEnd().split('\n');

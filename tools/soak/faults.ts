@@ -5,17 +5,17 @@ import { copyFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type Nodes, newDirectory, pause } from './nodes.ts';
-import type { Below } from './seeded-random.ts';
+import type { RandomInteger } from './seeded-random.ts';
 
 /** Writing that many zeros would block the clients, which run in this process. */
 const fallocateFile = '/usr/bin/fallocate';
 
 const mib = 1024 * 1024;
-const three = [0, 1, 2] as const;
+const voters = [0, 1, 2] as const;
 
-export interface Stage {
+export interface FaultContext {
   readonly nodes: Nodes;
-  readonly below: Below;
+  readonly randomInteger: RandomInteger;
   /** The small file system that the third node is on; undefined when none could be mounted. */
   readonly disk: string | undefined;
   /** The parent of new node directories. */
@@ -27,39 +27,39 @@ export interface Stage {
 export interface Fault {
   readonly name: string;
   readonly weight: number;
-  readonly run: (stage: Stage) => Promise<string>;
+  readonly run: (context: FaultContext) => Promise<string>;
 }
 
-const anyNode = ({ below }: Stage): number => below(3);
+const randomNode = ({ randomInteger }: FaultContext): number => randomInteger(3);
 
-const seconds = ({ below }: Stage, from: number, to: number): number =>
-  (from + below(to - from + 1)) * 1000;
+const randomDurationMs = ({ randomInteger }: FaultContext, from: number, to: number): number =>
+  (from + randomInteger(to - from + 1)) * 1000;
 
-const named = (at: number): string => `n${at + 1}`;
+const nodeName = (index: number): string => `n${index + 1}`;
 
-const killNode = async (stage: Stage): Promise<string> => {
-  const at = anyNode(stage);
-  await stage.nodes.end(at, 'SIGKILL');
-  await pause(seconds(stage, 0, 6));
-  stage.nodes.start(at);
-  return named(at);
+const killNode = async (context: FaultContext): Promise<string> => {
+  const index = randomNode(context);
+  await context.nodes.kill(index, 'SIGKILL');
+  await pause(randomDurationMs(context, 0, 6));
+  context.nodes.start(index);
+  return nodeName(index);
 };
 
-const killAll = async ({ nodes }: Stage): Promise<string> => {
-  await Promise.all(three.map((at) => nodes.end(at, 'SIGKILL')));
-  for (const at of three) nodes.start(at);
+const killAll = async ({ nodes }: FaultContext): Promise<string> => {
+  await Promise.all(voters.map((index) => nodes.kill(index, 'SIGKILL')));
+  for (const index of voters) nodes.start(index);
   return 'all three';
 };
 
-const killPart = async (stage: Stage): Promise<string> => {
-  const at = anyNode(stage);
-  const { processes } = await stage.nodes.status(at);
-  const [part, pid] =
-    stage.below(2) === 0
+const killChildProcess = async (context: FaultContext): Promise<string> => {
+  const index = randomNode(context);
+  const { processes } = await context.nodes.status(index);
+  const [role, pid] =
+    context.randomInteger(2) === 0
       ? ['writer', processes.writer.pid]
       : ['api', processes.api_servers.pids[0] ?? 0];
   if (pid !== 0) process.kill(pid, 'SIGKILL');
-  return `${part} of ${named(at)}`;
+  return `${role} of ${nodeName(index)}`;
 };
 
 const pauseProcess = async (pid: number, ms: number): Promise<void> => {
@@ -69,117 +69,119 @@ const pauseProcess = async (pid: number, ms: number): Promise<void> => {
   process.kill(pid, 'SIGCONT');
 };
 
-const pauseNode = async (stage: Stage): Promise<string> => {
-  const at = anyNode(stage);
-  const ms = seconds(stage, 1, 12);
-  await pauseProcess(stage.nodes.pidOf(at), ms);
-  return `${named(at)} for ${ms / 1000} s`;
+const pauseNode = async (context: FaultContext): Promise<string> => {
+  const index = randomNode(context);
+  const ms = randomDurationMs(context, 1, 12);
+  await pauseProcess(context.nodes.pidOf(index), ms);
+  return `${nodeName(index)} for ${ms / 1000} s`;
 };
 
-const pauseWriter = async (stage: Stage): Promise<string> => {
-  const at = anyNode(stage);
-  const ms = seconds(stage, 1, 8);
-  const { processes } = await stage.nodes.status(at);
+const pauseWriter = async (context: FaultContext): Promise<string> => {
+  const index = randomNode(context);
+  const ms = randomDurationMs(context, 1, 8);
+  const { processes } = await context.nodes.status(index);
   await pauseProcess(processes.writer.pid, ms);
-  return `${named(at)} for ${ms / 1000} s`;
+  return `${nodeName(index)} for ${ms / 1000} s`;
 };
 
-const restart = async (stage: Stage): Promise<string> => {
-  const at = anyNode(stage);
-  const code = await stage.nodes.end(at, 'SIGTERM');
-  if (code !== 0) throw new Error(`${named(at)} ended with ${code} when it was asked to stop`);
-  stage.nodes.start(at);
-  return named(at);
+const restart = async (context: FaultContext): Promise<string> => {
+  const index = randomNode(context);
+  const code = await context.nodes.kill(index, 'SIGTERM');
+  if (code !== 0)
+    throw new Error(`${nodeName(index)} exited with ${code} when it was asked to stop`);
+  context.nodes.start(index);
+  return nodeName(index);
 };
 
 /** Leaves a random amount of free space, between none and the level at which writes are refused. */
-const fillDisk = async (stage: Stage): Promise<string> => {
-  const { disk } = stage;
+const fillDisk = async (context: FaultContext): Promise<string> => {
+  const { disk } = context;
   if (disk === undefined) return 'no small disk could be mounted';
   const ballast = join(disk, 'ballast');
-  const leave = [0, 5 * mib, 30 * mib][stage.below(3)] ?? 0;
+  const freeBytes = [0, 5 * mib, 30 * mib][context.randomInteger(3)] ?? 0;
   const { bavail, bsize } = statfsSync(disk);
   // Concurrent writes may fill the disk first, which serves the same purpose.
-  const bytes = Math.max(1, bavail * bsize - leave);
+  const bytes = Math.max(1, bavail * bsize - freeBytes);
   spawnSync(fallocateFile, ['-l', String(bytes), ballast]);
-  const ms = seconds(stage, 5, 15);
+  const ms = randomDurationMs(context, 5, 15);
   await pause(ms);
   rmSync(ballast, { force: true });
-  return `n3 has ${leave / mib} MiB left for ${ms / 1000} s`;
+  return `n3 has ${freeBytes / mib} MiB left for ${ms / 1000} s`;
 };
 
 /** Delays every fsync of a node with strace. */
-const slowDisk = async (stage: Stage): Promise<string> => {
-  const { straceFile } = stage;
+const slowDisk = async (context: FaultContext): Promise<string> => {
+  const { straceFile } = context;
   if (straceFile === undefined) return 'no strace here';
-  const at = anyNode(stage);
-  const delayMs = 50 + stage.below(400);
+  const index = randomNode(context);
+  const delayMs = 50 + context.randomInteger(400);
   const syncs = 'fsync,fdatasync';
   const inject = `inject=${syncs}:delay_exit=${delayMs * 1000}`;
   const args = ['-f', '-qq', '-o', '/dev/null', '-e', `trace=${syncs}`, '-e', inject];
-  const child = spawn(straceFile, [...args, '-p', String(stage.nodes.pidOf(at))], {
+  const child = spawn(straceFile, [...args, '-p', String(context.nodes.pidOf(index))], {
     stdio: 'ignore',
   });
-  const gone = new Promise((resolve) => child.once('exit', resolve));
-  const ms = seconds(stage, 5, 15);
+  const exit = new Promise((resolve) => child.once('exit', resolve));
+  const ms = randomDurationMs(context, 5, 15);
   await pause(ms);
   child.kill('SIGINT');
-  await gone;
-  return `each sync of ${named(at)} takes ${delayMs} ms more for ${ms / 1000} s`;
+  await exit;
+  return `each sync of ${nodeName(index)} takes ${delayMs} ms more for ${ms / 1000} s`;
 };
 
-const transfer = async (stage: Stage): Promise<string> => {
-  const from = stage.nodes.directoryOf(anyNode(stage));
-  const to = named(anyNode(stage));
-  await stage.nodes.stockade('transfer', to, '--data', from);
+const transfer = async (context: FaultContext): Promise<string> => {
+  const from = context.nodes.directoryOf(randomNode(context));
+  const to = nodeName(randomNode(context));
+  await context.nodes.stockade('transfer', to, '--data', from);
   return `to ${to}`;
 };
 
-const renew = async ({ nodes }: Stage): Promise<string> => {
-  for (const at of three) {
-    await nodes.certs('renew', join(nodes.directoryOf(at), 'certs'));
-    process.kill(nodes.pidOf(at), 'SIGHUP');
+const renew = async ({ nodes }: FaultContext): Promise<string> => {
+  for (const index of voters) {
+    await nodes.certs('renew', join(nodes.directoryOf(index), 'certs'));
+    process.kill(nodes.pidOf(index), 'SIGHUP');
   }
   return 'all certificates of all nodes';
 };
 
 /** Rotates the peer CA in three stages, one node at a time. */
-const rotate = async ({ nodes }: Stage): Promise<string> => {
-  const certsOf = (at: number): string => join(nodes.directoryOf(at), 'certs');
-  const directories = three.flatMap((at) => ['--directory', certsOf(at)]);
-  const hangUp = (at: number): void => void process.kill(nodes.pidOf(at), 'SIGHUP');
-  const trust = async (): Promise<void> => {
-    for (const at of three) {
+const rotate = async ({ nodes }: FaultContext): Promise<string> => {
+  const certsOf = (index: number): string => join(nodes.directoryOf(index), 'certs');
+  const directories = voters.flatMap((index) => ['--directory', certsOf(index)]);
+  const reload = (index: number): void => void process.kill(nodes.pidOf(index), 'SIGHUP');
+  const distributeTrustFile = async (): Promise<void> => {
+    for (const index of voters) {
       const file = join(nodes.directoryOf(0), 'authority', 'peer-ca.crt');
-      copyFileSync(file, join(certsOf(at), 'peer-ca.crt'));
-      hangUp(at);
+      copyFileSync(file, join(certsOf(index), 'peer-ca.crt'));
+      reload(index);
     }
     await pause(2000);
   };
   await nodes.certs('rotate', '--kind', 'peer', ...directories);
-  await trust();
+  await distributeTrustFile();
   await nodes.certs('rotate', '--kind', 'peer', ...directories);
-  for (const at of three) {
-    await nodes.certs('renew', join(certsOf(at), 'peer.crt'));
-    hangUp(at);
+  for (const index of voters) {
+    await nodes.certs('renew', join(certsOf(index), 'peer.crt'));
+    reload(index);
   }
   await pause(2000);
   await nodes.certs('rotate', '--kind', 'peer', ...directories);
-  await trust();
+  await distributeTrustFile();
   return 'the peer CA';
 };
 
 /** Checks that a backup taken under load is valid and has only complete transactions. */
-const backup = async (stage: Stage): Promise<string> => {
-  const at = anyNode(stage);
-  const { status, body } = await stage.nodes.request(at, '/db/backup', { timeoutMs: 60_000 });
+const backup = async (context: FaultContext): Promise<string> => {
+  const index = randomNode(context);
+  const { status, body } = await context.nodes.request(index, '/db/backup', { timeoutMs: 60_000 });
   if (status !== 200) throw new Error(`backup: ${status} ${body.toString().slice(0, 200)}`);
-  const file = join(stage.directory, 'backup.sqlite');
+  const file = join(context.directory, 'backup.sqlite');
   writeFileSync(file, body, { mode: 0o600 });
   const database = new DatabaseSync(file, { readOnly: true });
   try {
-    const intact = database.prepare('PRAGMA integrity_check').all();
-    if (JSON.stringify(intact) !== '[{"integrity_check":"ok"}]') throw new Error('backup: damaged');
+    const integrity = database.prepare('PRAGMA integrity_check').all();
+    if (JSON.stringify(integrity) !== '[{"integrity_check":"ok"}]')
+      throw new Error('backup: damaged');
     const torn = database
       .prepare(
         'SELECT count(*) AS n FROM counters AS c WHERE c.n <> (SELECT count(*) FROM rows AS r WHERE r.client = c.client)',
@@ -190,49 +192,49 @@ const backup = async (stage: Stage): Promise<string> => {
     database.close();
     rmSync(file);
   }
-  return `of ${named(at)}, ${(body.length / mib).toFixed(1)} MiB`;
+  return `of ${nodeName(index)}, ${(body.length / mib).toFixed(1)} MiB`;
 };
 
-const snapshot = async (stage: Stage): Promise<string> => {
-  const at = anyNode(stage);
-  const { status, body } = await stage.nodes.request(at, '/snapshot', { method: 'POST' });
+const snapshot = async (context: FaultContext): Promise<string> => {
+  const index = randomNode(context);
+  const { status, body } = await context.nodes.request(index, '/snapshot', { method: 'POST' });
   if (status !== 200) throw new Error(`snapshot: ${status} ${body.toString().slice(0, 200)}`);
-  return named(at);
+  return nodeName(index);
 };
 
 /** The second or third node loses its disk and comes back under its old name and address. */
-const replace = async (stage: Stage): Promise<string> => {
-  const { nodes } = stage;
-  const at = 1 + stage.below(2);
-  const old = nodes.directoryOf(at);
-  await nodes.end(at, 'SIGKILL');
-  await nodes.stockade('remove', named(at), '--data', nodes.directoryOf(0));
-  const parent = at === 2 && stage.disk !== undefined ? stage.disk : stage.directory;
+const replace = async (context: FaultContext): Promise<string> => {
+  const { nodes } = context;
+  const index = 1 + context.randomInteger(2);
+  const old = nodes.directoryOf(index);
+  await nodes.kill(index, 'SIGKILL');
+  await nodes.stockade('remove', nodeName(index), '--data', nodes.directoryOf(0));
+  const parent = index === 2 && context.disk !== undefined ? context.disk : context.directory;
   rmSync(old, { recursive: true, force: true });
-  await nodes.admit(at, named(at), newDirectory(parent, named(at)));
-  return named(at);
+  await nodes.admit(index, nodeName(index), newDirectory(parent, nodeName(index)));
+  return nodeName(index);
 };
 
 /** Adds, promotes and removes a read replica. */
-const grow = async (stage: Stage): Promise<string> => {
-  const { nodes } = stage;
-  const directory = newDirectory(stage.directory, 'n4');
+const grow = async (context: FaultContext): Promise<string> => {
+  const { nodes } = context;
+  const directory = newDirectory(context.directory, 'n4');
   await nodes.admit(3, 'n4', directory, ['--read-replica']);
   await nodes.stockade('promote', 'n4', '--data', nodes.directoryOf(0));
-  await pause(seconds(stage, 2, 8));
+  await pause(randomDurationMs(context, 2, 8));
   await nodes.stockade('remove', 'n4', '--data', nodes.directoryOf(0));
   // Otherwise a CA rotation would wait for it forever.
   await nodes.certs('revoke', 'node:n4');
-  await nodes.end(3, 'SIGKILL');
+  await nodes.kill(3, 'SIGKILL');
   nodes.forget(3);
   rmSync(directory, { recursive: true, force: true });
-  return 'n4 comes, votes and goes';
+  return 'n4 joined, was promoted and was removed';
 };
 
 export const faults: readonly Fault[] = [
   { name: 'kill a node', weight: 4, run: killNode },
   { name: 'kill all nodes', weight: 1, run: killAll },
-  { name: 'kill a writer or API server', weight: 3, run: killPart },
+  { name: 'kill a writer or API server', weight: 3, run: killChildProcess },
   { name: 'pause a node', weight: 4, run: pauseNode },
   { name: 'pause a writer', weight: 2, run: pauseWriter },
   { name: 'restart a node', weight: 3, run: restart },
@@ -242,21 +244,21 @@ export const faults: readonly Fault[] = [
   { name: 'renew certificates', weight: 2, run: renew },
   { name: 'replace the peer CA', weight: 1, run: rotate },
   { name: 'backup', weight: 3, run: backup },
-  { name: 'trim the log', weight: 2, run: snapshot },
+  { name: 'compact the log', weight: 2, run: snapshot },
   { name: 'replace a node', weight: 2, run: replace },
   { name: 'grow and shrink', weight: 2, run: grow },
 ];
 
 /**
- * Picks a fault by weight among those whose name contains `part`.
+ * Picks a fault by weight among those whose name contains `role`.
  *
  * @throws Error if none matches
  */
-export const drawFault = (below: Below, part: string): Fault => {
-  const bag = faults
-    .filter(({ name }) => name.includes(part))
+export const pickFault = (randomInteger: RandomInteger, filter: string): Fault => {
+  const candidates = faults
+    .filter(({ name }) => name.includes(filter))
     .flatMap((fault) => Array.from({ length: fault.weight }, () => fault));
-  const drawn = bag[below(bag.length)];
-  if (drawn === undefined) throw new Error(`no fault has "${part}" in its name`);
-  return drawn;
+  const fault = candidates[randomInteger(candidates.length)];
+  if (fault === undefined) throw new Error(`no fault has "${filter}" in its name`);
+  return fault;
 };

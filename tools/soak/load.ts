@@ -5,16 +5,16 @@ import type { Nodes } from './nodes.ts';
 import { pause } from './nodes.ts';
 
 /** The pause between writes keeps the cluster below saturation. */
-const restMs = 40;
+const writeIntervalMs = 40;
 /** How clients behave. */
 export interface ClientBehavior {
   /** The delay before a write is retried. */
   readonly retryMs: number;
   /** Stay with a node until a write fails, instead of rotating on every write. */
-  readonly stays: boolean;
+  readonly isSticky: boolean;
 }
 
-const defaultBehavior: ClientBehavior = { retryMs: 250, stays: false };
+const defaultBehavior: ClientBehavior = { retryMs: 250, isSticky: false };
 /** A write that takes longer is reported as a failure. */
 const timeoutMs = 180_000;
 /** After this many writes, a client does a linearizable read of its counter on any node. */
@@ -25,7 +25,7 @@ const payload = 'x'.repeat(150);
 export interface LoadStatistics {
   acknowledged: number;
   /** The number of retried writes, and the most attempts that one needed. */
-  triedAgain: number;
+  retriedWrites: number;
   triesMax: number;
   reads: number;
   readsFailed: number;
@@ -36,9 +36,9 @@ export interface LoadStatistics {
 
 /** A running load. */
 export class Load {
-  readonly figures: LoadStatistics = {
+  readonly statistics: LoadStatistics = {
     acknowledged: 0,
-    triedAgain: 0,
+    retriedWrites: 0,
     triesMax: 0,
     reads: 0,
     readsFailed: 0,
@@ -48,49 +48,52 @@ export class Load {
   /** Acknowledged writes of each client. */
   readonly counts: number[];
   readonly #nodes: Nodes;
-  readonly #finding: (what: string) => void;
+  readonly #reportFinding: (message: string) => void;
   readonly #behavior: ClientBehavior;
   /** How often each client switched nodes. */
-  readonly #moves: number[] = [];
-  readonly #run: Promise<void>[];
+  readonly #nodeSwitches: number[] = [];
+  readonly #clientLoops: Promise<void>[];
   #stopped = false;
 
   private constructor(
     nodes: Nodes,
     clients: number,
-    finding: (what: string) => void,
+    reportFinding: (message: string) => void,
     behavior: ClientBehavior,
   ) {
     this.#nodes = nodes;
     this.#behavior = behavior;
-    this.#finding = finding;
+    this.#reportFinding = reportFinding;
     this.counts = Array.from({ length: clients }, () => 0);
-    this.#run = this.counts.map((_, client) => this.#client(client));
+    this.#clientLoops = this.counts.map((_, client) => this.#runClient(client));
   }
 
   /** Creates the tables and starts the clients. */
   static async start(
     nodes: Nodes,
     clients: number,
-    finding: (what: string) => void,
+    reportFinding: (message: string) => void,
     behavior = defaultBehavior,
   ): Promise<Load> {
     const body = JSON.stringify([
       'CREATE TABLE rows (client INTEGER, n INTEGER, payload TEXT)',
       'CREATE TABLE counters (client INTEGER PRIMARY KEY, n INTEGER)',
-      ...Array.from({ length: clients }, (_, at) => ['INSERT INTO counters VALUES (?, 0)', at]),
+      ...Array.from({ length: clients }, (_, index) => [
+        'INSERT INTO counters VALUES (?, 0)',
+        index,
+      ]),
     ]);
     const { status, body: output } = await nodes.request(0, '/db/execute?transaction', { body });
     if (status !== 200 || output.includes('"error"')) throw new Error(output.toString());
-    return new Load(nodes, clients, finding, behavior);
+    return new Load(nodes, clients, reportFinding, behavior);
   }
 
   /** Waits until every client has completed this many more writes. */
-  async progresses(writes: number): Promise<boolean> {
-    const wanted = this.counts.map((count) => count + writes);
-    const end = performance.now() + timeoutMs;
-    while (this.counts.some((count, client) => count < (wanted[client] ?? 0))) {
-      if (performance.now() > end) return false;
+  async waitForWrites(writes: number): Promise<boolean> {
+    const targets = this.counts.map((count) => count + writes);
+    const deadline = performance.now() + timeoutMs;
+    while (this.counts.some((count, client) => count < (targets[client] ?? 0))) {
+      if (performance.now() > deadline) return false;
       await pause(100);
     }
     return true;
@@ -99,60 +102,65 @@ export class Load {
   /** Starts no further writes and waits for those in flight. */
   async stop(): Promise<void> {
     this.#stopped = true;
-    await Promise.all(this.#run);
+    await Promise.all(this.#clientLoops);
   }
 
-  async #client(client: number): Promise<void> {
+  async #runClient(client: number): Promise<void> {
     for (let n = 1; !this.#stopped; n++) {
-      if (!(await this.#writeUntilTaken(client, n))) return;
+      if (!(await this.#writeWithRetries(client, n))) return;
       this.counts[client] = n;
       if (n % readEvery === 0) await this.#read(client, n);
-      await pause(restMs);
+      await pause(writeIntervalMs);
     }
   }
 
   /** Resolves to false if the write was abandoned, which stops its client. */
-  async #writeUntilTaken(client: number, n: number): Promise<boolean> {
-    const { figures } = this;
+  async #writeWithRetries(client: number, n: number): Promise<boolean> {
+    const { statistics } = this;
     const key = `soak-${client}-${n}`;
-    const began = performance.now();
+    const startMs = performance.now();
     for (let tries = 1; ; tries++) {
-      const turn = this.#behavior.stays ? (this.#moves[client] ?? 0) : n + tries;
-      const refusal = await this.#write((client + turn) % this.#voters(), client, n, key);
+      const offset = this.#behavior.isSticky ? (this.#nodeSwitches[client] ?? 0) : n + tries;
+      const refusal = await this.#write((client + offset) % this.#voterCount(), client, n, key);
       if (refusal === '') {
-        figures.acknowledged += 1;
-        figures.latenciesMs.push(performance.now() - began);
-        if (tries > 1) figures.triedAgain += 1;
-        figures.triesMax = Math.max(figures.triesMax, tries);
+        statistics.acknowledged += 1;
+        statistics.latenciesMs.push(performance.now() - startMs);
+        if (tries > 1) statistics.retriedWrites += 1;
+        statistics.triesMax = Math.max(statistics.triesMax, tries);
         return true;
       }
-      this.#moves[client] = (this.#moves[client] ?? 0) + 1;
-      figures.refusals.set(refusal, (figures.refusals.get(refusal) ?? 0) + 1);
-      if (performance.now() - began > timeoutMs) {
-        this.#finding(`a write was not taken for ${timeoutMs / 1000} s; last: ${refusal}`);
+      this.#nodeSwitches[client] = (this.#nodeSwitches[client] ?? 0) + 1;
+      statistics.refusals.set(refusal, (statistics.refusals.get(refusal) ?? 0) + 1);
+      if (performance.now() - startMs > timeoutMs) {
+        this.#reportFinding(
+          `a write was not acknowledged for ${timeoutMs / 1000} s; last: ${refusal}`,
+        );
         return false;
       }
       await pause(this.#behavior.retryMs);
     }
   }
 
-  #voters(): number {
+  #voterCount(): number {
     return Math.min(3, this.#nodes.all.length);
   }
 
   /** Resolves to '' if acknowledged, or to the error without its variable parts. */
-  async #write(at: number, client: number, n: number, key: string): Promise<string> {
+  async #write(index: number, client: number, n: number, key: string): Promise<string> {
     const body = JSON.stringify([
       ['INSERT INTO rows VALUES (?, ?, ?)', client, n, payload],
       ['UPDATE counters SET n = n + 1 WHERE client = ?', client],
     ]);
     const headers = { 'idempotency-key': key };
     try {
-      const response = await this.#nodes.request(at, '/db/execute?transaction', { body, headers });
+      const response = await this.#nodes.request(index, '/db/execute?transaction', {
+        body,
+        headers,
+      });
       const text = response.body.toString();
       if (response.status === 200 && !text.includes('"error"')) return '';
       const code = /"code":"(\w+)"/.exec(text)?.[1] ?? text.slice(0, 80);
-      if (code === 'key_reused') this.#finding(`${key}: ${text}`);
+      if (code === 'key_reused') this.#reportFinding(`${key}: ${text}`);
       return `${response.status} ${code}`;
     } catch (error) {
       return error instanceof Error && 'code' in error ? String(error.code) : 'no response in time';
@@ -161,17 +169,19 @@ export class Load {
 
   /** Checks that acknowledged writes are visible on any node. */
   async #read(client: number, n: number): Promise<void> {
-    const at = (client + n) % this.#voters();
+    const index = (client + n) % this.#voterCount();
     const body = JSON.stringify([['SELECT n FROM counters WHERE client = ?', client]]);
     const path = '/db/query?level=linearizable';
-    const response = await this.#nodes.request(at, path, { body }).catch(() => undefined);
-    const found = /\[\[(\d+)\]\]/.exec(response?.body.toString() ?? '')?.[1];
-    if (response?.status !== 200 || found === undefined) {
-      this.figures.readsFailed += 1;
+    const response = await this.#nodes.request(index, path, { body }).catch(() => undefined);
+    const counter = /\[\[(\d+)\]\]/.exec(response?.body.toString() ?? '')?.[1];
+    if (response?.status !== 200 || counter === undefined) {
+      this.statistics.readsFailed += 1;
       return;
     }
-    this.figures.reads += 1;
-    if (Number(found) === n) return;
-    this.#finding(`client ${client} has ${n} acknowledged writes, n${at + 1} read ${found}`);
+    this.statistics.reads += 1;
+    if (Number(counter) === n) return;
+    this.#reportFinding(
+      `client ${client} has ${n} acknowledged writes, n${index + 1} read ${counter}`,
+    );
   }
 }

@@ -6,7 +6,7 @@ import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 
 const waitMsMax = 120_000;
-const poll = 100;
+const pollIntervalMs = 100;
 
 /** The program paths of a build. */
 export interface Build {
@@ -15,7 +15,7 @@ export interface Build {
   readonly certs: string;
 }
 
-export interface Ended {
+export interface ProgramResult {
   readonly code: number | null;
   readonly text: string;
 }
@@ -51,21 +51,22 @@ export interface Status {
 export const pause = (ms: number): Promise<void> =>
   new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Waits until `condition` holds. @throws Error naming `what` on timeout */
-export const until = async (
-  what: string,
+/** Waits until `condition` holds. @throws Error naming `description` on timeout */
+export const waitUntil = async (
+  description: string,
   condition: () => Promise<boolean>,
   waitMs = waitMsMax,
 ): Promise<void> => {
-  const end = performance.now() + waitMs;
+  const deadline = performance.now() + waitMs;
   while (!(await condition())) {
-    if (performance.now() > end) throw new Error(`waited ${waitMs / 1000} s in vain: ${what}`);
-    await pause(poll);
+    if (performance.now() > deadline)
+      throw new Error(`timed out after ${waitMs / 1000} s: ${description}`);
+    await pause(pollIntervalMs);
   }
 };
 
 /** Runs a program to completion with the current Node.js. */
-export const run = (args: readonly string[]): Promise<Ended> =>
+export const run = (args: readonly string[]): Promise<ProgramResult> =>
   new Promise((resolve) => {
     const child = spawn(process.execPath, [...nodeOptions, ...args], {
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -105,7 +106,7 @@ export class Nodes {
   /** Forms a cluster with one node per directory. The first directory holds the CAs. */
   async form(directories: readonly string[]): Promise<void> {
     const [first = ''] = directories;
-    const names = directories.map((_, at) => `n${at + 1}`);
+    const names = directories.map((_, index) => `n${index + 1}`);
     const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
     await this.stockade(...args, '--data', first, ...this.#ports(0));
     this.#nodes.push({ name: 'n1', directory: first, child: undefined });
@@ -113,33 +114,33 @@ export class Nodes {
     const ca = readFileSync(join(first, 'certs', 'client-ca.crt'));
     this.#agent = new Agent({ ca, keepAlive: true, maxSockets: 256 });
     this.#auth = `admin:${readFileSync(join(first, 'admin.password'), 'utf8').trim()}`;
-    await this.serves(0);
-    for (const [at, directory] of directories.entries()) {
-      if (at > 0) await this.admit(at, names[at] ?? '', directory);
+    await this.waitForReady(0);
+    for (const [index, directory] of directories.entries()) {
+      if (index > 0) await this.admit(index, names[index] ?? '', directory);
     }
   }
 
   /** The indexes of all nodes. */
   get all(): readonly number[] {
-    return this.#nodes.map((_, at) => at);
+    return this.#nodes.map((_, index) => index);
   }
 
-  /** The current directory of node `at`. */
-  directoryOf(at: number): string {
-    return this.#node(at).directory;
+  /** The current directory of node `index`. */
+  directoryOf(index: number): string {
+    return this.#node(index).directory;
   }
 
-  /** The process id of node `at`, or 0 if it is not running. */
-  pidOf(at: number): number {
-    const { child } = this.#node(at);
+  /** The process id of node `index`, or 0 if it is not running. */
+  pidOf(index: number): number {
+    const { child } = this.#node(index);
     return child === undefined || child.exitCode !== null || child.signalCode !== null
       ? 0
       : (child.pid ?? 0);
   }
 
-  /** Starts node `at`, with its output in a file next to its data. */
-  start(at: number): void {
-    const node = this.#node(at);
+  /** Starts node `index`, with its output in a file next to its data. */
+  start(index: number): void {
+    const node = this.#node(index);
     const log = openSync(join(node.directory, 'soak.log'), 'a');
     const args = ['run', '--config', join(node.directory, 'node.yaml')];
     node.child = spawn(process.execPath, [...nodeOptions, this.#build.stockade, ...args], {
@@ -148,41 +149,42 @@ export class Nodes {
     });
   }
 
-  /** Signals node `at`, waits for it to exit and returns its exit code. */
-  async end(at: number, signal: NodeJS.Signals): Promise<number | null> {
-    const { child } = this.#node(at);
-    if (child === undefined || this.pidOf(at) === 0) return null;
-    const gone = new Promise<number | null>((resolve) => child.once('exit', resolve));
+  /** Signals node `index`, waits for it to exit and returns its exit code. */
+  async kill(index: number, signal: NodeJS.Signals): Promise<number | null> {
+    const { child } = this.#node(index);
+    if (child === undefined || this.pidOf(index) === 0) return null;
+    const exit = new Promise<number | null>((resolve) => child.once('exit', resolve));
     child.kill(signal);
-    return gone;
+    return exit;
   }
 
-  /** Whether node `at` reports ready. */
-  async isReady(at: number): Promise<boolean> {
-    const reply = await this.request(at, '/readyz', { timeoutMs: 3000 }).catch(() => undefined);
+  /** Whether node `index` reports ready. */
+  async isReady(index: number): Promise<boolean> {
+    const reply = await this.request(index, '/readyz', { timeoutMs: 3000 }).catch(() => undefined);
     return reply?.status === 200;
   }
 
-  /** Waits until node `at` serves. */
-  async serves(at: number): Promise<void> {
-    await until(`n${at + 1} serves`, async () => {
-      if (this.pidOf(at) === 0) throw new Error(`n${at + 1} ended by itself, see its log`);
-      return this.isReady(at);
+  /** Waits until node `index` is ready. */
+  async waitForReady(index: number): Promise<void> {
+    await waitUntil(`n${index + 1} is ready`, async () => {
+      if (this.pidOf(index) === 0)
+        throw new Error(`n${index + 1} exited unexpectedly, see its log`);
+      return this.isReady(index);
     });
   }
 
-  /** Joins node `at` from an empty directory and starts it. */
+  /** Joins node `index` from an empty directory and starts it. */
   async admit(
-    at: number,
+    index: number,
     name: string,
     directory: string,
-    more: readonly string[] = [],
+    extraArgs: readonly string[] = [],
   ): Promise<void> {
     const authority = join(this.directoryOf(0), 'authority');
-    const where = ['--data', this.directoryOf(0), '--authority', authority];
+    const pathArgs = ['--data', this.directoryOf(0), '--authority', authority];
     const child = spawn(
       process.execPath,
-      [...nodeOptions, this.#build.stockade, 'admit', name, ...where, ...more],
+      [...nodeOptions, this.#build.stockade, 'admit', name, ...pathArgs, ...extraArgs],
       { stdio: ['ignore', 'pipe', 'pipe'], env: { PATH: '/usr/bin:/bin' } },
     );
     let output = '';
@@ -191,51 +193,51 @@ export class Nodes {
         output += chunk.toString();
       });
     }
-    const ended = new Promise<number | null>((resolve) => child.once('exit', resolve));
+    const exit = new Promise<number | null>((resolve) => child.once('exit', resolve));
     try {
       let token = '';
-      await until(`a join line for ${name}`, async () => {
-        if (child.exitCode !== null) throw new Error(`admit ${name} ended: ${output}`);
+      await waitUntil(`a join line for ${name}`, async () => {
+        if (child.exitCode !== null) throw new Error(`admit ${name} exited: ${output}`);
         token = /^stockade join (STK1-\S+)/m.exec(output)?.[1] ?? '';
         return token !== '';
       });
       // The node must be a member before it starts, and `admit` exits once it has joined.
-      const args = ['join', token, '--no-start', '--data', directory, ...this.#ports(at)];
+      const args = ['join', token, '--no-start', '--data', directory, ...this.#ports(index)];
       await this.stockade(...args, '--advertise', '127.0.0.1');
-      this.#nodes[at] = { name, directory, child: undefined };
-      this.start(at);
-      await this.serves(at);
-      const code = await ended;
-      if (code !== 0) throw new Error(`admit ${name} ended with ${code}: ${output}`);
+      this.#nodes[index] = { name, directory, child: undefined };
+      this.start(index);
+      await this.waitForReady(index);
+      const code = await exit;
+      if (code !== 0) throw new Error(`admit ${name} exited with ${code}: ${output}`);
     } finally {
       child.kill();
     }
   }
 
-  /** Forgets node `at`, which must be the last one and already stopped. */
-  forget(at: number): void {
-    this.#nodes.splice(at, 1);
+  /** Forgets node `index`, which must be the last one and already stopped. */
+  forget(index: number): void {
+    this.#nodes.splice(index, 1);
   }
 
   /** Runs a `stockade` command. @throws Error on a nonzero exit code */
   stockade(...args: readonly string[]): Promise<string> {
-    return done(args, run([this.#build.stockade, ...args]));
+    return requireSuccess(args, run([this.#build.stockade, ...args]));
   }
 
   /** Runs a `stockade-certs` command on the cluster's CAs. @throws Error on a nonzero exit code */
   certs(...args: readonly string[]): Promise<string> {
     const authority = ['--authority', join(this.directoryOf(0), 'authority')];
-    return done(args, run([this.#build.certs, ...args, ...authority]));
+    return requireSuccess(args, run([this.#build.certs, ...args, ...authority]));
   }
 
-  /** Sends a request to node `at` as the administrator. Rejects on timeout. */
-  request(at: number, path: string, options: RequestOptions = {}): Promise<HttpResponse> {
+  /** Sends a request to node `index` as the administrator. Rejects on timeout. */
+  request(index: number, path: string, options: RequestOptions = {}): Promise<HttpResponse> {
     const { body, headers, timeoutMs = 15_000 } = options;
     return new Promise((resolve, reject) => {
       const outgoing = request(
         {
           host: '127.0.0.1',
-          port: this.portBase + 10 * at,
+          port: this.portBase + 10 * index,
           agent: this.#agent,
           path,
           method: options.method ?? (body === undefined ? 'GET' : 'POST'),
@@ -256,23 +258,23 @@ export class Nodes {
         },
       );
       // An overall deadline: the socket's own timeout restarts with every byte.
-      const late = setTimeout(() => outgoing.destroy(new Error('no response in time')), timeoutMs);
-      outgoing.on('close', () => clearTimeout(late));
+      const timer = setTimeout(() => outgoing.destroy(new Error('no response in time')), timeoutMs);
+      outgoing.on('close', () => clearTimeout(timer));
       outgoing.on('error', reject);
       outgoing.end(body);
     });
   }
 
-  /** The status of node `at`. Rejects if it does not respond. */
-  async status(at: number): Promise<Status> {
-    const { body } = await this.request(at, '/status', { timeoutMs: 5000 });
+  /** The status of node `index`. Rejects if it does not respond. */
+  async status(index: number): Promise<Status> {
+    const { body } = await this.request(index, '/status', { timeoutMs: 5000 });
     return JSON.parse(body.toString()) as Status;
   }
 
   /** The leader's number, according to any node. */
   async leader(): Promise<number> {
-    for (const at of this.all) {
-      const status = await this.status(at).catch(() => undefined);
+    for (const index of this.all) {
+      const status = await this.status(index).catch(() => undefined);
       const found = this.#nodes.findIndex(({ name }) => name === status?.store.leader.node_id);
       if (found >= 0) return found;
     }
@@ -282,28 +284,31 @@ export class Nodes {
   /** Stops all nodes. */
   async stop(): Promise<void> {
     this.#agent?.destroy();
-    for (const at of this.all) {
+    for (const index of this.all) {
       // A paused process must be resumed before it can exit.
-      if (this.pidOf(at) !== 0) process.kill(this.pidOf(at), 'SIGCONT');
+      if (this.pidOf(index) !== 0) process.kill(this.pidOf(index), 'SIGCONT');
     }
-    await Promise.all(this.all.map((at) => this.end(at, 'SIGTERM')));
+    await Promise.all(this.all.map((index) => this.kill(index, 'SIGTERM')));
   }
 
-  #node(at: number): Node {
-    const node = this.#nodes[at];
-    if (node === undefined) throw new Error(`there is no node ${at}`);
+  #node(index: number): Node {
+    const node = this.#nodes[index];
+    if (node === undefined) throw new Error(`there is no node ${index}`);
     return node;
   }
 
-  #ports(at: number): readonly string[] {
-    const port = this.portBase + 10 * at;
+  #ports(index: number): readonly string[] {
+    const port = this.portBase + 10 * index;
     return ['--http-port', String(port), '--peer-port', String(port + 1)];
   }
 }
 
-const done = async (args: readonly string[], ending: Promise<Ended>): Promise<string> => {
-  const { code, text } = await ending;
-  if (code !== 0) throw new Error(`${args.slice(0, 2).join(' ')} ended with ${code}: ${text}`);
+const requireSuccess = async (
+  args: readonly string[],
+  result: Promise<ProgramResult>,
+): Promise<string> => {
+  const { code, text } = await result;
+  if (code !== 0) throw new Error(`${args.slice(0, 2).join(' ')} exited with ${code}: ${text}`);
   return text;
 };
 

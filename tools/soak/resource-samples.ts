@@ -7,16 +7,16 @@ const pageBytes = 4096;
 const mib = 1024 * 1024;
 
 /** The role of a process within a node. */
-export type Kind = 'node' | 'writer' | 'api' | 'reader';
+export type ProcessKind = 'node' | 'writer' | 'api' | 'reader';
 
 interface Sample {
   readonly atMs: number;
-  readonly kind: Kind;
+  readonly kind: ProcessKind;
   readonly residentMib: number;
   readonly descriptors: number;
 }
 
-const kindOf = (command: string): Kind | undefined => {
+const kindOf = (command: string): ProcessKind | undefined => {
   if (command.includes('writer-main')) return 'writer';
   if (command.includes('api-main')) return 'api';
   if (command.includes('reader-main')) return 'reader';
@@ -24,7 +24,7 @@ const kindOf = (command: string): Kind | undefined => {
 };
 
 /** Collects samples. */
-export class ProcessSample {
+export class ResourceSampler {
   readonly #samples: Sample[] = [];
 
   /** Samples these processes and their descendants. */
@@ -47,25 +47,27 @@ export class ProcessSample {
   table(): string {
     const last = Math.max(...this.#samples.map(({ atMs }) => atMs));
     const rows = (['node', 'writer', 'api', 'reader'] as const).map((kind) => {
-      const of = this.#samples.filter((sample) => sample.kind === kind);
+      const kindSamples = this.#samples.filter((sample) => sample.kind === kind);
       const quarters = [0, 1, 2, 3].map((quarter) =>
-        of.filter(({ atMs }) => Math.min(3, Math.floor((atMs / last) * 4)) === quarter),
+        kindSamples.filter(({ atMs }) => Math.min(3, Math.floor((atMs / last) * 4)) === quarter),
       );
       const memory = quarters.map((samples) =>
-        spread(samples.map(({ residentMib }) => residentMib)),
+        summarize(samples.map(({ residentMib }) => residentMib)),
       );
-      const files = quarters.map((samples) => spread(samples.map((one) => one.descriptors)));
+      const files = quarters.map((samples) =>
+        summarize(samples.map((sample) => sample.descriptors)),
+      );
       return `| ${kind} | ${memory.join(' | ')} | ${files.join(' | ')} |\n`;
     });
     const head = ['process', ...[1, 2, 3, 4].map((q) => `MiB ${q}/4`)];
-    const heads = [...head, ...[1, 2, 3, 4].map((q) => `fds ${q}/4`)];
-    return `| ${heads.join(' | ')} |\n|${'---|'.repeat(heads.length)}\n${rows.join('')}`;
+    const headings = [...head, ...[1, 2, 3, 4].map((q) => `fds ${q}/4`)];
+    return `| ${headings.join(' | ')} |\n|${'---|'.repeat(headings.length)}\n${rows.join('')}`;
   }
 }
 
 /** The rounded median and maximum, or a dash without samples. */
-const spread = (values: readonly number[]): string => {
+const summarize = (values: readonly number[]): string => {
   const sorted = [...values].sort((a, b) => a - b);
-  const middle = sorted[Math.floor(sorted.length / 2)];
-  return middle === undefined ? '-' : `${Math.round(middle)}, ${Math.round(sorted.at(-1) ?? 0)}`;
+  const median = sorted[Math.floor(sorted.length / 2)];
+  return median === undefined ? '-' : `${Math.round(median)}, ${Math.round(sorted.at(-1) ?? 0)}`;
 };

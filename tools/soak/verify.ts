@@ -1,13 +1,13 @@
 // The final check of the soak test: every acknowledged write exists exactly once, and all replicas
 // are equal.
 
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import type { ContentHash } from '#db/reader/reader.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { type Nodes, until } from './nodes.ts';
+import { type Nodes, waitUntil } from './nodes.ts';
 
 /** The results per node. */
 export interface Verification {
@@ -16,7 +16,7 @@ export interface Verification {
   readonly faults: readonly string[];
 }
 
-const digestOf = (directory: string): ContentHash => {
+const readContentHash = (directory: string): ContentHash => {
   const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
   const reader = openReader({ dataDirectory: join(directory, 'data'), ...effects });
   try {
@@ -26,14 +26,12 @@ const digestOf = (directory: string): ContentHash => {
   }
 };
 
-/** A replaced node has a new directory, so resolve the path each time. */
-const dataOf = (nodes: Nodes, at: number): string =>
-  dirname(join(nodes.directoryOf(at), 'data', 'raft'));
-
-const onOneIndex = async (nodes: Nodes): Promise<readonly string[]> => {
+const waitForSameIndex = async (nodes: Nodes): Promise<readonly string[]> => {
   let chains: readonly { readonly index: number; readonly chain: string }[] = [];
-  await until('all nodes reach the same index', async () => {
-    const all = await Promise.all(nodes.all.map((at) => nodes.status(at).catch(() => undefined)));
+  await waitUntil('all nodes reach the same index', async () => {
+    const all = await Promise.all(
+      nodes.all.map((index) => nodes.status(index).catch(() => undefined)),
+    );
     chains = all.flatMap((status) => (status === undefined ? [] : [status.store.outcome_chain]));
     return chains.length === all.length && new Set(chains.map(({ index }) => index)).size === 1;
   });
@@ -43,12 +41,12 @@ const onOneIndex = async (nodes: Nodes): Promise<readonly string[]> => {
 /** @param counts the acknowledged writes per client; none may be in flight */
 export const verify = async (nodes: Nodes, counts: readonly number[]): Promise<Verification> => {
   const faults: string[] = [];
-  const chains = await onOneIndex(nodes);
+  const chains = await waitForSameIndex(nodes);
   if (new Set(chains).size !== 1) faults.push(`outcome chains differ: ${chains.join(', ')}`);
   let digests: readonly ContentHash[] = [];
   // The file does not yet contain the writer's open group commit.
-  await until('all database files reach the same index', () => {
-    digests = nodes.all.map((at) => digestOf(dirname(dataOf(nodes, at))));
+  await waitUntil('all database files reach the same index', () => {
+    digests = nodes.all.map((index) => readContentHash(nodes.directoryOf(index)));
     return Promise.resolve(new Set(digests.map(({ appliedIndex }) => appliedIndex)).size === 1);
   });
   if (new Set(digests.map(({ digest }) => digest)).size !== 1) {
@@ -56,9 +54,9 @@ export const verify = async (nodes: Nodes, counts: readonly number[]): Promise<V
   }
   const sql =
     'SELECT c.n, count(r.n), count(DISTINCT r.n), coalesce(max(r.n), 0) FROM counters AS c LEFT JOIN rows AS r ON r.client = c.client GROUP BY c.client ORDER BY c.client';
-  for (const at of nodes.all) {
+  for (const index of nodes.all) {
     const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
-    const response = await nodes.request(at, path, { timeoutMs: 60_000 });
+    const response = await nodes.request(index, path, { timeoutMs: 60_000 });
     const { results } = JSON.parse(response.body.toString()) as {
       readonly results: readonly { readonly values?: readonly (readonly number[])[] }[];
     };
@@ -66,7 +64,7 @@ export const verify = async (nodes: Nodes, counts: readonly number[]): Promise<V
       const found = results[0]?.values?.[client] ?? [];
       if (found.every((number) => number === acknowledged) && found.length === 4) continue;
       faults.push(
-        `n${at + 1}: client ${client} has ${acknowledged} acknowledged, found ${found.join(', ')}`,
+        `n${index + 1}: client ${client} has ${acknowledged} acknowledged, found ${found.join(', ')}`,
       );
     }
   }

@@ -3,25 +3,25 @@
 
 import { dirname, join, resolve } from 'node:path';
 import { requestLocalNode } from '#cli/cluster/admin-client.ts';
-import { dataDirectoryFrom, nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory, resolveDataDirectory } from '#cli/cluster/node-directory.ts';
 import {
   confirmOption,
   dataOption,
-  durationMsFrom,
+  parseDurationOption,
   parseNodeName,
   ttlOption,
 } from '#cli/cluster/options.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { report, stopRequest } from '#cli/process-io.ts';
+import { listenForStop, report } from '#cli/process-io.ts';
 import { parseMemberArgument } from '#cluster/bootstrap/introduction.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { adminAdmitNode, adminSocketName } from '#ipc/admin-rpc.ts';
-import { openAuthority, passphraseFrom, passphraseOption } from './authority.ts';
-import { hostsOption, namedHosts } from './certified-hosts.ts';
-import { namesIn } from './node-location.ts';
+import { openAuthority, passphraseOption, readPassphraseOption } from './authority.ts';
+import { hostsOption, parseHostsOption } from './certified-hosts.ts';
+import { listDirectory } from './node-location.ts';
 import { admitOffline } from './offline-admit.ts';
 import { admitJoiningNodes } from './online-admit.ts';
 
@@ -43,10 +43,14 @@ const admitNode = async (input: CommandInput): Promise<number> => {
 
 const run = async (input: CommandInput): Promise<number> => {
   if (input.given('node')) return admitNode(input);
-  const place = admissionPaths(resolve(input.text('data')), systemFiles);
-  const authority = input.given('authority') ? resolve(input.text('authority')) : place.authority;
+  const paths = findAdmissionPaths(resolve(input.text('data')), systemFiles);
+  const authority = input.given('authority') ? resolve(input.text('authority')) : paths.authority;
   if (input.given('request')) {
-    return admitOffline(input, { data: place.data, authority, passphrase: passphraseFrom(input) });
+    return admitOffline(input, {
+      data: paths.data,
+      authority,
+      passphrase: readPassphraseOption(input),
+    });
   }
   const names = [...new Set(input.args)].map(parseNodeName);
   if (names.length === 0) {
@@ -54,16 +58,16 @@ const run = async (input: CommandInput): Promise<number> => {
       hint: 'For example: stockade admit n4',
     });
   }
-  const stop = stopRequest();
+  const stop = listenForStop();
   const missing = await admitJoiningNodes({
-    data: place.data,
+    data: paths.data,
     authority: openAuthority(authority),
     names,
-    hosts: namedHosts(input),
+    hosts: parseHostsOption(input),
     readReplica: input.flag('read-replica'),
-    ttlMs: durationMsFrom('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax),
+    ttlMs: parseDurationOption('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax),
     confirm: input.flag('confirm'),
-    passphrase: passphraseFrom(input),
+    passphrase: readPassphraseOption(input),
     stop,
   });
   if (missing.length === 0) return exitCodes.done;
@@ -141,7 +145,7 @@ export interface AdmissionPaths {
 }
 
 /** Marks a directory created by `stockade up`. */
-const upMark = 'up.json';
+const upManifestName = 'up.json';
 
 /**
  * Finds the node and the CA keys. `root` may be a node directory, the directory of `stockade up`,
@@ -149,29 +153,29 @@ const upMark = 'up.json';
  *
  * @throws CodedError `config_invalid` if `root` does not exist
  */
-const admissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
+const findAdmissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
   if (files.status(root) === undefined) {
     throw new CodedError('config_invalid', `there is no directory ${root}`, {
       hint: "Name the directory of this machine's node with --data DIR.",
     });
   }
-  const own = nodeDirectory(root);
-  const above = dirname(root);
-  if (files.status(join(root, upMark)) !== undefined) {
-    const nodes = namesIn(root, files)
+  const directory = nodeDirectory(root);
+  const parent = dirname(root);
+  if (files.status(join(root, upManifestName)) !== undefined) {
+    const nodes = listDirectory(root, files)
       .filter(
         (name) => /^n[1-9]$/.test(name) && files.status(join(root, name))?.kind === 'directory',
       )
       .sort()
       .map((name) => nodeDirectory(join(root, name)));
-    const running = nodes.find(
+    const runningNode = nodes.find(
       ({ data }) => files.status(join(data, adminSocketName)) !== undefined,
     );
-    return { data: (running ?? nodes[0] ?? own).data, authority: own.authority };
+    return { data: (runningNode ?? nodes[0] ?? directory).data, authority: directory.authority };
   }
-  const inUp = files.status(join(above, upMark)) !== undefined;
+  const isInsideUpDirectory = files.status(join(parent, upManifestName)) !== undefined;
   return {
-    data: dataDirectoryFrom(root),
-    authority: inUp ? nodeDirectory(above).authority : own.authority,
+    data: resolveDataDirectory(root),
+    authority: isInsideUpDirectory ? nodeDirectory(parent).authority : directory.authority,
   };
 };

@@ -5,13 +5,13 @@ import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import {
   type AuthorityDirectory,
+  authorityState,
   certificatePath,
+  loadSigningAuthority,
   openAuthorityDirectory,
-  signingAuthority,
-  stateOf,
-  trustText,
+  readTrustBundle,
 } from '#certs-tool/ca/directory.ts';
-import { issueFor } from '#certs-tool/ca/issuance.ts';
+import { issueAndRecord } from '#certs-tool/ca/issuance.ts';
 import { stageOf } from '#certs-tool/ca/rotation.ts';
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
@@ -52,19 +52,19 @@ export const openAuthority = (path: string): AuthorityDirectory =>
  */
 export const requireKeys = (directory: AuthorityDirectory, passphrase = noPassphrase): void => {
   for (const kind of ['peer', 'client'] as const) {
-    signingAuthority(
+    loadSigningAuthority(
       directory,
       kind,
-      stateOf(directory, kind).issuing,
+      authorityState(directory, kind).issuing,
       passphrase,
       authorityMachine,
     );
   }
 };
 
-const rotationError = (kind: AuthorityKind, where = ''): CodedError =>
+const rotationError = (kind: AuthorityKind, extraOptions = ''): CodedError =>
   new CodedError('config_invalid', `the ${kind} CA is being rotated: nodes cannot be admitted`, {
-    hint: `Finish the rotation first. To see its progress: stockade-certs rotate --kind ${kind} --status${where}`,
+    hint: `Finish the rotation first. To see its progress: stockade-certs rotate --kind ${kind} --status${extraOptions}`,
   });
 
 /**
@@ -75,7 +75,7 @@ const rotationError = (kind: AuthorityKind, where = ''): CodedError =>
  */
 export const requireNoRotation = (directory: AuthorityDirectory): void => {
   for (const kind of ['peer', 'client'] as const) {
-    if (stageOf(stateOf(directory, kind)) !== 'settled') {
+    if (stageOf(authorityState(directory, kind)) !== 'settled') {
       throw rotationError(kind, ` --authority ${directory.path}`);
     }
   }
@@ -88,7 +88,7 @@ export const requireSingleTrustedCa = (kind: AuthorityKind, trust: string): void
 
 /** The pin of the issuing peer CA's public key, as embedded in join tokens. */
 export const authorityPin = (directory: AuthorityDirectory): string => {
-  const { issuing } = stateOf(directory, 'peer');
+  const { issuing } = authorityState(directory, 'peer');
   return keyPinOf(diskFiles.readText(certificatePath(directory.path, 'peer', issuing)));
 };
 
@@ -105,38 +105,38 @@ const signingError = (name: string, reason: string): CodedError =>
  */
 export const signJoiningNode = (
   directory: AuthorityDirectory,
-  wanted: Pick<SignRequest, 'name' | 'peerRequest' | 'httpsRequest' | 'keyPin'>,
+  request: Pick<SignRequest, 'name' | 'peerRequest' | 'httpsRequest' | 'keyPin'>,
   hosts: readonly string[],
   passphrase = noPassphrase,
 ): SignedCertificates => {
-  const node = { kind: 'node', name: nodeNameFrom(wanted.name) } as const;
+  const node = { kind: 'node', name: nodeNameFrom(request.name) } as const;
   const https = { kind: 'https', name: hosts[0] ?? '' } as const;
-  const peer = validateCsr(wanted.peerRequest, node, directory.cluster);
-  if (peer.kind === 'refused') throw signingError(wanted.name, peer.message);
-  if (peer.keyPin !== wanted.keyPin) {
-    throw signingError(wanted.name, 'it is for another key than the one that was proved');
+  const peerCsr = validateCsr(request.peerRequest, node, directory.cluster);
+  if (peerCsr.kind === 'refused') throw signingError(request.name, peerCsr.message);
+  if (peerCsr.keyPin !== request.keyPin) {
+    throw signingError(request.name, 'it is for another key than the one that was proved');
   }
-  const api = validateCsr(wanted.httpsRequest, https, directory.cluster);
-  if (api.kind === 'refused') throw signingError(wanted.name, api.message);
+  const httpsCsr = validateCsr(request.httpsRequest, https, directory.cluster);
+  if (httpsCsr.kind === 'refused') throw signingError(request.name, httpsCsr.message);
   const issueOptions = { validDays: undefined, passphrase };
-  const issued = issueFor(
+  const peerIssued = issueAndRecord(
     node,
-    { ...issueOptions, hosts, publicKey: peer.publicKey },
+    { ...issueOptions, hosts, publicKey: peerCsr.publicKey },
     directory,
     authorityMachine,
   );
   const httpsHosts = [...new Set([...hosts, ...loopbackHosts])];
-  const issuedApi = issueFor(
+  const httpsIssued = issueAndRecord(
     https,
-    { ...issueOptions, hosts: httpsHosts, publicKey: api.publicKey },
+    { ...issueOptions, hosts: httpsHosts, publicKey: httpsCsr.publicKey },
     directory,
     authorityMachine,
   );
   return {
-    peerCertificate: issued.certificate,
-    peerCa: trustText(directory, 'peer', authorityMachine),
-    httpsCertificate: issuedApi.certificate,
-    clientCa: trustText(directory, 'client', authorityMachine),
+    peerCertificate: peerIssued.certificate,
+    peerCa: readTrustBundle(directory, 'peer', authorityMachine),
+    httpsCertificate: httpsIssued.certificate,
+    clientCa: readTrustBundle(directory, 'client', authorityMachine),
   };
 };
 
@@ -158,7 +158,7 @@ export const passphraseOption: CommandOption = {
  *
  * @throws CodedError `usage`, `file_permissions`
  */
-export const passphraseFrom = (input: CommandInput): Passphrase | undefined => {
+export const readPassphraseOption = (input: CommandInput): Passphrase | undefined => {
   if (!input.given('passphrase-file')) return undefined;
   const path = input.text('passphrase-file');
   if (path === '-' && input.flag('confirm')) {

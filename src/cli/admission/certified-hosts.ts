@@ -2,7 +2,7 @@
 // certificates, so the node's own claim is never enough.
 
 import { isIPv6 } from 'node:net';
-import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/x509/host.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import type { MemberRecord } from '#protocol/member.ts';
@@ -17,13 +17,13 @@ export const hostsOption: CommandOption = {
 };
 
 /** The value of `--hosts`. @throws CodedError `config_invalid` for an invalid host */
-export const namedHosts = (input: CommandInput): readonly string[] => {
+export const parseHostsOption = (input: CommandInput): readonly string[] => {
   if (input.text('hosts') === '') return [];
   const hosts = input
     .text('hosts')
     .split(',')
     .map((host) => host.trim());
-  hostsFrom(hosts);
+  parseHosts(hosts);
   return hosts;
 };
 
@@ -33,43 +33,44 @@ export const loopbackHosts = ['127.0.0.1', 'localhost'];
 type Addresses = Pick<MemberRecord, 'name' | 'peerAddress' | 'apiUrl'>;
 
 /** Normalizes a host for comparison. */
-const canonical = (host: string): string =>
+const normalizeHost = (host: string): string =>
   (URL.parse(`https://${isIPv6(host) ? `[${host}]` : host}`)?.hostname ?? host).replace(/\.$/, '');
 
 const hostsOf = ({ peerAddress, apiUrl }: Addresses): readonly string[] =>
   [peerAddress, apiUrl.replace(/^https:\/\//, '')].map((address) => {
-    const place = parseHostPort(address);
-    if (place !== undefined) return place.host;
+    const hostPort = parseHostPort(address);
+    if (hostPort !== undefined) return hostPort.host;
     throw new CodedError('bad_request', `${JSON.stringify(address)} is not a valid address`, {
       hint: 'Create the request again with "stockade join".',
     });
   });
 
-interface Evidence {
+interface HostEvidence {
   /** Hosts that the operator named. */
   readonly named: readonly string[];
-  /** Whether the admitting node has reached the applicant at its peer address. */
+  /** Whether the admitting node has reached the joining node at its peer address. */
   readonly wasReached: boolean;
   readonly members: readonly Addresses[];
 }
 
 /**
- * The hosts to certify, the applicant's peer host first.
+ * The hosts to certify, the joining node's peer host first.
  *
- * @throws CodedError `permission_denied` if the applicant advertises a host that the operator did
+ * @throws CodedError `permission_denied` if the joining node advertises a host that the operator did
  *   not name, and that is unverified or belongs to another member
  */
 export const certifiedHosts = (
   joiningPeer: Addresses,
-  { named, wasReached, members }: Evidence,
+  { named, wasReached, members }: HostEvidence,
 ): readonly string[] => {
-  const claimed = hostsOf(joiningPeer).map(canonical);
-  const approved = [...named, ...loopbackHosts].map(canonical);
-  for (const host of claimed.filter((one) => !approved.includes(one))) {
+  const claimedHosts = hostsOf(joiningPeer).map(normalizeHost);
+  const approvedHosts = [...named, ...loopbackHosts].map(normalizeHost);
+  for (const host of claimedHosts.filter((candidate) => !approvedHosts.includes(candidate))) {
     const owner = members.find(
-      (member) => member.name !== joiningPeer.name && hostsOf(member).map(canonical).includes(host),
+      (member) =>
+        member.name !== joiningPeer.name && hostsOf(member).map(normalizeHost).includes(host),
     );
-    if (owner === undefined && wasReached && host === claimed[0]) continue;
+    if (owner === undefined && wasReached && host === claimedHosts[0]) continue;
     const reason = owner === undefined ? 'could not be verified' : `belongs to ${owner.name}`;
     throw new CodedError(
       'permission_denied',

@@ -15,8 +15,8 @@ export const confirmFingerprint = async ({
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   const question = `Does the screen of ${name} show this fingerprint?\n  ${fingerprintOf(keyPin)}\nyes or no: `;
   // End of input counts as "no".
-  const ended = new Promise<string>((resolve) => terminal.once('close', () => resolve('no')));
-  const reply = await Promise.race([terminal.question(question), ended]);
+  const endOfInput = new Promise<string>((resolve) => terminal.once('close', () => resolve('no')));
+  const reply = await Promise.race([terminal.question(question), endOfInput]);
   terminal.close();
   if (reply.trim().toLowerCase() === 'yes') return;
   throw new CodedError('permission_denied', `the fingerprint of ${name} was not confirmed`, {
@@ -28,9 +28,9 @@ export const confirmFingerprint = async ({
 // it can be compared over the phone.
 const consonants = 'bdfghjklmnprstvz';
 const vowels = 'aiou';
-const words = 6;
+const wordCount = 6;
 
-const wordOf = (bits: number): string =>
+const encodeProquint = (bits: number): string =>
   [
     consonants.charAt((bits >> 12) & 15),
     vowels.charAt((bits >> 10) & 3),
@@ -41,6 +41,6 @@ const wordOf = (bits: number): string =>
 
 /** The fingerprint of a key pin (hexadecimal, at least 24 digits). */
 export const fingerprintOf = (pin: string): string =>
-  Array.from({ length: words }, (_, at) =>
-    wordOf(Number.parseInt(pin.slice(at * 4, at * 4 + 4), 16)),
+  Array.from({ length: wordCount }, (_, index) =>
+    encodeProquint(Number.parseInt(pin.slice(index * 4, index * 4 + 4), 16)),
   ).join(' ');

@@ -6,22 +6,27 @@ import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.t
 import {
   confirmOption,
   dataOption,
-  durationMsFrom,
   httpPortOption,
+  parseDurationOption,
   parseNodeName,
   peerPortOption,
   ttlOption,
 } from '#cli/cluster/options.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { report, stopRequest } from '#cli/process-io.ts';
+import { listenForStop, report } from '#cli/process-io.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { openAuthority, type Passphrase, passphraseFrom, passphraseOption } from './authority.ts';
-import { hostsOption, namedHosts } from './certified-hosts.ts';
+import {
+  openAuthority,
+  type Passphrase,
+  passphraseOption,
+  readPassphraseOption,
+} from './authority.ts';
+import { hostsOption, parseHostsOption } from './certified-hosts.ts';
 import { nodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { runUntilStopped, startNodeProcess, stopNodeProcess, waitForNode } from './node-process.ts';
 import { admitJoiningNodes } from './online-admit.ts';
@@ -36,22 +41,22 @@ const requireOption = (input: CommandInput, option: string, example: string): st
 const run = async (input: CommandInput): Promise<number> => {
   const name = parseNodeName(requireOption(input, 'name', initCommand.example));
   const host = requireOption(input, 'advertise', initCommand.example);
-  const names = namesFrom(input.text('admit'), name);
-  const hosts = namedHosts(input);
-  const ttlMs = durationMsFrom('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax);
+  const names = parseAdmitOption(input.text('admit'), name);
+  const hosts = parseHostsOption(input);
+  const ttlMs = parseDurationOption('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax);
   const addresses = nodeAddresses(host, input.integer('http-port'), input.integer('peer-port'));
   const directory = nodeDirectory(resolve(input.text('data')));
   requireFreeDirectory(directory.root, systemFiles);
   const effects = { files: systemFiles, random: cryptoRandom };
-  const passphrase = passphraseFrom(input);
+  const passphrase = readPassphraseOption(input);
   const httpsHosts = [...new Set([...addresses.httpsHosts, ...hosts])];
-  const wanted = {
+  const firstNode = {
     name,
     addresses: { ...addresses, httpsHosts },
     passphrase,
     foreignKeys: input.flag('foreign-keys'),
   };
-  const cluster = prepareFirstNode(directory.root, wanted, effects);
+  const cluster = prepareFirstNode(directory.root, firstNode, effects);
   report(`${name} is prepared in ${directory.root} as the first node of cluster ${cluster}`);
   report(`administrator admin, password in ${directory.adminPassword}`);
   report(
@@ -71,15 +76,15 @@ const run = async (input: CommandInput): Promise<number> => {
   });
 };
 
-const namesFrom = (text: string, own: NodeName): readonly NodeName[] => {
+const parseAdmitOption = (text: string, ownName: NodeName): readonly NodeName[] => {
   const names = text === '' ? [] : text.split(',').map((name) => parseNodeName(name.trim()));
-  if (new Set([...names, own]).size === names.length + 1) return names;
+  if (new Set([...names, ownName]).size === names.length + 1) return names;
   throw new CodedError('usage', `--admit ${text} names a node twice`, {
-    hint: `List each node once, and omit this node (${own}).`,
+    hint: `List each node once, and omit this node (${ownName}).`,
   });
 };
 
-interface Admitted {
+interface StartOptions {
   readonly names: readonly NodeName[];
   readonly hosts: readonly string[];
   readonly ttlMs: number;
@@ -91,9 +96,9 @@ interface Admitted {
 const startAndAdmit = async (
   name: NodeName,
   directory: NodeDirectory,
-  { names, hosts, ttlMs, confirm, passphrase, url }: Admitted,
+  { names, hosts, ttlMs, confirm, passphrase, url }: StartOptions,
 ): Promise<number> => {
-  const stop = stopRequest();
+  const stop = listenForStop();
   const node = startNodeProcess(name, directory);
   try {
     const status = await waitForNode(node, directory, stop, ({ ready }) => ready);

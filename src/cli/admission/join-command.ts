@@ -3,7 +3,7 @@
 
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
-import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
+import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { dataOption, httpPortOption, peerPortOption } from '#cli/cluster/options.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { report } from '#cli/process-io.ts';
@@ -21,10 +21,10 @@ import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
+  createJoinCsrs,
   type JoiningDirectory,
-  joiningNodeRequests,
   openJoiningDirectory,
-  requireUsable,
+  validateIssuedCertificates,
 } from './joining-node.ts';
 import { type NodeAddresses, nodeAddresses, requireNoNode } from './node-location.ts';
 import { startMember } from './node-process.ts';
@@ -35,17 +35,18 @@ const effects = { files: systemFiles, random: cryptoRandom };
 const run = async (input: CommandInput): Promise<number> => {
   if (input.given('prepare')) return prepareOfflineJoin(input, effects);
   if (input.given('certificate')) return completeOfflineJoin(input, effects);
-  const token = parseJoinToken(await tokenLine(input));
+  const token = parseJoinToken(await readToken(input));
   const root = resolve(input.text('data'));
   requireNoNode(root, systemFiles);
   requireUnexpired(token, systemClock.wallMs());
-  const host = input.text('advertise') === '' ? await ownAddress(token) : input.text('advertise');
+  const host =
+    input.text('advertise') === '' ? await detectOwnAddress(token) : input.text('advertise');
   const addresses = nodeAddresses(host, input.integer('http-port'), input.integer('peer-port'));
   const joining = openJoiningDirectory(root, token, effects);
-  const { joinResponse, by } = await becomeMember(token, addresses, joining);
+  const { joinResponse, by: admittedBy } = await becomeMember(token, addresses, joining);
   completeJoiningDirectory(joining.directory, token, addresses, joinResponse, effects);
   report(
-    `${by} admitted ${token.name}; certificates and configuration are in ${joining.directory.root}`,
+    `${admittedBy} admitted ${token.name}; certificates and configuration are in ${joining.directory.root}`,
   );
   return startMember(token.name, joining.directory, addresses, input.flag('no-start'));
 };
@@ -55,29 +56,31 @@ const run = async (input: CommandInput): Promise<number> => {
  *
  * @throws CodedError `usage`
  */
-const tokenLine = async (input: CommandInput): Promise<string> => {
-  const [word, ...more] = input.args;
-  if (more.length > 0) throw new CodedError('usage', 'specify exactly one token');
+const readToken = async (input: CommandInput): Promise<string> => {
+  const [argument, ...extra] = input.args;
+  if (extra.length > 0) throw new CodedError('usage', 'specify exactly one token');
   if (input.given('token-file'))
     return readPublicText(resolve(input.text('token-file')), systemFiles);
-  if (word === '-') return standardInput();
-  if (word === undefined) {
+  if (argument === '-') return readTokenFromStdin();
+  if (argument === undefined) {
     throw new CodedError('usage', 'the token is missing', {
       hint: 'Paste the line that `stockade admit` or `stockade init --admit` printed.',
     });
   }
   report('the token is in the process list while this runs; `stockade join -` reads it from input');
-  return word;
+  return argument;
 };
 
 /** The default for `--advertise`: the local address of a connection to the cluster. */
-const ownAddress = async (token: JoinToken): Promise<string> => {
+const detectOwnAddress = async (token: JoinToken): Promise<string> => {
   for (const address of token.addresses) {
-    const place = parseHostPort(address);
-    const [host] = place === undefined ? [] : await resolveHost(place.host);
-    const own =
-      place === undefined || host === undefined ? undefined : await localEnd(host, place.port);
-    if (own !== undefined) return own;
+    const hostPort = parseHostPort(address);
+    const [host] = hostPort === undefined ? [] : await resolveHost(hostPort.host);
+    const localAddress =
+      hostPort === undefined || host === undefined
+        ? undefined
+        : await localAddressTowards(host, hostPort.port);
+    if (localAddress !== undefined) return localAddress;
   }
   throw new CodedError(
     'unreachable',
@@ -88,18 +91,18 @@ const ownAddress = async (token: JoinToken): Promise<string> => {
   );
 };
 
-const localEndTimeoutMs = 5000;
+const connectTimeoutMs = 5000;
 
-const localEnd = (host: string, port: number): Promise<string | undefined> =>
+const localAddressTowards = (host: string, port: number): Promise<string | undefined> =>
   new Promise((done) => {
-    const socket = connect({ host, port, timeout: localEndTimeoutMs });
-    const end = (address: string | undefined): void => {
+    const socket = connect({ host, port, timeout: connectTimeoutMs });
+    const finish = (address: string | undefined): void => {
       socket.destroy();
       done(address);
     };
-    socket.once('connect', () => end(socket.localAddress));
-    socket.once('timeout', () => end(undefined));
-    socket.once('error', () => end(undefined));
+    socket.once('connect', () => finish(socket.localAddress));
+    socket.once('timeout', () => finish(undefined));
+    socket.once('error', () => finish(undefined));
   });
 
 /** Sends the join request and validates the response. */
@@ -112,7 +115,7 @@ const becomeMember = async (
   const nowMs = systemClock.wallMs();
   const identity = { kind: 'node', cluster, name } as const;
   const certificate = selfSignedCertificate({ identity, commonName: name, key: peerKey, nowMs });
-  report(`key fingerprint of this node: ${fingerprintOf(publicKeyPinOf(publicKeyFrom(peerKey)))}`);
+  report(`key fingerprint of this node: ${fingerprintOf(publicKeyPinOf(parsePublicKey(peerKey)))}`);
   const probe = cryptoRandom.bytes(probeBytes);
   // Check that the API port is free, to avoid adding a member that cannot start.
   const api = { ...addresses.httpListen, what: 'port of the API', option: '--http-port' };
@@ -126,12 +129,12 @@ const becomeMember = async (
       storeId: store,
       peerAddress: addresses.peerAddress,
       apiUrl: `https://${addresses.httpAddress}`,
-      ...joiningNodeRequests(token, addresses, { peerKey, httpsKey }),
+      ...createJoinCsrs(token, addresses, { peerKey, httpsKey }),
       probe,
     };
-    const joined = await joinCluster({ token, claim, certificate, key: peerKey });
-    requireUsable(joined.joinResponse, token, { peerKey, httpsKey });
-    return joined;
+    const result = await joinCluster({ token, claim, certificate, key: peerKey });
+    validateIssuedCertificates(result.joinResponse, token, { peerKey, httpsKey });
+    return result;
   } finally {
     await probeListener.close();
   }
@@ -196,7 +199,7 @@ export const joinCommand: Command = {
 };
 
 /** Reads standard input, stopping once it exceeds the maximum token size. */
-export const standardInput = async (): Promise<string> => {
+export const readTokenFromStdin = async (): Promise<string> => {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of process.stdin) {

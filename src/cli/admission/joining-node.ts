@@ -3,17 +3,17 @@
 // the directory as complete.
 
 import { join } from 'node:path';
-import { createRequest } from '#certs-tool/pki/csr.ts';
+import { createCsr } from '#certs-tool/pki/csr.ts';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import {
   createDirectoryAtomically,
+  createTextWriter,
   type DirectoryEffects,
   publicMode,
-  textWriter,
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
-import { foreignKeysIn } from '#config/config.ts';
+import { readForeignKeysSetting } from '#config/config.ts';
 import {
   formatIdentity,
   formatMemberList,
@@ -29,8 +29,8 @@ import { systemErrorCode } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { checkHttpsMaterial, checkPeerMaterial } from '#tls/material.ts';
-import { type NodeAddresses, namesIn, requireFreeDirectory } from './node-location.ts';
-import { configText } from './prepare-first-node.ts';
+import { listDirectory, type NodeAddresses, requireFreeDirectory } from './node-location.ts';
+import { formatMemberConfig } from './prepare-first-node.ts';
 
 const storeIdBytes = 16;
 
@@ -56,12 +56,12 @@ export const openJoiningDirectory = (
   joiningNode: JoiningNodeName,
   effects: DirectoryEffects,
 ): JoiningDirectory => {
-  const names = namesIn(root, effects.files);
-  const begun = names.includes('data') && !names.includes('node.yaml');
-  if (!begun) {
+  const names = listDirectory(root, effects.files);
+  const isResuming = names.includes('data') && !names.includes('node.yaml');
+  if (!isResuming) {
     requireFreeDirectory(root, effects.files);
     createDirectoryAtomically(root, effects, (temporary) =>
-      fill(nodeDirectory(temporary), joiningNode, effects),
+      populateDirectory(nodeDirectory(temporary), joiningNode, effects),
     );
   }
   const directory = nodeDirectory(root);
@@ -82,13 +82,13 @@ export const openJoiningDirectory = (
   };
 };
 
-const fill = (
+const populateDirectory = (
   directory: NodeDirectory,
   joiningNode: JoiningNodeName,
   effects: DirectoryEffects,
 ): void => {
   const { files, random } = effects;
-  const write = textWriter(effects);
+  const write = createTextWriter(effects);
   for (const path of [directory.certs, directory.data]) files.createDirectory(path);
   write(keyPath(directory, 'peer'), newKeyPair().key);
   write(keyPath(directory, 'https'), newKeyPair().key);
@@ -108,22 +108,25 @@ export const completeJoiningDirectory = (
   response: JoinResponse,
   effects: DirectoryEffects,
 ): void => {
-  const put = (path: string, text: string, mode?: number): void =>
+  const write = (path: string, text: string, mode?: number): void =>
     writeFileAtomically(
       { path, content: Buffer.from(text), ...(mode === undefined ? {} : { mode }) },
       effects,
     );
   try {
-    put(join(directory.certs, 'peer.crt'), response.peerCertificate, publicMode);
-    put(join(directory.certs, 'peer-ca.crt'), response.peerCa, publicMode);
-    put(join(directory.certs, 'https.crt'), response.httpsCertificate, publicMode);
-    put(join(directory.certs, 'client-ca.crt'), response.clientCa, publicMode);
-    put(directory.auth, response.authFile);
+    write(join(directory.certs, 'peer.crt'), response.peerCertificate, publicMode);
+    write(join(directory.certs, 'peer-ca.crt'), response.peerCa, publicMode);
+    write(join(directory.certs, 'https.crt'), response.httpsCertificate, publicMode);
+    write(join(directory.certs, 'client-ca.crt'), response.clientCa, publicMode);
+    write(directory.auth, response.authFile);
     const { members } = decodeClusterRecord(response.clusterRecord);
     const voters = members.filter(({ readReplica }) => readReplica !== true);
-    put(join(directory.data, seedsFileName), formatMemberList(voters));
-    const foreignKeys = foreignKeysIn(response.clusterRecord);
-    put(directory.config, configText('stockade join', joiningNode.name, addresses, foreignKeys));
+    write(join(directory.data, seedsFileName), formatMemberList(voters));
+    const foreignKeys = readForeignKeysSetting(response.clusterRecord);
+    write(
+      directory.config,
+      formatMemberConfig('stockade join', joiningNode.name, addresses, foreignKeys),
+    );
   } catch (cause) {
     throw new CodedError('storage_failed', `${directory.root} could not be completed`, {
       cause,
@@ -138,18 +141,18 @@ export interface JoiningNodeName {
 }
 
 /** Creates the CSRs (PKCS#10, PEM) for the peer port and the API. */
-export const joiningNodeRequests = (
+export const createJoinCsrs = (
   { name, cluster }: JoiningNodeName,
   { host, peerHosts, httpsHosts }: NodeAddresses,
   { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): { readonly peerRequest: string; readonly httpsRequest: string } => ({
-  peerRequest: createRequest({
+  peerRequest: createCsr({
     cluster,
     holder: { kind: 'node', name },
     hosts: peerHosts,
     key: peerKey,
   }).request,
-  httpsRequest: createRequest({
+  httpsRequest: createCsr({
     cluster,
     holder: { kind: 'https', name: host },
     hosts: httpsHosts,
@@ -162,7 +165,7 @@ export const joiningNodeRequests = (
  *
  * @throws CodedError `certificate_invalid`, `certificate_expired`
  */
-export const requireUsable = (
+export const validateIssuedCertificates = (
   response: Omit<JoinResponse, 'authFile' | 'clusterRecord'>,
   expected: JoiningNodeName,
   { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,

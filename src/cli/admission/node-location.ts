@@ -2,7 +2,7 @@
 
 import { isIP } from 'node:net';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { addressText } from '#config/config.ts';
+import { formatAddress } from '#config/config.ts';
 import {
   type Address,
   isWildcardAddress,
@@ -25,12 +25,12 @@ export interface NodeAddresses {
   readonly httpsHosts: readonly string[];
 }
 
-const everywhere = '0.0.0.0';
+const allInterfaces = '0.0.0.0';
 
 /** A host name may resolve to any local address, so it listens on all of them. */
 const listenHostOf = (host: string): string => {
   if (host === 'localhost') return '127.0.0.1';
-  return isIP(host) === 0 ? everywhere : host;
+  return isIP(host) === 0 ? allInterfaces : host;
 };
 
 /**
@@ -39,7 +39,7 @@ const listenHostOf = (host: string): string => {
  * @throws CodedError `config_invalid` if the host is invalid or a wildcard, or if ports collide
  */
 export const nodeAddresses = (host: string, httpPort: number, peerPort: number): NodeAddresses => {
-  const addressOf = (port: number): string => addressText({ host, port });
+  const addressOf = (port: number): string => formatAddress({ host, port });
   if (parseHostPort(addressOf(peerPort)) === undefined) {
     throw new CodedError(
       'config_invalid',
@@ -77,7 +77,7 @@ export const nodeAddresses = (host: string, httpPort: number, peerPort: number):
  *
  * @throws CodedError `file_permissions`, `already_exists`
  */
-export const namesIn = (root: string, files: FileSystem): readonly string[] => {
+export const listDirectory = (root: string, files: FileSystem): readonly string[] => {
   const status = files.status(root);
   if (status === undefined) return [];
   if (status.kind !== 'directory') {
@@ -102,7 +102,7 @@ export const namesIn = (root: string, files: FileSystem): readonly string[] => {
  * @throws CodedError `already_exists` if the directory already holds a node
  */
 export const requireNoNode = (root: string, files: FileSystem): void => {
-  if (!namesIn(root, files).includes('node.yaml')) return;
+  if (!listDirectory(root, files).includes('node.yaml')) return;
   throw new CodedError('already_exists', `a node is prepared in ${root} already`, {
     hint: `Start it with: stockade run --config ${nodeDirectory(root).config}; for another node choose another directory with --data DIR.`,
   });
@@ -111,7 +111,7 @@ export const requireNoNode = (root: string, files: FileSystem): void => {
 /** @throws CodedError `already_exists` unless the directory is missing or empty */
 export const requireFreeDirectory = (root: string, files: FileSystem): void => {
   requireNoNode(root, files);
-  if (namesIn(root, files).length === 0) return;
+  if (listDirectory(root, files).length === 0) return;
   throw new CodedError('already_exists', `${root} is not empty`, {
     hint: 'Choose an empty or a new directory with --data DIR.',
   });

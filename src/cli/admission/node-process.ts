@@ -3,8 +3,8 @@
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { report, type StopRequest, stopRequest } from '#cli/process-io.ts';
-import { type SupervisedNode, superviseNode, type WatchedNode } from '#cli/up/supervise.ts';
+import { listenForStop, report, type StopRequest } from '#cli/process-io.ts';
+import { type NodeFiles, type SupervisedNode, superviseNode } from '#cli/up/supervise.ts';
 import { CodedError } from '#errors.ts';
 import { openAppend } from '#io/file-system.ts';
 import { type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
@@ -15,9 +15,9 @@ const pollIntervalMs = 100;
 /** Generous, because a new member must first receive a full copy of the data. */
 const startMsMax = 120_000;
 /** Startup has failed after this many early exits. */
-const earlyDeathsMax = 3;
+const earlyExitsMax = 3;
 
-export type NodeProcess = SupervisedNode<WatchedNode>;
+export type NodeProcess = SupervisedNode<NodeFiles>;
 
 /** Starts the node and restarts it whenever it exits. */
 export const startNodeProcess = (name: string, directory: NodeDirectory): NodeProcess =>
@@ -27,7 +27,7 @@ export const startNodeProcess = (name: string, directory: NodeDirectory): NodePr
     (path) => openAppend(path).descriptor,
     {
       onStarted: () => undefined,
-      onDied: (_node, how) => report(`node ${name} ended (${how}) and is started again`),
+      onExited: (_node, reason) => report(`node ${name} ended (${reason}) and is started again`),
     },
   );
 
@@ -42,11 +42,11 @@ export const waitForNode = async (
   stop: StopRequest,
   condition: (status: AdminStatus) => boolean,
 ): Promise<AdminStatus | undefined> => {
-  const until = performance.now() + startMsMax;
+  const deadline = performance.now() + startMsMax;
   while (!stop.isRequested()) {
-    const status = await statusOf(directory);
+    const status = await fetchStatus(directory);
     if (status !== undefined && condition(status)) return status;
-    if (performance.now() > until || node.diedEarly >= earlyDeathsMax) {
+    if (performance.now() > deadline || node.earlyExits >= earlyExitsMax) {
       throw new CodedError('not_ready', `node ${node.layout.name} failed to start`, {
         hint: `The reason is at the end of ${directory.log}`,
       });
@@ -56,7 +56,7 @@ export const waitForNode = async (
   return undefined;
 };
 
-const statusOf = async (directory: NodeDirectory): Promise<AdminStatus | undefined> => {
+const fetchStatus = async (directory: NodeDirectory): Promise<AdminStatus | undefined> => {
   try {
     const client = await openAdminClient(directory.data);
     try {
@@ -95,16 +95,16 @@ export const startMember = async (
     process.stdout.write(`stockade run --config ${directory.config}\n`);
     return exitCodes.done;
   }
-  const stop = stopRequest();
+  const stop = listenForStop();
   const node = startNodeProcess(name, directory);
   try {
     const status = await waitForNode(node, directory, stop, ({ ready, members }) => {
-      const own = members.find((member) => member.name === name);
-      return ready && own !== undefined && own.role !== 'learner';
+      const self = members.find((member) => member.name === name);
+      return ready && self !== undefined && self.role !== 'learner';
     });
     if (status !== undefined) {
-      const others = status.members.map(({ name, role }) => `${name} (${role})`).join(', ');
-      process.stdout.write(`${name} is a member: ${others}\n`);
+      const memberList = status.members.map(({ name, role }) => `${name} (${role})`).join(', ');
+      process.stdout.write(`${name} is a member: ${memberList}\n`);
       report(`it serves https://${addresses.httpAddress}; its log is ${directory.log}`);
       report('Ctrl-C stops it; from now on it starts with:');
       report(`  stockade run --config ${directory.config}`);

@@ -34,7 +34,7 @@ import {
   requireSingleTrustedCa,
   signJoiningNode,
 } from './authority.ts';
-import { certifiedHosts, namedHosts } from './certified-hosts.ts';
+import { certifiedHosts, parseHostsOption } from './certified-hosts.ts';
 import { confirmFingerprint, fingerprintOf } from './confirmation.ts';
 
 export interface OfflineAdmitOptions {
@@ -55,10 +55,10 @@ export const admitOffline = async (
 ): Promise<number> => {
   const path = resolve(input.text('request'));
   const request = parseOfflineRequest(path, readPublicText(path, systemFiles));
-  const out = resolve(input.given('out') ? input.text('out') : `${request.name}.admission`);
-  requireReplaceable(out, request);
+  const outPath = resolve(input.given('out') ? input.text('out') : `${request.name}.admission`);
+  requireReplaceable(outPath, request);
   const keyPin = requestedPin(request);
-  const sign = signerFor(input, authority, passphrase);
+  const sign = createSigner(input, authority, passphrase);
   const client = await openAdminClient(data);
   try {
     const { cluster } = await client.request(adminStatus, undefined);
@@ -74,8 +74,8 @@ export const admitOffline = async (
     report(`${request.name} asks to join as ${request.peerAddress}`);
     report(`its key fingerprint: ${fingerprintOf(keyPin)}; compare it with the one on its screen`);
     if (input.flag('confirm')) await confirmFingerprint({ name: request.name, keyPin });
-    const signed = sign(request, keyPin);
-    if (pinOf(signed.peerCertificate) !== keyPin) {
+    const certificates = sign(request, keyPin);
+    if (pinOf(certificates.peerCertificate) !== keyPin) {
       throw new CodedError(
         'certificate_invalid',
         `the certificate is for another key than the one in ${path}`,
@@ -83,20 +83,20 @@ export const admitOffline = async (
       );
     }
     const { name, storeId, peerAddress, apiUrl } = request;
-    const given = await client.request(adminAdmitOffline, {
+    const joinResult = await client.request(adminAdmitOffline, {
       name,
       storeId,
       peerAddress,
       apiUrl,
-      peerCertificate: signed.peerCertificate,
+      peerCertificate: certificates.peerCertificate,
       readReplica: input.flag('read-replica'),
     });
-    writeAdmission(out, request, signed, given);
+    writeAdmission(outPath, request, certificates, joinResult);
     report(
-      `${name} is admitted; copy ${out} to it securely (it holds the password hashes of the users)`,
+      `${name} is admitted; copy ${outPath} to it securely (it holds the password hashes of the users)`,
     );
     report(`there: stockade join --certificate ${name}.admission`);
-    process.stdout.write(`${out}\n`);
+    process.stdout.write(`${outPath}\n`);
     return exitCodes.done;
   } finally {
     client.close();
@@ -107,16 +107,20 @@ export const admitOffline = async (
 type Sign = (request: OfflineRequest, keyPin: string) => SignedCertificates;
 
 /** @throws CodedError `config_invalid` if the CA is missing or being rotated */
-const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | undefined): Sign => {
+const createSigner = (
+  input: CommandInput,
+  path: string,
+  passphrase: Passphrase | undefined,
+): Sign => {
   if (input.given('certificates')) {
-    const signed = certificatesIn(resolve(input.text('certificates')));
-    return () => signed;
+    const certificates = readCertificates(resolve(input.text('certificates')));
+    return () => certificates;
   }
   const authority = openAuthority(path);
   requireNoRotation(authority);
   return (request, keyPin) => {
     const hosts = certifiedHosts(request, {
-      named: namedHosts(input),
+      named: parseHostsOption(input),
       wasReached: false,
       members: [],
     });
@@ -125,16 +129,16 @@ const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | u
 };
 
 /** Only an earlier admission file for the same node may be overwritten. */
-const requireReplaceable = (out: string, { name, cluster }: OfflineRequest): void => {
-  if (systemFiles.status(out) === undefined) return;
-  const earlier = admissionIn(out);
+const requireReplaceable = (outPath: string, { name, cluster }: OfflineRequest): void => {
+  if (systemFiles.status(outPath) === undefined) return;
+  const earlier = tryReadAdmission(outPath);
   if (earlier?.name === name && earlier.cluster === cluster) return;
-  throw new CodedError('already_exists', `${out} already exists`, {
+  throw new CodedError('already_exists', `${outPath} already exists`, {
     hint: 'Specify another file with --out FILE.',
   });
 };
 
-const admissionIn = (path: string): OfflineAdmission | undefined => {
+const tryReadAdmission = (path: string): OfflineAdmission | undefined => {
   try {
     return parseOfflineAdmission(path, readPublicText(path, systemFiles));
   } catch {
@@ -167,26 +171,26 @@ const pinOf = (certificate: string): string => {
 };
 
 /** Reads the output of `stockade-certs sign`. */
-const certificatesIn = (directory: string): SignedCertificates => {
-  const text = (file: string): string => readPublicText(join(directory, file), systemFiles);
-  const signed = {
-    peerCertificate: text('node.crt'),
-    peerCa: text('peer-ca.crt'),
-    httpsCertificate: text('https.crt'),
-    clientCa: text('client-ca.crt'),
+const readCertificates = (directory: string): SignedCertificates => {
+  const read = (file: string): string => readPublicText(join(directory, file), systemFiles);
+  const certificates = {
+    peerCertificate: read('node.crt'),
+    peerCa: read('peer-ca.crt'),
+    httpsCertificate: read('https.crt'),
+    clientCa: read('client-ca.crt'),
   };
-  requireSingleTrustedCa('peer', signed.peerCa);
-  requireSingleTrustedCa('client', signed.clientCa);
-  return signed;
+  requireSingleTrustedCa('peer', certificates.peerCa);
+  requireSingleTrustedCa('client', certificates.clientCa);
+  return certificates;
 };
 
 const writeAdmission = (
   path: string,
   { name, cluster }: OfflineRequest,
-  signed: SignedCertificates,
-  given: AdminOfflineJoinResult,
+  certificates: SignedCertificates,
+  joinResult: AdminOfflineJoinResult,
 ): void => {
-  const text = formatOfflineAdmission({ name, cluster, ...signed, ...given });
+  const text = formatOfflineAdmission({ name, cluster, ...certificates, ...joinResult });
   const effects = { files: systemFiles, random: cryptoRandom };
   writeFileAtomically({ path, content: Buffer.from(text) }, effects);
 };

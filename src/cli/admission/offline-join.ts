@@ -3,7 +3,7 @@
 // response. No private key leaves this machine.
 
 import { join, resolve } from 'node:path';
-import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
+import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { type DirectoryEffects, publicMode } from '#cli/atomic-directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { parseNodeName } from '#cli/cluster/options.ts';
@@ -26,17 +26,17 @@ import { parseHostPort } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
+  createJoinCsrs,
   type JoiningDirectory,
-  joiningNodeRequests,
   openJoiningDirectory,
-  requireUsable,
+  validateIssuedCertificates,
 } from './joining-node.ts';
 import { type NodeAddresses, nodeAddresses } from './node-location.ts';
 import { startMember } from './node-process.ts';
 
 const requestFile = (root: string, name: string): string => join(root, `${name}.request`);
 
-const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(publicKeyFrom(peerKey));
+const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(parsePublicKey(peerKey));
 
 /**
  * Creates the directory and the request file.
@@ -63,8 +63,8 @@ export const prepareOfflineJoin = async (
   );
   const joiningNode = { name, cluster };
   const joining = openJoiningDirectory(root, joiningNode, effects);
-  const requests = joiningNodeRequests(joiningNode, addresses, joining);
-  const put = (path: string, text: string): void =>
+  const requests = createJoinCsrs(joiningNode, addresses, joining);
+  const write = (path: string, text: string): void =>
     writeFileAtomically({ path, content: Buffer.from(text), mode: publicMode }, effects);
   const request: OfflineRequest = {
     ...joiningNode,
@@ -74,9 +74,9 @@ export const prepareOfflineJoin = async (
     ...requests,
   };
   const path = requestFile(root, name);
-  put(path, formatOfflineRequest(request));
-  put(join(joining.directory.certs, 'peer.csr'), requests.peerRequest);
-  put(join(joining.directory.certs, 'https.csr'), requests.httpsRequest);
+  write(path, formatOfflineRequest(request));
+  write(join(joining.directory.certs, 'peer.csr'), requests.peerRequest);
+  write(join(joining.directory.certs, 'https.csr'), requests.httpsRequest);
   report(`key fingerprint of this node: ${fingerprintOf(pinOf(joining))}`);
   report(`copy ${path} to a member and run there: stockade admit --request ${name}.request`);
   report('then copy the admission file back and run here: stockade join --certificate FILE');
@@ -99,17 +99,21 @@ export const completeOfflineJoin = async (
   const admission = parseOfflineAdmission(path, readPrivateText(path, effects.files));
   const joining = openPrepared(root, effects);
   const { request } = joining;
-  for (const [what, own, given] of [
+  for (const [field, expected, actual] of [
     ['node', request.name, admission.name],
     ['cluster', request.cluster, admission.cluster],
   ]) {
-    if (own === given) continue;
-    throw new CodedError('config_invalid', `${path} is for ${what} ${given}, not for ${own}`, {
-      hint: `Use the admission file for ${request.name}, or select the right directory with --data DIR.`,
-    });
+    if (expected === actual) continue;
+    throw new CodedError(
+      'config_invalid',
+      `${path} is for ${field} ${actual}, not for ${expected}`,
+      {
+        hint: `Use the admission file for ${request.name}, or select the right directory with --data DIR.`,
+      },
+    );
   }
   const joiningNode = { name: nodeNameFrom(request.name), cluster: clusterIdFrom(request.cluster) };
-  requireUsable(admission, joiningNode, joining);
+  validateIssuedCertificates(admission, joiningNode, joining);
   const clusterRecord = Buffer.from(admission.clusterRecord, 'base64');
   requireMember(path, clusterRecord, joining);
   completeJoiningDirectory(
@@ -128,7 +132,7 @@ export const completeOfflineJoin = async (
   );
 };
 
-interface Prepared extends JoiningDirectory {
+interface PreparedJoin extends JoiningDirectory {
   readonly request: OfflineRequest;
   readonly addresses: NodeAddresses;
 }
@@ -138,7 +142,7 @@ interface Prepared extends JoiningDirectory {
  *
  * @throws CodedError `config_invalid` if there is none
  */
-const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
+const openPrepared = (root: string, effects: DirectoryEffects): PreparedJoin => {
   const { data, config } = nodeDirectory(root);
   const { files } = effects;
   const identityPath = join(data, identityFileName);
@@ -162,15 +166,15 @@ const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
 };
 
 /** The cluster record must match this node's name, store ID, key and addresses. */
-const requireMember = (path: string, record: Uint8Array, joining: Prepared): void => {
+const requireMember = (path: string, record: Uint8Array, joining: PreparedJoin): void => {
   const { request, store } = joining;
   const member = decodeClusterRecord(record).members.find(({ name }) => name === request.name);
-  const right =
+  const matches =
     member?.storeId === store &&
     member.keyPin === pinOf(joining) &&
     member.peerAddress === request.peerAddress &&
     member.apiUrl === request.apiUrl;
-  if (right) return;
+  if (matches) return;
   throw new CodedError(
     'config_invalid',
     `${path} is from a cluster that has not admitted this node`,

@@ -60,17 +60,17 @@ export const admitJoiningNodes = async (options: AdmitOptions): Promise<readonly
   let client = await openAdminClient(data);
   try {
     await requireSameCluster(client, authority);
-    const expiresMs = await openGrants(client, signer, options);
-    const left = new Set<string>(names);
-    while (left.size > 0 && !options.stop.isRequested() && Date.now() < expiresMs) {
+    const expiresMs = await registerGrants(client, signer, options);
+    const pendingNames = new Set<string>(names);
+    while (pendingNames.size > 0 && !options.stop.isRequested() && Date.now() < expiresMs) {
       await Promise.race([pause(), options.stop.requested]);
       client = await reconnect(client, signer, options);
-      for (const member of await membersOf(client)) {
-        if (!hasJoined(member) || !left.delete(member.name)) continue;
+      for (const member of await fetchMembers(client)) {
+        if (!hasJoined(member) || !pendingNames.delete(member.name)) continue;
         report(`${member.name} is a member (${member.role})`);
       }
     }
-    return [...left];
+    return [...pendingNames];
   } finally {
     client.close();
   }
@@ -95,7 +95,7 @@ const requireSameCluster = async (
 };
 
 /** Registers the grants and prints the join commands. Resolves to their expiry time (epoch ms). */
-const openGrants = async (
+const registerGrants = async (
   client: AdminClient,
   signer: Signer,
   { names, authority, ttlMs, readReplica }: AdmitOptions,
@@ -131,20 +131,20 @@ const reconnect = async (
 ): Promise<AdminClient> => {
   if (!client.channel.closed) return client;
   try {
-    const again = await openAdminClient(data);
-    signer.serve(again);
-    await again.request(adminSignFor, { names }).catch((error: unknown) => {
-      again.close();
+    const newClient = await openAdminClient(data);
+    signer.serve(newClient);
+    await newClient.request(adminSignFor, { names }).catch((error: unknown) => {
+      newClient.close();
       throw error;
     });
-    return again;
+    return newClient;
   } catch (error) {
     if (error instanceof CodedError && error.code === 'unreachable') return client;
     throw error;
   }
 };
 
-const membersOf = async (client: AdminClient): Promise<readonly AdminMember[]> => {
+const fetchMembers = async (client: AdminClient): Promise<readonly AdminMember[]> => {
   try {
     return (await client.request(adminStatus, undefined)).members;
   } catch (error) {
@@ -156,20 +156,20 @@ const membersOf = async (client: AdminClient): Promise<readonly AdminMember[]> =
 /** Serves the node's signing requests one at a time. */
 class Signer {
   readonly #options: AdmitOptions;
-  #turn: Promise<unknown> = Promise.resolve();
+  #queue: Promise<unknown> = Promise.resolve();
 
   constructor(options: AdmitOptions) {
     this.#options = options;
   }
 
   serve(client: AdminClient): void {
-    client.channel.serve(signCertificates, (wanted, reply) => {
-      this.#turn = this.#turn.then(async () => {
+    client.channel.serve(signCertificates, (request, reply) => {
+      this.#queue = this.#queue.then(async () => {
         try {
-          reply({ kind: 'done', value: await this.#sign(wanted, client) });
+          reply({ kind: 'done', value: await this.#sign(request, client) });
         } catch (error) {
           if (!(error instanceof CodedError)) throw error;
-          report(`${wanted.name} from ${wanted.from} is refused: ${error.message}`);
+          report(`${request.name} from ${request.from} is refused: ${error.message}`);
           const { code, message, details } = error;
           reply({ kind: 'failed', code, message, hint: details.hint ?? '' });
         }
@@ -177,18 +177,22 @@ class Signer {
     });
   }
 
-  async #sign(wanted: SignRequest, client: AdminClient): Promise<SignedCertificates> {
+  async #sign(request: SignRequest, client: AdminClient): Promise<SignedCertificates> {
     const { names, authority, confirm, passphrase } = this.#options;
-    if (!names.some((name) => name === wanted.name)) {
+    if (!names.some((name) => name === request.name)) {
       throw new CodedError(
         'permission_denied',
-        `${wanted.name} is not being admitted by this command`,
+        `${request.name} is not being admitted by this command`,
       );
     }
     const { members } = await client.request(adminStatus, undefined);
-    const hosts = certifiedHosts(wanted, { named: this.#options.hosts, wasReached: true, members });
-    report(`${wanted.name} asks to join from ${wanted.from}, as ${hosts.join(', ')}`);
-    if (confirm) await confirmFingerprint(wanted);
-    return signJoiningNode(authority, wanted, hosts, passphrase);
+    const hosts = certifiedHosts(request, {
+      named: this.#options.hosts,
+      wasReached: true,
+      members,
+    });
+    report(`${request.name} asks to join from ${request.from}, as ${hosts.join(', ')}`);
+    if (confirm) await confirmFingerprint(request);
+    return signJoiningNode(authority, request, hosts, passphrase);
   }
 }

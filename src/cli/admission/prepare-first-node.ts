@@ -2,19 +2,19 @@
 // the configuration and the initial membership.
 
 import { join } from 'node:path';
-import { trustText } from '#certs-tool/ca/directory.ts';
+import { readTrustBundle } from '#certs-tool/ca/directory.ts';
 import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
-import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
+import { issueAndRecord, type RecordedCertificate } from '#certs-tool/ca/issuance.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
 import {
   createDirectoryAtomically,
+  createTextWriter,
   type DirectoryEffects,
   publicMode,
-  textWriter,
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { adminName, newAdministrator, nodeConfigText } from '#cli/initial-files.ts';
-import { addressText } from '#config/config.ts';
+import { adminName, createAdministrator, formatNodeConfig } from '#cli/initial-files.ts';
+import { formatAddress } from '#config/config.ts';
 import {
   bootstrapFileName,
   formatIdentity,
@@ -43,25 +43,25 @@ export interface FirstNode {
  */
 export const prepareFirstNode = (
   root: string,
-  wanted: FirstNode,
+  node: FirstNode,
   effects: DirectoryEffects,
 ): ClusterId => {
   let cluster: ClusterId | undefined;
   createDirectoryAtomically(root, effects, (temporary) => {
-    cluster = fill(nodeDirectory(temporary), wanted, effects);
+    cluster = populateDirectory(nodeDirectory(temporary), node, effects);
   });
   invariant(cluster !== undefined, 'the directory must have been populated');
   return cluster;
 };
 
-const fill = (
+const populateDirectory = (
   directory: NodeDirectory,
-  wanted: FirstNode,
+  node: FirstNode,
   effects: DirectoryEffects,
 ): ClusterId => {
-  const { name, addresses, passphrase } = wanted;
+  const { name, addresses, passphrase } = node;
   const { files, random } = effects;
-  const write = textWriter(effects);
+  const write = createTextWriter(effects);
   const authority = createAuthorityDirectory(
     {
       path: directory.authority,
@@ -70,15 +70,15 @@ const fill = (
     },
     authorityMachine,
   );
-  const issue = (holder: Holder, hosts: readonly string[]): IssuedFor => {
+  const issue = (holder: Holder, hosts: readonly string[]): RecordedCertificate => {
     const issueOptions = {
       validDays: undefined,
       publicKey: undefined,
       passphrase: passphrase ?? noPassphrase,
     };
-    return issueFor(holder, { ...issueOptions, hosts }, authority, authorityMachine);
+    return issueAndRecord(holder, { ...issueOptions, hosts }, authority, authorityMachine);
   };
-  const writePair = (base: string, { certificate, key }: IssuedFor): void => {
+  const writePair = (base: string, { certificate, key }: RecordedCertificate): void => {
     invariant(key !== undefined, 'a key must be generated when no public key is supplied');
     write(`${base}.crt`, certificate, publicMode);
     write(`${base}.key`, key);
@@ -92,13 +92,13 @@ const fill = (
   );
   for (const kind of ['peer', 'client'] as const) {
     const path = join(directory.certs, `${kind}-ca.crt`);
-    write(path, trustText(authority, kind, authorityMachine), publicMode);
+    write(path, readTrustBundle(authority, kind, authorityMachine), publicMode);
   }
-  const admin = newAdministrator(random);
+  const admin = createAdministrator(random);
   write(directory.adminPassword, `${admin.password}\n`);
   write(directory.auth, admin.authFile);
   writePair(join(directory.root, 'admin'), issue({ kind: 'user', name: adminName }, []));
-  write(directory.config, configText('stockade init', name, addresses, wanted.foreignKeys));
+  write(directory.config, formatMemberConfig('stockade init', name, addresses, node.foreignKeys));
   const { cluster } = authority;
   const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
   files.createDirectory(directory.data);
@@ -118,16 +118,16 @@ const fill = (
 };
 
 /** The node.yaml that `init` and `join` write. */
-export const configText = (
-  madeBy: string,
+export const formatMemberConfig = (
+  createdBy: string,
   name: NodeName,
   addresses: NodeAddresses,
   foreignKeys: boolean,
 ): string => {
-  const httpListen = addressText(addresses.httpListen);
-  const peerListen = addressText(addresses.peerListen);
-  return nodeConfigText({
-    madeBy,
+  const httpListen = formatAddress(addresses.httpListen);
+  const peerListen = formatAddress(addresses.peerListen);
+  return formatNodeConfig({
+    createdBy,
     name,
     httpListen,
     peerListen,

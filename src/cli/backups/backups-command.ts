@@ -41,9 +41,9 @@ export const storedBackupOptions: readonly CommandOption[] = [
   },
 ];
 
-const heads = ['TAKEN', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
+const headings = ['TAKEN', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
 
-const cellsOf = ({ createdMs, cluster, index, bytes, name }: ListedBackup): readonly string[] => [
+const backupRow = ({ createdMs, cluster, index, bytes, name }: ListedBackup): readonly string[] => [
   new Date(createdMs).toISOString().replace('.000', ''),
   cluster,
   String(index),
@@ -78,7 +78,7 @@ const list = async (input: CommandInput): Promise<void> => {
   process.stdout.write(
     input.flag('json')
       ? `${JSON.stringify(backups, undefined, 2)}\n`
-      : formatTable([heads, ...backups.map(cellsOf)]),
+      : formatTable([headings, ...backups.map(backupRow)]),
   );
 };
 

@@ -8,15 +8,15 @@ import { openStream } from '#io/file-streams.ts';
 import { removeAll, systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 
-const gzipStart = Buffer.from([0x1f, 0x8b]);
+const gzipMagic = Buffer.from([0x1f, 0x8b]);
 
 /** False for a missing file, which the subsequent read reports. */
 const isGzipFile = (path: string): boolean => {
   if (path === '-' || systemFiles.status(resolve(path))?.kind !== 'file') return false;
   const file = systemFiles.open(resolve(path), 'read');
   try {
-    const start = Buffer.alloc(gzipStart.length);
-    return file.read(start, 0) === gzipStart.length && start.equals(gzipStart);
+    const header = Buffer.alloc(gzipMagic.length);
+    return file.read(header, 0) === gzipMagic.length && header.equals(gzipMagic);
   } finally {
     file.close();
   }
@@ -43,14 +43,14 @@ export const withUncompressed = <Value>(
  *
  * @throws CodedError `backup_invalid`
  */
-export const contentOfBackup = (file: string): Promise<Pick<FetchedContent, 'rows' | 'digest'>> =>
+export const verifyBackupFile = (file: string): Promise<Pick<FetchedContent, 'rows' | 'digest'>> =>
   isGzipFile(file)
     ? withUncompressed(file, [], (_path, content) => Promise.resolve(content))
     : Promise.resolve().then(() => verifyInPlace(resolve(file)));
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-const create = (directory: string): void => {
+const createDirectory = (directory: string): void => {
   try {
     systemFiles.createDirectory(directory);
   } catch (cause) {
@@ -76,22 +76,22 @@ export const withTemporaryFile = async <Value>(
 ): Promise<Value> => {
   const name = `stockade-restore-${Buffer.from(cryptoRandom.bytes(8)).toString('hex')}`;
   const directory = join(tmpdir(), name);
-  const clear = (): void => {
+  const cleanUp = (): void => {
     try {
       removeAll(directory, systemFiles);
     } finally {
-      for (const signal of signals) process.removeListener(signal, interrupted);
+      for (const signal of signals) process.removeListener(signal, onSignal);
     }
   };
-  const interrupted = (signal: NodeJS.Signals): void => {
-    clear();
+  const onSignal = (signal: NodeJS.Signals): void => {
+    cleanUp();
     if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
   };
-  for (const signal of signals) process.on(signal, interrupted);
+  for (const signal of signals) process.on(signal, onSignal);
   try {
-    create(directory);
+    createDirectory(directory);
     return await work(join(directory, 'backup.sqlite'));
   } finally {
-    clear();
+    cleanUp();
   }
 };

@@ -8,7 +8,7 @@ import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { defaultDirectory } from '#cli/cluster/node-directory.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { addressText, configFrom, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig, parseConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
@@ -20,7 +20,7 @@ import { type CheckLine, checkNode } from './check-node.ts';
 
 const run = async (input: CommandInput): Promise<number> => {
   const path = input.text('config');
-  const config = configFrom({
+  const config = parseConfig({
     flags: input.settings,
     environment: processEnvironment(),
     file: { path, text: readPublicText(path, systemFiles) },
@@ -32,14 +32,14 @@ const run = async (input: CommandInput): Promise<number> => {
     isRunning: await isRunning(config.node.data),
     portProblem,
   });
-  const posture = postureOf(config, users);
-  const isRight = lines.every(({ state }) => state !== 'wrong');
+  const posture = securityPosture(config, users);
+  const ok = lines.every(({ state }) => state !== 'wrong');
   process.stdout.write(
     input.flag('json')
-      ? `${JSON.stringify({ ok: isRight, checks: lines, posture })}\n`
-      : textOf(path, lines, posture),
+      ? `${JSON.stringify({ ok, checks: lines, posture })}\n`
+      : formatReport(path, lines, posture),
   );
-  return isRight ? exitCodes.done : exitCodes.configuration;
+  return ok ? exitCodes.done : exitCodes.configuration;
 };
 
 const isRunning = async (data: string): Promise<boolean> => {
@@ -65,25 +65,33 @@ const portProblem = ({ host, port }: Address): Promise<string | undefined> =>
     server.listen({ host, port }, () => server.close(() => resolve(undefined)));
   });
 
-const marks = { ok: 'ok', soon: 'SOON', wrong: 'WRONG', strict: 'strict', loosened: 'LOOSENED' };
-const markWidth = 9;
-const whatWidth = 28;
+const stateLabels = {
+  ok: 'ok',
+  soon: 'SOON',
+  wrong: 'WRONG',
+  strict: 'strict',
+  loosened: 'LOOSENED',
+};
+const labelWidth = 9;
+const subjectWidth = 28;
 
-const row = (mark: string, what: string, detail: string): string =>
-  `${mark.padEnd(markWidth)} ${what.padEnd(whatWidth)} ${detail}\n`;
+const formatRow = (label: string, what: string, detail: string): string =>
+  `${label.padEnd(labelWidth)} ${what.padEnd(subjectWidth)} ${detail}\n`;
 
-const textOf = (
+const formatReport = (
   path: string,
   lines: readonly CheckLine[],
   posture: readonly PostureRow[],
 ): string => {
   const checks = lines.map(({ state, what, detail, hint }) => {
-    const advice = hint === '' ? '' : row('', '', hint);
-    return row(marks[state], what, detail) + advice;
+    const advice = hint === '' ? '' : formatRow('', '', hint);
+    return formatRow(stateLabels[state], what, detail) + advice;
   });
-  const table = posture.map(({ state, what, detail }) => row(marks[state], what, detail));
+  const table = posture.map(({ state, what, detail }) =>
+    formatRow(stateLabels[state], what, detail),
+  );
   return (
-    `${row('ok', 'settings', `${path} is readable and has no unknown settings`)}${checks.join('')}` +
+    `${formatRow('ok', 'settings', `${path} is readable and has no unknown settings`)}${checks.join('')}` +
     `\nsecurity posture\n${table.join('')}`
   );
 };
@@ -110,67 +118,67 @@ export const checkCommand: Command = {
 
 export interface PostureRow {
   readonly what: string;
-  /** `loosened` means weaker than the default. */
+  /** `detail` means weaker than the default. */
   readonly state: 'strict' | 'loosened';
   readonly detail: string;
 }
 
-const reach = (address: Address): string => {
-  if (isLoopback(address.host)) return `${addressText(address)}, this machine only`;
-  const everywhere = isIP(address.host) !== 0 && /^(?:0\.0\.0\.0|::)$/.test(address.host);
-  return `${addressText(address)}, ${everywhere ? 'all network interfaces' : 'a network'}`;
+const describeExposure = (address: Address): string => {
+  if (isLoopback(address.host)) return `${formatAddress(address)}, this machine only`;
+  const isWildcard = isIP(address.host) !== 0 && /^(?:0\.0\.0\.0|::)$/.test(address.host);
+  return `${formatAddress(address)}, ${isWildcard ? 'all network interfaces' : 'a network'}`;
 };
 
-const strict = (what: string, detail: string): PostureRow => ({ what, state: 'strict', detail });
+const strictRow = (what: string, detail: string): PostureRow => ({ what, state: 'strict', detail });
 
-const flag = (what: string, on: boolean, loosened: string): PostureRow =>
-  on ? { what, state: 'loosened', detail: loosened } : strict(what, 'off');
+const flagRow = (what: string, isEnabled: boolean, detail: string): PostureRow =>
+  isEnabled ? { what, state: 'loosened', detail } : strictRow(what, 'off');
 
 /** `users` is undefined if the auth file could not be read. */
-const postureOf = (
+const securityPosture = (
   config: NodeConfig,
   users: ReadonlyMap<string, FileUser> | undefined,
 ): readonly PostureRow[] => {
   const { http, peer, join, compat, insecure } = config;
   const anonymous = [...(users?.get(anonymousName)?.permissions ?? [])];
   return [
-    strict(
+    strictRow(
       'peer port',
-      `${reach(peer.listen)}: TLS 1.3 with a certificate of the peer CA required`,
+      `${describeExposure(peer.listen)}: TLS 1.3 with a certificate of the peer CA required`,
     ),
-    strict(
+    strictRow(
       'join listener',
-      `${reach(join.listen)}: open only during admission; requires a token and proof of key`,
+      `${describeExposure(join.listen)}: open only during admission; requires a token and proof of key`,
     ),
-    strict(
+    strictRow(
       'API',
-      `${reach(http.listen)}: HTTPS only, TLS 1.3 or 1.2 with forward secrecy, authentication required`,
+      `${describeExposure(http.listen)}: HTTPS only, TLS 1.3 or 1.2 with forward secrecy, authentication required`,
     ),
-    strict(
+    strictRow(
       'client certificates',
       http.clientCa === undefined
         ? 'not requested'
         : 'issued by the client CA; identify users only',
     ),
-    strict('admin socket', 'in the data directory, mode 0600: the owner of the directory only'),
+    strictRow('admin socket', 'in the data directory, mode 0600: the owner of the directory only'),
     anonymous.length === 0
-      ? strict('without a user', '/readyz only, without details')
+      ? strictRow('without a user', '/readyz only, without details')
       : {
           what: 'without a user',
           state: 'loosened',
           detail: `the user * may: ${anonymous.join(', ')}`,
         },
     http.allowOrigins.length === 0
-      ? strict('pages of other sites', 'none may use the API (http.allowOrigins)')
+      ? strictRow('pages of other sites', 'none may use the API (http.allowOrigins)')
       : {
           what: 'pages of other sites',
           state: 'loosened',
           detail: `http.allowOrigins: ${http.allowOrigins.join(', ')}`,
         },
-    flag('compat.statusCodes', compat.statusCodes, '401 for every denied request'),
-    flag('compat.plaintextPasswords', compat.plaintextPasswords, 'allowed in the auth file'),
-    flag('insecure.cdcEndpoint', insecure.cdcEndpoint, 'changed rows may be sent without TLS'),
-    flag(
+    flagRow('compat.statusCodes', compat.statusCodes, '401 for every denied request'),
+    flagRow('compat.plaintextPasswords', compat.plaintextPasswords, 'allowed in the auth file'),
+    flagRow('insecure.cdcEndpoint', insecure.cdcEndpoint, 'changed rows may be sent without TLS'),
+    flagRow(
       'insecure.trustedVoters',
       insecure.trustedVoters.length > 0,
       `may lead without confirmation: ${insecure.trustedVoters.join(', ')}`,

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { anonymousPermissionsDefault, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
 import { describeStore } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
-import { addressText, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { type DirectoryIdentity, identityFileName } from '#data-directory/identity-file.ts';
 import { hasSegments, requireLog } from '#data-directory/lost-log.ts';
@@ -38,7 +38,7 @@ export interface CheckLine {
   readonly hint: string;
 }
 
-export interface Checked {
+export interface CheckReport {
   readonly lines: readonly CheckLine[];
   /** Undefined if the auth file is invalid. */
   readonly users: ReadonlyMap<string, FileUser> | undefined;
@@ -63,11 +63,11 @@ interface CheckOutcome<T> {
 const runCheck = <T>(
   what: string,
   check: () => T,
-  detailOf: (value: T) => string,
+  describe: (value: T) => string,
 ): CheckOutcome<T> => {
   try {
     const value = check();
-    return { value, line: { what, state: 'ok', detail: detailOf(value), hint: '' } };
+    return { value, line: { what, state: 'ok', detail: describe(value), hint: '' } };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     const hint = error.details.hint ?? '';
@@ -75,19 +75,19 @@ const runCheck = <T>(
   }
 };
 
-const endLine = (end: CertificateExpiry, nowMs: number): CheckLine => {
-  const isGood = expiryStateOf(end, nowMs) === 'good';
+const checkExpiry = (expiry: CertificateExpiry, nowMs: number): CheckLine => {
+  const isGood = expiryStateOf(expiry, nowMs) === 'good';
   return {
     what: 'certificate end',
     state: isGood ? 'ok' : 'soon',
-    detail: describeExpiry(end, nowMs),
+    detail: describeExpiry(expiry, nowMs),
     hint: isGood
       ? ''
       : 'Renew it with `stockade-certs renew` where the CA keys are; a CA with `stockade-certs rotate`.',
   };
 };
 
-const portLines = async ({
+const checkPorts = async ({
   config,
   isRunning,
   portProblem,
@@ -99,17 +99,18 @@ const portLines = async ({
   ] as const;
   return Promise.all(
     listeners.map(async ([what, address]): Promise<CheckLine> => {
-      const place = addressText(address);
-      if (isRunning) return { what, state: 'ok', detail: `${place}: this node runs`, hint: '' };
+      const hostPort = formatAddress(address);
+      if (isRunning) return { what, state: 'ok', detail: `${hostPort}: this node runs`, hint: '' };
       const problem = await portProblem(address);
-      if (problem === undefined) return { what, state: 'ok', detail: `${place} is free`, hint: '' };
+      if (problem === undefined)
+        return { what, state: 'ok', detail: `${hostPort} is free`, hint: '' };
       const hint = 'Stop the program that uses the port, or configure another address.';
-      return { what, state: 'wrong', detail: `${place}: ${problem}`, hint };
+      return { what, state: 'wrong', detail: `${hostPort}: ${problem}`, hint };
     }),
   );
 };
 
-const dataDirectory = (config: NodeConfig, { files }: NodeEffects): DirectoryIdentity => {
+const checkDataDirectory = (config: NodeConfig, { files }: NodeEffects): DirectoryIdentity => {
   const { name, data } = config.node;
   const identity = readIdentity(data, name, files);
   for (const directory of ['raft', 'db']) {
@@ -121,25 +122,25 @@ const dataDirectory = (config: NodeConfig, { files }: NodeEffects): DirectoryIde
   return identity;
 };
 
-const storeFileOf = ({ restore }: NodeConfig): string | undefined =>
+const restoreStoreFile = ({ restore }: NodeConfig): string | undefined =>
   restore?.from.kind === 'store' ? restore.from.storeFile : undefined;
 
 /** Runs all checks without changing anything. */
-export const checkNode = async (options: CheckOptions): Promise<Checked> => {
+export const checkNode = async (options: CheckOptions): Promise<CheckReport> => {
   const { config, effects, environment } = options;
   const { files, clock } = effects;
   const nowMs = clock.wallMs();
   const data = runCheck(
     'data directory',
-    () => dataDirectory(config, effects),
+    () => checkDataDirectory(config, effects),
     ({ name, cluster }) => `node ${name} of cluster ${cluster}`,
   );
   const identity = data.value;
   // A running node would modify the log while it is being read.
-  const stored =
+  const storedData =
     identity === undefined || options.isRunning
       ? []
-      : [runCheck('stored data', () => describeStored(config.node.data, files), String)];
+      : [runCheck('stored data', () => checkStoredData(config.node.data, files), String)];
   const peer =
     identity === undefined
       ? undefined
@@ -159,7 +160,7 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
     () => parseAuthFile(readPrivateText(config.auth.file, files), rules),
     (users) => `${users.size} users, passwords as bcrypt hashes; the file is private`,
   );
-  const ends = [
+  const expiries = [
     ...(peer?.value === undefined ? [] : peerExpiries(peer.value)),
     ...(https.value === undefined ? [] : httpsExpiries(https.value)),
   ];
@@ -168,12 +169,12 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
     () => refuseAuthorityKeys(config, files),
     () => 'none beside the certificates of this node',
   );
-  const process = runCheck(
+  const variables = runCheck(
     'environment',
     () => requireSafeEnvironment(environment),
     () => 'no unsafe variables are set',
   );
-  const stores = [config.backup?.storeFile, storeFileOf(config)].flatMap((path) =>
+  const stores = [config.backup?.storeFile, restoreStoreFile(config)].flatMap((path) =>
     path === undefined
       ? []
       : [
@@ -193,10 +194,12 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   return {
     users: auth.value,
     lines: [
-      ...[data, ...stored, ...(peer === undefined ? [] : [peer]), https].map(({ line }) => line),
-      ...ends.map((end) => endLine(end, nowMs)),
-      ...[keys, auth, process, ...stores].map(({ line }) => line),
-      ...(await portLines(options)),
+      ...[data, ...storedData, ...(peer === undefined ? [] : [peer]), https].map(
+        ({ line }) => line,
+      ),
+      ...expiries.map((expiry) => checkExpiry(expiry, nowMs)),
+      ...[keys, auth, variables, ...stores].map(({ line }) => line),
+      ...(await checkPorts(options)),
       time,
     ],
   };
@@ -206,15 +209,15 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
 const sectorBytes = 512;
 
 /** Whether a non-empty database exists. */
-const isFilled = (dataDirectory: string, files: FileSystem): boolean => {
+const hasNonEmptyDatabase = (dataDirectory: string, files: FileSystem): boolean => {
   if (!hasDatabase(dataDirectory, files)) return false;
   const { database } = currentDatabaseFiles(dataDirectory, files);
   const file = files.open(database, 'write');
   try {
-    const head = Buffer.alloc(sectorBytes);
-    const bytes = file.read(head, 0);
+    const header = Buffer.alloc(sectorBytes);
+    const bytes = file.read(header, 0);
     if (bytes === 0) return false;
-    if (bytes === sectorBytes && head.toString('latin1').startsWith(headerMagic)) return true;
+    if (bytes === sectorBytes && header.toString('latin1').startsWith(headerMagic)) return true;
   } finally {
     file.close();
   }
@@ -223,12 +226,13 @@ const isFilled = (dataDirectory: string, files: FileSystem): boolean => {
   });
 };
 
-const storedText = (dataDirectory: string, files: FileSystem): string => {
+const describeLogAndDatabase = (dataDirectory: string, files: FileSystem): string => {
   const log = hasSegments(dataDirectory, files)
     ? recoverSegments(files, join(dataDirectory, 'raft'))?.state
     : undefined;
   const logText = log === undefined ? 'no log yet' : `a whole log to entry ${log.terms.lastIndex}`;
-  if (isFilled(dataDirectory, files)) return `${logText}; a database, which was not read`;
+  if (hasNonEmptyDatabase(dataDirectory, files))
+    return `${logText}; a database, which was not read`;
   if (log === undefined || log.terms.compactedIndex === 0) return `${logText}; no database yet`;
   throw new CodedError('storage_failed', `the database of ${dataDirectory} is missing or empty`, {
     hint: `The log has been compacted and cannot rebuild it; ${damageAdvice}.`,
@@ -241,11 +245,11 @@ const storedText = (dataDirectory: string, files: FileSystem): string => {
  *
  * @throws CodedError `log_damaged`, `data_directory_foreign`, `storage_failed`
  */
-const describeStored = (dataDirectory: string, files: FileSystem): string => {
+const checkStoredData = (dataDirectory: string, files: FileSystem): string => {
   try {
     // Detects a read-only file system.
     files.open(join(dataDirectory, identityFileName), 'write').close();
-    return storedText(dataDirectory, files);
+    return describeLogAndDatabase(dataDirectory, files);
   } catch (cause) {
     if (cause instanceof CodedError || systemErrorCode(cause) === undefined) throw cause;
     const reason = cause instanceof Error ? cause.message : '';

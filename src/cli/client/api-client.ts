@@ -8,7 +8,7 @@ import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError, type ErrorCode, isErrorCode } from '#errors.ts';
 import { plainHttp } from '#io/plain-http.ts';
-import { connectionFrom, type ServerConnection } from './connection-options.ts';
+import { resolveConnection, type ServerConnection } from './connection-options.ts';
 
 /** A response whose body has not been read yet. */
 export interface ApiResponse {
@@ -39,16 +39,16 @@ export class ApiClient {
 
   constructor(connection: ServerConnection) {
     this.connection = connection;
-    const kept = { keepAlive: true, maxSockets: 4 };
+    const agentOptions = { keepAlive: true, maxSockets: 4 };
     this.#agent =
       connection.url.protocol === 'https:'
         ? new Agent({
-            ...kept,
+            ...agentOptions,
             minVersion: 'TLSv1.2',
             ...(connection.ca === undefined ? {} : { ca: connection.ca }),
             ...(connection.certificate ?? {}),
           })
-        : new plainHttp.Agent(kept);
+        : new plainHttp.Agent(agentOptions);
   }
 
   /**
@@ -68,7 +68,7 @@ export class ApiClient {
       },
     };
     return new Promise((resolve, reject) => {
-      const fail = (error: Error): void => reject(notReached(url, error));
+      const fail = (error: Error): void => reject(connectionError(url, error));
       const onResponse = (response: IncomingMessage): void =>
         resolve({ status: response.statusCode ?? 0, headers: response.headers, body: response });
       const target = new URL(path, url);
@@ -105,7 +105,7 @@ export class ApiClient {
   async openSuccessful(request: ApiRequest): Promise<ApiResponse> {
     const response = await this.open(request);
     if (response.status >= 200 && response.status < 300) return response;
-    throw refusedBy(response.status, await beginningOf(response.body));
+    throw responseError(response.status, await readErrorBody(response.body));
   }
 
   close(): void {
@@ -113,7 +113,7 @@ export class ApiClient {
   }
 }
 
-const beginningOf = async (body: Readable): Promise<string> => {
+const readErrorBody = async (body: Readable): Promise<string> => {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of body) {
@@ -134,7 +134,7 @@ const certificateErrors: ReadonlySet<string> = new Set([
   'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
 ]);
 
-const notReached = (url: URL, error: Error & { readonly code?: string }): CodedError =>
+const connectionError = (url: URL, error: Error & { readonly code?: string }): CodedError =>
   certificateErrors.has(error.code ?? '')
     ? new CodedError(
         'certificate_invalid',
@@ -154,7 +154,7 @@ const codeOfStatus = (status: number): ErrorCode => {
   return status < 500 ? 'bad_request' : 'internal';
 };
 
-const refusedBy = (status: number, text: string): CodedError => {
+const responseError = (status: number, text: string): CodedError => {
   let parsed: { readonly error?: unknown; readonly code?: unknown; readonly hint?: unknown } = {};
   try {
     parsed = (JSON.parse(text) as typeof parsed | null) ?? {};
@@ -184,7 +184,7 @@ export const withClient = async (
   input: CommandInput,
   work: (client: ApiClient) => Promise<void>,
 ): Promise<number> => {
-  const connection = await connectionFrom(input);
+  const connection = await resolveConnection(input);
   const client = new ApiClient(connection);
   try {
     await work(client);

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import { diskFiles } from '#certs-tool/system.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
-import { canPrompt, secretFromFile, secretsFromTerminal } from '#cli/users/secret-input.ts';
+import { canPrompt, promptForSecrets, readSecretFile } from '#cli/users/secret-input.ts';
 import { CodedError } from '#errors.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 
@@ -21,7 +21,7 @@ export interface ServerConnection {
   readonly credentialsHint: string;
 }
 
-const text = (name: string, value: string, description: string): CommandOption => ({
+const textOption = (name: string, value: string, description: string): CommandOption => ({
   name,
   kind: 'text',
   value,
@@ -31,32 +31,32 @@ const text = (name: string, value: string, description: string): CommandOption =
 
 /** The options common to all client commands. */
 export const connectionOptions: readonly CommandOption[] = [
-  text(
+  textOption(
     'server',
     'PLACE',
     'https://host:port, a cluster.json, or the directory of up, init or join',
   ),
-  text('ca', 'FILE', 'CA certificate used to verify the server'),
-  text('user', 'NAME', 'user name; prompts for the password unless --password-file is given'),
-  text('password-file', 'FILE', 'file with the password (mode 0600), - for standard input'),
-  text('token-file', 'FILE', 'file with a bearer token (mode 0600), in place of a password'),
-  text('certificate', 'FILE', 'client certificate, with --key, in place of a password'),
-  text('key', 'FILE', 'key of the client certificate'),
+  textOption('ca', 'FILE', 'CA certificate used to verify the server'),
+  textOption('user', 'NAME', 'user name; prompts for the password unless --password-file is given'),
+  textOption('password-file', 'FILE', 'file with the password (mode 0600), - for standard input'),
+  textOption('token-file', 'FILE', 'file with a bearer token (mode 0600), in place of a password'),
+  textOption('certificate', 'FILE', 'client certificate, with --key, in place of a password'),
+  textOption('key', 'FILE', 'key of the client certificate'),
 ];
 
 /** Searched when `--server` is not given. */
 const defaultTargets = ['./stockade-data', './stockade'] as const;
 
-interface Found {
+interface ServerDefaults {
   readonly url: string;
   readonly ca: string | undefined;
   readonly user: string;
   readonly passwordFile: string;
 }
 
-const exists = (path: string): boolean => diskFiles.stateOf(path) !== undefined;
+const exists = (path: string): boolean => diskFiles.status(path) !== undefined;
 
-const noClusterFile = (path: string, cause?: unknown): CodedError =>
+const invalidClusterFileError = (path: string, cause?: unknown): CodedError =>
   new CodedError('usage', `${path} is not a valid cluster.json`, {
     hint: 'Specify the file that stockade up wrote, or give a URL.',
     cause,
@@ -66,7 +66,7 @@ const readJson = (path: string): unknown => {
   try {
     return JSON.parse(diskFiles.readText(path));
   } catch (error) {
-    throw noClusterFile(path, error);
+    throw invalidClusterFileError(path, error);
   }
 };
 
@@ -87,14 +87,14 @@ const isClusterFile = (value: unknown): value is ClusterFile => {
   );
 };
 
-const inClusterFile = (path: string): Found => {
+const readClusterFile = (path: string): ServerDefaults => {
   const file = readJson(path);
-  if (!isClusterFile(file)) throw noClusterFile(path);
+  if (!isClusterFile(file)) throw invalidClusterFileError(path);
   const { ca, admin, nodes } = file;
   return { url: nodes[0]?.url ?? '', ca, user: admin.user, passwordFile: admin.passwordFile };
 };
 
-const inNodeDirectory = (root: string): Found => {
+const readNodeDirectory = (root: string): ServerDefaults => {
   const directory = nodeDirectory(root);
   const config = parseYaml(diskFiles.readText(directory.config)) as {
     http?: { listen?: unknown; advertise?: unknown };
@@ -121,12 +121,12 @@ const inNodeDirectory = (root: string): Found => {
 
 const isUrl = (target: string): boolean => /^https?:\/\//.test(target);
 
-const find = (target: string): Found => {
+const resolveTarget = (target: string): ServerDefaults => {
   if (isUrl(target)) return { url: target, ca: undefined, user: '', passwordFile: '' };
   const path = resolve(target);
-  if (exists(join(path, 'cluster.json'))) return inClusterFile(join(path, 'cluster.json'));
-  if (exists(join(path, 'node.yaml'))) return inNodeDirectory(path);
-  if (exists(path) && path.endsWith('.json')) return inClusterFile(path);
+  if (exists(join(path, 'cluster.json'))) return readClusterFile(join(path, 'cluster.json'));
+  if (exists(join(path, 'node.yaml'))) return readNodeDirectory(path);
+  if (exists(path) && path.endsWith('.json')) return readClusterFile(path);
   throw new CodedError('usage', `${target} is not a URL, a cluster.json or a node directory`, {
     hint: 'cluster.json exists only while stockade up runs. Otherwise use --server https://host:port.',
   });
@@ -147,10 +147,10 @@ const defaultTarget = (): string => {
  *
  * @throws CodedError `usage` if there is no terminal
  */
-const passwordOf = async (user: string, file: string): Promise<string> => {
-  if (file !== '') return secretFromFile(file === '-' ? file : resolve(file));
+const readPassword = async (user: string, file: string): Promise<string> => {
+  if (file !== '') return readSecretFile(file === '-' ? file : resolve(file));
   if (canPrompt()) {
-    const [password = ''] = await secretsFromTerminal([`Password of ${user}: `]);
+    const [password = ''] = await promptForSecrets([`Password of ${user}: `]);
     return password;
   }
   throw new CodedError('usage', `the password of ${user} is needed`, {
@@ -158,42 +158,46 @@ const passwordOf = async (user: string, file: string): Promise<string> => {
   });
 };
 
-const authorizationOf = async (input: CommandInput, found: Found): Promise<string | undefined> => {
+const buildAuthorization = async (
+  input: CommandInput,
+  defaults: ServerDefaults,
+): Promise<string | undefined> => {
   if (input.given('token-file')) {
-    return `Bearer ${await secretFromFile(resolve(input.text('token-file')))}`;
+    return `Bearer ${await readSecretFile(resolve(input.text('token-file')))}`;
   }
-  const user = input.given('user') ? input.text('user') : found.user;
+  const user = input.given('user') ? input.text('user') : defaults.user;
   if (user === '') return undefined;
   // Never send the administrator's password for another user.
-  const known = user === found.user ? found.passwordFile : '';
-  const file = input.given('password-file') ? input.text('password-file') : known;
-  const password = await passwordOf(user, file);
+  const defaultFile = user === defaults.user ? defaults.passwordFile : '';
+  const file = input.given('password-file') ? input.text('password-file') : defaultFile;
+  const password = await readPassword(user, file);
   return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 };
 
-const credentialsHintOf = (input: CommandInput, { user, passwordFile }: Found): string => {
-  const own = ['user', 'password-file', 'token-file', 'certificate'].some((name) =>
-    input.given(name),
+const credentialsHintOf = (input: CommandInput, { user, passwordFile }: ServerDefaults): string => {
+  const hasExplicitCredentials = ['user', 'password-file', 'token-file', 'certificate'].some(
+    (name) => input.given(name),
   );
-  if (own) return 'Check the user name, password, token or certificate: stockade user list';
+  if (hasExplicitCredentials)
+    return 'Check the user name, password, token or certificate: stockade user list';
   if (user === '')
     return 'No user was specified: give --user NAME, and --password-file FILE in a script.';
   return `The password is the one in ${passwordFile}: if ${user} has a new one, write it there, or give --user and --password-file.`;
 };
 
 /** @throws CodedError `usage`, `file_permissions` */
-export const connectionFrom = async (input: CommandInput): Promise<ServerConnection> => {
-  const found = find(input.given('server') ? input.text('server') : defaultTarget());
-  const url = new URL(found.url);
+export const resolveConnection = async (input: CommandInput): Promise<ServerConnection> => {
+  const defaults = resolveTarget(input.given('server') ? input.text('server') : defaultTarget());
+  const url = new URL(defaults.url);
   const loopback = ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
   if (url.protocol !== 'https:' && !loopback) {
     throw new CodedError('usage', 'credentials are not sent over plain HTTP to another machine', {
       hint: `Give https://${url.host}.`,
     });
   }
-  const ca = input.given('ca') ? resolve(input.text('ca')) : found.ca;
-  const paired = input.given('certificate') === input.given('key');
-  if (!paired) {
+  const ca = input.given('ca') ? resolve(input.text('ca')) : defaults.ca;
+  const isPaired = input.given('certificate') === input.given('key');
+  if (!isPaired) {
     throw new CodedError('usage', 'a client certificate needs --certificate and --key');
   }
   return {
@@ -205,7 +209,7 @@ export const connectionFrom = async (input: CommandInput): Promise<ServerConnect
           key: diskFiles.readSecret(resolve(input.text('key'))),
         }
       : undefined,
-    authorization: await authorizationOf(input, found),
-    credentialsHint: credentialsHintOf(input, found),
+    authorization: await buildAuthorization(input, defaults),
+    credentialsHint: credentialsHintOf(input, defaults),
   };
 };

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import { readIdentities } from '#backup/store/open-store.ts';
 import { storedBackupOptions, withStoredBackup } from '#cli/backups/backups-command.ts';
-import { contentOfBackup, withUncompressed } from '#cli/backups/verified-download.ts';
+import { verifyBackupFile, withUncompressed } from '#cli/backups/verified-download.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -14,9 +14,9 @@ const report = (text: string): void => {
   process.stderr.write(text);
 };
 
-const fileOf = (input: CommandInput, example: string): string => {
-  const [file, ...more] = input.args;
-  if (file !== undefined && more.length === 0) return file;
+const requireFileArgument = (input: CommandInput, example: string): string => {
+  const [file, ...extra] = input.args;
+  if (file !== undefined && extra.length === 0) return file;
   throw new CodedError('usage', 'specify one file, or - for standard input or output', {
     hint: `For example: ${example}`,
   });
@@ -48,7 +48,7 @@ export const backupCommand: Command = {
     ...connectionOptions,
   ],
   run: (input) => {
-    const file = fileOf(input, backupExample);
+    const file = requireFileArgument(input, backupExample);
     const parameters = [
       ...(input.flag('gzip') ? ['compress'] : []),
       ...(input.flag('vacuum') ? ['vacuum'] : []),
@@ -57,7 +57,7 @@ export const backupCommand: Command = {
     return withClient(input, async (client) => {
       await saveBackup(client, `/db/backup${query}`, file, report);
       if (file === '-') return;
-      const { rows, digest } = await contentOfBackup(file);
+      const { rows, digest } = await verifyBackupFile(file);
       report(`verified: ${rows} rows, content hash ${digest}\n`);
     });
   },
@@ -82,10 +82,12 @@ export const dumpCommand: Command = {
     ...connectionOptions,
   ],
   run: (input) => {
-    const file = fileOf(input, dumpExample);
-    const only = input.given('tables') ? `&tables=${encodeURIComponent(input.text('tables'))}` : '';
+    const file = requireFileArgument(input, dumpExample);
+    const tablesParameter = input.given('tables')
+      ? `&tables=${encodeURIComponent(input.text('tables'))}`
+      : '';
     return withClient(input, (client) =>
-      saveBackup(client, `/db/backup?fmt=sql${only}`, file, report),
+      saveBackup(client, `/db/backup?fmt=sql${tablesParameter}`, file, report),
     );
   },
 };
@@ -99,7 +101,7 @@ const restore = async (input: CommandInput, client: ApiClient): Promise<void> =>
     });
     return;
   }
-  const file = fileOf(input, restoreExample);
+  const file = requireFileArgument(input, restoreExample);
   if (input.given('identity')) {
     const identities = readIdentities(resolve(input.text('identity')), systemFiles);
     await withUncompressed(file, identities, (path) => loadFile(client, path, report));
@@ -136,7 +138,7 @@ export const restoreCommand: Command = {
     ...connectionOptions,
   ],
   run: (input) => {
-    if (!input.given('store')) fileOf(input, restoreExample);
+    if (!input.given('store')) requireFileArgument(input, restoreExample);
     if (!input.flag('force')) {
       throw new CodedError(
         'already_exists',

@@ -11,12 +11,12 @@ import { connectionOptions } from './connection-options.ts';
  *
  * @throws CodedError
  */
-export const takeSnapshot = async (client: ApiClient, trailing: number): Promise<string> => {
-  const path = trailing === 0 ? '/snapshot' : `/snapshot?trailing_logs=${trailing}`;
+export const takeSnapshot = async (client: ApiClient, trailingEntries: number): Promise<string> => {
+  const path = trailingEntries === 0 ? '/snapshot' : `/snapshot?trailing_logs=${trailingEntries}`;
   const { status, body } = await client.openSuccessful({ method: 'POST', path });
   body.resume();
-  const nothingNew = 204;
-  return status === nothingNew
+  const noContent = 204;
+  return status === noContent
     ? 'nothing was applied since the last snapshot\n'
     : 'applied entries are durable, and the log is compacted\n';
 };
@@ -69,7 +69,7 @@ export const reapCommand: Command = {
 };
 
 /** An element of the response to GET /queries. */
-interface Running {
+interface RunningRequest {
   readonly id: string;
   readonly user: string;
   readonly address: string;
@@ -79,22 +79,22 @@ interface Running {
   readonly ms: number;
 }
 
-const isRunning = (value: unknown): value is Running => {
-  const one = value as Partial<Running> | null;
+const isRunningRequest = (value: unknown): value is RunningRequest => {
+  const request = value as Partial<RunningRequest> | null;
   return (
-    typeof one?.id === 'string' &&
-    typeof one.user === 'string' &&
-    typeof one.address === 'string' &&
-    typeof one.state === 'string' &&
-    typeof one.text === 'string' &&
-    typeof one.statements === 'number' &&
-    typeof one.ms === 'number'
+    typeof request?.id === 'string' &&
+    typeof request.user === 'string' &&
+    typeof request.address === 'string' &&
+    typeof request.state === 'string' &&
+    typeof request.text === 'string' &&
+    typeof request.statements === 'number' &&
+    typeof request.ms === 'number'
   );
 };
 
-const runningFrom = (text: string): readonly Running[] => {
+const parseRunningRequests = (text: string): readonly RunningRequest[] => {
   const { queries } = JSON.parse(text) as { readonly queries?: unknown };
-  if (Array.isArray(queries) && queries.every(isRunning)) return queries;
+  if (Array.isArray(queries) && queries.every(isRunningRequest)) return queries;
   throw new CodedError('bad_request', 'the response is not a list of requests', {
     hint: 'Check that this address belongs to a Stockade node of the same version.',
   });
@@ -103,11 +103,11 @@ const runningFrom = (text: string): readonly Running[] => {
 /** Removes control characters, because the SQL comes from other users. */
 const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
 
-const tableOf = (running: readonly Running[]): string => {
-  if (running.length === 0) return 'no requests are running\n';
+const formatRequests = (requests: readonly RunningRequest[]): string => {
+  if (requests.length === 0) return 'no requests are running\n';
   const rows = [
     ['id', 'user', 'from', 'state', 'seconds', 'statements', 'text'],
-    ...running.map(({ id, user, address, state, ms, statements, text }) => [
+    ...requests.map(({ id, user, address, state, ms, statements, text }) => [
       ...[id, user, address, state, (ms / 1000).toFixed(1), String(statements), text].map(
         printable,
       ),
@@ -127,7 +127,9 @@ export const queriesCommand: Command = {
   run: (input) =>
     withClient(input, async (client) => {
       const text = await client.request({ path: '/queries' });
-      process.stdout.write(input.flag('json') ? `${text}\n` : tableOf(runningFrom(text)));
+      process.stdout.write(
+        input.flag('json') ? `${text}\n` : formatRequests(parseRunningRequests(text)),
+      );
     }),
 };
 
@@ -141,8 +143,8 @@ export const killCommand: Command = {
   takesSettings: false,
   options: connectionOptions,
   run: (input) => {
-    const [id, ...more] = input.args;
-    if (id === undefined || id === '' || more.length > 0) {
+    const [id, ...extra] = input.args;
+    if (id === undefined || id === '' || extra.length > 0) {
       throw new CodedError('usage', 'specify exactly one request ID', {
         hint: `For example: ${killExample}`,
       });

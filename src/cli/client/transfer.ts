@@ -9,11 +9,11 @@ import { openStream, saveStream } from '#io/file-streams.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
 import type { ApiClient } from './api-client.ts';
 
-const progressMs = 1000;
+const progressIntervalMs = 1000;
 
 const mib = 1024 * 1024;
 
-const bytesText = (bytes: number): string =>
+const formatBytes = (bytes: number): string =>
   bytes < mib ? `${bytes} bytes` : `${(bytes / mib).toFixed(1)} MiB`;
 
 /** Converts a system error about `path` to a CodedError. Other errors are returned unchanged. */
@@ -45,25 +45,28 @@ export const saveBackup = async (
     return;
   }
   const target = resolve(file);
-  let saved = 0;
-  const progress = setInterval(() => report(`backup: ${bytesText(saved)}\n`), progressMs);
+  let savedBytes = 0;
+  const progress = setInterval(
+    () => report(`backup: ${formatBytes(savedBytes)}\n`),
+    progressIntervalMs,
+  );
   try {
     await saveStream(target, response.body, (bytes) => {
-      saved += bytes;
+      savedBytes += bytes;
     });
   } catch (error) {
     throw fileError(target, error);
   } finally {
     clearInterval(progress);
   }
-  report(`${bytesText(saved)} saved to ${target}\n`);
+  report(`${formatBytes(savedBytes)} saved to ${target}\n`);
 };
 
 /** Limits the server's message when it is quoted in an error. */
 const messageCharactersMax = 500;
 
 /** The error in a 2xx load response: that of the request, or of its first failed statement. */
-const failureIn = (response: string): string | undefined => {
+const findLoadError = (response: string): string | undefined => {
   // The response to a database file may be empty.
   if (!response.trim().startsWith('{')) return undefined;
   const { error, results = [] } = JSON.parse(response) as {
@@ -77,14 +80,14 @@ const openInput = async (file: string): Promise<{ stream: Readable; bytes: numbe
   if (file === '-') return { stream: process.stdin, bytes: 0 };
   await requireCompleteFile(resolve(file));
   if (systemFiles.status(resolve(file))?.kind === 'directory') {
-    throw unusableInput(`${file} is a directory, not a backup`);
+    throw inputError(`${file} is a directory, not a backup`);
   }
   return openStream(resolve(file)).catch((error: unknown) => {
     throw fileError(resolve(file), error);
   });
 };
 
-const unusableInput = (message: string): CodedError =>
+const inputError = (message: string): CodedError =>
   new CodedError('backup_invalid', message, { hint: 'Nothing was changed. Choose another file.' });
 
 /**
@@ -100,26 +103,26 @@ export const loadFile = async (
   replace = false,
 ): Promise<void> => {
   const { stream, bytes } = await openInput(file);
-  let sent = 0;
+  let sentBytes = 0;
   async function* chunks(): AsyncGenerator<Buffer> {
     for await (const chunk of stream as AsyncIterable<Buffer>) {
-      sent += chunk.length;
+      sentBytes += chunk.length;
       yield chunk;
     }
     // The server would accept it as SQL text without statements.
-    if (sent === 0) throw unusableInput(`${file} is empty`);
+    if (sentBytes === 0) throw inputError(`${file} is empty`);
   }
   const body = Readable.from(chunks(), { objectMode: false });
-  const total = bytes > 0 ? ` of ${bytesText(bytes)}` : '';
-  let waited = 0;
+  const total = bytes > 0 ? ` of ${formatBytes(bytes)}` : '';
+  let waitedSeconds = 0;
   const progress = setInterval(() => {
-    if (!body.readableEnded) report(`sent: ${bytesText(sent)}${total}\n`);
-    else if (waited++ % 10 === 0) {
+    if (!body.readableEnded) report(`sent: ${formatBytes(sentBytes)}${total}\n`);
+    else if (waitedSeconds++ % 10 === 0) {
       report(
-        `sent ${bytesText(sent)}; the cluster is validating and replicating it (${waited} s)\n`,
+        `sent ${formatBytes(sentBytes)}; the cluster is validating and replicating it (${waitedSeconds} s)\n`,
       );
     }
-  }, progressMs);
+  }, progressIntervalMs);
   let response: string;
   try {
     const path = replace ? '/db/load?replace' : '/db/load';
@@ -134,7 +137,7 @@ export const loadFile = async (
     body.destroy();
     stream.destroy();
   }
-  const failure = failureIn(response)?.slice(0, messageCharactersMax);
+  const failure = findLoadError(response)?.slice(0, messageCharactersMax);
   if (failure === undefined) return;
   throw new CodedError('bad_request', `the load did not complete: ${failure}`, {
     hint: 'SQL text adds to the database. To replace the database with a dump: stockade restore FILE --force --replace',

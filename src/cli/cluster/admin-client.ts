@@ -8,7 +8,7 @@ import type { NodeName } from '#identity/names.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
-import { dataDirectoryFrom } from './node-directory.ts';
+import { resolveDataDirectory } from './node-directory.ts';
 import { parseNodeName } from './options.ts';
 
 export interface AdminClient {
@@ -23,7 +23,7 @@ export interface AdminClient {
   close(): void;
 }
 
-const notRunning = (directory: string, cause: unknown): CodedError =>
+const notRunningError = (directory: string, cause: unknown): CodedError =>
   new CodedError('unreachable', `the node of ${directory} is not running`, {
     cause,
     hint: `Start it (stockade run --config ...), or name its directory with --data DIR.`,
@@ -36,15 +36,15 @@ const notRunning = (directory: string, cause: unknown): CodedError =>
 export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
   new Promise((resolve, reject) => {
     const path = join(dataDirectory, adminSocketName);
-    const short = relative(process.cwd(), path);
-    const socket = connect(short.length < path.length ? short : path);
+    const relativePath = relative(process.cwd(), path);
+    const socket = connect(relativePath.length < path.length ? relativePath : path);
     socket.once('error', (error) => {
       reject(
         systemErrorCode(error) === 'EACCES'
           ? new CodedError('file_permissions', `${path} belongs to another user`, {
               hint: 'Run this as the user who runs the node.',
             })
-          : notRunning(dataDirectory, error),
+          : notRunningError(dataDirectory, error),
       );
     });
     socket.once('connect', () => {
@@ -72,7 +72,7 @@ const send = async <Request, Value>(
   request: Request,
 ): Promise<Value> => {
   const reply = await channel.request(method, request).catch((error: unknown) => {
-    throw notRunning(directory, error);
+    throw notRunningError(directory, error);
   });
   if (reply.kind === 'done') return reply.value;
   throw new CodedError(isErrorCode(reply.code) ? reply.code : 'internal', reply.message, {
@@ -92,7 +92,7 @@ export const requestLocalNode = async <Request, Value>(
   method: Method<Request, AdminReply<Value>>,
   request: Request,
 ): Promise<Value> => {
-  const client = await openAdminClient(dataDirectoryFrom(input.text('data')));
+  const client = await openAdminClient(resolveDataDirectory(input.text('data')));
   try {
     return await client.request(method, request);
   } finally {
@@ -105,10 +105,14 @@ export const requestLocalNode = async <Request, Value>(
  *
  * @throws CodedError `usage`
  */
-export const oneNameOf = (input: CommandInput, what: string, example: string): NodeName => {
-  const [word, ...more] = input.args;
-  if (word !== undefined && more.length === 0) return parseNodeName(word);
-  throw new CodedError('usage', `specify one member to ${what}`, {
+export const requireNodeNameArgument = (
+  input: CommandInput,
+  action: string,
+  example: string,
+): NodeName => {
+  const [argument, ...extra] = input.args;
+  if (argument !== undefined && extra.length === 0) return parseNodeName(argument);
+  throw new CodedError('usage', `specify one member to ${action}`, {
     hint: `For example: ${example}`,
   });
 };

@@ -14,19 +14,23 @@ import type { DeniedRecord } from '#protocol/member.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, certificateIdOf } from '#tls/deny-list.ts';
 import { openAdminClient } from './admin-client.ts';
-import { dataDirectoryFrom } from './node-directory.ts';
+import { resolveDataDirectory } from './node-directory.ts';
 import { dataOption, parseNodeName } from './options.ts';
 
 /** Kept small, because every later configuration entry repeats the reason. */
 const reasonBytesMax = 200;
 
-type Deniable = AdminDeny['deny'][number];
+type DenyTarget = AdminDeny['deny'][number];
 
 const run = async (input: CommandInput): Promise<number> => {
-  const data = dataDirectoryFrom(input.text('data'));
-  const what = [...input.args.map(node), ...serialOf(input), ...certificateOf(input, data)];
-  const reason = reasonFrom(input);
-  if ((what.length === 0) !== input.flag('list')) {
+  const data = resolveDataDirectory(input.text('data'));
+  const targets = [
+    ...input.args.map(nodeTarget),
+    ...serialTargets(input),
+    ...certificateTargets(input, data),
+  ];
+  const reason = parseReasonOption(input);
+  if ((targets.length === 0) !== input.flag('list')) {
     throw new CodedError('usage', 'name the nodes or the certificate to deny', {
       hint: 'For example: stockade deny n3, or --serial HEX, or --certificate FILE; --list alone shows the list',
     });
@@ -34,12 +38,14 @@ const run = async (input: CommandInput): Promise<number> => {
   const client = await openAdminClient(data);
   try {
     const lift = input.flag('lift');
-    const denied = await client.request(adminDeny, {
-      deny: lift ? [] : what,
-      lift: lift ? what : [],
+    const denyList = await client.request(adminDeny, {
+      deny: lift ? [] : targets,
+      lift: lift ? targets : [],
       reason,
     });
-    const lines = input.flag('list') ? denied.map(lineOf) : what.map((one) => doneLine(one, lift));
+    const lines = input.flag('list')
+      ? denyList.map(formatDenial)
+      : targets.map((target) => formatOutcome(target, lift));
     process.stdout.write(lines.map((line) => `${line}\n`).join(''));
     return exitCodes.done;
   } finally {
@@ -47,9 +53,13 @@ const run = async (input: CommandInput): Promise<number> => {
   }
 };
 
-const node = (word: string): Deniable => ({ name: parseNodeName(word), serial: '', issuer: '' });
+const nodeTarget = (argument: string): DenyTarget => ({
+  name: parseNodeName(argument),
+  serial: '',
+  issuer: '',
+});
 
-const serialOf = (input: CommandInput): readonly Deniable[] => {
+const serialTargets = (input: CommandInput): readonly DenyTarget[] => {
   if (!input.given('serial')) return [];
   const serial = canonicalSerial(input.text('serial'));
   if (/^[0-9A-F]{1,40}$/.test(serial)) return [{ name: '', serial, issuer: '' }];
@@ -58,13 +68,13 @@ const serialOf = (input: CommandInput): readonly Deniable[] => {
   });
 };
 
-const certificateOf = (input: CommandInput, data: string): readonly Deniable[] => {
+const certificateTargets = (input: CommandInput, data: string): readonly DenyTarget[] => {
   if (!input.given('certificate')) return [];
   const { cluster } = readDirectoryIdentity(data, systemFiles);
   const path = resolve(input.text('certificate'));
   const text = readPublicText(path, systemFiles);
   try {
-    return [deniableOf(new X509Certificate(text), path, cluster)];
+    return [toDenyTarget(new X509Certificate(text), path, cluster)];
   } catch (cause) {
     if (cause instanceof CodedError) throw cause;
     throw new CodedError('certificate_invalid', `${path} holds no certificate`, { cause });
@@ -72,15 +82,19 @@ const certificateOf = (input: CommandInput, data: string): readonly Deniable[] =
 };
 
 /** Rejects certificates that cannot authenticate here: denying them would give false assurance. */
-const deniableOf = (certificate: X509Certificate, path: string, cluster: ClusterId): Deniable => {
-  const refused = (what: string, hint: string): CodedError =>
-    new CodedError('certificate_invalid', `${path} ${what}: denying it would have no effect`, {
+const toDenyTarget = (
+  certificate: X509Certificate,
+  path: string,
+  cluster: ClusterId,
+): DenyTarget => {
+  const noEffectError = (problem: string, hint: string): CodedError =>
+    new CodedError('certificate_invalid', `${path} ${problem}: denying it would have no effect`, {
       hint,
     });
   const identity = certificateIdentityOf(certificate, [purpose.clientAuth]);
   if (identity.kind === 'refused') {
     const isAuthority = identity.reason === 'certificate_authority';
-    throw refused(
+    throw noEffectError(
       isAuthority ? 'is the certificate of an authority' : 'names no node and no user',
       isAuthority
         ? 'Deny what it signed, or replace it: stockade-certs rotate'
@@ -88,7 +102,7 @@ const deniableOf = (certificate: X509Certificate, path: string, cluster: Cluster
     );
   }
   if (identity.cluster !== cluster) {
-    throw refused(
+    throw noEffectError(
       `belongs to another cluster, ${identity.cluster}`,
       `This one is ${cluster}; see \`stockade-certs inspect\`.`,
     );
@@ -97,22 +111,24 @@ const deniableOf = (certificate: X509Certificate, path: string, cluster: Cluster
   return { name: '', ...certificateIdOf(certificate), ...pin };
 };
 
-const reasonFrom = (input: CommandInput): string => {
+const parseReasonOption = (input: CommandInput): string => {
   const reason = input.text('reason');
   if (Buffer.byteLength(reason) <= reasonBytesMax && /^[^\p{Cc}]*$/u.test(reason)) return reason;
   throw new CodedError('usage', `a reason is one line of at most ${reasonBytesMax} bytes`);
 };
 
-const nameOf = ({ name, serial }: Deniable): string =>
+const describeTarget = ({ name, serial }: DenyTarget): string =>
   name === '' ? `certificate ${serial}` : name;
 
-const doneLine = (what: Deniable, lifted: boolean): string =>
+const formatOutcome = (target: DenyTarget, lifted: boolean): string =>
   lifted
-    ? `${nameOf(what)} is no longer denied`
-    : `${nameOf(what)} is denied: its connections are closed and refused until \`stockade deny --lift\``;
+    ? `${describeTarget(target)} is no longer denied`
+    : `${describeTarget(target)} is denied: its connections are closed and refused until \`stockade deny --lift\``;
 
-const lineOf = (denial: DeniedRecord): string =>
-  [nameOf(denial), new Date(denial.deniedMs).toISOString(), denial.reason].join('  ').trimEnd();
+const formatDenial = (denial: DeniedRecord): string =>
+  [describeTarget(denial), new Date(denial.deniedMs).toISOString(), denial.reason]
+    .join('  ')
+    .trimEnd();
 
 export const denyCommand: Command = {
   name: 'deny',

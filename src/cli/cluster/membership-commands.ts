@@ -4,11 +4,11 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { adminPromote, adminRemove, adminTransfer } from '#ipc/admin-rpc.ts';
-import { oneNameOf, requestLocalNode } from './admin-client.ts';
+import { requestLocalNode, requireNodeNameArgument } from './admin-client.ts';
 import { dataOption, parseNodeName } from './options.ts';
 
 const promote = async (input: CommandInput): Promise<number> => {
-  const name = oneNameOf(input, 'promote', promoteCommand.example);
+  const name = requireNodeNameArgument(input, 'promote', promoteCommand.example);
   await requestLocalNode(input, adminPromote, { name });
   process.stdout.write(`${name} is now a voter\n`);
   return exitCodes.done;
@@ -25,13 +25,13 @@ export const promoteCommand: Command = {
 };
 
 const transfer = async (input: CommandInput): Promise<number> => {
-  const [word, ...more] = input.args;
-  if (more.length > 0) {
+  const [argument, ...extra] = input.args;
+  if (extra.length > 0) {
     throw new CodedError('usage', 'specify at most one voter', {
       hint: `For example: ${transferCommand.example}`,
     });
   }
-  const to = word === undefined ? '' : parseNodeName(word);
+  const to = argument === undefined ? '' : parseNodeName(argument);
   const { leader } = await requestLocalNode(input, adminTransfer, { to });
   process.stdout.write(`${leader} leads\n`);
   return exitCodes.done;
@@ -48,7 +48,7 @@ export const transferCommand: Command = {
 };
 
 const remove = async (input: CommandInput): Promise<number> => {
-  const name = oneNameOf(input, 'remove', removeCommand.example);
+  const name = requireNodeNameArgument(input, 'remove', removeCommand.example);
   await requestLocalNode(input, adminRemove, { name });
   process.stdout.write(
     `${name} is removed: its votes do not count and its key is refused permanently\n`,

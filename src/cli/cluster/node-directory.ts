@@ -34,7 +34,7 @@ export const nodeDirectory = (root: string): NodeDirectory => ({
 });
 
 /** The data directory for `--data`, which is a node directory or the value of `node.data`. */
-export const dataDirectoryFrom = (path: string): string => {
+export const resolveDataDirectory = (path: string): string => {
   const { root, data } = nodeDirectory(resolve(path));
   try {
     return systemFiles.status(join(root, identityFileName)) === undefined ? data : root;

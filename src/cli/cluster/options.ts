@@ -5,7 +5,7 @@ import { CodedError } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { defaultDirectory } from './node-directory.ts';
 
-const port = (name: string, defaultValue: string, description: string): CommandOption => ({
+const portOption = (name: string, defaultValue: string, description: string): CommandOption => ({
   name,
   kind: 'integer',
   value: 'PORT',
@@ -23,8 +23,8 @@ export const dataOption: CommandOption = {
   description: "the directory of this machine's node",
 };
 
-export const httpPortOption = port('http-port', '4001', 'port of the HTTPS API');
-export const peerPortOption = port(
+export const httpPortOption = portOption('http-port', '4001', 'port of the HTTPS API');
+export const peerPortOption = portOption(
   'peer-port',
   '4002',
   'port for other nodes; the join listener uses the next port',
@@ -67,9 +67,9 @@ export const watchOption: CommandOption = {
  *
  * @throws CodedError `usage`
  */
-export const parseNodeName = (word: string): NodeName => {
+export const parseNodeName = (argument: string): NodeName => {
   try {
-    return nodeNameFrom(word);
+    return nodeNameFrom(argument);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     throw new CodedError('usage', error.message, error.details);
@@ -81,7 +81,7 @@ export const parseNodeName = (word: string): NodeName => {
  *
  * @throws CodedError `usage`
  */
-export const durationMsFrom = (
+export const parseDurationOption = (
   option: string,
   text: string,
   minMs: number,

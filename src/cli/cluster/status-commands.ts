@@ -1,79 +1,79 @@
 // `stockade status`, `nodes` and `ready`: the local node's view of itself and of the cluster.
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { isOutputClosed, type StopRequest, stopRequest } from '#cli/process-io.ts';
+import { isOutputClosed, listenForStop, type StopRequest } from '#cli/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type AdminMember, type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
 import { formatTable } from '#table.ts';
 import { requestLocalNode } from './admin-client.ts';
 import { dataOption, jsonOption, watchOption } from './options.ts';
 
-const watchEveryMs = 1000;
+const watchIntervalMs = 1000;
 /** ANSI escape sequences for redrawing the screen. */
-const homeCode = '\u001b[H';
-const clearCode = '\u001b[2J';
-const wipeBelowCode = '\u001b[J';
+const cursorHome = '\u001b[H';
+const clearScreen = '\u001b[2J';
+const clearBelow = '\u001b[J';
 
-interface Shown {
+interface StatusFormat {
   readonly text: (status: AdminStatus) => string;
   readonly json: (status: AdminStatus) => unknown;
 }
 
-const runWith =
-  (shown: Shown) =>
+const createRunner =
+  (format: StatusFormat) =>
   async (input: CommandInput): Promise<number> => {
-    if (input.flag('watch')) return watch(input, shown);
+    if (input.flag('watch')) return watch(input, format);
     process.stdout.write(
-      render(await requestLocalNode(input, adminStatus, undefined), input, shown),
+      render(await requestLocalNode(input, adminStatus, undefined), input, format),
     );
     return exitCodes.done;
   };
 
-const render = (status: AdminStatus, input: CommandInput, { text, json }: Shown): string =>
+const render = (status: AdminStatus, input: CommandInput, { text, json }: StatusFormat): string =>
   input.flag('json') ? `${JSON.stringify(json(status))}\n` : text(status);
 
 /** Runs until Ctrl-C or until standard output is closed, even if the node restarts. */
-const watch = async (input: CommandInput, shown: Shown): Promise<number> => {
-  const stop = stopRequest();
-  const screen = process.stdout.isTTY && !input.flag('json');
-  if (screen) process.stdout.write(clearCode);
+const watch = async (input: CommandInput, format: StatusFormat): Promise<number> => {
+  const stop = listenForStop();
+  const redraws = process.stdout.isTTY && !input.flag('json');
+  if (redraws) process.stdout.write(clearScreen);
   while (!stop.isRequested() && !isOutputClosed()) {
-    const text = await textNow(input, shown);
-    process.stdout.write(screen ? `${homeCode}${text}${wipeBelowCode}` : text);
-    if (!screen && !input.flag('json')) process.stdout.write('\n');
-    await pauseUnless(stop);
+    const text = await fetchAndRender(input, format);
+    process.stdout.write(redraws ? `${cursorHome}${text}${clearBelow}` : text);
+    if (!redraws && !input.flag('json')) process.stdout.write('\n');
+    await waitForRefresh(stop);
   }
   return exitCodes.done;
 };
 
-const textNow = async (input: CommandInput, shown: Shown): Promise<string> => {
+const fetchAndRender = async (input: CommandInput, format: StatusFormat): Promise<string> => {
   try {
-    return render(await requestLocalNode(input, adminStatus, undefined), input, shown);
+    return render(await requestLocalNode(input, adminStatus, undefined), input, format);
   } catch (error) {
     if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
     return input.flag('json') ? '' : `${error.message}; waiting for it\n`;
   }
 };
 
-const pauseUnless = async (stop: StopRequest): Promise<void> => {
+const waitForRefresh = async (stop: StopRequest): Promise<void> => {
   let timer: NodeJS.Timeout | undefined;
   const pause = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, watchEveryMs);
+    timer = setTimeout(resolve, watchIntervalMs);
   });
   await Promise.race([pause, stop.requested]);
   clearTimeout(timer);
 };
 
-const heads = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;
+const headings = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;
 
-const stateOf = ({ name, up, denied, silentMs }: AdminMember, leader: string): string => {
+const formatState = ({ name, up, denied, silentMs }: AdminMember, leader: string): string => {
   if (denied === true) return 'denied';
   if (name === leader) return 'leads';
   if (up) return 'up';
-  return silentMs === undefined ? 'down' : `down for ${secondsText(silentMs)}`;
+  return silentMs === undefined ? 'down' : `down for ${formatDuration(silentMs)}`;
 };
 
-const secondsText = (ms: number): string => {
+const formatDuration = (ms: number): string => {
   const seconds = Math.round(ms / 1000);
   if (seconds < 120) return `${seconds}s`;
   const minutes = Math.round(seconds / 60);
@@ -81,34 +81,34 @@ const secondsText = (ms: number): string => {
 };
 
 /** The member table. Only the leader knows the replication lag. */
-const nodesText = ({ members, leader }: AdminStatus): string =>
+const formatNodes = ({ members, leader }: AdminStatus): string =>
   formatTable([
-    heads,
+    headings,
     ...members.map((member) => [
       member.name,
       member.role,
-      stateOf(member, leader),
+      formatState(member, leader),
       member.name === leader ? '0' : String(member.entriesBehind ?? '-'),
       member.peerAddress,
       member.apiUrl,
     ]),
   ]);
 
-const statusText = (status: AdminStatus): string => {
+const formatStatus = (status: AdminStatus): string => {
   const { name, role, voter, ready, leader, appliedIndex, commitIndex } = status;
-  const behind = commitIndex - appliedIndex;
-  const facts: readonly (readonly [string, string])[] = [
-    ['node', `${name}: ${role}, ${voter ? 'votes' : 'does not vote'}, ${readyText(ready)}`],
+  const lag = commitIndex - appliedIndex;
+  const rows: readonly (readonly [string, string])[] = [
+    ['node', `${name}: ${role}, ${voter ? 'votes' : 'does not vote'}, ${formatReadiness(ready)}`],
     ['leader', leader === '' ? 'none' : `${leader} in term ${status.term}`],
-    ['applied', `${appliedIndex}${behind > 0 ? `, ${behind} behind` : ''}`],
+    ['applied', `${appliedIndex}${lag > 0 ? `, ${lag} behind` : ''}`],
     ['cluster', status.cluster],
     ['version', status.version],
     ...(status.alarms ?? []).map((alarm) => ['ALARM', alarm] as const),
   ];
-  return `${formatTable(facts)}\n${nodesText(status)}`;
+  return `${formatTable(rows)}\n${formatNodes(status)}`;
 };
 
-const readyText = (ready: boolean): string => (ready ? 'ready' : 'not ready');
+const formatReadiness = (ready: boolean): string => (ready ? 'ready' : 'not ready');
 
 const options = [jsonOption, watchOption, dataOption];
 
@@ -120,7 +120,7 @@ export const statusCommand: Command = {
   example: 'stockade status --watch',
   takesSettings: false,
   options,
-  run: runWith({ text: statusText, json: (status) => status }),
+  run: createRunner({ text: formatStatus, json: (status) => status }),
 };
 
 export const nodesCommand: Command = {
@@ -131,8 +131,8 @@ export const nodesCommand: Command = {
   example: 'stockade nodes --json',
   takesSettings: false,
   options,
-  run: runWith({
-    text: nodesText,
+  run: createRunner({
+    text: formatNodes,
     json: ({ members, leader }) =>
       members.map((member) => ({ ...member, leader: member.name === leader })),
   }),

@@ -7,8 +7,8 @@ import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
 import { appendText, openStream } from '#io/file-streams.ts';
 import { formatTable } from '#table.ts';
-import { modes, safeText } from './render.ts';
-import { scriptLines } from './script.ts';
+import { escapeForTerminal, modes } from './render.ts';
+import { readScriptLines } from './script.ts';
 import { levels, type RunCommand, type Session } from './session.ts';
 
 interface DotCommand {
@@ -21,30 +21,30 @@ interface DotCommand {
 const usageError = (name: string, args: string): CodedError =>
   new CodedError('usage', `invalid arguments for ${name}`, { hint: `usage: ${name} ${args}` });
 
-const one = (args: readonly string[], name: string, usage: string): string => {
-  const [word, ...more] = args;
-  if (word === undefined || more.length > 0) throw usageError(name, usage);
-  return word;
+const requireOneArgument = (args: readonly string[], name: string, usage: string): string => {
+  const [argument, ...extra] = args;
+  if (argument === undefined || extra.length > 0) throw usageError(name, usage);
+  return argument;
 };
 
 /** Parses one of `choices`. Without an argument, prints and keeps the current value. */
-const choose = <Choice extends string>(
+const parseChoice = <Choice extends string>(
   session: Session,
   args: readonly string[],
   name: string,
   choices: readonly Choice[],
-  now: Choice,
+  current: Choice,
 ): Choice => {
   if (args.length === 0) {
-    session.printMessage(`${name.slice(1)} is ${now}; there are ${choices.join(', ')}\n`);
-    return now;
+    session.printMessage(`${name.slice(1)} is ${current}; there are ${choices.join(', ')}\n`);
+    return current;
   }
   const found = choices.find((choice) => choice === args[0]);
   if (found === undefined || args.length > 1) throw usageError(name, choices.join('|'));
   return found;
 };
 
-const quoted = (text: string): string => `'${text.replaceAll("'", "''")}'`;
+const quoteString = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 
 const query = async (session: Session, sql: string): Promise<readonly (readonly string[])[]> => {
   const [result] = await session.run([sql]);
@@ -52,22 +52,22 @@ const query = async (session: Session, sql: string): Promise<readonly (readonly 
   return result?.kind === 'rows' ? result.rows.map((row) => row.map(String)) : [];
 };
 
-const ownTables = String.raw`name NOT LIKE 'sqlite\_%' ESCAPE '\'`;
+const excludeInternalTables = String.raw`name NOT LIKE 'sqlite\_%' ESCAPE '\'`;
 
 /** A command that prints one column of sqlite_schema. */
-const listed =
+const schemaCommand =
   (column: 'name' | 'sql', kinds: readonly string[]) =>
   async (session: Session, args: readonly string[]): Promise<void> => {
-    const like = args[0] === undefined ? '' : ` AND tbl_name LIKE ${quoted(args[0])}`;
-    const types = kinds.map(quoted).join(',');
-    const sql = `SELECT ${column} FROM sqlite_schema WHERE type IN (${types}) AND ${ownTables}${like} AND sql IS NOT NULL ORDER BY tbl_name, type DESC, name`;
+    const like = args[0] === undefined ? '' : ` AND tbl_name LIKE ${quoteString(args[0])}`;
+    const types = kinds.map(quoteString).join(',');
+    const sql = `SELECT ${column} FROM sqlite_schema WHERE type IN (${types}) AND ${excludeInternalTables}${like} AND sql IS NOT NULL ORDER BY tbl_name, type DESC, name`;
     for (const [text = ''] of await query(session, sql)) {
-      const lines = text.split('\n').map(safeText).join('\n');
+      const lines = text.split('\n').map(escapeForTerminal).join('\n');
       await session.write(column === 'sql' ? `${lines};\n` : `${lines}\n`);
     }
   };
 
-const shownJson =
+const getCommand =
   (path: (args: readonly string[]) => string) =>
   async (session: Session, args: readonly string[]): Promise<void> => {
     const text = await session.client.request({ path: path(args) });
@@ -76,11 +76,11 @@ const shownJson =
 
 const onOff = ['on', 'off'] as const;
 
-const switched =
+const toggleCommand =
   (name: string, key: 'timer' | 'changes' | 'bail') =>
   (session: Session, args: readonly string[]): Promise<void> => {
-    const now = session.state[key] ? 'on' : 'off';
-    session.state[key] = choose(session, args, name, onOff, now) === 'on';
+    const current = session.state[key] ? 'on' : 'off';
+    session.state[key] = parseChoice(session, args, name, onOff, current) === 'on';
     return Promise.resolve();
   };
 
@@ -90,21 +90,21 @@ const exit = (session: Session): Promise<void> => {
 };
 
 const restore = async (session: Session, args: readonly string[]): Promise<void> => {
-  const file = one(args, '.restore', 'FILE');
+  const file = requireOneArgument(args, '.restore', 'FILE');
   await loadFile(session.client, file, (message) => session.printMessage(message));
   session.printMessage(`loaded ${file}\n`);
 };
 
 const backup = async (session: Session, args: readonly string[]): Promise<void> => {
-  const file = one(args, '.backup', 'FILE');
+  const file = requireOneArgument(args, '.backup', 'FILE');
   await saveBackup(session.client, '/db/backup', file, (message) => session.printMessage(message));
 };
 
 const dump = async (session: Session, args: readonly string[]): Promise<void> => {
-  const [file, tables, ...more] = args;
-  if (file === undefined || more.length > 0) throw usageError('.dump', 'FILE [TABLE,TABLE]');
-  const only = tables === undefined ? '' : `&tables=${encodeURIComponent(tables)}`;
-  await saveBackup(session.client, `/db/backup?fmt=sql${only}`, file, (message) =>
+  const [file, tables, ...extra] = args;
+  if (file === undefined || extra.length > 0) throw usageError('.dump', 'FILE [TABLE,TABLE]');
+  const tablesParameter = tables === undefined ? '' : `&tables=${encodeURIComponent(tables)}`;
+  await saveBackup(session.client, `/db/backup?fmt=sql${tablesParameter}`, file, (message) =>
     session.printMessage(message),
   );
 };
@@ -112,11 +112,11 @@ const dump = async (session: Session, args: readonly string[]): Promise<void> =>
 /** Larger scripts belong in /db/load, which does not need a request per statement. */
 const scriptBytesMax = 16 * 1024 * 1024;
 
-const readLines = async (session: Session, chunks: AsyncIterable<Buffer>): Promise<void> => {
+const runScript = async (session: Session, chunks: AsyncIterable<Buffer>): Promise<void> => {
   const lines: string[] = [];
   // Read everything first, so that a read error cannot leave the script half executed.
   try {
-    for await (const line of scriptLines(chunks)) lines.push(line);
+    for await (const line of readScriptLines(chunks)) lines.push(line);
   } catch (error) {
     if (error instanceof CodedError) throw error;
     throw new CodedError('usage', `it cannot be read: ${(error as Error).message}`);
@@ -124,14 +124,14 @@ const readLines = async (session: Session, chunks: AsyncIterable<Buffer>): Promi
   for (const line of lines) {
     // Prevents infinite recursion.
     if (/^\s*\.read\b/.test(line)) throw usageError('.read', 'FILE (.read cannot be nested)');
-    await session.line(line);
+    await session.addLine(line);
     if (session.hasStopped) return;
   }
   await session.finish();
 };
 
 const read = async (session: Session, args: readonly string[]): Promise<void> => {
-  const path = resolve(one(args, '.read', 'FILE'));
+  const path = resolve(requireOneArgument(args, '.read', 'FILE'));
   const { stream, bytes } = await openStream(path).catch((error: unknown) => {
     throw new CodedError('usage', `${path} cannot be read: ${(error as Error).message}`);
   });
@@ -141,7 +141,7 @@ const read = async (session: Session, args: readonly string[]): Promise<void> =>
         hint: '.read accepts up to 16 MiB. Use .restore for larger files.',
       });
     }
-    await readLines(session, stream);
+    await runScript(session, stream);
   } finally {
     stream.destroy();
   }
@@ -178,14 +178,14 @@ const stepDown = async (session: Session, args: readonly string[]): Promise<void
 };
 
 const remove = async (session: Session, args: readonly string[]): Promise<void> => {
-  const id = one(args, '.remove', 'NAME');
+  const id = requireOneArgument(args, '.remove', 'NAME');
   await session.client.request({ method: 'DELETE', path: '/remove', body: JSON.stringify({ id }) });
   session.printMessage(`${id} was removed\n`);
 };
 
 const snapshot = async (session: Session, args: readonly string[]): Promise<void> => {
-  const [trailing = '0', ...more] = args;
-  if (!/^\d{1,9}$/.test(trailing) || more.length > 0) throw usageError('.snapshot', '[N]');
+  const [trailing = '0', ...extra] = args;
+  if (!/^\d{1,9}$/.test(trailing) || extra.length > 0) throw usageError('.snapshot', '[N]');
   session.printMessage(await takeSnapshot(session.client, Number(trailing)));
 };
 
@@ -211,38 +211,38 @@ export const dotCommands: readonly DotCommand[] = [
     '.bail',
     'on|off',
     'stop a script or pasted input at its first error',
-    switched('.bail', 'bail'),
+    toggleCommand('.bail', 'bail'),
   ),
   command(
     '.changes',
     'on|off',
     'show how many rows a write changed',
-    switched('.changes', 'changes'),
+    toggleCommand('.changes', 'changes'),
   ),
   command('.consistency', levels.join('|'), 'set the read consistency level', (session, args) => {
     const { state } = session;
-    state.level = choose(session, args, '.consistency', levels, state.level);
+    state.level = parseChoice(session, args, '.consistency', levels, state.level);
     return Promise.resolve();
   }),
   command('.dump', 'FILE [TABLE,TABLE]', 'save the database, or some tables, as SQL', dump),
   command('.exit', '', 'exit the shell (also Ctrl-D)', exit),
   command('.help', '', 'this list', help),
-  command('.indexes', '[TABLE]', 'names of indexes', listed('name', ['index'])),
+  command('.indexes', '[TABLE]', 'names of indexes', schemaCommand('name', ['index'])),
   command(
     '.leader',
     '',
     'show the leader',
-    shownJson(() => '/leader?pretty'),
+    getCommand(() => '/leader?pretty'),
   ),
   command('.mode', modes.join('|'), 'set the output format', (session, args) => {
-    session.state.mode = choose(session, args, '.mode', modes, session.state.mode);
+    session.state.mode = parseChoice(session, args, '.mode', modes, session.state.mode);
     return Promise.resolve();
   }),
   command(
     '.nodes',
     '[all]',
     'list the members; "all" includes read replicas',
-    shownJson((args) => (args[0] === 'all' ? '/nodes?pretty&nonvoters' : '/nodes?pretty')),
+    getCommand((args) => (args[0] === 'all' ? '/nodes?pretty&nonvoters' : '/nodes?pretty')),
   ),
   command('.output', '[FILE]', 'append results to FILE; without FILE, print them again', output),
   command('.quit', '', 'leave', exit),
@@ -251,7 +251,7 @@ export const dotCommands: readonly DotCommand[] = [
     '.ready',
     '',
     'show whether this node is ready',
-    shownJson(() => '/readyz'),
+    getCommand(() => '/readyz'),
   ),
   command('.reap', '', 'remove obsolete database files on this node', async (session) =>
     session.write(await reap(session.client)),
@@ -262,7 +262,7 @@ export const dotCommands: readonly DotCommand[] = [
     '.schema',
     '[TABLE]',
     'show the CREATE statements of tables, views, indexes and triggers',
-    listed('sql', ['table', 'view', 'index', 'trigger']),
+    schemaCommand('sql', ['table', 'view', 'index', 'trigger']),
   ),
   command('.show', '', 'the settings of this shell', show),
   command(
@@ -275,20 +275,25 @@ export const dotCommands: readonly DotCommand[] = [
     '.status',
     '',
     'show the status of this node',
-    shownJson(() => '/status?pretty'),
+    getCommand(() => '/status?pretty'),
   ),
   command('.stepdown', '[NAME]', 'transfer leadership to another node', stepDown),
   command(
     '.tables',
     '[TABLE]',
     'list tables and views; % is a wildcard',
-    listed('name', ['table', 'view']),
+    schemaCommand('name', ['table', 'view']),
   ),
-  command('.timer', 'on|off', 'show how long each statement takes', switched('.timer', 'timer')),
+  command(
+    '.timer',
+    'on|off',
+    'show how long each statement takes',
+    toggleCommand('.timer', 'timer'),
+  ),
 ];
 
 /** Hints for commands of rqlite's shell that Stockade does not have. */
-const elsewhere: ReadonlyMap<string, string> = new Map([
+const unsupportedCommandHints: ReadonlyMap<string, string> = new Map([
   ['.blobarray', "BLOBs are shown as x'0aff', and by .mode json in base64."],
   ['.boot', 'Use .restore FILE, which works with any number of nodes.'],
   ['.expvar', 'Metrics are available at /metrics.'],
@@ -309,7 +314,9 @@ export const runDotCommand: RunCommand = async (name, session, args) => {
     return;
   }
   const names = dotCommands.map((candidate) => candidate.name);
-  throw new CodedError('usage', `there is no command ${safeText(name)}`, {
-    hint: elsewhere.get(name) ?? `Did you mean ${closestName(name, names)}? .help lists them.`,
+  throw new CodedError('usage', `there is no command ${escapeForTerminal(name)}`, {
+    hint:
+      unsupportedCommandHints.get(name) ??
+      `Did you mean ${closestName(name, names)}? .help lists them.`,
   });
 };

@@ -21,7 +21,7 @@ const textOf = (value: unknown): string => {
 const textsOf = (value: unknown): readonly string[] =>
   Array.isArray(value) ? value.map(textOf) : [];
 
-const resultFrom = (value: unknown): StatementResult => {
+const parseResult = (value: unknown): StatementResult => {
   const result = (value ?? {}) as Readonly<Record<string, unknown>>;
   if (typeof result['error'] === 'string') return { kind: 'failed', message: result['error'] };
   if (Array.isArray(result['columns'])) {
@@ -48,10 +48,10 @@ const resultFrom = (value: unknown): StatementResult => {
  *
  * @throws SyntaxError
  */
-export const resultsFrom = (text: string): readonly StatementResult[] => {
-  const response = exactJson(text) as { readonly results?: unknown; readonly error?: unknown };
+export const parseResults = (text: string): readonly StatementResult[] => {
+  const response = parseExactJson(text) as { readonly results?: unknown; readonly error?: unknown };
   if (typeof response.error === 'string') return [{ kind: 'failed', message: response.error }];
-  return Array.isArray(response.results) ? response.results.map(resultFrom) : [];
+  return Array.isArray(response.results) ? response.results.map(parseResult) : [];
 };
 
 /** A number as the server wrote it, so that 64-bit integers and reals keep all their digits. */
@@ -71,7 +71,7 @@ export type Cell = string | boolean | null | NumberText;
  *
  * @throws SyntaxError
  */
-const exactJson = (text: string): unknown =>
+const parseExactJson = (text: string): unknown =>
   JSON.parse(text, (_key, value: unknown, context?: { readonly source?: string }) =>
     typeof value === 'number' ? new NumberText(context?.source ?? String(value)) : value,
   );

@@ -8,7 +8,7 @@ import { tokensOf } from './split-sql.ts';
 
 const lineFeed = 0x0a;
 
-const textOf = (parts: readonly Buffer[], line: number): string => {
+const decodeLine = (parts: readonly Buffer[], line: number): string => {
   const bytes = Buffer.concat(parts);
   if (isUtf8(bytes)) return bytes.toString();
   throw new CodedError('bad_request', `line ${line} is not valid UTF-8`, {
@@ -21,36 +21,37 @@ const textOf = (parts: readonly Buffer[], line: number): string => {
  *
  * @throws CodedError `bad_request` for invalid UTF-8, which decoding would silently alter
  */
-export async function* scriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<string> {
+export async function* readScriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<string> {
   let [parts, line]: [Buffer[], number] = [[], 1];
   for await (const chunk of chunks) {
     let from = 0;
     for (let end = chunk.indexOf(lineFeed); end >= 0; end = chunk.indexOf(lineFeed, from)) {
-      yield textOf([...parts, chunk.subarray(from, end)], line);
+      yield decodeLine([...parts, chunk.subarray(from, end)], line);
       [parts, line, from] = [[], line + 1, end + 1];
     }
     parts.push(chunk.subarray(from));
   }
-  yield textOf(parts, line);
+  yield decodeLine(parts, line);
 }
 
-const turnsOff = /^PRAGMA .*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b)/is;
+const foreignKeysOffPattern = /^PRAGMA .*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b)/is;
 
 /** Whether later statements depend on this one, for rollback or to disable cascading. */
-export const isReliedOn = (statement: string): boolean =>
+export const isPrerequisite = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement) ||
-  (/^PRAGMA/i.test(statement) && turnsOff.test(tokensOf(statement).join(' ')));
+  (/^PRAGMA/i.test(statement) && foreignKeysOffPattern.test(tokensOf(statement).join(' ')));
 
 /** Whether it creates a TEMP object, which would be gone before the next statement. */
 export const createsTemporary = (statement: string): boolean =>
   /^CREATE\s+(?:TEMP(?:ORARY)?\b|\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?\W?temp\W?\s*\.)/i.test(statement);
 
-const counter = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
+const counterFunctionPattern = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
 
 /** Whether it calls last_insert_rowid() or changes(), which depend on the previous statement. */
 export const usesPreviousStatement = (statement: string): boolean =>
   /last_insert_rowid|changes/i.test(statement) &&
   !/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement) &&
   tokensOf(statement).some(
-    (text, at, all) => counter.test(text) && all[at + 1] === '(' && all[at + 2] === ')',
+    (text, index, tokens) =>
+      counterFunctionPattern.test(text) && tokens[index + 1] === '(' && tokens[index + 2] === ')',
   );

@@ -2,9 +2,9 @@
 // is independent of the terminal and also runs piped scripts.
 import type { ApiClient } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
-import { type Mode, rowsText, safeText } from './render.ts';
-import { resultsFrom, type StatementResult } from './results.ts';
-import { createsTemporary, isReliedOn, usesPreviousStatement } from './script.ts';
+import { escapeForTerminal, formatRows, type Mode } from './render.ts';
+import { parseResults, type StatementResult } from './results.ts';
+import { createsTemporary, isPrerequisite, usesPreviousStatement } from './script.ts';
 import { isComplete, splitSql } from './split-sql.ts';
 
 /** The settings that dot commands change. */
@@ -44,19 +44,19 @@ export interface SessionOptions {
 const pendingCharactersMax = 1024 * 1024;
 
 /** Why execution is suspended: `.bail`, or the failure of a statement that later ones depend on. */
-type Hold = 'error' | 'relied-on';
+type SuspendReason = 'error' | 'prerequisite';
 
-const heldAdvice: Readonly<Record<Hold, string>> = {
+const suspendMessages: Readonly<Record<SuspendReason, string>> = {
   error: 'nothing more is run after that error\n  With .bail off a script continues, as in sqlite3',
-  'relied-on':
+  prerequisite:
     'this may depend on the failed statement, so nothing more is run (at a terminal: until Ctrl-C)\n  A script that needs one connection (BEGIN, PRAGMA foreign_keys=OFF, last_insert_rowid) is run by: .restore FILE',
 };
 
-const noneBefore =
+const noPreviousStatementMessage =
   'last_insert_rowid() and changes() cannot see the previous statement: each is a separate request\n  Use RETURNING instead';
 
 /** Harmless commands, allowed while execution is suspended. */
-const whileHeld = new Set(['.exit', '.quit', '.help']);
+const allowedWhileSuspended = new Set(['.exit', '.quit', '.help']);
 
 export class Session {
   readonly client: ApiClient;
@@ -69,7 +69,7 @@ export class Session {
   exited = false;
   /** Input was skipped because of an error, so a script should end. */
   hasStopped = false;
-  #hold: Hold | undefined;
+  #suspendReason: SuspendReason | undefined;
 
   constructor(options: SessionOptions) {
     this.#options = options;
@@ -90,28 +90,28 @@ export class Session {
   }
 
   /** Discards buffered input and resumes execution. */
-  abandon(): void {
-    this.#hold = undefined;
+  reset(): void {
+    this.#suspendReason = undefined;
     this.hasStopped = false;
     this.#pending = '';
   }
 
   /** Called when all interactive input has been processed, so the user has seen any errors. */
-  caughtUp(): void {
-    if (this.#hold === 'error' && !this.pending) this.abandon();
+  onInputDrained(): void {
+    if (this.#suspendReason === 'error' && !this.pending) this.reset();
   }
 
   /** Adds a line and runs the statements that it completes. */
-  async line(line: string): Promise<void> {
+  async addLine(line: string): Promise<void> {
     if (!this.pending && line.trimStart().startsWith('.')) {
-      await this.#reportErrors(() => this.#command(line.trim()));
+      await this.#reportErrors(() => this.#runDotCommand(line.trim()));
       return;
     }
     this.#pending += `${line}\n`;
     if (this.#pending.length > pendingCharactersMax) {
       this.#pending = '';
       // The remainder would otherwise be parsed as new statements.
-      this.#hold = 'relied-on';
+      this.#suspendReason = 'prerequisite';
       this.#fail('a statement is longer than 1 MiB; it was dropped');
     } else if (isComplete(this.#pending)) await this.finish();
   }
@@ -122,8 +122,8 @@ export class Session {
     this.#pending = '';
     const statements = splitSql(text).map((statement) => statement.text);
     for (const statement of statements) {
-      if (this.#isHeld()) return;
-      await this.#attempt(statement);
+      if (this.#isSuspended()) return;
+      await this.#checkAndRun(statement);
     }
   }
 
@@ -141,10 +141,10 @@ export class Session {
   /** Sends the statements in one request. */
   async run(statements: readonly string[]): Promise<readonly StatementResult[]> {
     const path = `${this.#options.dataPath}?level=${this.state.level}`;
-    return resultsFrom(await this.client.request({ path, body: JSON.stringify(statements) }));
+    return parseResults(await this.client.request({ path, body: JSON.stringify(statements) }));
   }
 
-  async #attempt(statement: string): Promise<void> {
+  async #checkAndRun(statement: string): Promise<void> {
     if (createsTemporary(statement)) {
       this.#fail(
         'temporary objects end with their request, and each statement here is one\n  Use an ordinary table',
@@ -152,32 +152,32 @@ export class Session {
       return;
     }
     if (usesPreviousStatement(statement)) {
-      this.#fail(noneBefore);
-      if (!/^SELECT\b/i.test(statement)) this.#hold = 'relied-on';
+      this.#fail(noPreviousStatementMessage);
+      if (!/^SELECT\b/i.test(statement)) this.#suspendReason = 'prerequisite';
       return;
     }
     const { failures } = this;
-    await this.#reportErrors(() => this.#statement(statement));
-    if (this.failures > failures && isReliedOn(statement)) this.#hold = 'relied-on';
+    await this.#reportErrors(() => this.#runStatement(statement));
+    if (this.failures > failures && isPrerequisite(statement)) this.#suspendReason = 'prerequisite';
   }
 
   /** Whether the next input must be skipped. Reports the reason if so. */
-  #isHeld(): boolean {
-    if (this.#hold === undefined) return false;
-    this.#fail(heldAdvice[this.#hold]);
+  #isSuspended(): boolean {
+    if (this.#suspendReason === undefined) return false;
+    this.#fail(suspendMessages[this.#suspendReason]);
     this.hasStopped = true;
     return true;
   }
 
-  async #statement(statement: string): Promise<void> {
-    const begunMs = this.#options.nowMs();
-    for (const result of await this.run([statement])) await this.#show(result);
+  async #runStatement(statement: string): Promise<void> {
+    const startMs = this.#options.nowMs();
+    for (const result of await this.run([statement])) await this.#printResult(result);
     if (this.state.timer) {
-      this.printMessage(`${((this.#options.nowMs() - begunMs) / 1000).toFixed(3)} s\n`);
+      this.printMessage(`${((this.#options.nowMs() - startMs) / 1000).toFixed(3)} s\n`);
     }
   }
 
-  async #show(result: StatementResult): Promise<void> {
+  async #printResult(result: StatementResult): Promise<void> {
     switch (result.kind) {
       case 'failed':
         this.#fail(result.message);
@@ -189,13 +189,14 @@ export class Session {
       case 'nothing':
         return;
       case 'rows':
-        await this.write(rowsText(result, this.state.mode));
+        await this.write(formatRows(result, this.state.mode));
     }
   }
 
-  async #command(line: string): Promise<void> {
-    const [name = '', ...args] = wordsOf(line);
-    if (whileHeld.has(name) || !this.#isHeld()) await this.#options.runCommand(name, this, args);
+  async #runDotCommand(line: string): Promise<void> {
+    const [name = '', ...args] = splitArguments(line);
+    if (allowedWhileSuspended.has(name) || !this.#isSuspended())
+      await this.#options.runCommand(name, this, args);
   }
 
   async #reportErrors(work: () => Promise<void>): Promise<void> {
@@ -210,14 +211,14 @@ export class Session {
 
   #fail(message: string): void {
     this.failures += 1;
-    if (this.state.bail) this.#hold ??= 'error';
-    const lines = message.split('\n').map(safeText);
+    if (this.state.bail) this.#suspendReason ??= 'error';
+    const lines = message.split('\n').map(escapeForTerminal);
     this.printMessage(`Error: ${lines.join('\n')}\n`);
   }
 }
 
 /** Splits a dot command into arguments. Quoted arguments may contain spaces. */
-const wordsOf = (line: string): readonly string[] =>
+const splitArguments = (line: string): readonly string[] =>
   [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)].map(
     (match) => match[1] ?? match[2] ?? match[3] ?? '',
   );
@@ -233,7 +234,8 @@ export type DataPath = '/db/request' | '/db/query' | '/db/execute';
  * whose error names what is missing.
  */
 export const dataPathFor = (permissions: readonly string[]): DataPath => {
-  const may = (name: string): boolean => permissions.includes(name) || permissions.includes('all');
-  if (may('query') === may('execute')) return '/db/request';
-  return may('query') ? '/db/query' : '/db/execute';
+  const hasPermission = (name: string): boolean =>
+    permissions.includes(name) || permissions.includes('all');
+  if (hasPermission('query') === hasPermission('execute')) return '/db/request';
+  return hasPermission('query') ? '/db/query' : '/db/execute';
 };

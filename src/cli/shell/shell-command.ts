@@ -1,16 +1,20 @@
 // `stockade shell`: runs SQL interactively, from arguments or from standard input.
 import { ApiClient } from '#cli/client/api-client.ts';
-import { connectionFrom, connectionOptions } from '#cli/client/connection-options.ts';
+import { connectionOptions, resolveConnection } from '#cli/client/connection-options.ts';
 import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { runDotCommand } from './dot-commands.ts';
 import { type Mode, modes } from './render.ts';
-import { scriptLines } from './script.ts';
+import { readScriptLines } from './script.ts';
 import { type DataPath, dataPathFor, type Level, levels, Session } from './session.ts';
 import { historyPath, runTerminal } from './terminal.ts';
 
-const chosen = (name: string, choices: readonly string[], description: string): CommandOption => ({
+const choiceOption = (
+  name: string,
+  choices: readonly string[],
+  description: string,
+): CommandOption => ({
   name,
   kind: 'text',
   value: choices.join('|'),
@@ -18,7 +22,7 @@ const chosen = (name: string, choices: readonly string[], description: string): 
   description,
 });
 
-const choiceOf = <Choice extends string>(
+const parseChoice = <Choice extends string>(
   input: CommandInput,
   name: string,
   choices: readonly Choice[],
@@ -33,41 +37,43 @@ const choiceOf = <Choice extends string>(
 
 const levelsWeakFirst: readonly Level[] = ['weak', ...levels.filter((level) => level !== 'weak')];
 
-const shellInput = (input: CommandInput): { readonly mode: Mode; readonly level: Level } => ({
-  mode: choiceOf(input, 'mode', modes),
-  level: choiceOf(input, 'level', levelsWeakFirst),
+const parseShellOptions = (
+  input: CommandInput,
+): { readonly mode: Mode; readonly level: Level } => ({
+  mode: parseChoice(input, 'mode', modes),
+  level: parseChoice(input, 'level', levelsWeakFirst),
 });
 
 /** Runs standard input as a script. The last semicolon is optional. */
 const runPipe = async (session: Session): Promise<void> => {
-  for await (const line of scriptLines(process.stdin)) {
-    await session.line(line);
+  for await (const line of readScriptLines(process.stdin)) {
+    await session.addLine(line);
     if (session.exited || session.hasStopped) return;
   }
   await session.finish();
 };
 
 /** @throws CodedError if the server is unreachable or rejects the credentials */
-const dataPathOf = async (client: ApiClient): Promise<DataPath> => {
+const fetchDataPath = async (client: ApiClient): Promise<DataPath> => {
   const { permissions } = JSON.parse(await client.request({ path: '/whoami' })) as {
     readonly permissions: readonly string[];
   };
   return dataPathFor(permissions);
 };
 
-const welcome = (session: Session): string =>
+const welcomeMessage = (session: Session): string =>
   `${session.client.connection.url.origin}; a statement ends with a semicolon, .help lists commands, Ctrl-D leaves\n`;
 
 const run = async (input: CommandInput): Promise<number> => {
-  const { mode, level } = shellInput(input);
-  const client = new ApiClient(await connectionFrom(input));
+  const { mode, level } = parseShellOptions(input);
+  const client = new ApiClient(await resolveConnection(input));
   const interactive = process.stdin.isTTY && process.stdout.isTTY && input.args.length === 0;
   try {
     const session = new Session({
       runCommand: runDotCommand,
       client,
       // Also reports connection and authentication errors before the first statement.
-      dataPath: await dataPathOf(client),
+      dataPath: await fetchDataPath(client),
       mode,
       level,
       write: (text) => process.stdout.write(text),
@@ -76,12 +82,12 @@ const run = async (input: CommandInput): Promise<number> => {
     });
     // Row counts would be noise in a script.
     session.state.changes = interactive;
-    for (const word of input.args) {
-      await session.line(word);
+    for (const argument of input.args) {
+      await session.addLine(argument);
       await session.finish();
     }
     if (interactive) {
-      process.stderr.write(welcome(session));
+      process.stderr.write(welcomeMessage(session));
       await runTerminal(session, historyPath(), () => performance.now());
       return exitCodes.done;
     }
@@ -99,8 +105,8 @@ export const shellCommand: Command = {
   example: 'stockade shell --server stockade-data/cluster.json --mode csv "SELECT * FROM t"',
   takesSettings: false,
   options: [
-    chosen('mode', modes, 'output format'),
-    chosen('level', levelsWeakFirst, 'read consistency level'),
+    choiceOption('mode', modes, 'output format'),
+    choiceOption('level', levelsWeakFirst, 'read consistency level'),
     ...connectionOptions,
   ],
   run,

@@ -46,7 +46,7 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
   let last = '';
   let beforeLast = '';
 
-  const close = (end: number): void => {
+  const endStatement = (end: number): void => {
     const text = start === -1 ? '' : sql.slice(start, end).trimEnd();
     const verb = /^[A-Z]+$/.test(words[0] ?? '') ? (words[0] ?? '') : '';
     if (text !== '') statements.push({ text, line: startLine, verb });
@@ -60,8 +60,8 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
     const text = match[0];
     if (!isBlank(text)) {
       const inTrigger = startsTrigger(words);
-      const ends = text === ';' && (!inTrigger || (last === 'END' && beforeLast === ';'));
-      if (ends) close(match.index);
+      const isTerminator = text === ';' && (!inTrigger || (last === 'END' && beforeLast === ';'));
+      if (isTerminator) endStatement(match.index);
       else {
         if (start === -1) {
           start = match.index;
@@ -74,7 +74,7 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
     }
     line += text.split('\n').length - 1;
   }
-  close(sql.length);
+  endStatement(sql.length);
   return statements;
 };
 

@@ -9,7 +9,7 @@ import { modes } from './render.ts';
 import { levels, type Session } from './session.ts';
 
 const prompt = 'stockade> ';
-const morePrompt = '     ...> ';
+const continuationPrompt = '     ...> ';
 
 /** Runs until Ctrl-D or `.exit`. Ctrl-C discards the current input. */
 export const runTerminal = async (
@@ -32,29 +32,29 @@ export const runTerminal = async (
     history = [...lines].reverse();
   });
   const showPrompt = (): void => {
-    terminal.setPrompt(session.pending ? morePrompt : prompt);
+    terminal.setPrompt(session.pending ? continuationPrompt : prompt);
     terminal.prompt();
   };
   await new Promise<void>((resolve) => {
     let work: Promise<void> = Promise.resolve();
-    let [interrupts, waiting, isClosed] = [0, 0, false];
+    let [interrupts, queuedLines, isClosed] = [0, 0, false];
     terminal.on('line', (line) => {
-      const before = interrupts;
-      waiting += 1;
+      const interruptsBefore = interrupts;
+      queuedLines += 1;
       // Pasted lines arrive together. Run them in order; Ctrl-C discards the rest.
       work = work.then(async () => {
-        waiting -= 1;
-        if (session.exited || interrupts > before) return;
-        await session.line(line);
+        queuedLines -= 1;
+        if (session.exited || interrupts > interruptsBefore) return;
+        await session.addLine(line);
         // The last pasted line may still be waiting for Enter.
-        if (waiting === 0 && terminal.line === '') session.caughtUp();
+        if (queuedLines === 0 && terminal.line === '') session.onInputDrained();
         if (session.exited) terminal.close();
         else if (!isClosed) showPrompt();
       });
     });
     terminal.on('SIGINT', () => {
       interrupts += 1;
-      session.abandon();
+      session.reset();
       process.stdout.write('\n');
       showPrompt();
     });
@@ -64,12 +64,12 @@ export const runTerminal = async (
     });
     showPrompt();
   });
-  if (history.length > 0) await keepHistory(historyFile, history);
+  if (history.length > 0) await saveHistory(historyFile, history);
   if (!session.exited) process.stdout.write('\n');
 };
 
 /** How long table and column names are cached. */
-const namesMs = 5000;
+const nameCacheMs = 5000;
 
 const namesMax = 2000;
 
@@ -78,18 +78,18 @@ const keywords =
     ' ',
   );
 
-const namesText = `SELECT name FROM sqlite_schema WHERE type IN ('table', 'view')
+const namesQuery = `SELECT name FROM sqlite_schema WHERE type IN ('table', 'view')
   UNION SELECT p.name FROM sqlite_schema s JOIN pragma_table_info(s.name) p
   WHERE s.type IN ('table', 'view') LIMIT ${namesMax}`;
 
-const wordBefore = /[\p{L}\p{N}_.$]*$/u;
+const lastWordPattern = /[\p{L}\p{N}_.$]*$/u;
 
 /** Completes dot commands, table and column names, and SQL keywords. */
 class Completion {
   readonly #session: Session;
   readonly #nowMs: () => number;
   #names: readonly string[] = [];
-  #readMs = Number.NEGATIVE_INFINITY;
+  #cachedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(session: Session, nowMs: () => number) {
     this.#session = session;
@@ -98,29 +98,31 @@ class Completion {
 
   /** Returns the candidates and the prefix that they complete, as node:readline expects. */
   async complete(line: string): Promise<[string[], string]> {
-    const word = wordBefore.exec(line)?.[0] ?? '';
-    if (line.startsWith('.')) return [this.#ofCommand(line, word), word];
-    const names = await this.#namesNow();
+    const word = lastWordPattern.exec(line)?.[0] ?? '';
+    if (line.startsWith('.')) return [this.#completeCommand(line, word), word];
+    const names = await this.#schemaNames();
     const lower = word.toLowerCase();
     const typedLower = word !== '' && word === lower;
     const words = keywords.map((keyword) => (typedLower ? keyword.toLowerCase() : keyword));
-    const found = [...names, ...words].filter((name) => name.toLowerCase().startsWith(lower));
-    return [[...new Set(found)], word];
+    const matches = [...names, ...words].filter((name) => name.toLowerCase().startsWith(lower));
+    return [[...new Set(matches)], word];
   }
 
-  #ofCommand(line: string, word: string): string[] {
+  #completeCommand(line: string, word: string): string[] {
     const [name = '', ...words] = line.split(/\s+/);
     const choices =
-      words.length === 0 ? dotCommands.map((command) => command.name) : (choicesOf[name] ?? []);
+      words.length === 0
+        ? dotCommands.map((command) => command.name)
+        : (argumentChoices[name] ?? []);
     return choices.filter((choice) => choice.startsWith(word));
   }
 
   /** Table and column names. Falls back to the cached names if the query fails. */
-  async #namesNow(): Promise<readonly string[]> {
-    if (this.#nowMs() - this.#readMs < namesMs) return this.#names;
-    this.#readMs = this.#nowMs();
+  async #schemaNames(): Promise<readonly string[]> {
+    if (this.#nowMs() - this.#cachedAtMs < nameCacheMs) return this.#names;
+    this.#cachedAtMs = this.#nowMs();
     try {
-      const [result] = await this.#session.run([namesText]);
+      const [result] = await this.#session.run([namesQuery]);
       if (result?.kind === 'rows') {
         this.#names = result.rows.flatMap(([name]) => (typeof name === 'string' ? [name] : []));
       }
@@ -131,7 +133,7 @@ class Completion {
   }
 }
 
-const choicesOf: Readonly<Record<string, readonly string[]>> = {
+const argumentChoices: Readonly<Record<string, readonly string[]>> = {
   '.mode': modes,
   '.consistency': levels,
   '.timer': ['on', 'off'],
@@ -155,7 +157,9 @@ const readHistory = async (path: string): Promise<readonly string[]> => {
 };
 
 /** Saves the lines oldest first, ignoring write errors. */
-const keepHistory = async (path: string, lines: readonly string[]): Promise<void> => {
-  const kept = lines.slice(-historyLinesMax).filter((line) => !line.includes('\n'));
-  await writePrivateText(path, kept.map((line) => `${line}\n`).join('')).catch(() => undefined);
+const saveHistory = async (path: string, lines: readonly string[]): Promise<void> => {
+  const recentLines = lines.slice(-historyLinesMax).filter((line) => !line.includes('\n'));
+  await writePrivateText(path, recentLines.map((line) => `${line}\n`).join('')).catch(
+    () => undefined,
+  );
 };

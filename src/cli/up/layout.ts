@@ -23,7 +23,7 @@ export interface NodeLayout {
 export interface UpLayout {
   readonly root: string;
   /** up.json. A non-empty directory without this marker is never modified. */
-  readonly mark: string;
+  readonly manifest: string;
   readonly clusterFile: string;
   readonly authority: string;
   readonly httpsCa: string;
@@ -41,7 +41,7 @@ const portsPerNode = 10;
 /** Node i (from 1) has HTTPS on base + 10 (i - 1) and its peer port on the next one. */
 export const upLayout = (root: string, count: number, portBase: number): UpLayout => ({
   root,
-  mark: join(root, 'up.json'),
+  manifest: join(root, 'up.json'),
   clusterFile: join(root, 'cluster.json'),
   authority: join(root, 'authority'),
   httpsCa: join(root, 'https-ca.crt'),
@@ -51,8 +51,8 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
   adminCertificate: join(root, 'admin.crt'),
   adminKey: join(root, 'admin.key'),
   applicationToken: join(root, 'application.token'),
-  nodes: Array.from({ length: count }, (_, at) => {
-    const name = `n${at + 1}`;
+  nodes: Array.from({ length: count }, (_, index) => {
+    const name = `n${index + 1}`;
     const directory = join(root, name);
     return {
       name,
@@ -61,8 +61,8 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
       data: join(directory, 'data'),
       certs: join(directory, 'certs'),
       log: join(directory, 'node.log'),
-      httpPort: portBase + portsPerNode * at,
-      peerPort: portBase + portsPerNode * at + 1,
+      httpPort: portBase + portsPerNode * index,
+      peerPort: portBase + portsPerNode * index + 1,
     };
   }),
 });
@@ -75,11 +75,11 @@ export interface UpManifest {
   readonly portBase: number;
 }
 
-export const markText = (mark: UpManifest): string =>
-  `${JSON.stringify({ version: formatVersion, ...mark }, null, 2)}\n`;
+export const formatManifest = (manifest: UpManifest): string =>
+  `${JSON.stringify({ version: formatVersion, ...manifest }, null, 2)}\n`;
 
 /** @throws CodedError `data_directory_foreign` for an invalid file or an unsupported version */
-export const markFrom = (path: string, text: string): UpManifest => {
+export const parseManifest = (path: string, text: string): UpManifest => {
   let fields: Record<string, unknown> = {};
   try {
     fields = { ...(JSON.parse(text) as object) };
@@ -103,7 +103,7 @@ export const markFrom = (path: string, text: string): UpManifest => {
  * Formats cluster.json, with absolute paths. It is written once all nodes are ready, updated when a
  * process ID changes, and removed on a clean stop.
  */
-export const clusterFileText = (
+export const formatClusterFile = (
   layout: UpLayout,
   nodes: readonly SupervisedNode<NodeLayout>[],
 ): string =>
@@ -135,7 +135,7 @@ export const clusterFileText = (
   )}\n`;
 
 /** Tries to bind a loopback port and resolves to the error code, if any. */
-const listenFault = (port: number): Promise<string | undefined> =>
+const tryListen = (port: number): Promise<string | undefined> =>
   new Promise((resolve) => {
     const server = createServer();
     server.once('error', (error) => resolve(systemErrorCode(error) ?? error.message));
@@ -146,10 +146,12 @@ const listenFault = (port: number): Promise<string | undefined> =>
 export const requireFreePorts = async (layout: UpLayout): Promise<void> => {
   for (const { name, httpPort, peerPort } of layout.nodes) {
     for (const port of [httpPort, peerPort]) {
-      const fault = await listenFault(port);
-      if (fault === undefined) continue;
+      const errorCode = await tryListen(port);
+      if (errorCode === undefined) continue;
       const reason =
-        fault === 'EADDRINUSE' ? 'is in use by another program' : `cannot be used: ${fault}`;
+        errorCode === 'EADDRINUSE'
+          ? 'is in use by another program'
+          : `cannot be used: ${errorCode}`;
       throw new CodedError('address_in_use', `port ${port} (node ${name}) ${reason}`, {
         hint:
           'If this cluster is already running, use it. Otherwise choose other ports and another directory: ' +

@@ -3,19 +3,23 @@
 
 import { join } from 'node:path';
 import { newToken } from '#auth/credentials.ts';
-import { type AuthorityDirectory, signingAuthority, trustText } from '#certs-tool/ca/directory.ts';
+import {
+  type AuthorityDirectory,
+  loadSigningAuthority,
+  readTrustBundle,
+} from '#certs-tool/ca/directory.ts';
 import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
-import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
+import { issueAndRecord, type RecordedCertificate } from '#certs-tool/ca/issuance.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
 import { authorityMachine, noPassphrase } from '#cli/admission/authority.ts';
 import {
   authorityMode,
   createDirectoryAtomically,
+  createTextWriter,
   publicMode,
-  textWriter,
   type WriteText,
 } from '#cli/atomic-directory.ts';
-import { adminName, newAdministrator, nodeConfigText } from '#cli/initial-files.ts';
+import { adminName, createAdministrator, formatNodeConfig } from '#cli/initial-files.ts';
 import {
   bootstrapFileName,
   formatIdentity,
@@ -29,9 +33,9 @@ import { systemClock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import { markText, type NodeLayout, type UpLayout, upLayout } from './layout.ts';
+import { formatManifest, type NodeLayout, type UpLayout, upLayout } from './layout.ts';
 
-const hosts: readonly string[] = ['127.0.0.1', 'localhost'];
+const loopbackHosts: readonly string[] = ['127.0.0.1', 'localhost'];
 
 export interface PrepareOptions {
   readonly root: string;
@@ -42,29 +46,39 @@ export interface PrepareOptions {
   /** Overrides the bcrypt cost of the administrator's password. */
   readonly hashCost?: number;
   /** Receives progress messages. */
-  readonly progress: (what: string) => void;
+  readonly progress: (message: string) => void;
 }
 
 /** @throws CodedError `file_permissions` when the directory cannot be written */
 export const prepareDirectory = (options: PrepareOptions): void => {
   const { root, count, portBase } = options;
   createDirectoryAtomically(root, options, (temporary) => {
-    fill(upLayout(temporary, count, portBase), options);
+    populateDirectory(upLayout(temporary, count, portBase), options);
   });
 };
 
-const fill = (layout: UpLayout, options: PrepareOptions): void => {
+const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
   const { files, random, progress } = options;
-  const write = textWriter(options);
+  const write = createTextWriter(options);
   const cluster = clusterIdFromBytes(random.bytes(16));
 
   progress('creating two certificate authorities');
-  const authority = authorityIn(layout.authority, cluster, write);
-  write(layout.peerCa, trustText(authority, 'peer', authorityMachine), publicMode);
-  write(layout.httpsCa, trustText(authority, 'client', authorityMachine), publicMode);
-  const writePair = (certificate: string, key: string, holder: Holder, at = hosts): IssuedFor => {
+  const authority = createAuthorities(layout.authority, cluster, write);
+  write(layout.peerCa, readTrustBundle(authority, 'peer', authorityMachine), publicMode);
+  write(layout.httpsCa, readTrustBundle(authority, 'client', authorityMachine), publicMode);
+  const writePair = (
+    certificate: string,
+    key: string,
+    holder: Holder,
+    subjectHosts = loopbackHosts,
+  ): RecordedCertificate => {
     const issueOptions = { validDays: undefined, publicKey: undefined, passphrase: noPassphrase };
-    const issued = issueFor(holder, { ...issueOptions, hosts: at }, authority, authorityMachine);
+    const issued = issueAndRecord(
+      holder,
+      { ...issueOptions, hosts: subjectHosts },
+      authority,
+      authorityMachine,
+    );
     invariant(issued.key !== undefined, 'a key must be generated when no public key is supplied');
     write(certificate, issued.certificate, publicMode);
     write(key, issued.key);
@@ -72,8 +86,8 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   };
 
   progress('creating the administrator');
-  const application = newApplicationUser(random);
-  const { password, authFile } = newAdministrator(random, options.hashCost, [application.user]);
+  const application = createApplicationUser(random);
+  const { password, authFile } = createAdministrator(random, options.hashCost, [application.user]);
   write(layout.applicationToken, `${application.token}\n`);
   write(layout.adminPassword, `${password}\n`);
   write(layout.auth, authFile);
@@ -90,10 +104,10 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
     const https = { kind: 'https', name: 'localhost' } as const;
     writePair(pathOf('https.crt'), pathOf('https.key'), https);
     for (const kind of ['peer', 'client'] as const) {
-      const trust = trustText(authority, kind, authorityMachine);
+      const trust = readTrustBundle(authority, kind, authorityMachine);
       write(pathOf(`${kind}-ca.crt`), trust, publicMode);
     }
-    write(node.config, configText(node));
+    write(node.config, formatConfig(node));
     write(
       join(node.data, identityFileName),
       formatIdentity({ name, cluster, store, hasLog: false }),
@@ -107,21 +121,31 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
     };
   });
   // Only the first node bootstraps the cluster. The others wait to hear from it.
-  for (const [at, node] of layout.nodes.entries()) {
-    write(join(node.data, at === 0 ? bootstrapFileName : seedsFileName), formatMemberList(members));
+  for (const [index, node] of layout.nodes.entries()) {
+    write(
+      join(node.data, index === 0 ? bootstrapFileName : seedsFileName),
+      formatMemberList(members),
+    );
   }
-  write(layout.mark, markText({ nodes: layout.nodes.length, portBase: options.portBase }));
+  write(
+    layout.manifest,
+    formatManifest({ nodes: layout.nodes.length, portBase: options.portBase }),
+  );
 };
 
 /**
  * Creates both CAs in the layout of `stockade-certs`. Each key is also written under a name without
  * a generation number, for external scripts.
  */
-const authorityIn = (path: string, cluster: ClusterId, write: WriteText): AuthorityDirectory => {
+const createAuthorities = (
+  path: string,
+  cluster: ClusterId,
+  write: WriteText,
+): AuthorityDirectory => {
   const kinds = ['peer', 'client'] as const;
   const directory = createAuthorityDirectory({ path, kinds, cluster }, authorityMachine);
   for (const kind of kinds) {
-    const { key } = signingAuthority(directory, kind, 1, noPassphrase, authorityMachine);
+    const { key } = loadSigningAuthority(directory, kind, 1, noPassphrase, authorityMachine);
     write(join(path, `${kind}-ca.key`), key, authorityMode);
   }
   return directory;
@@ -130,7 +154,9 @@ const authorityIn = (path: string, cluster: ClusterId, write: WriteText): Author
 const tokenLifetimeMs = 365 * 86_400_000;
 
 /** A user without a password, which may run SQL but not administer the cluster. */
-const newApplicationUser = (random: Random): { readonly user: object; readonly token: string } => {
+const createApplicationUser = (
+  random: Random,
+): { readonly user: object; readonly token: string } => {
   const { id, token, digest } = newToken(random);
   const expires = `${new Date(systemClock.wallMs() + tokenLifetimeMs).toISOString().slice(0, 19)}Z`;
   const perms = ['query', 'execute', 'transaction'];
@@ -145,9 +171,9 @@ const newApplicationUser = (random: Random): { readonly user: object; readonly t
   };
 };
 
-const configText = (node: NodeLayout): string =>
-  nodeConfigText({
-    madeBy: 'stockade up',
+const formatConfig = (node: NodeLayout): string =>
+  formatNodeConfig({
+    createdBy: 'stockade up',
     name: node.name,
     httpListen: `127.0.0.1:${node.httpPort}`,
     peerListen: `127.0.0.1:${node.peerPort}`,

@@ -8,12 +8,12 @@ import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/c
 
 const program = fileURLToPath(new URL('../main.ts', import.meta.url));
 
-const pauseMsMin = 200;
-const pauseMsMax = 5000;
+const backoffMsMin = 200;
+const backoffMsMax = 5000;
 /** A node that has run this long is restarted without delay. */
 const healthyMs = 10_000;
 
-export interface WatchedNode {
+export interface NodeFiles {
   readonly name: string;
   readonly config: string;
   /** The path of the log file. */
@@ -21,39 +21,39 @@ export interface WatchedNode {
 }
 
 export interface SupervisorEvents {
-  readonly onStarted: (node: WatchedNode, pid: number) => void;
-  readonly onDied: (node: WatchedNode, how: string, restartsInMs: number | undefined) => void;
+  readonly onStarted: (node: NodeFiles, pid: number) => void;
+  readonly onExited: (node: NodeFiles, reason: string, restartsInMs: number | undefined) => void;
 }
 
-export interface SupervisedNode<Watched extends WatchedNode> {
-  readonly layout: Watched;
+export interface SupervisedNode<Layout extends NodeFiles> {
+  readonly layout: Layout;
   readonly pid: number;
   /** The exit reason, if the node will not be restarted. */
-  readonly ended: string | undefined;
+  readonly exitReason: string | undefined;
   /** The number of exits within ten seconds of starting. */
-  readonly diedEarly: number;
+  readonly earlyExits: number;
   /** Sends SIGTERM, and SIGKILL after `graceMs`. Resolves when the node has exited. */
   stop(graceMs: number): Promise<void>;
 }
 
 /** Starts and supervises a node. `openLog` returns the file descriptor for its output. */
-export const superviseNode = <Watched extends WatchedNode>(
-  layout: Watched,
+export const superviseNode = <Layout extends NodeFiles>(
+  layout: Layout,
   restart: boolean,
   openLog: (path: string) => number,
   events: SupervisorEvents,
-): SupervisedNode<Watched> => {
+): SupervisedNode<Layout> => {
   let child: ChildProcess | undefined;
   let stopping = false;
-  let ended: string | undefined;
-  let diedEarly = 0;
-  let pauseMs = pauseMsMin;
+  let exitReason: string | undefined;
+  let earlyExits = 0;
+  let backoffMs = backoffMsMin;
   let timer: NodeJS.Timeout | undefined;
   const log = openLog(layout.log);
 
   const start = (): void => {
-    const since = performance.now();
-    const started = spawn(
+    const startMs = performance.now();
+    const newChild = spawn(
       process.execPath,
       [
         ...runtimeOptions,
@@ -71,27 +71,27 @@ export const superviseNode = <Watched extends WatchedNode>(
         detached: true,
       },
     );
-    child = started;
-    started.once('error', (error) => {
-      ended = error.message;
-      events.onDied(layout, error.message, undefined);
+    child = newChild;
+    newChild.once('error', (error) => {
+      exitReason = error.message;
+      events.onExited(layout, error.message, undefined);
     });
-    started.once('exit', (code, signal) => {
+    newChild.once('exit', (code, signal) => {
       child = undefined;
       if (stopping) return;
-      const how = signal === null ? `exit code ${code ?? 0}` : signal;
+      const reason = signal === null ? `exit code ${code ?? 0}` : signal;
       if (!restart) {
-        ended = how;
-        events.onDied(layout, how, undefined);
+        exitReason = reason;
+        events.onExited(layout, reason, undefined);
         return;
       }
-      if (performance.now() - since > healthyMs) pauseMs = 0;
-      else diedEarly += 1;
-      events.onDied(layout, how, pauseMs);
-      timer = setTimeout(start, pauseMs);
-      pauseMs = Math.min(Math.max(pauseMsMin, pauseMs * 2), pauseMsMax);
+      if (performance.now() - startMs > healthyMs) backoffMs = 0;
+      else earlyExits += 1;
+      events.onExited(layout, reason, backoffMs);
+      timer = setTimeout(start, backoffMs);
+      backoffMs = Math.min(Math.max(backoffMsMin, backoffMs * 2), backoffMsMax);
     });
-    if (started.pid !== undefined) events.onStarted(layout, started.pid);
+    if (newChild.pid !== undefined) events.onStarted(layout, newChild.pid);
   };
 
   start();
@@ -100,22 +100,22 @@ export const superviseNode = <Watched extends WatchedNode>(
     get pid() {
       return child?.pid ?? 0;
     },
-    get diedEarly() {
-      return diedEarly;
+    get earlyExits() {
+      return earlyExits;
     },
-    get ended() {
-      return ended;
+    get exitReason() {
+      return exitReason;
     },
     stop: async (graceMs) => {
       stopping = true;
       clearTimeout(timer);
       const running = child;
       if (running === undefined) return;
-      const gone = new Promise<void>((resolve) => running.once('exit', () => resolve()));
+      const exit = new Promise<void>((resolve) => running.once('exit', () => resolve()));
       running.kill('SIGTERM');
-      const force = setTimeout(() => running.kill('SIGKILL'), graceMs);
-      await gone;
-      clearTimeout(force);
+      const killTimer = setTimeout(() => running.kill('SIGKILL'), graceMs);
+      await exit;
+      clearTimeout(killTimer);
     },
   };
 };

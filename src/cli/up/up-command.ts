@@ -5,16 +5,16 @@ import { request } from 'node:https';
 import { resolve } from 'node:path';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { type StopRequest, stopRequest } from '#cli/process-io.ts';
+import { listenForStop, type StopRequest } from '#cli/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { openAppend, systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import {
-  clusterFileText,
-  markFrom,
+  formatClusterFile,
   type NodeLayout,
+  parseManifest,
   requireFreePorts,
   type UpLayout,
   upLayout,
@@ -25,25 +25,25 @@ import { type SupervisedNode, superviseNode } from './supervise.ts';
 const nodesMax = 9;
 const stopGraceMs = 15_000;
 
-const progress = (what: string): void => {
-  process.stderr.write(`stockade: ${what} ...\n`);
+const progress = (message: string): void => {
+  process.stderr.write(`stockade: ${message} ...\n`);
 };
 
 const run = async (input: CommandInput): Promise<number> => {
   const root = resolve(input.text('data'));
-  const { layout, resumed } = directoryFor(root, input);
+  const { layout, resumed } = planDirectory(root, input);
   await requireFreePorts(layout);
   if (!resumed) prepare(layout, input);
-  const stop = stopRequest();
+  const stop = listenForStop();
   const nodes = startNodes(layout, !input.flag('no-restart'));
   try {
     progress(`starting ${nodes.length === 1 ? 'the node' : `${nodes.length} nodes`}`);
-    if (await allServe(layout, nodes, stop)) {
+    if (await waitForAllReady(layout, nodes, stop)) {
       writeClusterFile(layout, nodes);
       process.stdout.write(welcomeText(layout, resumed));
       await stop.requested;
     } else if (!stop.isRequested()) {
-      throw startFailed(nodes);
+      throw startupError(nodes);
     }
   } finally {
     progress('stopping');
@@ -54,38 +54,41 @@ const run = async (input: CommandInput): Promise<number> => {
   return exitCodes.done;
 };
 
-interface Directory {
+interface DirectoryPlan {
   readonly layout: UpLayout;
   readonly resumed: boolean;
 }
 
 /** Decides whether to create or resume a cluster, and rejects unrelated directories. */
-const directoryFor = (root: string, input: CommandInput): Directory => {
-  const fresh = upLayout(root, input.integer('nodes'), input.integer('port-base'));
+const planDirectory = (root: string, input: CommandInput): DirectoryPlan => {
+  const newLayout = upLayout(root, input.integer('nodes'), input.integer('port-base'));
   const status = systemFiles.status(root);
-  if (status === undefined) return { layout: fresh, resumed: false };
-  if (status.kind !== 'directory') throw foreign(root, 'it is not a directory');
+  if (status === undefined) return { layout: newLayout, resumed: false };
+  if (status.kind !== 'directory') throw foreignDirectoryError(root, 'it is not a directory');
   const names = listDirectory(root);
-  if (names.length === 0) return { layout: fresh, resumed: false };
+  if (names.length === 0) return { layout: newLayout, resumed: false };
   if (!names.includes('up.json'))
-    throw foreign(root, 'it holds files that were not created by stockade up');
-  const mark = markFrom(fresh.mark, readPublicText(fresh.mark, systemFiles));
-  const portBase = input.given('port-base') ? input.integer('port-base') : mark.portBase;
-  if (input.given('nodes') && input.integer('nodes') !== mark.nodes) {
-    throw new CodedError('config_invalid', `the cluster in ${root} has ${mark.nodes} nodes`, {
+    throw foreignDirectoryError(root, 'it holds files that were not created by stockade up');
+  const manifest = parseManifest(
+    newLayout.manifest,
+    readPublicText(newLayout.manifest, systemFiles),
+  );
+  const portBase = input.given('port-base') ? input.integer('port-base') : manifest.portBase;
+  if (input.given('nodes') && input.integer('nodes') !== manifest.nodes) {
+    throw new CodedError('config_invalid', `the cluster in ${root} has ${manifest.nodes} nodes`, {
       hint: 'Omit --nodes to resume it, or choose another directory with --data DIR.',
     });
   }
-  if (portBase !== mark.portBase) {
+  if (portBase !== manifest.portBase) {
     throw new CodedError(
       'config_invalid',
-      `the cluster in ${root} uses ports from ${mark.portBase}`,
+      `the cluster in ${root} uses ports from ${manifest.portBase}`,
       {
         hint: 'Omit --port-base to resume it, or choose another directory with --data DIR.',
       },
     );
   }
-  return { layout: upLayout(root, mark.nodes, mark.portBase), resumed: true };
+  return { layout: upLayout(root, manifest.nodes, manifest.portBase), resumed: true };
 };
 
 const listDirectory = (root: string): readonly string[] => {
@@ -100,7 +103,7 @@ const listDirectory = (root: string): readonly string[] => {
   }
 };
 
-const foreign = (root: string, reason: string): CodedError =>
+const foreignDirectoryError = (root: string, reason: string): CodedError =>
   new CodedError('data_directory_foreign', `${root} cannot be used: ${reason}`, {
     hint: 'Choose an empty or a new directory with --data DIR.',
   });
@@ -123,9 +126,11 @@ const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode
       onStarted: () => {
         if (systemFiles.status(layout.clusterFile) !== undefined) writeClusterFile(layout, nodes);
       },
-      onDied: ({ name, log }, how, restartsInMs) => {
+      onExited: ({ name, log }, reason, restartsInMs) => {
         const next = restartsInMs === undefined ? 'it stays down' : 'it is started again';
-        process.stderr.write(`stockade: node ${name} ended (${how}); ${next}; its log: ${log}\n`);
+        process.stderr.write(
+          `stockade: node ${name} ended (${reason}); ${next}; its log: ${log}\n`,
+        );
       },
     });
     nodes.push(supervised);
@@ -135,41 +140,44 @@ const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode
 
 const startMsMax = 120_000;
 
-const allServe = async (
+const waitForAllReady = async (
   layout: UpLayout,
   nodes: readonly SupervisedNode<NodeLayout>[],
   stop: StopRequest,
 ): Promise<boolean> => {
   const ca = readPublicText(layout.httpsCa, systemFiles);
-  const until = performance.now() + startMsMax;
+  const deadline = performance.now() + startMsMax;
   const shouldStop = (): boolean =>
     stop.isRequested() ||
-    performance.now() > until ||
-    nodes.some(({ ended, diedEarly }) => ended !== undefined || diedEarly >= earlyDeathsMax);
+    performance.now() > deadline ||
+    nodes.some(
+      ({ exitReason, earlyExits }) => exitReason !== undefined || earlyExits >= earlyExitsMax,
+    );
   const ready = await Promise.all(
     layout.nodes.map(async ({ name, httpPort }) => {
-      const serves = await waitUntilReady(httpPort, ca, shouldStop);
-      if (serves) progress(`node ${name} serves`);
-      return serves;
+      const isNodeReady = await waitUntilReady(httpPort, ca, shouldStop);
+      if (isNodeReady) progress(`node ${name} serves`);
+      return isNodeReady;
     }),
   );
   return ready.every(Boolean);
 };
 
 /** Startup has failed after this many early exits. */
-const earlyDeathsMax = 3;
+const earlyExitsMax = 3;
 
-const startFailed = (nodes: readonly SupervisedNode<NodeLayout>[]): CodedError => {
-  const failed =
-    nodes.find(({ ended, diedEarly }) => ended !== undefined || diedEarly > 0) ?? nodes[0];
-  return new CodedError('not_ready', `node ${failed?.layout.name ?? ''} failed to start`, {
-    hint: `The reason is at the end of ${failed?.layout.log ?? 'its log'}`,
+const startupError = (nodes: readonly SupervisedNode<NodeLayout>[]): CodedError => {
+  const failedNode =
+    nodes.find(({ exitReason, earlyExits }) => exitReason !== undefined || earlyExits > 0) ??
+    nodes[0];
+  return new CodedError('not_ready', `node ${failedNode?.layout.name ?? ''} failed to start`, {
+    hint: `The reason is at the end of ${failedNode?.layout.log ?? 'its log'}`,
   });
 };
 
 const writeClusterFile = (layout: UpLayout, nodes: readonly SupervisedNode<NodeLayout>[]): void => {
   writeFileAtomically(
-    { path: layout.clusterFile, content: Buffer.from(clusterFileText(layout, nodes)) },
+    { path: layout.clusterFile, content: Buffer.from(formatClusterFile(layout, nodes)) },
     { files: systemFiles, random: cryptoRandom },
   );
 };

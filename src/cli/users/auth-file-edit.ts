@@ -4,7 +4,7 @@ import { dirname, resolve } from 'node:path';
 import { type AuthFileRules, lenientRules, parseAuthFile } from '#auth/auth-file.ts';
 import { defaultDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
-import { configFrom } from '#config/config.ts';
+import { parseConfig } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { closestName } from '#config/spelling.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
@@ -59,7 +59,7 @@ export const fileOptions: readonly CommandOption[] = [
 ];
 
 /** The selected auth file. The node's rules and data directory are known only with `--config`. */
-export const authFileOf = (
+export const resolveAuthFile = (
   input: CommandInput,
 ): { readonly path: string; readonly rules: AuthFileRules | undefined; readonly data?: string } => {
   if (input.given('file')) return { path: resolve(input.text('file')), rules: undefined };
@@ -67,7 +67,7 @@ export const authFileOf = (
     return { path: nodeDirectory(resolve(input.text('data'))).auth, rules: undefined };
   }
   const path = input.text('config');
-  const { auth, node, compat, insecure } = configFrom({
+  const { auth, node, compat, insecure } = parseConfig({
     flags: new Map(),
     environment: processEnvironment(),
     file: { path, text: readPublicText(path, systemEffects.files) },
@@ -77,7 +77,7 @@ export const authFileOf = (
   return { path: auth.file, data: node.data, rules: { plaintextPasswords, anonymousPermissions } };
 };
 
-const textOf = (path: string): string => {
+const readAuthFile = (path: string): string => {
   if (systemEffects.files.status(path) === undefined) {
     throw new CodedError('usage', `there is no ${path}`, {
       hint: 'Specify the auth file with --file FILE, or the directory of the node with --data DIR. If it is lost, copy it from another node, or create a new one: stockade user add admin --perms all',
@@ -87,16 +87,17 @@ const textOf = (path: string): string => {
 };
 
 /** Permissions that allow managing users. */
-const administering: readonly string[] = ['all', 'admin'];
+const adminPermissions: readonly string[] = ['all', 'admin'];
 
 /** Parses an auth file that has already been validated. */
-export const usersIn = (text: string): readonly RawUser[] => JSON.parse(text) as readonly RawUser[];
+export const parseUsers = (text: string): readonly RawUser[] =>
+  JSON.parse(text) as readonly RawUser[];
 
 /** The users of a file. @throws CodedError `auth_file_invalid`, `file_permissions`, `usage` */
 export const readUsers = (path: string): readonly RawUser[] => {
-  const text = textOf(path);
+  const text = readAuthFile(path);
   parseAuthFile(text, lenientRules);
-  return usersIn(text);
+  return parseUsers(text);
 };
 
 /** Limits retries after concurrent modifications. */
@@ -113,10 +114,10 @@ export const editUsers = (
   change: (users: readonly RawUser[]) => readonly RawUser[],
 ): void => {
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
-    const before = textOf(path);
+    const before = readAuthFile(path);
     parseAuthFile(before, lenientRules);
-    const after = formatUsers(change(usersIn(before)));
-    if (textOf(path) !== before) continue;
+    const after = formatUsers(change(parseUsers(before)));
+    if (readAuthFile(path) !== before) continue;
     writeFileAtomically({ path, content: Buffer.from(after) }, systemEffects);
     return;
   }
@@ -126,8 +127,8 @@ export const editUsers = (
 };
 
 /** A missing auth file is created only for an administrator, and only in an existing directory. */
-export const mayCreateFor = (path: string, { perms }: RawUser): boolean =>
-  perms.some((name) => administering.includes(name)) &&
+export const mayCreateAuthFile = (path: string, { perms }: RawUser): boolean =>
+  perms.some((name) => adminPermissions.includes(name)) &&
   systemEffects.files.status(path) === undefined &&
   systemEffects.files.status(dirname(path))?.kind === 'directory';
 
@@ -136,10 +137,10 @@ export const mayCreateFor = (path: string, { perms }: RawUser): boolean =>
  *
  * @throws CodedError `already_exists`, `file_permissions`, and as {@link editUsers}
  */
-export const createUsers = (path: string, users: readonly RawUser[]): void => {
+export const createAuthFile = (path: string, users: readonly RawUser[]): void => {
   const owner = systemEffects.files.status(dirname(path))?.owner;
-  const self = process.geteuid?.();
-  if (self !== undefined && owner !== undefined && owner !== self) {
+  const uid = process.geteuid?.();
+  if (uid !== undefined && owner !== undefined && owner !== uid) {
     throw new CodedError('file_permissions', `${dirname(path)} belongs to user ${owner}`, {
       hint: 'Run the same command as that user: runuser -u NAME -- stockade ...',
     });
@@ -151,7 +152,8 @@ export const createUsers = (path: string, users: readonly RawUser[]): void => {
 export const formatUsers = (users: readonly RawUser[]): string => {
   const text = `${JSON.stringify(users, null, 2)}\n`;
   const administrators = users.filter(
-    ({ username, perms }) => username !== '*' && perms.some((name) => administering.includes(name)),
+    ({ username, perms }) =>
+      username !== '*' && perms.some((name) => adminPermissions.includes(name)),
   );
   if (administrators.length === 0) {
     throw new CodedError('last_administrator', 'no user with "all" or "admin" would remain', {
@@ -167,7 +169,7 @@ export const formatUsers = (users: readonly RawUser[]): string => {
  *
  * @throws CodedError `usage`, suggesting the closest name
  */
-export const userNamed = (users: readonly RawUser[], name: string): RawUser => {
+export const requireUser = (users: readonly RawUser[], name: string): RawUser => {
   const user = users.find(({ username }) => username === name);
   if (user !== undefined) return user;
   const names = users.map(({ username }) => username);
@@ -177,5 +179,5 @@ export const userNamed = (users: readonly RawUser[], name: string): RawUser => {
 };
 
 /** The users with one of them replaced. */
-export const withUser = (users: readonly RawUser[], changed: RawUser): readonly RawUser[] =>
-  users.map((user) => (user.username === changed.username ? changed : user));
+export const replaceUser = (users: readonly RawUser[], replacement: RawUser): readonly RawUser[] =>
+  users.map((user) => (user.username === replacement.username ? replacement : user));

@@ -8,19 +8,25 @@ import { CodedError } from '#errors.ts';
 import { isUserName } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
 import {
-  authFileOf,
   fileOptions,
-  mayCreateFor,
+  mayCreateAuthFile,
   type RawUser,
-  userNamed,
-  withUser,
+  replaceUser,
+  requireUser,
+  resolveAuthFile,
 } from './auth-file-edit.ts';
-import { newPassword, passwordOptions } from './new-password.ts';
-import { applyRules, listFrom, oneName, permissionsFrom, ruleOptions } from './user-options.ts';
+import { obtainNewPassword, passwordOptions } from './new-password.ts';
+import {
+  applyRules,
+  requireOneArgument,
+  ruleOptions,
+  splitList,
+  validatePermissions,
+} from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
-const report = (sentence: string): number => {
-  process.stderr.write(`${sentence}\n`);
+const report = (message: string): number => {
+  process.stderr.write(`${message}\n`);
   return exitCodes.done;
 };
 
@@ -40,10 +46,10 @@ const noPasswordOption: CommandOption = {
   description: 'authenticate with a certificate or a token only',
 };
 
-const hashOf = async (input: CommandInput, name: string): Promise<string | null> =>
-  input.flag('no-password') ? null : hashPassword(await newPassword(input, name));
+const obtainPasswordHash = async (input: CommandInput, name: string): Promise<string | null> =>
+  input.flag('no-password') ? null : hashPassword(await obtainNewPassword(input, name));
 
-const requireFree = (users: readonly RawUser[], name: string): void => {
+const requireUnusedName = (users: readonly RawUser[], name: string): void => {
   if (!users.some(({ username }) => username === name)) return;
   throw new CodedError('already_exists', `user ${name} already exists`, {
     hint: 'Change it with: stockade user passwd, grant, revoke, rules',
@@ -51,39 +57,43 @@ const requireFree = (users: readonly RawUser[], name: string): void => {
 };
 
 const add = async (input: CommandInput): Promise<number> => {
-  const name = oneName(input, 'new user', 'stockade user add app --perms query,execute');
+  const name = requireOneArgument(input, 'new user', 'stockade user add app --perms query,execute');
   if (!isUserName(name)) {
     throw new CodedError('usage', `${JSON.stringify(name)} is not a user name`, {
       hint: 'Use 1 to 64 letters, digits and the characters . _ @ -',
     });
   }
   const store = await openUserStore(input);
-  const perms = permissionsFrom(listFrom(input.text('perms')));
-  const isNewFile = !store.exists && mayCreateFor(store.name, { username: name, perms });
-  if (!isNewFile) requireFree(store.read(), name);
-  const user = applyRules(input, { username: name, password: await hashOf(input, name), perms });
+  const perms = validatePermissions(splitList(input.text('perms')));
+  const isNewFile = !store.exists && mayCreateAuthFile(store.name, { username: name, perms });
+  if (!isNewFile) requireUnusedName(store.read(), name);
+  const user = applyRules(input, {
+    username: name,
+    password: await obtainPasswordHash(input, name),
+    perms,
+  });
   if (isNewFile) {
     await store.replace([user]);
     return report(`created ${store.name} with the user ${name}`);
   }
   await store.edit((users) => {
-    requireFree(users, name);
+    requireUnusedName(users, name);
     return [...users, user];
   });
   return report(`${name} is added to ${store.name}`);
 };
 
 const passwd = async (input: CommandInput): Promise<number> => {
-  const name = oneName(input, 'user', 'stockade user passwd app');
+  const name = requireOneArgument(input, 'user', 'stockade user passwd app');
   const store = await openUserStore(input);
-  requireNamedUser(userNamed(store.read(), name));
-  const password = await hashOf(input, name);
-  await store.edit((users) => withUser(users, { ...userNamed(users, name), password }));
+  requireNamedUser(requireUser(store.read(), name));
+  const password = await obtainPasswordHash(input, name);
+  await store.edit((users) => replaceUser(users, { ...requireUser(users, name), password }));
   report(`${name} has ${password === null ? 'no password any longer' : 'a new password'}`);
-  const kept = nodeDirectory(dirname(authFileOf(input).path)).adminPassword;
-  if (name === 'admin' && systemFiles.status(kept) !== undefined) {
+  const passwordFile = nodeDirectory(dirname(resolveAuthFile(input).path)).adminPassword;
+  if (name === 'admin' && systemFiles.status(passwordFile) !== undefined) {
     report(
-      `${kept} still has the old one; update it, because client commands read the password there`,
+      `${passwordFile} still has the old one; update it, because client commands read the password there`,
     );
   }
   return exitCodes.done;
@@ -95,22 +105,22 @@ const requireNamedUser = ({ username }: RawUser): void => {
 };
 
 const remove = async (input: CommandInput): Promise<number> => {
-  const name = oneName(input, 'user', 'stockade user remove app');
+  const name = requireOneArgument(input, 'user', 'stockade user remove app');
   const store = await openUserStore(input);
   await store.edit((users) => {
-    userNamed(users, name);
+    requireUser(users, name);
     return users.filter(({ username }) => username !== name);
   });
   return report(`${name} is removed from ${store.name}`);
 };
 
 /** Parses the arguments: a user name and at least one permission. */
-const namedPermissions = (
+const parseUserAndPermissions = (
   input: CommandInput,
   verb: string,
 ): { readonly name: string; readonly perms: readonly string[] } => {
-  const [name, ...words] = input.args;
-  const perms = permissionsFrom(words.flatMap(listFrom));
+  const [name, ...lists] = input.args;
+  const perms = validatePermissions(lists.flatMap(splitList));
   if (name !== undefined && perms.length > 0) return { name, perms };
   throw new CodedError('usage', 'specify a user and its permissions', {
     hint: `For example: stockade user ${verb} app query execute`,
@@ -118,20 +128,20 @@ const namedPermissions = (
 };
 
 const grant = async (input: CommandInput): Promise<number> => {
-  const { name, perms } = namedPermissions(input, 'grant');
+  const { name, perms } = parseUserAndPermissions(input, 'grant');
   const store = await openUserStore(input);
   await store.edit((users) => {
-    const user = userNamed(users, name);
-    return withUser(users, { ...user, perms: [...new Set([...user.perms, ...perms])] });
+    const user = requireUser(users, name);
+    return replaceUser(users, { ...user, perms: [...new Set([...user.perms, ...perms])] });
   });
   return report(`${name} holds ${perms.join(', ')}`);
 };
 
 const revoke = async (input: CommandInput): Promise<number> => {
-  const { name, perms } = namedPermissions(input, 'revoke');
+  const { name, perms } = parseUserAndPermissions(input, 'revoke');
   const store = await openUserStore(input);
   await store.edit((users) => {
-    const user = userNamed(users, name);
+    const user = requireUser(users, name);
     const missing = perms.find((perm) => !user.perms.includes(perm));
     if (missing !== undefined) {
       const hint = user.perms.includes('all')
@@ -139,22 +149,25 @@ const revoke = async (input: CommandInput): Promise<number> => {
         : 'See: stockade user list';
       throw new CodedError('usage', `${name} does not hold ${missing}`, { hint });
     }
-    return withUser(users, { ...user, perms: user.perms.filter((perm) => !perms.includes(perm)) });
+    return replaceUser(users, {
+      ...user,
+      perms: user.perms.filter((perm) => !perms.includes(perm)),
+    });
   });
   return report(`${name} no longer holds ${perms.join(', ')}`);
 };
 
 const rules = async (input: CommandInput): Promise<number> => {
-  const name = oneName(
+  const name = requireOneArgument(
     input,
     'user',
     'stockade user rules app --read orders --allow-from 10.0.0.0/8',
   );
   const store = await openUserStore(input);
   await store.edit((users) => {
-    const user = userNamed(users, name);
-    const { tables: _tables, ...everywhere } = user;
-    return withUser(users, applyRules(input, input.flag('all-tables') ? everywhere : user));
+    const user = requireUser(users, name);
+    const { tables: _tables, ...unrestricted } = user;
+    return replaceUser(users, applyRules(input, input.flag('all-tables') ? unrestricted : user));
   });
   return report(`the rules of ${name} are changed`);
 };
@@ -162,14 +175,14 @@ const rules = async (input: CommandInput): Promise<number> => {
 const command = (
   name: string,
   summary: string,
-  words: string,
+  parameters: string,
   example: string,
   options: readonly CommandOption[],
   run: Command['run'],
 ): Command => ({
   name: `user ${name}`,
   summary,
-  usage: `stockade user ${name} ${words} [OPTIONS]`,
+  usage: `stockade user ${name} ${parameters} [OPTIONS]`,
   example: `stockade user ${name} ${example}`,
   takesSettings: false,
   options: [...options, ...fileOptions],

@@ -10,8 +10,14 @@ import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { isUserName } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
-import { authFileOf, fileOptions, formatUsers, type RawUser, usersIn } from './auth-file-edit.ts';
-import { oneName } from './user-options.ts';
+import {
+  fileOptions,
+  formatUsers,
+  parseUsers,
+  type RawUser,
+  resolveAuthFile,
+} from './auth-file-edit.ts';
+import { requireOneArgument } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 /**
@@ -21,18 +27,18 @@ import { openUserStore } from './user-store.ts';
  */
 export const importUsersFrom = async (source: string, input: CommandInput): Promise<void> => {
   const store = await openUserStore(input);
-  const { users, warnings } = rqliteUsersFrom(readPrivateText(source, systemEffects.files));
+  const { users, warnings } = convertRqliteUsers(readPrivateText(source, systemEffects.files));
   const names = new Set(users.map(({ username }) => username));
   if (!store.exists) await store.replace(users);
   else {
-    await store.edit((before) => {
-      const both = before.find(({ username }) => names.has(username));
-      if (both !== undefined && !input.flag('replace')) {
-        throw new CodedError('already_exists', `user ${both.username} already exists`, {
+    await store.edit((existing) => {
+      const duplicate = existing.find(({ username }) => names.has(username));
+      if (duplicate !== undefined && !input.flag('replace')) {
+        throw new CodedError('already_exists', `user ${duplicate.username} already exists`, {
           hint: 'Use --replace to overwrite it.',
         });
       }
-      return [...before.filter(({ username }) => !names.has(username)), ...users];
+      return [...existing.filter(({ username }) => !names.has(username)), ...users];
     });
   }
   for (const warning of warnings) process.stderr.write(`${warning}\n`);
@@ -43,7 +49,7 @@ export const importUsersFrom = async (source: string, input: CommandInput): Prom
 
 const importUsers = async (input: CommandInput): Promise<number> => {
   await importUsersFrom(
-    oneName(input, 'rqlite auth file', 'stockade user import /etc/rqlite/auth.json'),
+    requireOneArgument(input, 'rqlite auth file', 'stockade user import /etc/rqlite/auth.json'),
     input,
   );
   return exitCodes.done;
@@ -76,12 +82,12 @@ export const userApplyCommand: Command = {
   takesSettings: false,
   options: fileOptions,
   run: async (input) => {
-    const source = oneName(input, 'auth file', 'stockade user apply auth.json');
+    const source = requireOneArgument(input, 'auth file', 'stockade user apply auth.json');
     const text = readPublicText(source, systemEffects.files);
-    const { rules = { ...lenientRules, plaintextPasswords: false } } = authFileOf(input);
+    const { rules = { ...lenientRules, plaintextPasswords: false } } = resolveAuthFile(input);
     const { size } = parseAuthFile(text, rules);
     const store = await openUserStore(input);
-    await store.replace(usersIn(text));
+    await store.replace(parseUsers(text));
     process.stderr.write(`${store.name} now has the ${size} users of ${source}\n`);
     return exitCodes.done;
   },
@@ -108,9 +114,9 @@ export interface RqliteUsers {
 }
 
 /** The only anonymous permission allowed without `insecure.anonymous`. */
-const anonymousMay = 'ready';
+const anonymousPermission = 'ready';
 const depthMax = 4;
-const charactersGood = 15;
+const recommendedPasswordLength = 15;
 
 const refuse: (line: number, reason: string) => never = (line, reason) => {
   throw new CodedError('auth_file_invalid', `line ${line} of rqlite's file: ${reason}`, {
@@ -118,7 +124,7 @@ const refuse: (line: number, reason: string) => never = (line, reason) => {
   });
 };
 
-const text = (line: number, node: JsonNode | undefined, key: string): string => {
+const requireString = (line: number, node: JsonNode | undefined, key: string): string => {
   if (node === undefined) {
     refuse(line, `"${key}" is missing; rqlite would reuse the value of the previous user`);
   }
@@ -132,44 +138,44 @@ const text = (line: number, node: JsonNode | undefined, key: string): string => 
  *
  * @throws CodedError `auth_file_invalid` with the line number
  */
-const rqliteUsersFrom = (source: string): RqliteUsers => {
+const convertRqliteUsers = (source: string): RqliteUsers => {
   const parsed = parseStrictJson(source, depthMax);
   if (parsed.kind === 'fault') refuse(parsed.line, parsed.reason);
   const list = parsed.value;
   if (list.kind !== 'array') refuse(list.line, 'expected an array of users');
   const warnings: string[] = [];
   // Validate everything first, because hashing is slow.
-  const read = list.items.map((item) => userFrom(item, warnings));
-  const users = read.map(({ user, password }) =>
+  const parsedUsers = list.items.map((item) => parseUser(item, warnings));
+  const users = parsedUsers.map(({ user, password }) =>
     password === undefined ? user : { ...user, password: hashPassword(password) },
   );
   return { users, warnings };
 };
 
 /** A user, and the password that still has to be hashed. */
-interface ReadUser {
+interface ParsedUser {
   readonly user: RawUser;
   readonly password?: string;
 }
 
-const userFrom = (item: JsonNode, warnings: string[]): ReadUser => {
+const parseUser = (item: JsonNode, warnings: string[]): ParsedUser => {
   if (item.kind !== 'object') refuse(item.line, 'a user must be an object');
   const { line, members } = item;
   for (const [key, value] of members) {
     if (!['username', 'password', 'perms'].includes(key))
       refuse(value.line, `unknown key "${key}"`);
   }
-  const username = text(line, members.get('username'), 'username');
+  const username = requireString(line, members.get('username'), 'username');
   if (username !== '*' && !isUserName(username)) {
     refuse(line, 'a user name must have 1 to 64 letters, digits and the characters . _ @ -');
   }
-  const perms = permsFrom(line, members.get('perms'));
-  if (username === '*') return { user: anonymous(perms, warnings) };
-  const password = text(line, members.get('password'), 'password');
+  const perms = parsePermissions(line, members.get('perms'));
+  if (username === '*') return { user: convertAnonymousUser(perms, warnings) };
+  const password = requireString(line, members.get('password'), 'password');
   if (bcryptCostOf(password) !== undefined) return { user: { username, password, perms } };
-  const fault = passwordProblem(password);
-  if (fault !== undefined) refuse(line, `the password of ${username} cannot be used: ${fault}`);
-  if (Array.from(password).length < charactersGood) {
+  const problem = passwordProblem(password);
+  if (problem !== undefined) refuse(line, `the password of ${username} cannot be used: ${problem}`);
+  if (Array.from(password).length < recommendedPasswordLength) {
     warnings.push(
       `${username}: its password is short; change it with: stockade user passwd ${username}`,
     );
@@ -177,24 +183,24 @@ const userFrom = (item: JsonNode, warnings: string[]): ReadUser => {
   return { user: { username, perms }, password };
 };
 
-const permsFrom = (line: number, node: JsonNode | undefined): readonly string[] => {
+const parsePermissions = (line: number, node: JsonNode | undefined): readonly string[] => {
   if (node === undefined) {
     refuse(line, '"perms" is missing; rqlite would reuse the permissions of the previous user');
   }
   if (node.kind !== 'array') refuse(node.line, '"perms" must be an array');
   return node.items.map((item) => {
-    const name = text(node.line, item, 'perms');
+    const name = requireString(node.line, item, 'perms');
     if (!isPermission(name)) refuse(item.line, `unknown permission ${JSON.stringify(name)}`);
     return name;
   });
 };
 
-const anonymous = (perms: readonly string[], warnings: string[]): RawUser => {
-  const left = perms.filter((perm) => perm !== anonymousMay);
-  if (left.length > 0) {
+const convertAnonymousUser = (perms: readonly string[], warnings: string[]): RawUser => {
+  const droppedPerms = perms.filter((perm) => perm !== anonymousPermission);
+  if (droppedPerms.length > 0) {
     warnings.push(
-      `*: ${left.join(', ')} for anonymous clients was not imported; it requires insecure.anonymous`,
+      `*: ${droppedPerms.join(', ')} for anonymous clients was not imported; it requires insecure.anonymous`,
     );
   }
-  return { username: '*', perms: perms.filter((perm) => perm === anonymousMay) };
+  return { username: '*', perms: perms.filter((perm) => perm === anonymousPermission) };
 };

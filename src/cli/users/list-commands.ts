@@ -7,12 +7,12 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#table.ts';
-import { authFileOf, fileOptions, type RawUser } from './auth-file-edit.ts';
+import { fileOptions, type RawUser, resolveAuthFile } from './auth-file-edit.ts';
 import { jsonOption } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 /** The rules of a server with default settings. */
-const strict: AuthFileRules = { plaintextPasswords: false, anonymousPermissions: ['ready'] };
+const defaultRules: AuthFileRules = { plaintextPasswords: false, anonymousPermissions: ['ready'] };
 
 const passwordKind = ({ password }: RawUser): string => {
   if (password === undefined || password === null || password === '') return 'none';
@@ -48,13 +48,13 @@ const list = async (input: CommandInput): Promise<number> => {
       user.write,
     ].map((cell) => (cell.length === 0 ? '-' : cell.join(','))),
   );
-  const head = ['USER', 'PERMISSIONS', 'PASSWORD', 'TOKENS', 'FROM', 'READS', 'WRITES'];
-  process.stdout.write(formatTable([head, ...rows]));
+  const headings = ['USER', 'PERMISSIONS', 'PASSWORD', 'TOKENS', 'FROM', 'READS', 'WRITES'];
+  process.stdout.write(formatTable([headings, ...rows]));
   return exitCodes.done;
 };
 
 const check = async (input: CommandInput): Promise<number> => {
-  const { path, rules = strict } = authFileOf(input);
+  const { path, rules = defaultRules } = resolveAuthFile(input);
   const users = [...parseAuthFile(readPrivateText(path, systemEffects.files), rules).values()];
   for (const warning of users.flatMap((user) => warningsFor(user, Date.now()))) {
     process.stderr.write(`${warning}\n`);
@@ -66,11 +66,11 @@ const check = async (input: CommandInput): Promise<number> => {
 /** Warnings about a valid user entry. */
 const warningsFor = (user: FileUser, nowMs: number): readonly string[] => {
   const { name, line, credential, tokens } = user;
-  const cheap = credential.kind === 'bcrypt' && credential.cost < bcryptCostDefault;
+  const hasLowCost = credential.kind === 'bcrypt' && credential.cost < bcryptCostDefault;
   const expired = tokens.filter(({ expiresMs }) => expiresMs <= nowMs);
   return [
     ...(credential.kind === 'plaintext' ? ['its password is stored in plain text'] : []),
-    ...(cheap
+    ...(hasLowCost
       ? [`its hash has a cost below ${bcryptCostDefault}; set a new password to rehash it`]
       : []),
     ...expired.map(({ id }) => `its token ${id} has expired`),

@@ -4,15 +4,15 @@ import { passwordProblem } from '#auth/credentials.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
-import { canPrompt, secretFromFile, secretsFromTerminal } from './secret-input.ts';
+import { canPrompt, promptForSecrets, readSecretFile } from './secret-input.ts';
 
 const charactersMin = 15;
-const charactersMinAllowed = 8;
+const shortCharactersMin = 8;
 /** 144 bits. */
 const generatedBytes = 18;
 
 /** Common passwords that would pass the length check. */
-const known: ReadonlySet<string> = new Set([
+const commonPasswords: ReadonlySet<string> = new Set([
   'password',
   'password1',
   'password123',
@@ -53,33 +53,33 @@ export const passwordOptions: readonly CommandOption[] = [
     kind: 'switch',
     value: '',
     defaultValue: 'false',
-    description: `lower the minimum length from ${charactersMin} to ${charactersMinAllowed} characters`,
+    description: `lower the minimum length from ${charactersMin} to ${shortCharactersMin} characters`,
   },
 ];
 
 /** The reason to reject the password, if any. */
-const weaknessOf = (password: string, user: string, allowShort: boolean): string | undefined => {
-  const fault = passwordProblem(password);
-  if (fault !== undefined) return fault;
-  const least = allowShort ? charactersMinAllowed : charactersMin;
-  if (Array.from(password).length < least) return `it has less than ${least} characters`;
+const findWeakness = (password: string, user: string, allowShort: boolean): string | undefined => {
+  const problem = passwordProblem(password);
+  if (problem !== undefined) return problem;
+  const minLength = allowShort ? shortCharactersMin : charactersMin;
+  if (Array.from(password).length < minLength) return `it has less than ${minLength} characters`;
   const lower = password.toLowerCase();
-  if (known.has(lower) || new Set(lower).size < 4) return 'it is too easy to guess';
+  if (commonPasswords.has(lower) || new Set(lower).size < 4) return 'it is too easy to guess';
   if (lower.includes(user.toLowerCase())) return 'it contains the name of the user';
   return undefined;
 };
 
 /** @throws CodedError `usage` if the password is missing or too weak */
-export const newPassword = async (input: CommandInput, user: string): Promise<string> => {
+export const obtainNewPassword = async (input: CommandInput, user: string): Promise<string> => {
   if (input.flag('generate')) {
     const password = Buffer.from(systemEffects.random.bytes(generatedBytes)).toString('base64url');
     process.stdout.write(`${password}\n`);
     return password;
   }
   const password = input.given('password-file')
-    ? await secretFromFile(input.text('password-file'))
+    ? await readSecretFile(input.text('password-file'))
     : await promptForPassword(user);
-  const weakness = weaknessOf(password, user, input.flag('allow-short'));
+  const weakness = findWeakness(password, user, input.flag('allow-short'));
   if (weakness === undefined) return password;
   throw new CodedError('usage', `the password was rejected: ${weakness}`, {
     hint: `Choose one of ${charactersMin} to 72 bytes, or use --generate.`,
@@ -93,7 +93,7 @@ const promptForPassword = async (user: string): Promise<string> => {
     });
   }
   const questions = [`New password of ${user}: `, 'Once more: '];
-  const [password = '', again] = await secretsFromTerminal(questions);
-  if (again === password) return password;
+  const [password = '', confirmation] = await promptForSecrets(questions);
+  if (confirmation === password) return password;
   throw new CodedError('usage', 'the passwords do not match; nothing was changed');
 };

@@ -13,11 +13,11 @@ const backspaces: ReadonlySet<number> = new Set([0x08, 0x7f]);
 const lineEnds: ReadonlySet<number> = new Set([0x0a, 0x0d]);
 
 /** The first line. */
-const lineOf = (bytes: Buffer): string => bytes.toString('utf8').replace(/\r?\n[\s\S]*$/, '');
+const firstLine = (bytes: Buffer): string => bytes.toString('utf8').replace(/\r?\n[\s\S]*$/, '');
 
 /** Reads the first line of a private file; `-` is standard input. */
-export const secretFromFile = async (path: string): Promise<string> => {
-  if (path !== '-') return lineOf(readPrivateFile(path, secretBytesMax, systemEffects.files));
+export const readSecretFile = async (path: string): Promise<string> => {
+  if (path !== '-') return firstLine(readPrivateFile(path, secretBytesMax, systemEffects.files));
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of process.stdin) {
@@ -26,7 +26,7 @@ export const secretFromFile = async (path: string): Promise<string> => {
     bytes += part.length;
     if (bytes > secretBytesMax) break;
   }
-  return lineOf(Buffer.concat(chunks));
+  return firstLine(Buffer.concat(chunks));
 };
 
 /** Whether there is a terminal to prompt on. */
@@ -37,13 +37,13 @@ export const canPrompt = (): boolean => process.stdin.isTTY && process.stderr.is
  *
  * @throws CodedError `usage` on Ctrl-C
  */
-export const secretsFromTerminal = async (
+export const promptForSecrets = async (
   questions: readonly string[],
 ): Promise<readonly string[]> => {
   const { stdin, stderr } = process;
   stdin.setRawMode(true);
   try {
-    return await typedLines(questions, (text) => stderr.write(text));
+    return await readRawLines(questions, (text) => stderr.write(text));
   } finally {
     stdin.setRawMode(false);
     stdin.pause();
@@ -51,21 +51,21 @@ export const secretsFromTerminal = async (
 };
 
 /** Reads lines in raw mode and handles backspace. */
-const typedLines = (
+const readRawLines = (
   questions: readonly string[],
   show: (text: string) => void,
 ): Promise<readonly string[]> =>
   new Promise((resolve, reject) => {
     const { stdin } = process;
     const lines: string[] = [];
-    let typed: number[] = [];
+    let lineBytes: number[] = [];
     const finish = (settle: () => void): void => {
       stdin.off('data', onData);
       settle();
     };
     const endLine = (): void => {
-      lines.push(Buffer.from(typed).toString('utf8'));
-      typed = [];
+      lines.push(Buffer.from(lineBytes).toString('utf8'));
+      lineBytes = [];
       show(`\n${questions[lines.length] ?? ''}`);
       if (lines.length === questions.length) finish(() => resolve(lines));
     };
@@ -78,8 +78,8 @@ const typedLines = (
           return;
         }
         if (lineEnds.has(byte) || byte === endOfTransmission) endLine();
-        else if (backspaces.has(byte)) typed = withoutLast(typed);
-        else if (typed.length < secretBytesMax) typed.push(byte);
+        else if (backspaces.has(byte)) lineBytes = dropLastCharacter(lineBytes);
+        else if (lineBytes.length < secretBytesMax) lineBytes.push(byte);
       }
     };
     stdin.on('data', onData);
@@ -88,7 +88,7 @@ const typedLines = (
   });
 
 /** Removes the last UTF-8 character. */
-const withoutLast = (bytes: readonly number[]): number[] => {
+const dropLastCharacter = (bytes: readonly number[]): number[] => {
   const text = Array.from(Buffer.from(bytes).toString('utf8'));
   return [...Buffer.from(text.slice(0, -1).join(''))];
 };

@@ -8,8 +8,8 @@ import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#table.ts';
-import { fileOptions, type RawToken, userNamed, withUser } from './auth-file-edit.ts';
-import { jsonOption, listFrom, oneName, permissionsFrom } from './user-options.ts';
+import { fileOptions, type RawToken, replaceUser, requireUser } from './auth-file-edit.ts';
+import { jsonOption, requireOneArgument, splitList, validatePermissions } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 /** A longer lifetime would defeat the purpose of expiry. */
@@ -20,7 +20,7 @@ const ttlMsMax = 366 * 86_400_000;
  *
  * @throws CodedError `usage`
  */
-const ttlMsFrom = (text: string): number => {
+const parseTtlMs = (text: string): number => {
   const ms = parseDurationMs(text) ?? 0;
   if (ms >= 60_000 && ms <= ttlMsMax) return ms;
   throw new CodedError('usage', `--ttl is ${JSON.stringify(text)}`, {
@@ -29,13 +29,13 @@ const ttlMsFrom = (text: string): number => {
 };
 
 const add = async (input: CommandInput): Promise<number> => {
-  const name = oneName(input, 'user', 'stockade user token add ci --ttl 30d');
-  const expiresMs = systemEffects.clock.wallMs() + ttlMsFrom(input.text('ttl'));
+  const name = requireOneArgument(input, 'user', 'stockade user token add ci --ttl 30d');
+  const expiresMs = systemEffects.clock.wallMs() + parseTtlMs(input.text('ttl'));
   const expires = `${new Date(expiresMs).toISOString().slice(0, 19)}Z`;
   const { id, token, digest } = newToken(systemEffects.random);
   const note = input.text('note');
-  const perms = permissionsFrom(listFrom(input.text('perms')));
-  const listed: RawToken = {
+  const perms = validatePermissions(splitList(input.text('perms')));
+  const record: RawToken = {
     id,
     sha256: digest,
     expires,
@@ -44,8 +44,8 @@ const add = async (input: CommandInput): Promise<number> => {
   };
   const store = await openUserStore(input);
   await store.edit((users) => {
-    const user = userNamed(users, name);
-    return withUser(users, { ...user, tokens: [...(user.tokens ?? []), listed] });
+    const user = requireUser(users, name);
+    return replaceUser(users, { ...user, tokens: [...(user.tokens ?? []), record] });
   });
   process.stderr.write(
     `token ${id} of ${name}, until ${expires}; it is shown only once:\n` +
@@ -58,9 +58,9 @@ const add = async (input: CommandInput): Promise<number> => {
 const list = async (input: CommandInput): Promise<number> => {
   const [name] = input.args;
   const users = (await openUserStore(input)).read();
-  const chosen = name === undefined ? users : [userNamed(users, name)];
-  const tokens = chosen.flatMap(({ username, tokens: own = [] }) =>
-    own.map(({ id, expires, note = '', perms = [] }) => ({
+  const selectedUsers = name === undefined ? users : [requireUser(users, name)];
+  const tokens = selectedUsers.flatMap(({ username, tokens: userTokens = [] }) =>
+    userTokens.map(({ id, expires, note = '', perms = [] }) => ({
       id,
       user: username,
       expires,
@@ -86,21 +86,25 @@ const list = async (input: CommandInput): Promise<number> => {
 };
 
 const revoke = async (input: CommandInput): Promise<number> => {
-  const id = oneName(input, 'token by its id', 'stockade user token revoke 9f86d081884c7d65');
+  const argument = requireOneArgument(
+    input,
+    'token by its id',
+    'stockade user token revoke 9f86d081884c7d65',
+  );
   // Accept the complete token as well as its ID.
-  const wanted = /^stk_([0-9a-f]{16})_/.exec(id)?.[1] ?? id;
+  const tokenId = /^stk_([0-9a-f]{16})_/.exec(argument)?.[1] ?? argument;
   const store = await openUserStore(input);
   await store.edit((users) => {
-    const owner = users.find(({ tokens = [] }) => tokens.some((token) => token.id === wanted));
+    const owner = users.find(({ tokens = [] }) => tokens.some((token) => token.id === tokenId));
     if (owner === undefined) {
-      throw new CodedError('usage', `there is no token ${JSON.stringify(wanted)}`, {
+      throw new CodedError('usage', `there is no token ${JSON.stringify(tokenId)}`, {
         hint: 'See: stockade user token list',
       });
     }
-    const tokens = (owner.tokens ?? []).filter((token) => token.id !== wanted);
-    return withUser(users, { ...owner, tokens });
+    const tokens = (owner.tokens ?? []).filter((token) => token.id !== tokenId);
+    return replaceUser(users, { ...owner, tokens });
   });
-  process.stderr.write(`token ${wanted} is revoked in ${store.name}\n`);
+  process.stderr.write(`token ${tokenId} is revoked in ${store.name}\n`);
   return exitCodes.done;
 };
 

@@ -1,12 +1,12 @@
 // Options and argument parsers shared by the `stockade user` commands.
 import { isPermission, permissionNames } from '#auth/principal.ts';
-import { durationMsFrom } from '#cli/cluster/options.ts';
+import { parseDurationOption } from '#cli/cluster/options.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
 import type { RawUser } from './auth-file-edit.ts';
 
-const text = (name: string, value: string, description: string): CommandOption => ({
+const textOption = (name: string, value: string, description: string): CommandOption => ({
   name,
   kind: 'text',
   value,
@@ -16,15 +16,19 @@ const text = (name: string, value: string, description: string): CommandOption =
 
 /** Restrictions on a user's source addresses, tables and statement times. */
 export const ruleOptions: readonly CommandOption[] = [
-  text(
+  textOption(
     'allow-from',
     'RANGES',
     'only from these addresses, e.g. 10.0.0.0/8,::1; empty: from anywhere',
   ),
-  text('read', 'TABLES', 'read these tables only (comma-separated)'),
-  text('write', 'TABLES', 'write these tables only'),
-  text('deadline', 'TIME', "how long one read may run, e.g. 5s; empty: the server's limit"),
-  text('write-timeout', 'TIME', "how long one write may run, e.g. 10m; empty: the server's limit"),
+  textOption('read', 'TABLES', 'read these tables only (comma-separated)'),
+  textOption('write', 'TABLES', 'write these tables only'),
+  textOption('deadline', 'TIME', "how long one read may run, e.g. 5s; empty: the server's limit"),
+  textOption(
+    'write-timeout',
+    'TIME',
+    "how long one write may run, e.g. 10m; empty: the server's limit",
+  ),
 ];
 
 export const jsonOption: CommandOption = {
@@ -36,14 +40,14 @@ export const jsonOption: CommandOption = {
 };
 
 /** Splits a comma-separated list. */
-export const listFrom = (words: string): readonly string[] =>
-  words
+export const splitList = (text: string): readonly string[] =>
+  text
     .split(',')
     .map((part) => part.trim())
     .filter((part) => part !== '');
 
 /** @throws CodedError `usage` for an unknown permission, suggesting the closest name */
-export const permissionsFrom = (names: readonly string[]): readonly string[] => {
+export const validatePermissions = (names: readonly string[]): readonly string[] => {
   for (const name of names) {
     if (isPermission(name)) continue;
     throw new CodedError('usage', `there is no permission ${JSON.stringify(name)}`, {
@@ -55,14 +59,14 @@ export const permissionsFrom = (names: readonly string[]): readonly string[] => 
 
 const deadlineMsMax = 3_600_000;
 
-const timeLimitFrom = (
+const parseTimeLimit = (
   input: CommandInput,
   option: string,
   oldMs: number | undefined,
 ): number | undefined => {
   if (!input.given(option)) return oldMs;
   const value = input.text(option);
-  return value === '' ? undefined : durationMsFrom(option, value, 1000, deadlineMsMax);
+  return value === '' ? undefined : parseDurationOption(option, value, 1000, deadlineMsMax);
 };
 
 /** Applies {@link ruleOptions} to a user. Omitted options keep their previous values. */
@@ -74,16 +78,18 @@ export const applyRules = (input: CommandInput, user: RawUser): RawUser => {
     write_timeout_ms: oldWriteMs,
     ...rest
   } = user;
-  const ranges = input.given('allow-from') ? listFrom(input.text('allow-from')) : (oldRanges ?? []);
-  const ruled = input.given('read') || input.given('write');
-  const tables = ruled
+  const ranges = input.given('allow-from')
+    ? splitList(input.text('allow-from'))
+    : (oldRanges ?? []);
+  const hasTableOptions = input.given('read') || input.given('write');
+  const tables = hasTableOptions
     ? {
-        read: input.given('read') ? listFrom(input.text('read')) : (oldTables?.read ?? []),
-        write: input.given('write') ? listFrom(input.text('write')) : (oldTables?.write ?? []),
+        read: input.given('read') ? splitList(input.text('read')) : (oldTables?.read ?? []),
+        write: input.given('write') ? splitList(input.text('write')) : (oldTables?.write ?? []),
       }
     : oldTables;
-  const deadlineMs = timeLimitFrom(input, 'deadline', oldMs);
-  const writeMs = timeLimitFrom(input, 'write-timeout', oldWriteMs);
+  const deadlineMs = parseTimeLimit(input, 'deadline', oldMs);
+  const writeMs = parseTimeLimit(input, 'write-timeout', oldWriteMs);
   return {
     ...rest,
     ...(ranges.length === 0 ? {} : { allow_from: ranges }),
@@ -98,8 +104,12 @@ export const applyRules = (input: CommandInput, user: RawUser): RawUser => {
  *
  * @throws CodedError `usage`
  */
-export const oneName = (input: CommandInput, what: string, example: string): string => {
-  const [name, ...more] = input.args;
-  if (name !== undefined && more.length === 0) return name;
-  throw new CodedError('usage', `name the ${what}`, { hint: `For example: ${example}` });
+export const requireOneArgument = (
+  input: CommandInput,
+  description: string,
+  example: string,
+): string => {
+  const [name, ...extra] = input.args;
+  if (name !== undefined && extra.length === 0) return name;
+  throw new CodedError('usage', `name the ${description}`, { hint: `For example: ${example}` });
 };

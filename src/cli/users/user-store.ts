@@ -17,13 +17,13 @@ import {
 } from '#ipc/admin-rpc.ts';
 import type { Method } from '#ipc/channel.ts';
 import {
-  authFileOf,
-  createUsers,
+  createAuthFile,
   editUsers,
   formatUsers,
+  parseUsers,
   type RawUser,
   readUsers,
-  usersIn,
+  resolveAuthFile,
 } from './auth-file-edit.ts';
 
 type Users = readonly RawUser[];
@@ -44,7 +44,7 @@ const attemptsMax = 50;
 
 /** @throws CodedError `unreachable` if the users are replicated and the node is not running */
 export const openUserStore = async (input: CommandInput): Promise<UserStore> => {
-  const { path, data } = authFileOf(input);
+  const { path, data } = resolveAuthFile(input);
   const directories = data === undefined ? dataDirectoriesBeside(path) : [data];
   const isReplicated = directories.some((directory) =>
     exists(join(directory, replicatedUsersMarker)),
@@ -83,17 +83,17 @@ const fileStore = (path: string): UserStore => ({
   read: () => readUsers(path),
   edit: async (change) => editUsers(path, change),
   replace: async (users) =>
-    exists(path) ? editUsers(path, () => users) : createUsers(path, users),
+    exists(path) ? editUsers(path, () => users) : createAuthFile(path, users),
 });
 
 const clusterStore = (directory: string, text: string): UserStore => ({
   name: 'the cluster',
   exists: true,
-  read: () => usersIn(text),
+  read: () => parseUsers(text),
   edit: async (change) => {
     let before = text;
     for (let attempt = 1; ; attempt++) {
-      const after = formatUsers(change(usersIn(before)).map(withHash));
+      const after = formatUsers(change(parseUsers(before)).map(withHashedPassword));
       try {
         return await commit(directory, { text: after, basedOn: usersDigest(before) });
       } catch (error) {
@@ -103,11 +103,11 @@ const clusterStore = (directory: string, text: string): UserStore => ({
       before = (await adminRequest(directory, adminGetUsers, undefined))?.text ?? before;
     }
   },
-  replace: (users) => commit(directory, { text: formatUsers(users.map(withHash)) }),
+  replace: (users) => commit(directory, { text: formatUsers(users.map(withHashedPassword)) }),
 });
 
 /** Plaintext passwords (`compat.plaintextPasswords`) never enter the Raft log. */
-const withHash = (user: RawUser): RawUser => {
+const withHashedPassword = (user: RawUser): RawUser => {
   const password = user.password ?? '';
   if (password === '' || bcryptCostOf(password) !== undefined) return user;
   return { ...user, password: hashPassword(password) };

@@ -2,7 +2,7 @@
 // validated strictly. The certificate authenticates the sender, but the content is unverified.
 
 import { hash, X509Certificate } from 'node:crypto';
-import { addressText, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
@@ -167,6 +167,6 @@ export const ownInitialMember = (
   name,
   storeId: store,
   keyPin: keyPinOf(new X509Certificate(certificate)),
-  peerAddress: addressText(peer.advertise),
-  apiUrl: `https://${addressText(http.advertise)}`,
+  peerAddress: formatAddress(peer.advertise),
+  apiUrl: `https://${formatAddress(http.advertise)}`,
 });

@@ -3,7 +3,7 @@
 
 import { dirname, resolve } from 'node:path';
 import type { DiscoveryConfig } from '#config/cluster-config.ts';
-import { addressText, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { closestName } from '#config/spelling.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -43,7 +43,7 @@ export const openDiscovery = (
   };
   if (mode === 'dns') return dnsDiscovery(dns);
   if (mode === 'dns-srv') return dnsSrvDiscovery(dns);
-  const registration = { prefix: name, name: node.name, address: addressText(peer.advertise) };
+  const registration = { prefix: name, name: node.name, address: formatAddress(peer.advertise) };
   const store = { ...registration, access: readStoreAccess(settings, files) };
   switch (mode) {
     case 'consul':

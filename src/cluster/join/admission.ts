@@ -7,7 +7,7 @@ import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { withMember } from '#cluster/membership/membership-records.ts';
-import { addressText, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { CodedError } from '#errors.ts';
 import {
   type ClusterId,
@@ -199,7 +199,7 @@ export class Admission {
 
   #advertisedAddress(port: number): string {
     const { join, peer } = this.#context.config;
-    return addressText(join.advertise ?? { host: peer.advertise.host, port });
+    return formatAddress(join.advertise ?? { host: peer.advertise.host, port });
   }
 
   /** The listener stays open only while an unexpired grant has a signer. */

@@ -4,7 +4,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { describeNode } from '#cluster/peers/peer-calls.ts';
-import { addressText, type NodeConfig } from '#config/config.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -213,8 +213,8 @@ export const openMembership = (
     ownCertificate: () => certificateIdOf(new X509Certificate(material().certificate)),
   });
   const ownAddresses = {
-    peerAddress: addressText(config.peer.advertise),
-    apiUrl: `https://${addressText(config.http.advertise)}`,
+    peerAddress: formatAddress(config.peer.advertise),
+    apiUrl: `https://${formatAddress(config.http.advertise)}`,
   };
   const fetchAddresses = async (name: string): Promise<AdvertisedAddresses | undefined> => {
     if (name === self) return ownAddresses;

@@ -2,7 +2,7 @@
 // one is replaced. If another program takes the port between bind and listen, startup fails.
 import net from 'node:net';
 import { getSystemErrorName } from 'node:util';
-import { addressText } from '#config/config.ts';
+import { formatAddress } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
 
@@ -31,7 +31,7 @@ export interface ListeningHandle {
 const isCreateHandle = (value: unknown): value is CreateHandle => typeof value === 'function';
 
 const bindError = (address: Address, error: number): CodedError => {
-  const location = addressText(address);
+  const location = formatAddress(address);
   const name = getSystemErrorName(error);
   return name === 'EADDRINUSE'
     ? new CodedError('address_in_use', `another program listens on ${location}`, {

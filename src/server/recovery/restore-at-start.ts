@@ -151,7 +151,7 @@ export const prepareRestore = async (
     if (!hasMarker) writeRestoreMarker(directory, source.info.name, effects);
     return new RestoreAtStart(options, source);
   } catch (error) {
-    if (!(error instanceof CodedError) || !restore.continues) throw error;
+    if (!(error instanceof CodedError) || !restore.continueOnFailure) throw error;
     log.error({ err: error }, 'the backup could not be restored: starting with an empty database');
     removeRestoreMarker(directory, effects.files);
     return undefined;

@@ -13,69 +13,70 @@ import { test } from 'node:test';
 import { openssl, withoutOpenssl } from '#test/certs-tool/fixture.ts';
 import {
   cluster,
-  failure,
-  problemsIn,
-  text,
+  readText,
+  runFailing,
+  verifyProblems,
   workspaceWithNode,
 } from '#test/certs-tool/program-run.ts';
 
 test('verify reports problems with dates, chain, key and permissions', (context) => {
   const workspace = workspaceWithNode(context);
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), []);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), []);
 
   const { now } = workspace;
   workspace.now = new Date('2026-05-31T00:00:00Z');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['not_yet_valid']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['not_yet_valid']);
   workspace.now = new Date('2032-01-01T00:00:00Z');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['authority_expired', 'expired']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['authority_expired', 'expired']);
   workspace.now = now;
 
   chmodSync('certs/n1/node.key', 0o640);
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['key_exposed']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['key_exposed']);
   chmodSync('certs/n1/node.key', 0o600);
   chmodSync('certs/n1', 0o770);
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['directory_exposed']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['directory_exposed']);
   chmodSync('certs/n1', 0o700);
 
-  const key = text('certs/n1/node.key');
+  const key = readText('certs/n1/node.key');
   copyFileSync('authority/client-ca.g1.key', 'certs/n1/node.key');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['key_mismatch']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['key_mismatch']);
   writeFileSync('certs/n1/node.key', 'garbage');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['unreadable']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['unreadable']);
   rmSync('certs/n1/node.key');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['key_missing']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['key_missing']);
   symlinkSync('../../authority/peer-ca.g1.key', 'certs/n1/node.key');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['authority_key_present', 'key_exposed']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['authority_key_present', 'key_exposed']);
   rmSync('certs/n1/node.key');
   writeFileSync('certs/n1/node.key', key, { mode: 0o600 });
 
   copyFileSync('authority/peer-ca.g1.key', 'certs/n1/other.key');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['authority_key_present']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['authority_key_present']);
   rmSync('certs/n1/other.key');
   copyFileSync('authority/client-ca.crt', 'certs/n1/peer-ca.crt');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['unknown_issuer']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['unknown_issuer']);
 });
 
 test('verify rejects a directory with only CAs and reports malformed certificates', (context) => {
   const workspace = workspaceWithNode(context);
   copyFileSync('authority/peer-ca.crt', 'certs/n1/node.crt');
-  assert.equal(failure(workspace, 'verify', 'certs/n1').exit, 78);
+  assert.equal(runFailing(workspace, 'verify', 'certs/n1').exit, 78);
   writeFileSync('certs/n1/node.crt', 'garbage');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['unreadable']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['unreadable']);
 });
 
 test('verify uses only the files that a node would read', (context) => {
   const workspace = workspaceWithNode(context);
   workspace.run('https', '--host', 'n1.lan', '--out', 'certs/n1');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), []);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), []);
   renameSync('certs/n1/peer-ca.crt', 'certs/n1/foo.crt');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['trust_missing']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['trust_missing']);
   copyFileSync('certs/n1/client-ca.crt', 'certs/n1/peer-ca.crt');
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['unknown_issuer']);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['unknown_issuer']);
   rmSync('certs/n1/peer-ca.crt');
   renameSync('certs/n1/foo.crt', 'certs/n1/peer-ca.crt');
-  for (const end of ['crt', 'key']) copyFileSync(`certs/n1/https.${end}`, `certs/n1/node.${end}`);
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['wrong_place']);
+  for (const extension of ['crt', 'key'])
+    copyFileSync(`certs/n1/https.${extension}`, `certs/n1/node.${extension}`);
+  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), ['wrong_place']);
 });
 
 test('check follows symbolic links to directories', (context) => {
@@ -119,7 +120,12 @@ test('check searches directories and reports expiring and expired certificates a
 test('inspect, csr and sign reject arbitrary files without crashing', (context) => {
   const workspace = workspaceWithNode(context);
   const labels = ['CERTIFICATE', 'CERTIFICATE REQUEST', 'X509 CRL', 'PRIVATE KEY', 'OTHER'];
-  const contents = ['', 'MAA=', 'MIID', text('certs/n1/node.crt').split('\n').slice(1, 4).join('')];
+  const contents = [
+    '',
+    'MAA=',
+    'MIID',
+    readText('certs/n1/node.crt').split('\n').slice(1, 4).join(''),
+  ];
   for (const label of labels) {
     for (const content of contents) {
       writeFileSync('x', `-----BEGIN ${label}-----\n${content}\n-----END ${label}-----\n`, {

@@ -10,7 +10,7 @@ import {
   ada,
   clientCa,
   cluster,
-  evenBytes,
+  fixedBytes,
   n1,
   now,
   openssl,
@@ -26,19 +26,19 @@ const node = issueNode({
   name: n1,
   hosts: ['N1.example.com', '10.0.0.1', 'fe80::1', 'n1.example.com'],
   now,
-  randomBytes: evenBytes,
+  randomBytes: fixedBytes,
 });
 const https = issueHttps({
   authority: clientCa,
   cluster,
   hosts: ['10.0.0.1', 'api.example.com'],
   now,
-  randomBytes: evenBytes,
+  randomBytes: fixedBytes,
 });
-const user = issueUser({ authority: clientCa, cluster, name: ada, now, randomBytes: evenBytes });
+const user = issueUser({ authority: clientCa, cluster, name: ada, now, randomBytes: fixedBytes });
 
 /** openssl's description of a certificate, without the random fields. */
-const textOf = (context: TestContext, pem: string): string => {
+const describeWithOpenssl = (context: TestContext, pem: string): string => {
   const path = join(temporaryDirectory(context), 'certificate.pem');
   writeFileSync(path, pem);
   const { text, status } = openssl('x509', '-in', path, '-noout', '-text');
@@ -87,7 +87,7 @@ const leafExtensions = (purposes: string, names: string) => [
   'Signature Value:',
 ];
 
-/** One year plus the small jitter that evenBytes selects. */
+/** One year plus the small jitter that fixedBytes selects. */
 const year = ['Not Before: Jun  1 11:55:00 2026 GMT', 'Not After : Jun  1 15:26:07 2027 GMT'];
 
 const skip = withoutOpenssl;
@@ -97,7 +97,7 @@ for (const kind of ['peer', 'client'] as const) {
     const { certificate } = createAuthority({ kind, cluster, now, generation: 7 });
     const name = `O = Stockade, OU = ${cluster}, CN = ${cluster} ${kind} CA g7`;
     assert.equal(
-      textOf(context, certificate),
+      describeWithOpenssl(context, certificate),
       [
         ...leafText(kind, ['Not Before: Jun  1 11:55:00 2026 GMT'], name)
           .map((line) => (line.startsWith('Issuer:') ? `Issuer: ${name}` : line))
@@ -122,7 +122,7 @@ test("a node's certificate has every field of the profile and no other", { skip 
     `URI:spiffe://${cluster}/node/n1, DNS:n1.example.com, ` +
     'IP Address:10.0.0.1, IP Address:FE80:0:0:0:0:0:0:1';
   assert.equal(
-    textOf(context, node.certificate),
+    describeWithOpenssl(context, node.certificate),
     [
       ...leafText('peer', year, 'CN = n1'),
       ...leafExtensions('TLS Web Server Authentication, TLS Web Client Authentication', names),
@@ -134,7 +134,7 @@ test("an HTTPS server's certificate has every field of the profile and no other"
   skip,
 }, (context) => {
   assert.equal(
-    textOf(context, https.certificate),
+    describeWithOpenssl(context, https.certificate),
     [
       ...leafText('client', year, 'CN = 10.0.0.1'),
       ...leafExtensions(
@@ -148,7 +148,7 @@ test("an HTTPS server's certificate has every field of the profile and no other"
 test("a user's certificate has every field of the profile and no other", { skip }, (context) => {
   const month = ['Not Before: Jun  1 11:55:00 2026 GMT', 'Not After : Jul  1 12:00:00 2026 GMT'];
   assert.equal(
-    textOf(context, user.certificate),
+    describeWithOpenssl(context, user.certificate),
     [
       ...leafText('client', month, 'CN = ada'),
       ...leafExtensions('TLS Web Client Authentication', `URI:spiffe://${cluster}/user/ada`),
@@ -158,7 +158,7 @@ test("a user's certificate has every field of the profile and no other", { skip 
 
 test('a serial number always has 16 bytes and starts with 0x40 to 0x7f', () => {
   const byte = (value: number) => (size: number) => new Uint8Array(size).fill(value);
-  for (const [drawn, first] of [
+  for (const [randomByte, first] of [
     [0x00, '40'],
     [0x3f, '7f'],
     [0x80, '40'],
@@ -169,7 +169,7 @@ test('a serial number always has 16 bytes and starts with 0x40 to 0x7f', () => {
       cluster,
       name: ada,
       now,
-      randomBytes: byte(drawn),
+      randomBytes: byte(randomByte),
     });
     const { serialNumber } = new X509Certificate(certificate);
     assert.equal(serialNumber.length, 32);
@@ -188,7 +188,7 @@ test('two certificates for one holder have different serials and different keys'
 });
 
 test('node and HTTPS lifetimes have 10% jitter, and user lifetimes have none', () => {
-  const endAt = (byte: number, issue: typeof issueNode | typeof issueUser): number => {
+  const lifetimeDays = (byte: number, issue: typeof issueNode | typeof issueUser): number => {
     const randomBytes = (size: number) => new Uint8Array(size).fill(byte);
     const { certificate } =
       issue === issueUser
@@ -198,8 +198,8 @@ test('node and HTTPS lifetimes have 10% jitter, and user lifetimes have none', (
       (Date.parse(new X509Certificate(certificate).validTo) - now.getTime()) / 86_400_000;
     return Math.round(days * 10) / 10;
   };
-  assert.deepEqual([endAt(0, issueNode), endAt(0xff, issueNode)], [328.5, 401.5]);
-  assert.deepEqual([endAt(0, issueUser), endAt(0xff, issueUser)], [30, 30]);
+  assert.deepEqual([lifetimeDays(0, issueNode), lifetimeDays(0xff, issueNode)], [328.5, 401.5]);
+  assert.deepEqual([lifetimeDays(0, issueUser), lifetimeDays(0xff, issueUser)], [30, 30]);
 });
 
 test('a certificate never outlives the CA that signs it', () => {
@@ -214,7 +214,7 @@ test('a certificate never outlives the CA that signs it', () => {
 test('dates from 2050 are written so that openssl and node read them', { skip }, (context) => {
   const late = new Date('2049-12-31T23:58:00Z');
   const { certificate } = createAuthority({ kind: 'peer', cluster, now: late });
-  const text = textOf(context, certificate);
+  const text = describeWithOpenssl(context, certificate);
   assert.match(text, /Not Before: Dec 31 23:53:00 2049 GMT\nNot After : Dec 30 23:58:00 2054 GMT/);
 });
 
@@ -237,16 +237,16 @@ test('a supplied public key is certified without generating a private key', () =
 
 test('T16 a CA cannot sign for another kind or cluster, or outside its validity period', () => {
   const hosts = ['n1'];
-  const refused = { code: 'certificate_invalid' };
-  const requested = { authority: peerCa, cluster, name: n1, hosts, now };
+  const expectedError = { code: 'certificate_invalid' };
+  const request = { authority: peerCa, cluster, name: n1, hosts, now };
   const later = new Date('2040-01-01T00:00:00Z');
-  assert.throws(() => issueNode({ ...requested, authority: clientCa }), refused);
-  assert.throws(() => issueUser({ authority: peerCa, cluster, name: ada, now }), refused);
-  assert.throws(() => issueNode({ ...requested, cluster: otherCluster }), refused);
-  assert.throws(() => issueNode({ ...requested, now: later }), refused);
+  assert.throws(() => issueNode({ ...request, authority: clientCa }), expectedError);
+  assert.throws(() => issueUser({ authority: peerCa, cluster, name: ada, now }), expectedError);
+  assert.throws(() => issueNode({ ...request, cluster: otherCluster }), expectedError);
+  assert.throws(() => issueNode({ ...request, now: later }), expectedError);
   assert.throws(
-    () => issueNode({ ...requested, authority: { ...peerCa, key: clientCa.key } }),
-    refused,
+    () => issueNode({ ...request, authority: { ...peerCa, key: clientCa.key } }),
+    expectedError,
   );
 });
 

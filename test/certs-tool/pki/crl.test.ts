@@ -1,6 +1,4 @@
-// CRLs, verified with openssl,
-//
-// @peculiar/x509 and Stockade's parser.
+// CRLs, verified with openssl, @peculiar/x509 and Stockade's parser.
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,9 +21,9 @@ import 'reflect-metadata';
 import * as peculiar from '@peculiar/x509';
 
 const users = [1, 2].map(() => issueUser({ authority: clientCa, cluster, name: ada, now }));
-const [gone, kept] = users.map(({ certificate }) => certificate);
-assert.ok(gone !== undefined && kept !== undefined);
-const { serial } = parseCertificate(gone);
+const [revokedPem, validPem] = users.map(({ certificate }) => certificate);
+assert.ok(revokedPem !== undefined && validPem !== undefined);
+const { serial } = parseCertificate(revokedPem);
 const list = createRevocationList({
   authority: clientCa,
   kind: 'client',
@@ -61,8 +59,8 @@ test('openssl verifies a list and reads version, number, reasons and dates', {
   assert.match(text, /Next Update: Jul {2}1 12:00:00 2026 GMT/);
   assert.match(text, /X509v3 CRL Number: ?\n\s+300\n/);
   const keyId = parseCertificate(clientCa.certificate).extensions.keyId ?? '';
-  const spelled = keyId.toUpperCase().match(/../g)?.join(':');
-  assert.ok(text.includes(`X509v3 Authority Key Identifier: \n                ${spelled}`), text);
+  const colonHex = keyId.toUpperCase().match(/../g)?.join(':');
+  assert.ok(text.includes(`X509v3 Authority Key Identifier: \n                ${colonHex}`), text);
   const entries = text.slice(text.indexOf('Revoked Certificates:'));
   assert.match(
     entries.replace(/\s+/g, ' '),
@@ -78,29 +76,29 @@ test('openssl -crl_check rejects only the revoked certificate', {
   skip,
 }, (context) => {
   const directory = temporaryDirectory(context);
-  const pathOf = (name: string, text: string): string => {
+  const writeFile = (name: string, text: string): string => {
     writeFileSync(join(directory, name), text);
     return join(directory, name);
   };
   const common = [
     ...['verify', '-x509_strict', '-crl_check', '-attime', String(now.getTime() / 1000 + 60)],
-    ...['-CAfile', pathOf('ca', clientCa.certificate)],
-  ].map((word) => word.replace(/\.\d+$/, ''));
+    ...['-CAfile', writeFile('ca', clientCa.certificate)],
+  ].map((argument) => argument.replace(/\.\d+$/, ''));
   const verify = (crl: string, leaf: string) =>
-    openssl(...common, '-CRLfile', pathOf('crl', crl), pathOf('leaf', leaf));
-  assert.match(verify(list, gone).text, /certificate revoked/);
-  assert.equal(verify(list, kept).status, 0, verify(list, kept).text);
-  assert.equal(verify(empty, gone).status, 0, verify(empty, gone).text);
+    openssl(...common, '-CRLfile', writeFile('crl', crl), writeFile('leaf', leaf));
+  assert.match(verify(list, revokedPem).text, /certificate revoked/);
+  assert.equal(verify(list, validPem).status, 0, verify(list, validPem).text);
+  assert.equal(verify(empty, revokedPem).status, 0, verify(empty, revokedPem).text);
 });
 
 test('@peculiar/x509 reads a list, verifies it and finds the serial', async () => {
-  const read = new peculiar.X509Crl(list);
+  const crl = new peculiar.X509Crl(list);
   const authority = new peculiar.X509Certificate(clientCa.certificate);
-  const outsider = new peculiar.X509Certificate(peerCa.certificate);
-  assert.ok(await read.verify({ publicKey: authority }));
-  assert.ok(!(await read.verify({ publicKey: outsider })));
+  const otherCa = new peculiar.X509Certificate(peerCa.certificate);
+  assert.ok(await crl.verify({ publicKey: authority }));
+  assert.ok(!(await crl.verify({ publicKey: otherCa })));
   assert.deepEqual(
-    read.entries.map((entry) => [entry.serialNumber, entry.reason]),
+    crl.entries.map((entry) => [entry.serialNumber, entry.reason]),
     [
       [serial, peculiar.X509CrlReason.keyCompromise],
       ['ff01', undefined],
@@ -111,13 +109,13 @@ test('@peculiar/x509 reads a list, verifies it and finds the serial', async () =
 test('the parser returns the fields of a CRL and verifies its signer', () => {
   const [block] = parsePem(list);
   assert.ok(block !== undefined);
-  const view = parseCrl(block);
-  assert.deepEqual(view.serials, [serial, 'ff01']);
-  assert.equal(view.number, 300);
-  assert.equal(view.nextUpdate.toISOString(), '2026-07-01T12:00:00.000Z');
+  const crl = parseCrl(block);
+  assert.deepEqual(crl.serials, [serial, 'ff01']);
+  assert.equal(crl.number, 300);
+  assert.equal(crl.nextUpdate.toISOString(), '2026-07-01T12:00:00.000Z');
   const keyOf = (pem: string) => parseCertificate(pem).certificate.publicKey;
-  assert.ok(view.isSignedBy(keyOf(clientCa.certificate)));
-  assert.ok(!view.isSignedBy(keyOf(peerCa.certificate)));
+  assert.ok(crl.isSignedBy(keyOf(clientCa.certificate)));
+  assert.ok(!crl.isSignedBy(keyOf(peerCa.certificate)));
 });
 
 test('REV-05 a truncated or malformed CRL is rejected', () => {
@@ -131,11 +129,11 @@ test('REV-05 a truncated or malformed CRL is rejected', () => {
 });
 
 test('a CRL with the wrong CA or an excessive lifetime is not signed', () => {
-  const requested = { authority: clientCa, cluster, number: 1, revoked: [], now };
-  assert.throws(() => createRevocationList({ ...requested, kind: 'peer' }), {
+  const request = { authority: clientCa, cluster, number: 1, revoked: [], now };
+  assert.throws(() => createRevocationList({ ...request, kind: 'peer' }), {
     code: 'certificate_invalid',
   });
-  assert.throws(() => createRevocationList({ ...requested, kind: 'client', validDays: 367 }), {
+  assert.throws(() => createRevocationList({ ...request, kind: 'client', validDays: 367 }), {
     code: 'config_invalid',
   });
 });

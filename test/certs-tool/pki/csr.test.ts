@@ -10,13 +10,13 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { issueNode } from '#certs-tool/pki/authority.ts';
-import { createRequest, validateCsr } from '#certs-tool/pki/csr.ts';
+import { createCsr, validateCsr } from '#certs-tool/pki/csr.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
-import { leafName, parseCertificate, signed } from '#certs-tool/x509/certificate.ts';
+import { leafName, parseCertificate, signDer } from '#certs-tool/x509/certificate.ts';
 import {
   bitString,
   booleanTrue,
-  copyOf,
+  copyNode,
   type DerValue,
   encodeDer,
   encodePem,
@@ -51,7 +51,7 @@ import 'reflect-metadata';
 import * as peculiar from '@peculiar/x509';
 
 const holder: Holder = { kind: 'node', name: n1 };
-const mine = `spiffe://${cluster}/node/n1`;
+const ownUri = `spiffe://${cluster}/node/n1`;
 const { key } = newKeyPair();
 const privateKey = createPrivateKey(key);
 
@@ -65,7 +65,7 @@ interface Parts {
 
 /** Builds an arbitrary CSR, correctly signed unless `signer` is another key. */
 const forge = ({ subject, extensions, attributes, keyInfo, signer }: Parts): string => {
-  const asked = sequence(
+  const extensionRequest = sequence(
     objectIdentifier(oidExtensionRequest),
     setOf(sequence(...(extensions ?? []))),
   );
@@ -73,9 +73,9 @@ const forge = ({ subject, extensions, attributes, keyInfo, signer }: Parts): str
     smallInteger(0),
     subject ?? leafName('n1'),
     keyInfo ?? publicKeyInfo(createPublicKey(privateKey)),
-    tagged(0, ...(attributes ?? [asked])),
+    tagged(0, ...(attributes ?? [extensionRequest])),
   );
-  return encodePem('CERTIFICATE REQUEST', signed(info, signer ?? privateKey));
+  return encodePem('CERTIFICATE REQUEST', signDer(info, signer ?? privateKey));
 };
 
 /** Builds a subjectAltName with any number of URIs. */
@@ -91,29 +91,29 @@ const reasonOf = (pem: string): string => {
 };
 
 test('a valid CSR is accepted and only its key reaches the certificate', () => {
-  const created = createRequest({ cluster, holder, hosts: ['evil.example', '10.6.6.6'] });
+  const created = createCsr({ cluster, holder, hosts: ['evil.example', '10.6.6.6'] });
   const validation = validateCsr(created.request, holder, cluster);
   assert.ok(validation.kind === 'accepted');
   assert.deepEqual(validation.hosts, ['evil.example', '10.6.6.6']);
   const { publicKey } = validation;
   const hosts = ['n1.lan'];
   const issued = issueNode({ authority: peerCa, cluster, name: n1, hosts, now, publicKey });
-  const view = parseCertificate(issued.certificate);
-  assert.ok(view.certificate.checkPrivateKey(createPrivateKey(created.key)));
-  assert.deepEqual(view.extensions.hosts, ['n1.lan']);
-  assert.deepEqual(view.extensions.uris, [mine]);
+  const cert = parseCertificate(issued.certificate);
+  assert.ok(cert.certificate.checkPrivateKey(createPrivateKey(created.key)));
+  assert.deepEqual(cert.extensions.hosts, ['n1.lan']);
+  assert.deepEqual(cert.extensions.uris, [ownUri]);
 });
 
 test('openssl and @peculiar/x509 verify the signature of a CSR', {
   skip: withoutOpenssl,
 }, async (context) => {
-  const { request } = createRequest({ cluster, holder, hosts: ['n1.lan'], key });
+  const { request } = createCsr({ cluster, holder, hosts: ['n1.lan'], key });
   const path = join(temporaryDirectory(context), 'request.csr');
   writeFileSync(path, request);
   const { text, status } = openssl('req', '-in', path, '-verify', '-noout', '-text');
   assert.equal(status, 0, text);
   assert.match(text, /verify OK/);
-  assert.match(text, new RegExp(`URI:${mine}, DNS:n1.lan`));
+  assert.match(text, new RegExp(`URI:${ownUri}, DNS:n1.lan`));
   assert.ok(await new peculiar.Pkcs10CertificateRequest(request).verify());
 });
 
@@ -135,8 +135,8 @@ test('TLS-24 a request to become a CA, or to sign certificates or lists, is refu
 
 test('ID-02 a CSR with two URIs is rejected even if both are correct', () => {
   const other = `spiffe://${cluster}/node/n2`;
-  assert.equal(reasonOf(forge({ extensions: [uris(mine, other)] })), 'two_uris');
-  assert.equal(reasonOf(forge({ extensions: [uris(mine, mine)] })), 'two_uris');
+  assert.equal(reasonOf(forge({ extensions: [uris(ownUri, other)] })), 'two_uris');
+  assert.equal(reasonOf(forge({ extensions: [uris(ownUri, ownUri)] })), 'two_uris');
 });
 
 test('T13 a request for another name, kind or cluster is refused', () => {
@@ -144,8 +144,8 @@ test('T13 a request for another name, kind or cluster is refused', () => {
     `spiffe://${cluster}/node/n2`,
     `spiffe://${cluster}/user/n1`,
     `spiffe://${otherCluster}/node/n1`,
-    `${mine}/`,
-    `${mine}?`,
+    `${ownUri}/`,
+    `${ownUri}?`,
     'https://n1',
     '',
   ]) {
@@ -153,9 +153,7 @@ test('T13 a request for another name, kind or cluster is refused', () => {
   }
   assert.equal(reasonOf(forge({ subject: leafName('n2') })), 'other_name');
   assert.equal(
-    reasonOf(
-      createRequest({ cluster, holder: { kind: 'user', name: ada }, hosts: [], key }).request,
-    ),
+    reasonOf(createCsr({ cluster, holder: { kind: 'user', name: ada }, hosts: [], key }).request),
     'other_name',
   );
 });
@@ -175,8 +173,8 @@ test('a request that another key has signed is refused', () => {
 
 test('a request that was changed after signing is refused', () => {
   const bytes = Buffer.from(forge({}).split('\n').slice(1, -2).join(''), 'base64');
-  const at = bytes.indexOf('n1');
-  bytes.write('n2', at);
+  const offset = bytes.indexOf('n1');
+  bytes.write('n2', offset);
   assert.equal(reasonOf(encodePem('CERTIFICATE REQUEST', bytes)), 'bad_signature');
 });
 
@@ -188,7 +186,7 @@ test('TLS-23 a key that is not ECDSA on P-256 is refused', () => {
     generateKeyPairSync('ed25519'),
   ];
   for (const { publicKey } of keys) {
-    const keyInfo = copyOf(parseDer(publicKey.export({ type: 'spki', format: 'der' })));
+    const keyInfo = copyNode(parseDer(publicKey.export({ type: 'spki', format: 'der' })));
     assert.equal(reasonOf(forge({ keyInfo })), 'key_type');
   }
   const unknown = sequence(sequence(objectIdentifier('1.2.3')), bitString(new Uint8Array(32)));
@@ -214,24 +212,27 @@ test('TLS-25 an oversized CSR is rejected before parsing', () => {
 });
 
 test('anything but a single well-formed CSR is rejected as malformed', () => {
-  const asked = sequence(objectIdentifier(oidExtensionRequest), setOf(sequence(uris(mine))));
-  const twice = sequence(uris(mine), uris(mine));
-  const unprintable = uris(`${mine}\u0007`);
+  const extensionRequest = sequence(
+    objectIdentifier(oidExtensionRequest),
+    setOf(sequence(uris(ownUri))),
+  );
+  const duplicated = sequence(uris(ownUri), uris(ownUri));
+  const unprintable = uris(`${ownUri}\u0007`);
   for (const [message, pem] of [
     ['empty', ''],
     ['prose', 'hello'],
     ['a certificate', peerCa.certificate],
     ['two requests', forge({}) + forge({})],
     ['no DER', encodePem('CERTIFICATE REQUEST', Buffer.from('hello'))],
-    ['two attributes for extensions', forge({ attributes: [asked, asked] })],
+    ['two attributes for extensions', forge({ attributes: [extensionRequest, extensionRequest] })],
     [
       'an extension twice',
-      forge({ attributes: [sequence(objectIdentifier(oidExtensionRequest), setOf(twice))] }),
+      forge({ attributes: [sequence(objectIdentifier(oidExtensionRequest), setOf(duplicated))] }),
     ],
     ['a name with a control character', forge({ extensions: [unprintable] })],
     [
       'no attributes',
-      encodePem('CERTIFICATE REQUEST', signed(sequence(smallInteger(0)), privateKey)),
+      encodePem('CERTIFICATE REQUEST', signDer(sequence(smallInteger(0)), privateKey)),
     ],
     ['an extension that is a flag alone', forge({ extensions: [sequence(booleanTrue())] })],
   ] as const) {
@@ -241,18 +242,18 @@ test('anything but a single well-formed CSR is rejected as malformed', () => {
 
 test('a request with any one byte changed is refused', () => {
   const bytes = Buffer.from(
-    forge({ extensions: [subjectAltName(mine, [])] })
+    forge({ extensions: [subjectAltName(ownUri, [])] })
       .split('\n')
       .slice(1, -2)
       .join(''),
     'base64',
   );
-  for (const at of bytes.keys()) {
+  for (const offset of bytes.keys()) {
     for (const change of [0x01, 0x02, 0x04, 0x20, 0x80, 0xff]) {
       const changed = Buffer.from(bytes);
-      changed[at] = (changed[at] ?? 0) ^ change;
+      changed[offset] = (changed[offset] ?? 0) ^ change;
       const reason = reasonOf(encodePem('CERTIFICATE REQUEST', changed));
-      assert.notEqual(reason, 'accepted', `byte ${at} changed by ${change}`);
+      assert.notEqual(reason, 'accepted', `byte ${offset} changed by ${change}`);
     }
   }
 });

@@ -20,28 +20,28 @@ const [server, dialer] = [node(n1), node(n2)];
 const user = issueUser({ authority: clientCa, cluster, name: ada });
 const https = issueHttps({ authority: clientCa, cluster, hosts: ['localhost', '127.0.0.1'] });
 
-interface Side {
+interface Credentials {
   readonly certificate: string;
   readonly key: string;
 }
 
-interface Sides {
-  readonly listening: Side;
-  readonly listenerTrusts: string;
-  readonly dialing: Side;
-  readonly dialerTrusts: string;
+interface HandshakeOptions {
+  readonly server: Credentials;
+  readonly serverCa: string;
+  readonly client: Credentials;
+  readonly clientCa: string;
   readonly crl?: string;
 }
 
 interface Outcome {
   /** The server's error, if it rejected the connection. */
-  readonly refused: string | undefined;
+  readonly rejection: string | undefined;
   readonly protocol: string | null;
-  readonly listenerSees: string | undefined;
-  readonly dialerSees: string | undefined;
+  readonly clientNames: string | undefined;
+  readonly serverNames: string | undefined;
 }
 
-const contextOf = ({ certificate, key }: Side, ca: string): SecureContextOptions => ({
+const contextOf = ({ certificate, key }: Credentials, ca: string): SecureContextOptions => ({
   cert: certificate,
   key,
   ca,
@@ -51,20 +51,20 @@ const contextOf = ({ certificate, key }: Side, ca: string): SecureContextOptions
 const errorOf = (error: Error, socket: TLSSocket): string =>
   String(socket.authorizationError ?? error.message);
 
-const shake = async (sides: Sides): Promise<Outcome> => {
+const handshake = async (options: HandshakeOptions): Promise<Outcome> => {
   const listener = createServer({
-    ...contextOf(sides.listening, sides.listenerTrusts),
-    ...(sides.crl === undefined ? {} : { crl: sides.crl }),
+    ...contextOf(options.server, options.serverCa),
+    ...(options.crl === undefined ? {} : { crl: options.crl }),
     requestCert: true,
     rejectUnauthorized: true,
   });
-  let [refused, listenerSees]: (string | undefined)[] = [];
+  let [rejection, clientNames]: (string | undefined)[] = [];
   listener.on('tlsClientError', (error, socket) => {
-    refused = errorOf(error, socket);
+    rejection = errorOf(error, socket);
     socket.destroy();
   });
   listener.on('secureConnection', (socket) => {
-    listenerSees = socket.getPeerX509Certificate()?.subjectAltName;
+    clientNames = socket.getPeerX509Certificate()?.subjectAltName;
     socket.on('error', () => {});
     socket.end('hello');
   });
@@ -75,99 +75,99 @@ const shake = async (sides: Sides): Promise<Outcome> => {
     host: '127.0.0.1',
     port,
     servername: 'localhost',
-    ...contextOf(sides.dialing, sides.dialerTrusts),
+    ...contextOf(options.client, options.clientCa),
   });
-  let [dialerSees, protocol]: [string | undefined, string | null] = [undefined, null];
+  let [serverNames, protocol]: [string | undefined, string | null] = [undefined, null];
   socket.on('secureConnect', () => {
-    dialerSees = socket.getPeerX509Certificate()?.subjectAltName;
+    serverNames = socket.getPeerX509Certificate()?.subjectAltName;
     protocol = socket.getProtocol();
   });
   socket.on('error', (error) => {
-    refused ??= errorOf(error, socket);
+    rejection ??= errorOf(error, socket);
   });
   socket.resume();
   await once(socket, 'close');
   listener.close();
   await once(listener, 'close');
-  return { refused, protocol, listenerSees, dialerSees };
+  return { rejection, protocol, clientNames, serverNames };
 };
 
 const uriOf = (kind: 'node', name: typeof n1): string => certificateUriOf({ kind, cluster, name });
 
 test("two nodes complete a TLS 1.3 handshake and see each other's URI", async () => {
-  const outcome = await shake({
-    listening: server,
-    listenerTrusts: peerCa.certificate,
-    dialing: dialer,
-    dialerTrusts: peerCa.certificate,
+  const outcome = await handshake({
+    server,
+    serverCa: peerCa.certificate,
+    client: dialer,
+    clientCa: peerCa.certificate,
   });
   const hosts = ', IP Address:127.0.0.1, DNS:localhost';
   assert.deepEqual(outcome, {
-    refused: undefined,
+    rejection: undefined,
     protocol: 'TLSv1.3',
-    listenerSees: `URI:${uriOf('node', n2)}${hosts}`,
-    dialerSees: `URI:${uriOf('node', n1)}${hosts}`,
+    clientNames: `URI:${uriOf('node', n2)}${hosts}`,
+    serverNames: `URI:${uriOf('node', n1)}${hosts}`,
   });
 });
 
 test('a user completes a handshake with an HTTPS server', async () => {
-  const outcome = await shake({
-    listening: https,
-    listenerTrusts: clientCa.certificate,
-    dialing: user,
-    dialerTrusts: clientCa.certificate,
+  const outcome = await handshake({
+    server: https,
+    serverCa: clientCa.certificate,
+    client: user,
+    clientCa: clientCa.certificate,
   });
-  assert.equal(outcome.refused, undefined);
-  assert.equal(outcome.listenerSees, `URI:spiffe://${cluster}/user/ada`);
+  assert.equal(outcome.rejection, undefined);
+  assert.equal(outcome.clientNames, `URI:spiffe://${cluster}/user/ada`);
 });
 
 test('ID-07 a user certificate is rejected by a server that trusts the peer CA', async () => {
-  const { refused, listenerSees } = await shake({
-    listening: server,
-    listenerTrusts: peerCa.certificate,
-    dialing: user,
-    dialerTrusts: peerCa.certificate,
+  const { rejection, clientNames } = await handshake({
+    server,
+    serverCa: peerCa.certificate,
+    client: user,
+    clientCa: peerCa.certificate,
   });
-  assert.equal(refused, 'UNABLE_TO_VERIFY_LEAF_SIGNATURE');
-  assert.equal(listenerSees, undefined);
+  assert.equal(rejection, 'UNABLE_TO_VERIFY_LEAF_SIGNATURE');
+  assert.equal(clientNames, undefined);
 });
 
 test('TLS-17 an HTTPS server certificate is refused as a client', async () => {
-  const { refused } = await shake({
-    listening: https,
-    listenerTrusts: clientCa.certificate,
-    dialing: https,
-    dialerTrusts: clientCa.certificate,
+  const { rejection } = await handshake({
+    server: https,
+    serverCa: clientCa.certificate,
+    client: https,
+    clientCa: clientCa.certificate,
   });
-  assert.equal(refused, 'INVALID_PURPOSE');
+  assert.equal(rejection, 'INVALID_PURPOSE');
 });
 
 test('TLS-06 a CA with the very same name but another key is not trusted', async () => {
-  const same = createAuthority({ kind: 'peer', cluster });
-  const { refused, listenerSees } = await shake({
-    listening: server,
-    listenerTrusts: peerCa.certificate,
-    dialing: node(n2, same),
-    dialerTrusts: peerCa.certificate,
+  const impostorCa = createAuthority({ kind: 'peer', cluster });
+  const { rejection, clientNames } = await handshake({
+    server,
+    serverCa: peerCa.certificate,
+    client: node(n2, impostorCa),
+    clientCa: peerCa.certificate,
   });
-  assert.equal(refused, 'UNABLE_TO_VERIFY_LEAF_SIGNATURE');
-  assert.equal(listenerSees, undefined);
+  assert.equal(rejection, 'UNABLE_TO_VERIFY_LEAF_SIGNATURE');
+  assert.equal(clientNames, undefined);
 });
 
 test('ROLL-01 certificates of both CAs are accepted while both are trusted', async () => {
   const next = createAuthority({ kind: 'peer', cluster, generation: 2 });
-  const both = next.certificate + peerCa.certificate;
+  const bothCas = next.certificate + peerCa.certificate;
   for (const [listening, dialing] of [
     [server, node(n2, next)],
     [node(n1, next), dialer],
   ] as const) {
-    const { refused } = await shake({
-      listening,
-      listenerTrusts: both,
-      dialing,
-      dialerTrusts: both,
+    const { rejection } = await handshake({
+      server: listening,
+      serverCa: bothCas,
+      client: dialing,
+      clientCa: bothCas,
     });
-    assert.equal(refused, undefined);
+    assert.equal(rejection, undefined);
   }
 });
 
@@ -185,12 +185,12 @@ test('REV-01 a server with the CRL rejects only the revoked certificate', async 
       },
     ],
   });
-  const sides = {
-    listening: server,
-    listenerTrusts: peerCa.certificate,
-    dialerTrusts: peerCa.certificate,
+  const options = {
+    server,
+    serverCa: peerCa.certificate,
+    clientCa: peerCa.certificate,
     crl,
   };
-  assert.equal((await shake({ ...sides, dialing: dialer })).refused, 'CERT_REVOKED');
-  assert.equal((await shake({ ...sides, dialing: node(n2) })).refused, undefined);
+  assert.equal((await handshake({ ...options, client: dialer })).rejection, 'CERT_REVOKED');
+  assert.equal((await handshake({ ...options, client: node(n2) })).rejection, undefined);
 });

@@ -1,6 +1,4 @@
-// Issued certificates are accepted by openssl,
-//
-// @peculiar/x509 and node:crypto.
+// Issued certificates are accepted by openssl, @peculiar/x509 and node:crypto.
 import assert from 'node:assert/strict';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -22,7 +20,7 @@ const peerCa = createAuthority({ kind: 'peer', cluster });
 const clientCa = createAuthority({ kind: 'client', cluster });
 const leaves = [
   {
-    what: 'node',
+    kind: 'node',
     issuer: peerCa,
     other: clientCa,
     purposes: ['sslserver', 'sslclient'],
@@ -30,7 +28,7 @@ const leaves = [
     ...issueNode({ authority: peerCa, cluster, name: n1, hosts: ['n1.lan', '::1'] }),
   },
   {
-    what: 'https',
+    kind: 'https',
     issuer: clientCa,
     other: peerCa,
     purposes: ['sslserver'],
@@ -38,7 +36,7 @@ const leaves = [
     ...issueHttps({ authority: clientCa, cluster, hosts: ['n1.lan', '127.0.0.1'] }),
   },
   {
-    what: 'user',
+    kind: 'user',
     issuer: clientCa,
     other: peerCa,
     purposes: ['sslclient'],
@@ -47,18 +45,18 @@ const leaves = [
   },
 ] as const;
 
-const files = (context: TestContext, texts: Readonly<Record<string, string>>) => {
+const writeFiles = (context: TestContext, texts: Readonly<Record<string, string>>) => {
   const directory = temporaryDirectory(context);
   const pathOf = (name: string): string => join(directory, name);
   for (const [name, text] of Object.entries(texts)) writeFileSync(pathOf(name), text);
   return pathOf;
 };
 
-for (const { what, certificate, issuer, other, purposes, wrongPurposes } of leaves) {
-  test(`openssl -x509_strict accepts a ${what} certificate for its purposes alone`, {
+for (const { kind, certificate, issuer, other, purposes, wrongPurposes } of leaves) {
+  test(`openssl -x509_strict accepts a ${kind} certificate for its purposes alone`, {
     skip: withoutOpenssl,
   }, (context) => {
-    const path = files(context, {
+    const path = writeFiles(context, {
       leaf: certificate,
       issuer: issuer.certificate,
       other: other.certificate,
@@ -83,15 +81,15 @@ for (const { what, certificate, issuer, other, purposes, wrongPurposes } of leav
     assert.match(verify('any', 'other').text, /unable to get local issuer certificate/);
   });
 
-  test(`@peculiar/x509 reads a ${what} certificate and verifies its chain`, async () => {
+  test(`@peculiar/x509 reads a ${kind} certificate and verifies its chain`, async () => {
     const leaf = new peculiar.X509Certificate(certificate);
     const authority = new peculiar.X509Certificate(issuer.certificate);
     const chain = await new peculiar.X509ChainBuilder({ certificates: [authority] }).build(leaf);
     assert.equal(chain.length, 2);
     assert.ok(await leaf.verify({ publicKey: await authority.publicKey.export() }));
     assert.ok(await authority.isSelfSigned());
-    const outsider = new peculiar.X509Certificate(other.certificate);
-    assert.ok(!(await leaf.verify({ publicKey: await outsider.publicKey.export() })));
+    const otherCa = new peculiar.X509Certificate(other.certificate);
+    assert.ok(!(await leaf.verify({ publicKey: await otherCa.publicKey.export() })));
     const constraints = leaf.getExtension(peculiar.BasicConstraintsExtension);
     assert.equal(constraints?.ca, false);
     assert.equal(constraints?.critical, true);
@@ -99,14 +97,14 @@ for (const { what, certificate, issuer, other, purposes, wrongPurposes } of leav
     assert.equal(usages?.usages, peculiar.KeyUsageFlags.digitalSignature);
   });
 
-  test(`node:crypto verifies a ${what} certificate against its CA and no other`, () => {
+  test(`node:crypto verifies a ${kind} certificate against its CA and no other`, () => {
     const leaf = new X509Certificate(certificate);
-    const [mine, notMine] = [issuer, other].map((one) => new X509Certificate(one.certificate));
-    assert.ok(mine !== undefined && notMine !== undefined);
-    assert.ok(leaf.checkIssued(mine) && leaf.verify(mine.publicKey));
-    assert.ok(!leaf.checkIssued(notMine) && !leaf.verify(notMine.publicKey));
+    const [issuerCa, otherCa] = [issuer, other].map((ca) => new X509Certificate(ca.certificate));
+    assert.ok(issuerCa !== undefined && otherCa !== undefined);
+    assert.ok(leaf.checkIssued(issuerCa) && leaf.verify(issuerCa.publicKey));
+    assert.ok(!leaf.checkIssued(otherCa) && !leaf.verify(otherCa.publicKey));
     assert.equal(leaf.ca, false);
-    assert.equal(mine.ca, true);
+    assert.equal(issuerCa.ca, true);
   });
 }
 
@@ -114,7 +112,7 @@ test('TLS-20 a certificate that a leaf has signed is refused by openssl', {
   skip: withoutOpenssl,
 }, (context) => {
   const [node] = leaves;
-  const path = files(context, {
+  const path = writeFiles(context, {
     leaf: node.certificate,
     key: node.key,
     issuer: node.issuer.certificate,
@@ -125,11 +123,11 @@ test('TLS-20 a certificate that a leaf has signed is refused by openssl', {
     ...['-config', path('request'), '-out', path('self')],
   );
   assert.equal(created.status, 0, created.text);
-  const below = openssl(
+  const subordinate = openssl(
     ...['x509', '-in', path('self'), '-CA', path('leaf'), '-CAkey', path('key')],
     ...['-set_serial', '1', '-days', '1', '-out', path('below')],
   );
-  assert.equal(below.status, 0, below.text);
+  assert.equal(subordinate.status, 0, subordinate.text);
   const result = openssl(
     ...['verify', '-CAfile', path('issuer'), '-untrusted', path('leaf'), path('below')],
   );

@@ -30,15 +30,22 @@ test('T45 a sealed key contains no plaintext and differs each time', () => {
 });
 
 test('a wrong passphrase and a change in any part of the file are refused', () => {
-  const refused = { code: 'certificate_invalid' };
-  assert.throws(() => unsealKey(sealed, `${passphrase}!`), refused);
+  const expectedError = { code: 'certificate_invalid' };
+  assert.throws(() => unsealKey(sealed, `${passphrase}!`), expectedError);
   // Salt, nonce, first and last byte of the content, tag.
   for (const at of [1, 17, 29, bytes.length - 17, bytes.length - 1]) {
     const changed = Buffer.from(bytes);
     changed[at] = (changed[at] ?? 0) ^ 1;
-    assert.throws(() => unsealKey(encodePem(label, changed), passphrase), refused, `byte ${at}`);
+    assert.throws(
+      () => unsealKey(encodePem(label, changed), passphrase),
+      expectedError,
+      `byte ${at}`,
+    );
   }
-  assert.throws(() => unsealKey(encodePem(label, bytes.subarray(0, 40)), passphrase), refused);
+  assert.throws(
+    () => unsealKey(encodePem(label, bytes.subarray(0, 40)), passphrase),
+    expectedError,
+  );
 });
 
 test('an unknown version is rejected before decryption', () => {
@@ -55,8 +62,8 @@ test('a passphrase requires at least 15 characters', () => {
 
 test('a CA with a sealed key can sign only after unsealing', () => {
   const authority = createAuthority({ kind: 'peer', cluster, now, passphrase });
-  const requested = { cluster, name: n1, hosts: ['n1'], now };
-  assert.throws(() => issueNode({ ...requested, authority }), { message: /requires a passphrase/ });
+  const request = { cluster, name: n1, hosts: ['n1'], now };
+  assert.throws(() => issueNode({ ...request, authority }), { message: /requires a passphrase/ });
   const unsealed = { ...authority, key: unsealKey(authority.key, passphrase) };
-  assert.match(issueNode({ ...requested, authority: unsealed }).certificate, /BEGIN CERTIFICATE/);
+  assert.match(issueNode({ ...request, authority: unsealed }).certificate, /BEGIN CERTIFICATE/);
 });

@@ -6,7 +6,7 @@ import { issueNode, openAuthority } from '#certs-tool/pki/authority.ts';
 import { leafProblems } from '#certs-tool/pki/validate-leaf.ts';
 import { buildCertificate, leafName, parseCertificate } from '#certs-tool/x509/certificate.ts';
 import {
-  copyOf,
+  copyNode,
   type DerValue,
   encodeDer,
   objectIdentifier,
@@ -23,7 +23,7 @@ import {
   leafKeyUsage,
   subjectAltName,
 } from '#certs-tool/x509/extensions.ts';
-import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/x509/host.ts';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth, oidSubjectAltName } from '#certs-tool/x509/oid.ts';
 import { nodeNameFrom } from '#identity/names.ts';
@@ -43,14 +43,14 @@ interface Leaf {
   readonly signer?: KeyObject;
 }
 
-const codesOf = (leaf: Leaf): string[] => {
+const problemCodes = (leaf: Leaf): string[] => {
   const { authority = peerCa, purposes = [oidServerAuth, oidClientAuth] } = leaf;
   const kind = authority === peerCa ? 'peer' : 'client';
-  const { view, key, keyId } = openAuthority(authority, { kind, cluster }, now);
+  const { cert, key, keyId } = openAuthority(authority, { kind, cluster }, now);
   const certificate = buildCertificate(
     {
       serial: Uint8Array.of(0x40, 1),
-      issuer: copyOf(view.subject.node),
+      issuer: copyNode(cert.subject.node),
       notBefore: now,
       notAfter: new Date(now.getTime() + 60_000),
       subject: leafName('n1'),
@@ -68,7 +68,7 @@ const codesOf = (leaf: Leaf): string[] => {
   return leafProblems(parseCertificate(certificate), trust, now).map(({ code }) => code);
 };
 
-const named = (uri: string | undefined): DerValue => subjectAltName(uri, hostsFrom(['n1.lan']));
+const altNames = (uri: string | undefined): DerValue => subjectAltName(uri, parseHosts(['n1.lan']));
 
 const rawNames = (...names: readonly (readonly [number, string])[]): DerValue =>
   sequence(
@@ -79,29 +79,29 @@ const rawNames = (...names: readonly (readonly [number, string])[]): DerValue =>
   );
 
 test('a certificate that follows the profile is valid', () => {
-  assert.deepEqual(codesOf({ names: named(nodeUri) }), []);
-  const https = { names: named(undefined), purposes: [oidServerAuth], authority: clientCa };
-  assert.deepEqual(codesOf(https), []);
+  assert.deepEqual(problemCodes({ names: altNames(nodeUri) }), []);
+  const https = { names: altNames(undefined), purposes: [oidServerAuth], authority: clientCa };
+  assert.deepEqual(problemCodes(https), []);
 });
 
 test("TLS-06 a leaf with the CA's name and key ID but a forged signature is rejected", () => {
   const signer = createPrivateKey(newKeyPair().key);
-  assert.deepEqual(codesOf({ names: named(nodeUri), signer }), ['unknown_issuer']);
+  assert.deepEqual(problemCodes({ names: altNames(nodeUri), signer }), ['unknown_issuer']);
 });
 
 test('TLS-24 a leaf with CA rights is rejected even if the CA signed it', () => {
-  const names = named(nodeUri);
-  assert.deepEqual(codesOf({ names, usage: authorityKeyUsage() }), ['wrong_usage']);
-  assert.deepEqual(codesOf({ names, constraints: authorityConstraints() }), ['no_identity']);
+  const names = altNames(nodeUri);
+  assert.deepEqual(problemCodes({ names, usage: authorityKeyUsage() }), ['wrong_usage']);
+  assert.deepEqual(problemCodes({ names, constraints: authorityConstraints() }), ['no_identity']);
 });
 
 test('TLS-17 a missing, excessive or wrong extended key usage is rejected', () => {
-  const names = named(nodeUri);
+  const names = altNames(nodeUri);
   for (const purposes of [[], [oidServerAuth], [oidClientAuth], [oidServerAuth, '1.2.3']]) {
-    assert.deepEqual(codesOf({ names, purposes }), ['wrong_purpose'], purposes.join());
+    assert.deepEqual(problemCodes({ names, purposes }), ['wrong_purpose'], purposes.join());
   }
   const user = subjectAltName(`spiffe://${cluster}/user/ada`, []);
-  assert.deepEqual(codesOf({ names: user, authority: clientCa }), ['wrong_purpose']);
+  assert.deepEqual(problemCodes({ names: user, authority: clientCa }), ['wrong_purpose']);
 });
 
 test('ID-02 two URIs, a malformed URI or an unsupported name type yield no identity', () => {
@@ -111,19 +111,21 @@ test('ID-02 two URIs, a malformed URI or an unsupported name type yield no ident
     rawNames([6, nodeUri], [1, 'root@example.com']),
     rawNames([1, 'root@example.com']),
   ]) {
-    assert.deepEqual(codesOf({ names }), ['no_identity']);
+    assert.deepEqual(problemCodes({ names }), ['no_identity']);
   }
 });
 
 test('ID-07 a user signed by the peer CA and a node signed by the client CA are rejected', () => {
   const user = subjectAltName(`spiffe://${cluster}/user/ada`, []);
-  assert.deepEqual(codesOf({ names: user, purposes: [oidClientAuth] }), ['wrong_authority']);
-  assert.deepEqual(codesOf({ names: named(nodeUri), authority: clientCa }), ['wrong_authority']);
+  assert.deepEqual(problemCodes({ names: user, purposes: [oidClientAuth] }), ['wrong_authority']);
+  assert.deepEqual(problemCodes({ names: altNames(nodeUri), authority: clientCa }), [
+    'wrong_authority',
+  ]);
 });
 
 test('ID-09 a node of another cluster is rejected even if this CA signed it', () => {
-  const names = named(`spiffe://${otherCluster}/node/n1`);
-  assert.deepEqual(codesOf({ names }), ['other_cluster']);
+  const names = altNames(`spiffe://${otherCluster}/node/n1`);
+  assert.deepEqual(problemCodes({ names }), ['other_cluster']);
 });
 
 test('TLS-23 a CA cannot sign with a mismatched or non-P-256 key', () => {

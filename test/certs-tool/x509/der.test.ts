@@ -2,19 +2,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  bitsOf,
-  booleanOf,
   DerError,
+  decodeBitString,
+  decodeBoolean,
+  decodeHexInteger,
+  decodeObjectIdentifier,
+  decodeSmallInteger,
+  decodeTime,
   encodeDer,
-  hexIntegerOf,
   objectIdentifier,
-  objectIdentifierOf,
   parseDer,
   sequence,
   smallInteger,
-  smallIntegerOf,
   time,
-  timeOf,
 } from '#certs-tool/x509/der.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
@@ -31,33 +31,33 @@ test('non-canonical encodings are rejected', () => {
     ['bytes after the end', () => hex('04 00 00')],
     ['nothing', () => hex('')],
     ['tag of several bytes', () => hex('1f 81 01 00')],
-    ['part longer than the whole', () => hex('30 03 04 05 00')],
-    ['nesting without end', () => parseDer(nested(40))],
-    ['integer with a needless zero', () => smallIntegerOf(hex('02 02 00 01'))],
-    ['negative integer', () => smallIntegerOf(hex('02 01 80'))],
-    ['empty integer', () => smallIntegerOf(hex('02 00'))],
-    ['integer beyond six bytes', () => smallIntegerOf(hex('02 07 01 00 00 00 00 00 00'))],
-    ['boolean of 1', () => booleanOf(hex('01 01 01'))],
-    ['boolean of two bytes', () => booleanOf(hex('01 02 ff ff'))],
-    ['identifier that is cut off', () => objectIdentifierOf(hex('06 02 2a 86'))],
-    ['identifier with padding', () => objectIdentifierOf(hex('06 03 2a 80 01'))],
-    ['identifier beyond 32 bits', () => objectIdentifierOf(hex('06 06 2a ff ff ff ff 7f'))],
-    ['empty identifier', () => objectIdentifierOf(hex('06 00'))],
-    ['eight unused bits', () => bitsOf(hex('03 02 08 00'))],
-    ['unused bits of nothing', () => bitsOf(hex('03 01 01'))],
+    ['element longer than its container', () => hex('30 03 04 05 00')],
+    ['excessive nesting', () => parseDer(nested(40))],
+    ['integer with a needless zero', () => decodeSmallInteger(hex('02 02 00 01'))],
+    ['negative integer', () => decodeSmallInteger(hex('02 01 80'))],
+    ['empty integer', () => decodeSmallInteger(hex('02 00'))],
+    ['integer beyond six bytes', () => decodeSmallInteger(hex('02 07 01 00 00 00 00 00 00'))],
+    ['boolean of 1', () => decodeBoolean(hex('01 01 01'))],
+    ['boolean of two bytes', () => decodeBoolean(hex('01 02 ff ff'))],
+    ['identifier that is cut off', () => decodeObjectIdentifier(hex('06 02 2a 86'))],
+    ['identifier with padding', () => decodeObjectIdentifier(hex('06 03 2a 80 01'))],
+    ['identifier beyond 32 bits', () => decodeObjectIdentifier(hex('06 06 2a ff ff ff ff 7f'))],
+    ['empty identifier', () => decodeObjectIdentifier(hex('06 00'))],
+    ['eight unused bits', () => decodeBitString(hex('03 02 08 00'))],
+    ['unused bits of nothing', () => decodeBitString(hex('03 01 01'))],
     [
       'thirteenth month',
-      () => timeOf(hex(`17 0d ${Buffer.from('261301000000Z').toString('hex')}`)),
+      () => decodeTime(hex(`17 0d ${Buffer.from('261301000000Z').toString('hex')}`)),
     ],
     [
       'time without seconds',
-      () => timeOf(hex(`17 0b ${Buffer.from('2601010000Z').toString('hex')}`)),
+      () => decodeTime(hex(`17 0b ${Buffer.from('2601010000Z').toString('hex')}`)),
     ],
     [
       'time as a string',
-      () => timeOf(hex(`0c 0f ${Buffer.from('20260101000000Z').toString('hex')}`)),
+      () => decodeTime(hex(`0c 0f ${Buffer.from('20260101000000Z').toString('hex')}`)),
     ],
-    ['another type', () => smallIntegerOf(hex('04 01 01'))],
+    ['another type', () => decodeSmallInteger(hex('04 01 01'))],
   ] as const) {
     assert.throws(read, DerError, message);
   }
@@ -76,7 +76,7 @@ test('arbitrary input either parses or throws DerError', () => {
     try {
       const node = parseDer(Buffer.from(bytes));
       assert.equal(node.bytes.length, bytes.length);
-      timeOf(node);
+      decodeTime(node);
     } catch (error) {
       assert.ok(error instanceof DerError);
     }
@@ -96,12 +96,12 @@ test('identifiers, integers and times round-trip', () => {
       }),
       (arcs, number, date) => {
         const oid = ['2.5', ...arcs].join('.');
-        const written = sequence(objectIdentifier(oid), smallInteger(number), time(date));
-        const [one, two, three] = parseDer(encodeDer(written)).children;
-        assert.equal(objectIdentifierOf(one), oid);
-        assert.equal(smallIntegerOf(two), number);
-        assert.equal(BigInt(`0x${hexIntegerOf(two)}`), BigInt(number));
-        assert.equal(timeOf(three).getTime(), Math.floor(date.getTime() / 1000) * 1000);
+        const value = sequence(objectIdentifier(oid), smallInteger(number), time(date));
+        const [one, two, three] = parseDer(encodeDer(value)).children;
+        assert.equal(decodeObjectIdentifier(one), oid);
+        assert.equal(decodeSmallInteger(two), number);
+        assert.equal(BigInt(`0x${decodeHexInteger(two)}`), BigInt(number));
+        assert.equal(decodeTime(three).getTime(), Math.floor(date.getTime() / 1000) * 1000);
       },
     ),
     { numRuns: 300 },

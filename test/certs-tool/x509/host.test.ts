@@ -1,13 +1,13 @@
 // Validation of DNS names and IP addresses.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/x509/host.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
-const text = (host: string): string | undefined => hostsFrom([host])[0]?.text;
+const normalize = (host: string): string | undefined => parseHosts([host])[0]?.text;
 
 test('DNS names are lowercased and addresses are canonicalized', () => {
-  for (const [given, requested] of [
+  for (const [input, expected] of [
     ['N1.Example.COM', 'n1.example.com'],
     ['localhost', 'localhost'],
     ['1a.example', '1a.example'],
@@ -17,7 +17,7 @@ test('DNS names are lowercased and addresses are canonicalized', () => {
     ['::ffff:10.0.0.1', '::ffff:10.0.0.1'],
     ['2001:db8::8:800:200c:417a', '2001:db8::8:800:200c:417a'],
   ] as const) {
-    assert.equal(text(given), requested);
+    assert.equal(normalize(input), expected);
   }
 });
 
@@ -26,15 +26,15 @@ test('IPv6 addresses round-trip between text and bytes', () => {
     fc.property(
       fc.array(fc.integer({ min: 0, max: 0xffff }), { minLength: 8, maxLength: 8 }),
       (groups) => {
-        const [host] = hostsFrom([groups.map((group) => group.toString(16)).join(':')]);
+        const [host] = parseHosts([groups.map((group) => group.toString(16)).join(':')]);
         assert.ok(host?.kind === 'ip');
-        const requested = Buffer.alloc(16);
+        const expected = Buffer.alloc(16);
         groups.forEach((group, index) => {
-          requested.writeUInt16BE(group, index * 2);
+          expected.writeUInt16BE(group, index * 2);
         });
-        assert.deepEqual(Buffer.from(host.bytes), requested);
-        const [again] = hostsFrom([host.text]);
-        assert.deepEqual(again, host);
+        assert.deepEqual(Buffer.from(host.bytes), expected);
+        const [reparsed] = parseHosts([host.text]);
+        assert.deepEqual(reparsed, host);
       },
     ),
     { numRuns: 200 },
@@ -67,13 +67,13 @@ test('TLS-27 invalid host names and addresses are rejected', () => {
     'a'.repeat(64),
     `${'a.'.repeat(127)}a`,
   ]) {
-    assert.throws(() => hostsFrom([host]), { code: 'config_invalid' }, JSON.stringify(host));
+    assert.throws(() => parseHosts([host]), { code: 'config_invalid' }, JSON.stringify(host));
   }
 });
 
 test('an empty or oversized host list is rejected, and duplicates count once', () => {
-  assert.throws(() => hostsFrom([]), { code: 'config_invalid' });
+  assert.throws(() => parseHosts([]), { code: 'config_invalid' });
   const many = Array.from({ length: 65 }, (_, index) => `n${index}.example`);
-  assert.throws(() => hostsFrom(many), { code: 'config_invalid' });
-  assert.equal(hostsFrom([...many.slice(1), 'N1.example']).length, 64);
+  assert.throws(() => parseHosts(many), { code: 'config_invalid' });
+  assert.equal(parseHosts([...many.slice(1), 'N1.example']).length, 64);
 });

@@ -3,19 +3,19 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fingerprintOf } from '#cli/admission/confirmation.ts';
 import { nodeAddresses } from '#cli/admission/node-location.ts';
-import { configText } from '#cli/admission/prepare-first-node.ts';
-import { durationMsFrom } from '#cli/cluster/options.ts';
-import { configFrom } from '#config/config.ts';
+import { formatMemberConfig } from '#cli/admission/prepare-first-node.ts';
+import { parseDurationOption } from '#cli/cluster/options.ts';
+import { parseConfig } from '#config/config.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 
 test('a duration needs a unit and must be in range; the error gives an example', () => {
-  const of = (text: string) => durationMsFrom('ttl', text, 1000, 3_600_000);
-  assert.equal(of('15m'), 900_000);
-  assert.equal(of('1s'), 1000);
-  assert.equal(of('1m30.5s'), 90_500);
-  assert.equal(of('1h'), 3_600_000);
-  for (const wrong of ['', '15', 'm', '0s', '61m', '2h', '1d', '-1m', '1.5h', ' 1m']) {
-    assert.throws(() => of(wrong), { code: 'usage', message: /--ttl is/ }, wrong);
+  const parse = (text: string) => parseDurationOption('ttl', text, 1000, 3_600_000);
+  assert.equal(parse('15m'), 900_000);
+  assert.equal(parse('1s'), 1000);
+  assert.equal(parse('1m30.5s'), 90_500);
+  assert.equal(parse('1h'), 3_600_000);
+  for (const invalid of ['', '15', 'm', '0s', '61m', '2h', '1d', '-1m', '1.5h', ' 1m']) {
+    assert.throws(() => parse(invalid), { code: 'usage', message: /--ttl is/ }, invalid);
   }
 });
 
@@ -35,8 +35,8 @@ test('an IP address listens on itself, a host name on all addresses, and both ar
   assert.deepEqual(name.httpListen, { host: '0.0.0.0', port: 4001 });
   assert.equal(name.httpAddress, 'n1.lan:4001');
   assert.deepEqual(name.httpsHosts, ['n1.lan', '127.0.0.1', 'localhost']);
-  for (const wrong of ['n1.lan:4002', 'https://n1', '', 'n 1']) {
-    assert.throws(() => nodeAddresses(wrong, 4001, 4002), { code: 'config_invalid' }, wrong);
+  for (const invalid of ['n1.lan:4002', 'https://n1', '', 'n 1']) {
+    assert.throws(() => nodeAddresses(invalid, 4001, 4002), { code: 'config_invalid' }, invalid);
   }
 });
 
@@ -48,26 +48,29 @@ test('a wildcard address cannot be advertised', () => {
 });
 
 test('colliding ports are rejected before a token is spent', () => {
-  const same = { code: 'config_invalid', message: /http\.listen and peer\.listen are both/ };
-  assert.throws(() => nodeAddresses('127.0.0.1', 4001, 4001), same);
-  const joiningNodes = {
+  const peerConflict = {
+    code: 'config_invalid',
+    message: /http\.listen and peer\.listen are both/,
+  };
+  assert.throws(() => nodeAddresses('127.0.0.1', 4001, 4001), peerConflict);
+  const joinConflict = {
     code: 'config_invalid',
     message: /http\.listen and join\.listen are both/,
   };
-  assert.throws(() => nodeAddresses('n1.lan', 4002, 4001), joiningNodes);
+  assert.throws(() => nodeAddresses('n1.lan', 4002, 4001), joinConflict);
   nodeAddresses('n1.lan', 4003, 4001);
 });
 
 test('the configuration that is written is read back with the same addresses', () => {
   for (const host of ['n1.lan', '192.0.2.1', '::1']) {
-    const places = nodeAddresses(host, 4001, 4002);
-    const text = configText('stockade init', nodeNameFrom('n1'), places, false);
+    const addresses = nodeAddresses(host, 4001, 4002);
+    const text = formatMemberConfig('stockade init', nodeNameFrom('n1'), addresses, false);
     const file = { path: '/srv/n1/node.yaml', text };
-    const config = configFrom({ flags: new Map(), environment: {}, file });
+    const config = parseConfig({ flags: new Map(), environment: {}, file });
     assert.equal(config.db.foreignKeys, false);
-    assert.deepEqual(config.peer.listen, places.peerListen, host);
+    assert.deepEqual(config.peer.listen, addresses.peerListen, host);
     assert.deepEqual(config.peer.advertise, { host, port: 4002 }, host);
     assert.deepEqual(config.http.advertise, { host, port: 4001 }, host);
-    assert.deepEqual(config.join.listen, { ...places.peerListen, port: 4003 }, host);
+    assert.deepEqual(config.join.listen, { ...addresses.peerListen, port: 4003 }, host);
   }
 });

@@ -1,11 +1,11 @@
 // Output formats preserve values and escape terminal control characters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { rowsText } from '#cli/shell/render.ts';
-import { type RowsResult, resultsFrom } from '#cli/shell/results.ts';
+import { formatRows } from '#cli/shell/render.ts';
+import { parseResults, type RowsResult } from '#cli/shell/results.ts';
 
 const rowsOf = (json: string): RowsResult => {
-  const [result] = resultsFrom(json);
+  const [result] = parseResults(json);
   assert.ok(result?.kind === 'rows');
   return result;
 };
@@ -15,14 +15,14 @@ const mixed = rowsOf(
 );
 
 test('every number keeps the digits that the server sent', () => {
-  assert.match(rowsText(mixed, 'column'), /9223372036854775807/);
-  assert.match(rowsText(mixed, 'csv'), /^-1\.50e3,,$/m);
-  assert.match(rowsText(mixed, 'json'), /"id":9223372036854775807/);
+  assert.match(formatRows(mixed, 'column'), /9223372036854775807/);
+  assert.match(formatRows(mixed, 'csv'), /^-1\.50e3,,$/m);
+  assert.match(formatRows(mixed, 'json'), /"id":9223372036854775807/);
 });
 
 test('columns fit their content, numbers align right, and NULL is shown explicitly', () => {
   assert.equal(
-    rowsText(mixed, 'column'),
+    formatRows(mixed, 'column'),
     [
       '                 id  name      b',
       '-------------------  --------  -------',
@@ -39,11 +39,11 @@ test('wide characters count twice, and long values are truncated only for displa
   const wide = rowsOf(
     `{"results":[{"columns":["a","b"],"types":["text","text"],"values":[["世界","1"],["ab","${long}"]]}]}`,
   );
-  const [, , first, second] = rowsText(wide, 'column').split('\n');
+  const [, , first, second] = formatRows(wide, 'column').split('\n');
   assert.equal(first, '世界  1');
   assert.equal(second, `ab    ${'x'.repeat(59)}…`);
-  assert.ok(rowsText(wide, 'csv').includes(long));
-  assert.ok(rowsText(wide, 'json').includes(long));
+  assert.ok(formatRows(wide, 'csv').includes(long));
+  assert.ok(formatRows(wide, 'json').includes(long));
 });
 
 test('control characters are escaped for display and preserved in machine-readable formats', () => {
@@ -51,30 +51,30 @@ test('control characters are escaped for display and preserved in machine-readab
     String.raw`{"results":[{"columns":["\u001b[2J"],"types":["text"],"values":[["\u001b]0;x\u0007\u202e\u009b31m"]]}]}`,
   );
   for (const mode of ['column', 'line'] as const) {
-    assert.doesNotMatch(rowsText(hostile, mode).replaceAll('\n', ''), /[\p{Cc}\u202e]/u);
-    assert.match(rowsText(hostile, mode), /\\u001b\]0;x\\u0007\\u202e\\u009b31m/);
+    assert.doesNotMatch(formatRows(hostile, mode).replaceAll('\n', ''), /[\p{Cc}\u202e]/u);
+    assert.match(formatRows(hostile, mode), /\\u001b\]0;x\\u0007\\u202e\\u009b31m/);
   }
-  assert.match(rowsText(hostile, 'csv'), /\p{Cc}\]0;x/u);
-  assert.match(rowsText(hostile, 'json'), /\\u001b/);
+  assert.match(formatRows(hostile, 'csv'), /\p{Cc}\]0;x/u);
+  assert.match(formatRows(hostile, 'json'), /\\u001b/);
 });
 
 test('CSV distinguishes NULL from an empty string and escapes quotes', () => {
   assert.equal(
-    rowsText(mixed, 'csv'),
+    formatRows(mixed, 'csv'),
     'id,name,b\r\n9223372036854775807,"a,""b""\nc",x\'00ff\'\r\n-1.50e3,,\r\n0,"",x\'\'\r\n',
   );
 });
 
 test('errors, row counts and empty results are distinguished', () => {
   assert.deepEqual(
-    resultsFrom('{"results":[{"error":"no"},{"last_insert_id":7,"rows_affected":2},{}]}'),
+    parseResults('{"results":[{"error":"no"},{"last_insert_id":7,"rows_affected":2},{}]}'),
     [
       { kind: 'failed', message: 'no' },
       { kind: 'changed', rows: '2', lastInsertId: '7' },
       { kind: 'nothing' },
     ],
   );
-  assert.deepEqual(resultsFrom('{"results":[],"error":"all of it"}'), [
+  assert.deepEqual(parseResults('{"results":[],"error":"all of it"}'), [
     { kind: 'failed', message: 'all of it' },
   ]);
 });

@@ -60,27 +60,27 @@ test('each statement has its verb and line number', () => {
 test('Chinook gives the same database whether it is split or run as one text', () => {
   const path = join(import.meta.dirname, '..', '..', 'data', 'chinook', 'Chinook_Sqlite.sql');
   const sql = readFileSync(path, 'utf8');
-  const whole = new Database(':memory:');
-  const single = new Database(':memory:');
+  const unsplitDb = new Database(':memory:');
+  const splitDb = new Database(':memory:');
   try {
-    whole.exec(sql);
+    unsplitDb.exec(sql);
     const statements = splitSql(sql);
     assert.ok(statements.length > 50);
-    for (const { text } of statements) single.prepare(text).run();
-    assert.deepEqual(single.serialize(), whole.serialize());
-    const tables = single
+    for (const { text } of statements) splitDb.prepare(text).run();
+    assert.deepEqual(splitDb.serialize(), unsplitDb.serialize());
+    const tables = splitDb
       .prepare<[], { name: string }>("SELECT name FROM sqlite_schema WHERE type = 'table'")
       .all();
     assert.equal(tables.length, 11);
     const rows = tables.map(({ name }) =>
-      Number(single.prepare(`SELECT count(*) FROM "${name}"`).pluck().get()),
+      Number(splitDb.prepare(`SELECT count(*) FROM "${name}"`).pluck().get()),
     );
     assert.equal(
       rows.reduce((sum, count) => sum + count, 0),
       15_607,
     );
   } finally {
-    whole.close();
-    single.close();
+    unsplitDb.close();
+    splitDb.close();
   }
 });

@@ -14,7 +14,7 @@ interface Report {
   readonly throttled: number;
   readonly failed: number;
   readonly known: { readonly requests: number; readonly refused: number };
-  readonly joiningNode: { readonly status: number };
+  readonly newClient: { readonly status: number };
   readonly terms: readonly [number, number];
 }
 
@@ -43,7 +43,7 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled with
   assert.equal(after, before, 'there was no election');
   assert.equal(report.known.refused, 0, 'the logged-in user was served');
   assert.ok(report.known.requests > 0);
-  assert.equal(report.joiningNode.status, 200, 'a new login from another address succeeded');
+  assert.equal(report.newClient.status, 200, 'a new login from another address succeeded');
   assert.ok(report.guesses > 100, `too little load: ${report.guesses} guesses`);
   // Five are free; then one every four seconds, until the waiting guesses have timed out.
   assert.ok(report.compared <= 40, `${report.compared} guesses were compared`);

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
-import { signingAuthority } from '#certs-tool/ca/directory.ts';
+import { loadSigningAuthority } from '#certs-tool/ca/directory.ts';
 import { issueNode } from '#certs-tool/pki/authority.ts';
 import { authorityMachine, noPassphrase, openAuthority } from '#cli/admission/authority.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
@@ -153,7 +153,7 @@ test('PEER-06 idle connections and malformed requests on the admin socket do not
 
 test('PEER-02 a certificate that was never admitted cannot stop a node', async () => {
   const directory = openAuthority(join(cluster.data(0), 'authority'));
-  const authority = signingAuthority(directory, 'peer', 1, noPassphrase, authorityMachine);
+  const authority = loadSigningAuthority(directory, 'peer', 1, noPassphrase, authorityMachine);
   const issued = issueNode({
     authority,
     cluster: token.cluster,

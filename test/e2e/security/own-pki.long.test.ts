@@ -18,7 +18,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { connect } from 'node:tls';
-import { newAdministrator } from '#cli/initial-files.ts';
+import { createAdministrator } from '#cli/initial-files.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { eventually, freePortBase, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
 import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
@@ -58,7 +58,7 @@ const outgoingPki = opensslPki(mkdtempSync(join(root, 'outgoing-')));
 writeFileSync(join(root, 'outgoing.crt'), outgoingPki.root);
 setMode(join(root, 'outgoing.crt'), 0o444);
 
-const { authFile } = newAdministrator(cryptoRandom);
+const { authFile } = createAdministrator(cryptoRandom);
 const client = { ca: pki.root, servername: 'stockade.shop.svc' };
 const agent = new Agent({ ...client, ...pki.issue('/CN=admin', ['extendedKeyUsage=clientAuth']) });
 

@@ -2,7 +2,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
-import { createRequest } from '#certs-tool/pki/csr.ts';
+import { createCsr } from '#certs-tool/pki/csr.ts';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { deriveGrantKey } from '#cluster/join/grant-key.ts';
 import {
@@ -51,8 +51,8 @@ export const createClaim = (token: JoinToken, key: string, peerAddress: string):
     storeId: 'f'.repeat(32),
     peerAddress,
     apiUrl: 'https://127.0.0.1:4001',
-    peerRequest: createRequest({ cluster, holder: { kind: 'node', name }, hosts, key }).request,
-    httpsRequest: createRequest({ cluster, holder: { kind: 'https', name: '127.0.0.1' }, hosts })
+    peerRequest: createCsr({ cluster, holder: { kind: 'node', name }, hosts, key }).request,
+    httpsRequest: createCsr({ cluster, holder: { kind: 'https', name: '127.0.0.1' }, hosts })
       .request,
     probe: Buffer.alloc(16, 5),
   };

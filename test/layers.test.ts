@@ -127,7 +127,7 @@ test('allowed imports are not reported', () => {
     ['src/raft/x.ts', "import { y } from './y.ts';"],
     ['src/db/sqlite/x.ts', "import Database from 'better-sqlite3';"],
     ['src/http/x.ts', "import helmet from '@fastify/helmet';"],
-    ['src/cli/x.ts', "import { configFrom } from '#config/config.ts';"],
+    ['src/cli/x.ts', "import { parseConfig } from '#config/config.ts';"],
     ['src/cli/x.ts', "import { issue } from '#certs-tool/pki/authority.ts';"],
     ['src/http/console/x.js', "import { y } from './y.js';"],
     ['src/cli/up/x.ts', "import type { Command } from '#cli/command.ts';"],

@@ -153,10 +153,10 @@ const removeAbandoned = (root: string, files: FileSystem): void => {
     if (pid === '' || !isOwnDirectory(path, files)) continue;
     const isSameScope = scope === pidScopeOf(files);
     if (isSameScope && isAlive(Number(pid))) {
-      report(`${path} is being made by process ${pid}`);
+      report(`${path} is being created by process ${pid}`);
     } else if (isSameScope && isSafeParent(parent, files)) {
       removeTemporary(path, files);
-      if (files.status(path) === undefined) report(`removed ${path}, which a killed run had left`);
+      if (files.status(path) === undefined) report(`removed ${path}, left by an interrupted run`);
     } else {
       report(`${path} was left by another run: ${removalHint(path)}`);
     }

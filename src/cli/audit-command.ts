@@ -7,7 +7,7 @@ import { resolveDataDirectory } from '#cli/cluster/node-directory.ts';
 import { dataOption } from '#cli/cluster/options.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import type { Command, CommandInput } from './command.ts';
+import { type Command, type CommandInput, jsonOption, textOption } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 
 const parseExpectedHead = (text: string): ChainHead | undefined => {
@@ -66,7 +66,7 @@ const verify = async (input: CommandInput): Promise<number> => {
       },
     );
   }
-  const tornNote = tornBytes === 0 ? '' : `; ${tornBytes} bytes of writes that were cut off`;
+  const tornNote = tornBytes === 0 ? '' : `; ${tornBytes} bytes of incomplete writes`;
   if (!input.flag('json')) {
     process.stdout.write(
       `lines ${first} to ${head.sequence} are intact${tornNote}\n${head.sequence}:${head.hash}\n`,
@@ -82,14 +82,8 @@ export const auditVerifyCommand: Command = {
   example: 'stockade audit verify --data /srv/stockade',
   takesSettings: false,
   options: [
-    {
-      name: 'expect',
-      kind: 'text',
-      value: 'SEQUENCE:HASH',
-      defaultValue: '',
-      description: "require this line, as recorded in the node's log",
-    },
-    { name: 'json', kind: 'switch', value: '', defaultValue: 'false', description: 'print JSON' },
+    textOption('expect', 'SEQUENCE:HASH', "require this line, as recorded in the node's log"),
+    jsonOption,
     dataOption,
   ],
   run: verify,

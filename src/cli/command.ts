@@ -13,6 +13,26 @@ export interface CommandOption {
   readonly max?: number;
 }
 
+/** An option that takes a value and defaults to the empty string. */
+export const textOption = (name: string, value: string, description: string): CommandOption => ({
+  name,
+  kind: 'text',
+  value,
+  defaultValue: '',
+  description,
+});
+
+/** An option without a value, off by default. */
+export const switchOption = (name: string, description: string): CommandOption => ({
+  name,
+  kind: 'switch',
+  value: '',
+  defaultValue: 'false',
+  description,
+});
+
+export const jsonOption = switchOption('json', 'print JSON');
+
 /** The parsed command line. Omitted options have their default values. */
 export interface CommandInput {
   readonly text: (name: string) => string;

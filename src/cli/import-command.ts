@@ -8,7 +8,7 @@ import { fileOptions } from '#cli/users/auth-file-edit.ts';
 import { importUsersFrom } from '#cli/users/import-command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import type { Command, CommandInput } from './command.ts';
+import { type Command, type CommandInput, switchOption, textOption } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 
 const example = 'stockade import --auth /etc/rqlite/auth.json --database backup.db --force';
@@ -48,11 +48,6 @@ const run = async (input: CommandInput): Promise<number> => {
   if (input.given('database')) await importDatabase(input);
   return exitCodes.done;
 };
-
-const textOption = (name: string, value: string, description: string) =>
-  ({ name, kind: 'text', value, defaultValue: '', description }) as const;
-const switchOption = (name: string, description: string) =>
-  ({ name, kind: 'switch', value: '', defaultValue: 'false', description }) as const;
 
 export const importCommand: Command = {
   name: 'import',

@@ -18,7 +18,7 @@ import {
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
 import { formatTable } from '#table.ts';
-import type { Command, CommandInput } from './command.ts';
+import { type Command, type CommandInput, switchOption, textOption } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 
 const print = (text: string): void => {
@@ -102,7 +102,7 @@ const runNeutralize = async (
   }
   const expected = input.text('expect');
   if (expected !== '' && expected !== plan.digest) {
-    throw new CodedError('recovery_refused', `the entry here has another hash than ${expected}`, {
+    throw new CodedError('recovery_refused', `the hash of the local entry is not ${expected}`, {
       hint: 'The machines have different entries at this index. Do not neutralize either.',
     });
   }
@@ -182,20 +182,12 @@ export const recoverCommand: Command = {
   example: 'stockade recover /var/lib/stockade/data --voters n1,n3',
   takesSettings: false,
   options: [
-    {
-      name: 'voters',
-      kind: 'text',
-      value: 'NAMES',
-      defaultValue: '',
-      description: 'after a permanent loss of quorum, start a new epoch with these voters',
-    },
-    {
-      name: 'read-replicas',
-      kind: 'text',
-      value: 'NAMES',
-      defaultValue: '',
-      description: 'with --voters: the surviving read replicas',
-    },
+    textOption(
+      'voters',
+      'NAMES',
+      'after a permanent loss of quorum, start a new epoch with these voters',
+    ),
+    textOption('read-replicas', 'NAMES', 'with --voters: the surviving read replicas'),
     {
       name: 'neutralize',
       kind: 'integer',
@@ -204,20 +196,12 @@ export const recoverCommand: Command = {
       min: 1,
       description: 'replace this entry with one that records an error',
     },
-    {
-      name: 'expect',
-      kind: 'text',
-      value: 'HASH',
-      defaultValue: '',
-      description: 'with --neutralize: the hash that another machine printed for the entry',
-    },
-    {
-      name: 'apply',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'make the changes; the default is a dry run',
-    },
+    textOption(
+      'expect',
+      'HASH',
+      'with --neutralize: the hash that another machine printed for the entry',
+    ),
+    switchOption('apply', 'make the changes; the default is a dry run'),
   ],
   run,
 };

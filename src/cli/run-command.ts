@@ -3,7 +3,7 @@
 import { processEnvironment } from '#config/process-environment.ts';
 import { CodedError } from '#errors.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
-import type { Command, CommandInput } from './command.ts';
+import { type Command, type CommandInput, switchOption, textOption } from './command.ts';
 
 const ownerOnlyUmask = 0o077;
 
@@ -31,20 +31,8 @@ export const runCommand: Command = {
   example: 'stockade run --config /etc/stockade/node.yaml',
   takesSettings: true,
   options: [
-    {
-      name: 'config',
-      kind: 'text',
-      value: 'FILE',
-      defaultValue: '',
-      description: 'the configuration file',
-    },
-    {
-      name: 'supervised',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'stop when the supervising process closes standard input',
-    },
+    textOption('config', 'FILE', 'the configuration file'),
+    switchOption('supervised', 'stop when the supervising process closes standard input'),
   ],
   run,
 };

@@ -40,7 +40,7 @@ export const notifySystemd = (
       resolve();
     });
     child.once('exit', (code) => {
-      if (code !== 0) onFailed(`${command} ended with ${code}`);
+      if (code !== 0) onFailed(`${command} exited with code ${code}`);
       resolve();
     });
   });

@@ -1,7 +1,7 @@
 // Validates the settings for scheduled backups and for the restore at cluster creation.
 
 import { parseDurationMs } from '#duration.ts';
-import { CodedError } from '#errors.ts';
+import { configError } from './setting.ts';
 
 /** Scheduled backups. */
 export interface BackupConfig {
@@ -23,9 +23,6 @@ export interface RestoreConfig {
   /** Start with an empty database if the restore fails. */
   readonly continueOnFailure: boolean;
 }
-
-const configError = (message: string, hint: string): CodedError =>
-  new CodedError('config_invalid', message, { hint });
 
 /** Returns undefined if backups are off. @throws CodedError `config_invalid` */
 export const parseBackupConfig = (text: (key: string) => string): BackupConfig | undefined => {

@@ -1,8 +1,9 @@
 // Validates the settings for discovery, bootstrap and membership.
+
 import { parseDurationMs } from '#duration.ts';
-import { CodedError } from '#errors.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 import { isWildcardAddress } from './own-addresses.ts';
+import { configError } from './setting.ts';
 
 export interface DiscoveryConfig {
   readonly mode: 'dns' | 'dns-srv' | 'consul' | 'etcd';
@@ -27,9 +28,6 @@ export interface ClusterConfig {
     readonly readReplicaMs: number | undefined;
   };
 }
-
-const configError = (message: string, hint: string): CodedError =>
-  new CodedError('config_invalid', message, { hint });
 
 const isMode = (text: string): text is DiscoveryConfig['mode'] =>
   ['dns', 'dns-srv', 'consul', 'etcd'].includes(text);

@@ -23,7 +23,7 @@ import { type CdcConfig, parseCdcConfig } from './cdc-config.ts';
 import { type ClusterConfig, parseClusterConfig } from './cluster-config.ts';
 import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import type { QueueSettings } from './queue-config.ts';
-import type { Setting } from './setting.ts';
+import { configError, type Setting } from './setting.ts';
 import { environmentNameOf, settings } from './settings.ts';
 import { closestName } from './spelling.ts';
 
@@ -127,9 +127,6 @@ export interface ConfigSources {
 }
 
 const settingsByKey = new Map(settings.map((setting) => [setting.key, setting]));
-
-const configError = (message: string, hint: string): CodedError =>
-  new CodedError('config_invalid', message, { hint });
 
 /** @throws CodedError `config_invalid`, naming the setting and its valid values */
 export const parseConfig = (sources: ConfigSources): NodeConfig => {

@@ -1,4 +1,5 @@
-// The type of one row in the table of settings (settings.ts).
+// The type of one row in the table of settings (settings.ts), and the error for an invalid value.
+import { CodedError } from '#errors.ts';
 
 /** How a value is parsed. Paths are relative to the directory of the configuration file. */
 export type SettingKind = 'text' | 'path' | 'address' | 'integer' | 'flag' | 'choice' | 'duration';
@@ -14,3 +15,6 @@ export interface Setting {
   readonly max?: number;
   readonly choices?: readonly string[];
 }
+
+export const configError = (message: string, hint: string): CodedError =>
+  new CodedError('config_invalid', message, { hint });

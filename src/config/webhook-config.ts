@@ -1,8 +1,7 @@
 // Declares and validates the webhook settings under `cdc.`.
 
-import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
-import type { Setting } from './setting.ts';
+import { configError, type Setting } from './setting.ts';
 
 /** Secrets appear only as paths. The sender process reads the files. */
 export interface WebhookSettings {
@@ -119,9 +118,6 @@ export const webhookSettings: readonly Setting[] = [
     'Maximum delay between attempts.',
   ),
 ];
-
-const configError = (message: string, hint: string): CodedError =>
-  new CodedError('config_invalid', message, { hint });
 
 const parseEndpoint = (text: string, insecure: boolean): string => {
   const url = URL.canParse(text) ? new URL(text) : undefined;

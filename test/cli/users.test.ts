@@ -109,7 +109,7 @@ test('user add hashes the password from standard input and keeps the file privat
   assert.deepEqual(perms, ['query', 'execute']);
   assert.equal(statSync(file).mode & 0o777, 0o600);
   assert.equal(parseAuthFile(text(), defaultRules).size, 2);
-  assert.equal(added.stdout + added.stderr, `app is added to ${file}\n`);
+  assert.equal(added.stdout + added.stderr, `added app to ${file}\n`);
 });
 
 test('a missing auth file is created only when adding an administrator', async (context) => {
@@ -408,7 +408,7 @@ test('a terminal prompts for the password twice and never echoes it', async (con
   assert.match(cancellation, /cancelled/);
   assert.equal(text(), before);
   const screen = await typeLines(`${goodPassword}x\u007f\r`, `${goodPassword}\r`);
-  assert.match(screen, /New password of app: [\s\S]*Once more: [\s\S]*\|exit 0$/);
+  assert.match(screen, /New password of app: [\s\S]*Repeat the password: [\s\S]*\|exit 0$/);
   assert.doesNotMatch(screen, /password long/);
   assert.ok(compareSync(goodPassword, userOf('app').password));
 });

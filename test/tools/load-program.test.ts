@@ -14,9 +14,9 @@ const program = (t: TestContext) => {
   const cache = join(directory, 'build', 'code-cache');
   writeFileSync(join(directory, 'package.json'), '{"type":"commonjs"}');
   writeFileSync(join(directory, 'main.js'), readFileSync(loader, 'utf8').replace("'ROOT'", "'.'"));
-  const emit = (word: string): void => {
-    const body = `const keep = globalThis[Symbol.for('stockade.writeCodeCache')];
-      process.stdout.write((() => '${word}')() + (keep ? ' again' : ' kept')); keep?.();`;
+  const writeBundle = (word: string): void => {
+    const body = `const writeCache = globalThis[Symbol.for('stockade.writeCodeCache')];
+      process.stdout.write((() => '${word}')() + (writeCache ? ' miss' : ' hit')); writeCache?.();`;
     writeFileSync(join(directory, 'main.bundle.js'), `(function () { ${body} })`);
   };
   const run = (...options: readonly string[]): string => {
@@ -24,44 +24,44 @@ const program = (t: TestContext) => {
     const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', env: {} });
     return stdout + stderr;
   };
-  emit('one');
-  return { cache, emit, run, file: () => join(cache, readdirSync(cache).join()) };
+  writeBundle('one');
+  return { cache, writeBundle, run, file: () => join(cache, readdirSync(cache).join()) };
 };
 
 test('the second start uses the cache of the first, which is private to its user', (t) => {
   const { run, file } = program(t);
-  assert.deepEqual([run(), run()], ['one again', 'one kept']);
+  assert.deepEqual([run(), run()], ['one miss', 'one hit']);
   assert.equal(statSync(file()).mode & 0o077, 0);
 });
 
 test('the cache of another source of equal length is rejected, although V8 would accept it', (t) => {
-  const { run, emit } = program(t);
+  const { run, writeBundle } = program(t);
   run();
-  emit('two');
-  assert.deepEqual([run(), run()], ['two again', 'two kept']);
+  writeBundle('two');
+  assert.deepEqual([run(), run()], ['two miss', 'two hit']);
 });
 
 test('a damaged, truncated or empty cache is rebuilt', (t) => {
   const { run, file } = program(t);
   run();
-  const whole = readFileSync(file());
-  const damaged = Buffer.from(whole);
-  damaged.write('two', whole.lastIndexOf('one'));
-  for (const bytes of [damaged, whole.subarray(0, 100), Buffer.alloc(0)]) {
+  const intact = readFileSync(file());
+  const damaged = Buffer.from(intact);
+  damaged.write('two', intact.lastIndexOf('one'));
+  for (const bytes of [damaged, intact.subarray(0, 100), Buffer.alloc(0)]) {
     writeFileSync(file(), bytes);
-    assert.equal(run(), 'one again');
+    assert.equal(run(), 'one miss');
   }
 });
 
 test('a cache created with other V8 options is rebuilt', (t) => {
   const { run } = program(t);
   run();
-  assert.deepEqual([run('--no-opt'), run('--no-opt')], ['one again', 'one kept']);
+  assert.deepEqual([run('--no-opt'), run('--no-opt')], ['one miss', 'one hit']);
 });
 
 test('the program runs when the cache cannot be written', (t) => {
   const { run, cache } = program(t);
   mkdirSync(dirname(cache));
   writeFileSync(cache, '');
-  assert.deepEqual([run(), run()], ['one again', 'one again']);
+  assert.deepEqual([run(), run()], ['one miss', 'one miss']);
 });

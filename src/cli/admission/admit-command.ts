@@ -11,7 +11,7 @@ import {
   parseNodeName,
   ttlOption,
 } from '#cli/cluster/options.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { listenForStop, report } from '#cli/process-io.ts';
 import { parseMemberArgument } from '#cluster/bootstrap/introduction.ts';
@@ -87,13 +87,7 @@ export const admitCommand: Command = {
   example: 'stockade admit n4',
   takesSettings: false,
   options: [
-    {
-      name: 'read-replica',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'admit them as non-voting read replicas',
-    },
+    switchOption('read-replica', 'admit them as non-voting read replicas'),
     hostsOption,
     passphraseOption,
     ttlOption,
@@ -106,27 +100,17 @@ export const admitCommand: Command = {
       defaultValue: 'authority in --data',
       description: 'the directory of the CA keys',
     },
-    {
-      name: 'node',
-      kind: 'text',
-      value: 'TEXT',
-      defaultValue: '',
-      description: 'admit the node that printed this text; needs no CA key',
-    },
-    {
-      name: 'request',
-      kind: 'text',
-      value: 'FILE',
-      defaultValue: '',
-      description: 'admit a node offline, using the file from `stockade join --prepare`',
-    },
-    {
-      name: 'certificates',
-      kind: 'text',
-      value: 'DIR',
-      defaultValue: '',
-      description: 'with --request: use certificates already issued by `stockade-certs sign`',
-    },
+    textOption('node', 'TEXT', 'admit the node that printed this text; needs no CA key'),
+    textOption(
+      'request',
+      'FILE',
+      'admit a node offline, using the file from `stockade join --prepare`',
+    ),
+    textOption(
+      'certificates',
+      'DIR',
+      'with --request: use certificates already issued by `stockade-certs sign`',
+    ),
     {
       name: 'out',
       kind: 'text',

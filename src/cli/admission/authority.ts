@@ -18,7 +18,7 @@ import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { diskFiles, type Machine, readStandardInput } from '#certs-tool/system.ts';
 import { parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
-import type { CommandInput, CommandOption } from '#cli/command.ts';
+import { type CommandInput, textOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { SignedCertificates, SignRequest } from '#ipc/admin-rpc.ts';
@@ -114,7 +114,10 @@ export const signJoiningNode = (
   const peerCsr = validateCsr(request.peerRequest, node, directory.cluster);
   if (peerCsr.kind === 'refused') throw signingError(request.name, peerCsr.message);
   if (peerCsr.keyPin !== request.keyPin) {
-    throw signingError(request.name, 'it is for another key than the one that was proved');
+    throw signingError(
+      request.name,
+      'its key differs from the key that the node authenticated with',
+    );
   }
   const httpsCsr = validateCsr(request.httpsRequest, https, directory.cluster);
   if (httpsCsr.kind === 'refused') throw signingError(request.name, httpsCsr.message);
@@ -143,13 +146,11 @@ export const signJoiningNode = (
 /** Returns the passphrase of the CA keys. */
 export type Passphrase = () => string;
 
-export const passphraseOption: CommandOption = {
-  name: 'passphrase-file',
-  kind: 'text',
-  value: 'FILE',
-  defaultValue: '',
-  description: 'file with the passphrase of the CA keys (mode 0600), - for standard input',
-};
+export const passphraseOption = textOption(
+  'passphrase-file',
+  'FILE',
+  'file with the passphrase of the CA keys (mode 0600), - for standard input',
+);
 
 /**
  * Reads `--passphrase-file`, if given. It is read immediately, so that an error is reported before

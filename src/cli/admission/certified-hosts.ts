@@ -1,20 +1,18 @@
-// Decides which hosts the certificates of a joining node name. Every client trusts those
+// Decides which hosts go into the certificates of a joining node. Every client trusts those
 // certificates, so the node's own claim is never enough.
 
 import { isIPv6 } from 'node:net';
 import { parseHosts } from '#certs-tool/x509/host.ts';
-import type { CommandInput, CommandOption } from '#cli/command.ts';
+import { type CommandInput, textOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 
-export const hostsOption: CommandOption = {
-  name: 'hosts',
-  kind: 'text',
-  value: 'HOSTS',
-  defaultValue: '',
-  description: 'hosts to add to the certificates of the new nodes, separated by commas',
-};
+export const hostsOption = textOption(
+  'hosts',
+  'HOSTS',
+  'hosts to add to the certificates of the new nodes, separated by commas',
+);
 
 /** The value of `--hosts`. @throws CodedError `config_invalid` for an invalid host */
 export const parseHostsOption = (input: CommandInput): readonly string[] => {

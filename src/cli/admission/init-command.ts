@@ -12,7 +12,7 @@ import {
   peerPortOption,
   ttlOption,
 } from '#cli/cluster/options.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { listenForStop, report } from '#cli/process-io.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
@@ -139,34 +139,14 @@ export const initCommand: Command = {
   example: 'stockade init --name n1 --advertise n1.lan --admit n2,n3',
   takesSettings: false,
   options: [
-    {
-      name: 'name',
-      kind: 'text',
-      value: 'NAME',
-      defaultValue: '',
-      description: 'the name of this node',
-    },
-    {
-      name: 'advertise',
-      kind: 'text',
-      value: 'HOST',
-      defaultValue: '',
-      description: 'the host name or address at which other nodes reach this machine',
-    },
-    {
-      name: 'admit',
-      kind: 'text',
-      value: 'NAMES',
-      defaultValue: '',
-      description: 'start the node and admit these nodes (comma-separated)',
-    },
-    {
-      name: 'foreign-keys',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'enforce foreign keys in this cluster; cannot be changed later',
-    },
+    textOption('name', 'NAME', 'the name of this node'),
+    textOption(
+      'advertise',
+      'HOST',
+      'the host name or address at which other nodes reach this machine',
+    ),
+    textOption('admit', 'NAMES', 'start the node and admit these nodes (comma-separated)'),
+    switchOption('foreign-keys', 'enforce foreign keys in this cluster; cannot be changed later'),
     hostsOption,
     passphraseOption,
     ttlOption,

@@ -5,7 +5,7 @@ import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { dataOption, httpPortOption, peerPortOption } from '#cli/cluster/options.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
 import { report } from '#cli/process-io.ts';
 import { type JoinResult, joinCluster } from '#cluster/join/join-client.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
@@ -148,49 +148,28 @@ export const joinCommand: Command = {
   example: 'stockade join - < token.txt',
   takesSettings: false,
   options: [
-    {
-      name: 'token-file',
-      kind: 'text',
-      value: 'FILE',
-      defaultValue: '',
-      description: 'read the token from this file',
-    },
-    {
-      name: 'advertise',
-      kind: 'text',
-      value: 'HOST',
-      defaultValue: '',
-      description:
-        'the host at which other nodes reach this machine (default: its outgoing address)',
-    },
-    {
-      name: 'no-start',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'only write the directory; print the command that starts the node',
-    },
-    {
-      name: 'prepare',
-      kind: 'text',
-      value: 'NAME',
-      defaultValue: '',
-      description: 'join offline: create keys and a request file to copy to a member',
-    },
-    {
-      name: 'cluster',
-      kind: 'text',
-      value: 'ID',
-      defaultValue: '',
-      description: 'with --prepare: the id of the cluster, as `stockade status` shows it',
-    },
-    {
-      name: 'certificate',
-      kind: 'text',
-      value: 'FILE',
-      defaultValue: '',
-      description: 'finish an offline join with the file from `stockade admit --request`',
-    },
+    textOption('token-file', 'FILE', 'read the token from this file'),
+    textOption(
+      'advertise',
+      'HOST',
+      'the host at which other nodes reach this machine (default: its outgoing address)',
+    ),
+    switchOption('no-start', 'only write the directory; print the command that starts the node'),
+    textOption(
+      'prepare',
+      'NAME',
+      'join offline: create keys and a request file to copy to a member',
+    ),
+    textOption(
+      'cluster',
+      'ID',
+      'with --prepare: the id of the cluster, as `stockade status` shows it',
+    ),
+    textOption(
+      'certificate',
+      'FILE',
+      'finish an offline join with the file from `stockade admit --request`',
+    ),
     dataOption,
     httpPortOption,
     peerPortOption,

@@ -27,7 +27,7 @@ export const startNodeProcess = (name: string, directory: NodeDirectory): NodePr
     (path) => openAppend(path).descriptor,
     {
       onStarted: () => undefined,
-      onExited: (_node, reason) => report(`node ${name} ended (${reason}) and is started again`),
+      onExited: (_node, reason) => report(`node ${name} exited (${reason}); restarting it`),
     },
   );
 

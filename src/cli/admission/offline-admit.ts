@@ -95,7 +95,7 @@ export const admitOffline = async (
     report(
       `${name} is admitted; copy ${outPath} to it securely (it holds the password hashes of the users)`,
     );
-    report(`there: stockade join --certificate ${name}.admission`);
+    report(`then run on that machine: stockade join --certificate ${name}.admission`);
     process.stdout.write(`${outPath}\n`);
     return exitCodes.done;
   } finally {

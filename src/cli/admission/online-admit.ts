@@ -118,7 +118,7 @@ const registerGrants = async (
   }
   report(
     `waiting for ${names.join(' and ')} until ${new Date(expiresMs).toISOString()}; ` +
-      'paste each line on its machine, each works once',
+      'run each command on its machine; a token can be used only once',
   );
   return expiresMs;
 };

@@ -5,7 +5,13 @@ import { type FetchedBackup, fetchBackup } from '#backup/fetch-backup.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { completeBackups, type ListedBackup } from '#backup/store/catalog.ts';
 import { openStore, readIdentities, readStoreSettings } from '#backup/store/open-store.ts';
-import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
+import {
+  type Command,
+  type CommandInput,
+  type CommandOption,
+  jsonOption,
+  textOption,
+} from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -14,34 +20,20 @@ import { withTemporaryFile } from './verified-download.ts';
 
 const example = 'stockade backups --store backups.json';
 
-const storeOption: CommandOption = {
-  name: 'store',
-  kind: 'text',
-  value: 'FILE',
-  defaultValue: '',
-  description: 'configuration file of the backup store (docs/guides/backups.md)',
-};
+const storeOption = textOption(
+  'store',
+  'FILE',
+  'configuration file of the backup store (docs/guides/backups.md)',
+);
 
 /** The options that select and decrypt a stored backup. */
 export const storedBackupOptions: readonly CommandOption[] = [
   storeOption,
-  {
-    name: 'name',
-    kind: 'text',
-    value: 'NAME',
-    defaultValue: '',
-    description: 'the backup to take from the store (default: the newest)',
-  },
-  {
-    name: 'identity',
-    kind: 'text',
-    value: 'FILE',
-    defaultValue: '',
-    description: 'age private key file for an encrypted backup',
-  },
+  textOption('name', 'NAME', 'the backup to take from the store (default: the newest)'),
+  textOption('identity', 'FILE', 'age private key file for an encrypted backup'),
 ];
 
-const headings = ['TAKEN', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
+const headings = ['CREATED', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
 
 const backupRow = ({ createdMs, cluster, index, bytes, name }: ListedBackup): readonly string[] => [
   new Date(createdMs).toISOString().replace('.000', ''),
@@ -88,10 +80,7 @@ export const backupsCommand: Command = {
   usage: 'stockade backups [list|verify] --store FILE [OPTIONS]',
   example,
   takesSettings: false,
-  options: [
-    ...storedBackupOptions,
-    { name: 'json', kind: 'switch', value: '', defaultValue: 'false', description: 'print JSON' },
-  ],
+  options: [...storedBackupOptions, jsonOption],
   run,
 };
 

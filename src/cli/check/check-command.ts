@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { anonymousName, type FileUser } from '#auth/auth-file.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { defaultDirectory } from '#cli/cluster/node-directory.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, jsonOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { formatAddress, type NodeConfig, parseConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
@@ -58,7 +58,7 @@ const portProblem = ({ host, port }: Address): Promise<string | undefined> =>
     server.once('error', (error: NodeJS.ErrnoException) => {
       resolve(
         error.code === 'EADDRINUSE'
-          ? 'another program listens there'
+          ? 'in use by another program'
           : `cannot be listened on (${error.code})`,
       );
     });
@@ -111,7 +111,7 @@ export const checkCommand: Command = {
       defaultValue: join(defaultDirectory, 'node.yaml'),
       description: 'the configuration file',
     },
-    { name: 'json', kind: 'switch', value: '', defaultValue: 'false', description: 'print JSON' },
+    jsonOption,
   ],
   run,
 };
@@ -162,16 +162,16 @@ const securityPosture = (
     ),
     strictRow('admin socket', 'in the data directory, mode 0600: the owner of the directory only'),
     anonymous.length === 0
-      ? strictRow('without a user', '/readyz only, without details')
+      ? strictRow('anonymous access', '/readyz only, without details')
       : {
-          what: 'without a user',
+          what: 'anonymous access',
           state: 'loosened',
           detail: `the user * may: ${anonymous.join(', ')}`,
         },
     http.allowOrigins.length === 0
-      ? strictRow('pages of other sites', 'none may use the API (http.allowOrigins)')
+      ? strictRow('cross-origin requests', 'not allowed (http.allowOrigins)')
       : {
-          what: 'pages of other sites',
+          what: 'cross-origin requests',
           state: 'loosened',
           detail: `http.allowOrigins: ${http.allowOrigins.join(', ')}`,
         },
@@ -181,7 +181,7 @@ const securityPosture = (
     flagRow(
       'insecure.trustedVoters',
       insecure.trustedVoters.length > 0,
-      `may lead without confirmation: ${insecure.trustedVoters.join(', ')}`,
+      `may become leader without confirmation: ${insecure.trustedVoters.join(', ')}`,
     ),
   ];
 };

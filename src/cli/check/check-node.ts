@@ -78,7 +78,7 @@ const runCheck = <T>(
 const checkExpiry = (expiry: CertificateExpiry, nowMs: number): CheckLine => {
   const isGood = expiryStateOf(expiry, nowMs) === 'good';
   return {
-    what: 'certificate end',
+    what: 'certificate expiry',
     state: isGood ? 'ok' : 'soon',
     detail: describeExpiry(expiry, nowMs),
     hint: isGood
@@ -100,7 +100,8 @@ const checkPorts = async ({
   return Promise.all(
     listeners.map(async ([what, address]): Promise<CheckLine> => {
       const hostPort = formatAddress(address);
-      if (isRunning) return { what, state: 'ok', detail: `${hostPort}: this node runs`, hint: '' };
+      if (isRunning)
+        return { what, state: 'ok', detail: `${hostPort}: in use by this node`, hint: '' };
       const problem = await portProblem(address);
       if (problem === undefined)
         return { what, state: 'ok', detail: `${hostPort} is free`, hint: '' };
@@ -230,7 +231,8 @@ const describeLogAndDatabase = (dataDirectory: string, files: FileSystem): strin
   const log = hasSegments(dataDirectory, files)
     ? recoverSegments(files, join(dataDirectory, 'raft'))?.state
     : undefined;
-  const logText = log === undefined ? 'no log yet' : `a whole log to entry ${log.terms.lastIndex}`;
+  const logText =
+    log === undefined ? 'no log yet' : `an intact log up to entry ${log.terms.lastIndex}`;
   if (hasNonEmptyDatabase(dataDirectory, files))
     return `${logText}; a database, which was not read`;
   if (log === undefined || log.terms.compactedIndex === 0) return `${logText}; no database yet`;

@@ -3,7 +3,7 @@
 import { join, resolve } from 'node:path';
 import { diskFiles } from '#certs-tool/system.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import type { CommandInput, CommandOption } from '#cli/command.ts';
+import { type CommandInput, type CommandOption, textOption } from '#cli/command.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from '#cli/users/secret-input.ts';
 import { CodedError } from '#errors.ts';
 import { parseYaml } from '#io/yaml-text.ts';
@@ -21,19 +21,11 @@ export interface ServerConnection {
   readonly credentialsHint: string;
 }
 
-const textOption = (name: string, value: string, description: string): CommandOption => ({
-  name,
-  kind: 'text',
-  value,
-  defaultValue: '',
-  description,
-});
-
 /** The options common to all client commands. */
 export const connectionOptions: readonly CommandOption[] = [
   textOption(
     'server',
-    'PLACE',
+    'SERVER',
     'https://host:port, a cluster.json, or the directory of up, init or join',
   ),
   textOption('ca', 'FILE', 'CA certificate used to verify the server'),

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { readIdentities } from '#backup/store/open-store.ts';
 import { storedBackupOptions, withStoredBackup } from '#cli/backups/backups-command.ts';
 import { verifyBackupFile, withUncompressed } from '#cli/backups/verified-download.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { type ApiClient, withClient } from './api-client.ts';
@@ -27,24 +27,12 @@ const backupExample = 'stockade backup before-upgrade.sqlite';
 export const backupCommand: Command = {
   name: 'backup',
   summary: 'save the database of a running cluster as a SQLite file',
-  usage: 'stockade backup FILE [--gzip] [--vacuum] [--server PLACE] [OPTIONS]',
+  usage: 'stockade backup FILE [--gzip] [--vacuum] [--server SERVER] [OPTIONS]',
   example: backupExample,
   takesSettings: false,
   options: [
-    {
-      name: 'gzip',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'compress the file',
-    },
-    {
-      name: 'vacuum',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'omit free pages',
-    },
+    switchOption('gzip', 'compress the file'),
+    switchOption('vacuum', 'omit free pages'),
     ...connectionOptions,
   ],
   run: (input) => {
@@ -68,19 +56,10 @@ const dumpExample = 'stockade dump - > everything.sql';
 export const dumpCommand: Command = {
   name: 'dump',
   summary: 'save the database of a running cluster as SQL text',
-  usage: 'stockade dump FILE [--tables A,B] [--server PLACE] [OPTIONS]',
+  usage: 'stockade dump FILE [--tables A,B] [--server SERVER] [OPTIONS]',
   example: dumpExample,
   takesSettings: false,
-  options: [
-    {
-      name: 'tables',
-      kind: 'text',
-      value: 'A,B',
-      defaultValue: '',
-      description: 'only these tables',
-    },
-    ...connectionOptions,
-  ],
+  options: [textOption('tables', 'A,B', 'only these tables'), ...connectionOptions],
   run: (input) => {
     const file = requireFileArgument(input, dumpExample);
     const tablesParameter = input.given('tables')
@@ -116,24 +95,12 @@ const restoreExample = 'stockade restore before-upgrade.sqlite --force';
 export const restoreCommand: Command = {
   name: 'restore',
   summary: 'load a SQLite file (it replaces the database) or SQL text (it adds to it)',
-  usage: 'stockade restore FILE|--store FILE [--name NAME] --force [--server PLACE] [OPTIONS]',
+  usage: 'stockade restore FILE|--store FILE [--name NAME] --force [--server SERVER] [OPTIONS]',
   example: restoreExample,
   takesSettings: false,
   options: [
-    {
-      name: 'force',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'confirm that the current data may be replaced',
-    },
-    {
-      name: 'replace',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'a dump replaces the database instead of adding to it',
-    },
+    switchOption('force', 'confirm that the current data may be replaced'),
+    switchOption('replace', 'a dump replaces the database instead of adding to it'),
     ...storedBackupOptions,
     ...connectionOptions,
   ],

@@ -1,6 +1,5 @@
 // `stockade snapshot`, `reap`, `queries` and `kill`: maintenance of one node through the HTTPS API.
-import { jsonOption } from '#cli/cluster/options.ts';
-import type { Command } from '#cli/command.ts';
+import { type Command, jsonOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { formatTable } from '#table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
@@ -33,7 +32,7 @@ export const snapshotCommand: Command = {
   name: 'snapshot',
   takesNoArguments: true,
   summary: 'make applied entries durable and compact the Raft log',
-  usage: 'stockade snapshot [--trailing N] [--server PLACE] [OPTIONS]',
+  usage: 'stockade snapshot [--trailing N] [--server SERVER] [OPTIONS]',
   example: 'stockade snapshot --trailing 1000',
   takesSettings: false,
   options: [
@@ -58,7 +57,7 @@ export const reapCommand: Command = {
   name: 'reap',
   takesNoArguments: true,
   summary: 'remove replaced databases and checkpoint the WAL',
-  usage: 'stockade reap [--server PLACE] [OPTIONS]',
+  usage: 'stockade reap [--server SERVER] [OPTIONS]',
   example: 'stockade reap --server https://10.0.0.1:4001 --ca client-ca.crt --user admin',
   takesSettings: false,
   options: connectionOptions,
@@ -120,7 +119,7 @@ export const queriesCommand: Command = {
   name: 'queries',
   takesNoArguments: true,
   summary: 'list the running requests of a node, longest-running first',
-  usage: 'stockade queries [--json] [--server PLACE] [OPTIONS]',
+  usage: 'stockade queries [--json] [--server SERVER] [OPTIONS]',
   example: 'stockade queries --server https://n2.example:4001 --ca client-ca.crt --user ada',
   takesSettings: false,
   options: [jsonOption, ...connectionOptions],
@@ -138,7 +137,7 @@ const killExample = 'stockade kill 9f86d081884c-7d';
 export const killCommand: Command = {
   name: 'kill',
   summary: 'cancel a running request by its ID',
-  usage: 'stockade kill ID [--server PLACE] [OPTIONS]',
+  usage: 'stockade kill ID [--server SERVER] [OPTIONS]',
   example: killExample,
   takesSettings: false,
   options: connectionOptions,

@@ -3,7 +3,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -138,41 +138,11 @@ export const denyCommand: Command = {
   example: 'stockade deny n3 --reason "disk stolen"',
   takesSettings: false,
   options: [
-    {
-      name: 'serial',
-      kind: 'text',
-      value: 'HEX',
-      defaultValue: '',
-      description: 'the serial number of one certificate, of a node or a user',
-    },
-    {
-      name: 'certificate',
-      kind: 'text',
-      value: 'FILE',
-      defaultValue: '',
-      description: 'a certificate file, identified by serial number and issuer',
-    },
-    {
-      name: 'reason',
-      kind: 'text',
-      value: 'TEXT',
-      defaultValue: '',
-      description: 'recorded in the deny list and reported to the denied party',
-    },
-    {
-      name: 'lift',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'remove the entry from the deny list',
-    },
-    {
-      name: 'list',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'show the deny list',
-    },
+    textOption('serial', 'HEX', 'the serial number of one certificate, of a node or a user'),
+    textOption('certificate', 'FILE', 'a certificate file, identified by serial number and issuer'),
+    textOption('reason', 'TEXT', 'recorded in the deny list and reported to the denied party'),
+    switchOption('lift', 'remove the entry from the deny list'),
+    switchOption('list', 'show the deny list'),
     dataOption,
   ],
   run,

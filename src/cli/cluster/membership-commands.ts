@@ -33,7 +33,7 @@ const transfer = async (input: CommandInput): Promise<number> => {
   }
   const to = argument === undefined ? '' : parseNodeName(argument);
   const { leader } = await requestLocalNode(input, adminTransfer, { to });
-  process.stdout.write(`${leader} leads\n`);
+  process.stdout.write(`${leader} is the leader\n`);
   return exitCodes.done;
 };
 

@@ -1,5 +1,5 @@
 // Options and argument parsers shared by the cluster and admission commands.
-import type { CommandOption } from '#cli/command.ts';
+import { type CommandOption, switchOption } from '#cli/command.ts';
 import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
@@ -38,29 +38,12 @@ export const ttlOption: CommandOption = {
   description: 'lifetime of the join tokens, at most 60m',
 };
 
-export const confirmOption: CommandOption = {
-  name: 'confirm',
-  kind: 'switch',
-  value: '',
-  defaultValue: 'false',
-  description: 'confirm the six-word key fingerprint of each node before signing',
-};
+export const confirmOption = switchOption(
+  'confirm',
+  'confirm the six-word key fingerprint of each node before signing',
+);
 
-export const jsonOption: CommandOption = {
-  name: 'json',
-  kind: 'switch',
-  value: '',
-  defaultValue: 'false',
-  description: 'print JSON',
-};
-
-export const watchOption: CommandOption = {
-  name: 'watch',
-  kind: 'switch',
-  value: '',
-  defaultValue: 'false',
-  description: 'refresh every second until Ctrl-C',
-};
+export const watchOption = switchOption('watch', 'refresh every second until Ctrl-C');
 
 /**
  * Parses a node name argument.

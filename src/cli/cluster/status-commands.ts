@@ -1,12 +1,12 @@
 // `stockade status`, `nodes` and `ready`: the local node's view of itself and of the cluster.
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, jsonOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { isOutputClosed, listenForStop, type StopRequest } from '#cli/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type AdminMember, type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
 import { formatTable } from '#table.ts';
 import { requestLocalNode } from './admin-client.ts';
-import { dataOption, jsonOption, watchOption } from './options.ts';
+import { dataOption, watchOption } from './options.ts';
 
 const watchIntervalMs = 1000;
 /** ANSI escape sequences for redrawing the screen. */
@@ -68,7 +68,7 @@ const headings = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;
 
 const formatState = ({ name, up, denied, silentMs }: AdminMember, leader: string): string => {
   if (denied === true) return 'denied';
-  if (name === leader) return 'leads';
+  if (name === leader) return 'leader';
   if (up) return 'up';
   return silentMs === undefined ? 'down' : `down for ${formatDuration(silentMs)}`;
 };

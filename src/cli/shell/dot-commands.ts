@@ -226,8 +226,8 @@ export const dotCommands: readonly DotCommand[] = [
   }),
   command('.dump', 'FILE [TABLE,TABLE]', 'save the database, or some tables, as SQL', dump),
   command('.exit', '', 'exit the shell (also Ctrl-D)', exit),
-  command('.help', '', 'this list', help),
-  command('.indexes', '[TABLE]', 'names of indexes', schemaCommand('name', ['index'])),
+  command('.help', '', 'list the commands', help),
+  command('.indexes', '[TABLE]', 'list indexes', schemaCommand('name', ['index'])),
   command(
     '.leader',
     '',
@@ -245,7 +245,7 @@ export const dotCommands: readonly DotCommand[] = [
     getCommand((args) => (args[0] === 'all' ? '/nodes?pretty&nonvoters' : '/nodes?pretty')),
   ),
   command('.output', '[FILE]', 'append results to FILE; without FILE, print them again', output),
-  command('.quit', '', 'leave', exit),
+  command('.quit', '', 'exit the shell', exit),
   command('.read', 'FILE', 'run the statements and commands of a file', read),
   command(
     '.ready',
@@ -264,7 +264,7 @@ export const dotCommands: readonly DotCommand[] = [
     'show the CREATE statements of tables, views, indexes and triggers',
     schemaCommand('sql', ['table', 'view', 'index', 'trigger']),
   ),
-  command('.show', '', 'the settings of this shell', show),
+  command('.show', '', 'show the settings of this shell', show),
   command(
     '.snapshot',
     '[N]',

@@ -62,7 +62,7 @@ const fetchDataPath = async (client: ApiClient): Promise<DataPath> => {
 };
 
 const welcomeMessage = (session: Session): string =>
-  `${session.client.connection.url.origin}; a statement ends with a semicolon, .help lists commands, Ctrl-D leaves\n`;
+  `${session.client.connection.url.origin}; a statement ends with a semicolon, .help lists commands, Ctrl-D exits\n`;
 
 const run = async (input: CommandInput): Promise<number> => {
   const { mode, level } = parseShellOptions(input);
@@ -101,7 +101,7 @@ const run = async (input: CommandInput): Promise<number> => {
 export const shellCommand: Command = {
   name: 'shell',
   summary: 'run SQL interactively, from arguments or from standard input',
-  usage: 'stockade shell [--server PLACE] [OPTIONS] [STATEMENT...]',
+  usage: 'stockade shell [--server SERVER] [OPTIONS] [STATEMENT...]',
   example: 'stockade shell --server stockade-data/cluster.json --mode csv "SELECT * FROM t"',
   takesSettings: false,
   options: [

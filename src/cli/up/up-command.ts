@@ -3,7 +3,7 @@
 
 import { request } from 'node:https';
 import { resolve } from 'node:path';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, switchOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { listenForStop, type StopRequest } from '#cli/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
@@ -127,9 +127,9 @@ const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode
         if (systemFiles.status(layout.clusterFile) !== undefined) writeClusterFile(layout, nodes);
       },
       onExited: ({ name, log }, reason, restartsInMs) => {
-        const next = restartsInMs === undefined ? 'it stays down' : 'it is started again';
+        const next = restartsInMs === undefined ? 'not restarting it' : 'restarting it';
         process.stderr.write(
-          `stockade: node ${name} ended (${reason}); ${next}; its log: ${log}\n`,
+          `stockade: node ${name} exited (${reason}); ${next}; its log: ${log}\n`,
         );
       },
     });
@@ -156,7 +156,7 @@ const waitForAllReady = async (
   const ready = await Promise.all(
     layout.nodes.map(async ({ name, httpPort }) => {
       const isNodeReady = await waitUntilReady(httpPort, ca, shouldStop);
-      if (isNodeReady) progress(`node ${name} serves`);
+      if (isNodeReady) progress(`node ${name} is ready`);
       return isNodeReady;
     }),
   );
@@ -219,13 +219,7 @@ export const upCommand: Command = {
       max: 65_000,
       description: 'node i uses PORT+10(i-1) for HTTPS and the next port for peers',
     },
-    {
-      name: 'no-restart',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'do not restart nodes that exit',
-    },
+    switchOption('no-restart', 'do not restart nodes that exit'),
   ],
   run,
 };

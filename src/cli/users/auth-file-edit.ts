@@ -3,7 +3,7 @@
 import { dirname, resolve } from 'node:path';
 import { type AuthFileRules, lenientRules, parseAuthFile } from '#auth/auth-file.ts';
 import { defaultDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
-import type { CommandInput, CommandOption } from '#cli/command.ts';
+import { type CommandInput, type CommandOption, textOption } from '#cli/command.ts';
 import { parseConfig } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { closestName } from '#config/spelling.ts';
@@ -35,20 +35,8 @@ export interface RawUser {
 
 /** Options that select the auth file. */
 export const fileOptions: readonly CommandOption[] = [
-  {
-    name: 'file',
-    kind: 'text',
-    value: 'FILE',
-    defaultValue: '',
-    description: 'the auth file',
-  },
-  {
-    name: 'config',
-    kind: 'text',
-    value: 'FILE',
-    defaultValue: '',
-    description: 'use the auth file named in this configuration',
-  },
+  textOption('file', 'FILE', 'the auth file'),
+  textOption('config', 'FILE', 'use the auth file named in this configuration'),
   {
     name: 'data',
     kind: 'text',

@@ -2,7 +2,13 @@
 import { dirname } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
+import {
+  type Command,
+  type CommandInput,
+  type CommandOption,
+  switchOption,
+  textOption,
+} from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { isUserName } from '#identity/names.ts';
@@ -30,21 +36,12 @@ const report = (message: string): number => {
   return exitCodes.done;
 };
 
-const permsOption: CommandOption = {
-  name: 'perms',
-  kind: 'text',
-  value: 'NAMES',
-  defaultValue: '',
-  description: 'comma-separated permissions',
-};
+const permsOption = textOption('perms', 'NAMES', 'comma-separated permissions');
 
-const noPasswordOption: CommandOption = {
-  name: 'no-password',
-  kind: 'switch',
-  value: '',
-  defaultValue: 'false',
-  description: 'authenticate with a certificate or a token only',
-};
+const noPasswordOption = switchOption(
+  'no-password',
+  'authenticate with a certificate or a token only',
+);
 
 const obtainPasswordHash = async (input: CommandInput, name: string): Promise<string | null> =>
   input.flag('no-password') ? null : hashPassword(await obtainNewPassword(input, name));
@@ -80,7 +77,7 @@ const add = async (input: CommandInput): Promise<number> => {
     requireUnusedName(users, name);
     return [...users, user];
   });
-  return report(`${name} is added to ${store.name}`);
+  return report(`added ${name} to ${store.name}`);
 };
 
 const passwd = async (input: CommandInput): Promise<number> => {
@@ -89,7 +86,7 @@ const passwd = async (input: CommandInput): Promise<number> => {
   requireNamedUser(requireUser(store.read(), name));
   const password = await obtainPasswordHash(input, name);
   await store.edit((users) => replaceUser(users, { ...requireUser(users, name), password }));
-  report(`${name} has ${password === null ? 'no password any longer' : 'a new password'}`);
+  report(`${password === null ? 'removed' : 'changed'} the password of ${name}`);
   const passwordFile = nodeDirectory(dirname(resolveAuthFile(input).path)).adminPassword;
   if (name === 'admin' && systemFiles.status(passwordFile) !== undefined) {
     report(
@@ -134,7 +131,7 @@ const grant = async (input: CommandInput): Promise<number> => {
     const user = requireUser(users, name);
     return replaceUser(users, { ...user, perms: [...new Set([...user.perms, ...perms])] });
   });
-  return report(`${name} holds ${perms.join(', ')}`);
+  return report(`granted ${perms.join(', ')} to ${name}`);
 };
 
 const revoke = async (input: CommandInput): Promise<number> => {
@@ -154,7 +151,7 @@ const revoke = async (input: CommandInput): Promise<number> => {
       perms: user.perms.filter((perm) => !perms.includes(perm)),
     });
   });
-  return report(`${name} no longer holds ${perms.join(', ')}`);
+  return report(`revoked ${perms.join(', ')} from ${name}`);
 };
 
 const rules = async (input: CommandInput): Promise<number> => {
@@ -169,7 +166,7 @@ const rules = async (input: CommandInput): Promise<number> => {
     const { tables: _tables, ...unrestricted } = user;
     return replaceUser(users, applyRules(input, input.flag('all-tables') ? unrestricted : user));
   });
-  return report(`the rules of ${name} are changed`);
+  return report(`changed the rules of ${name}`);
 };
 
 const command = (
@@ -228,16 +225,7 @@ export const userEditCommands: readonly Command[] = [
     "restrict a user's source addresses, tables and statement times",
     'NAME',
     'app --read orders,customers --write orders',
-    [
-      ...ruleOptions,
-      {
-        name: 'all-tables',
-        kind: 'switch',
-        value: '',
-        defaultValue: 'false',
-        description: 'remove the table restrictions',
-      },
-    ],
+    [...ruleOptions, switchOption('all-tables', 'remove the table restrictions')],
     rules,
   ),
 ];

@@ -4,7 +4,7 @@ import { bcryptCostOf, passwordProblem } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { isPermission } from '#auth/principal.ts';
 import { type JsonNode, parseStrictJson } from '#auth/strict-json.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, switchOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -61,16 +61,7 @@ export const userImportCommand: Command = {
   usage: 'stockade user import FILE [--replace] [OPTIONS]',
   example: 'stockade user import /etc/rqlite/auth.json',
   takesSettings: false,
-  options: [
-    {
-      name: 'replace',
-      kind: 'switch',
-      value: '',
-      defaultValue: 'false',
-      description: 'replace users of the same name',
-    },
-    ...fileOptions,
-  ],
+  options: [switchOption('replace', 'replace users of the same name'), ...fileOptions],
   run: importUsers,
 };
 

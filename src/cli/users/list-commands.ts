@@ -2,13 +2,12 @@
 
 import { type AuthFileRules, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
 import { bcryptCostDefault } from '#auth/credentials.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, jsonOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#table.ts';
 import { fileOptions, type RawUser, resolveAuthFile } from './auth-file-edit.ts';
-import { jsonOption } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 /** The rules of a server with default settings. */

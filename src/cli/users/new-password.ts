@@ -1,7 +1,7 @@
 // Obtains a new password and rejects weak ones. The minimum length follows OWASP ASVS 5, 6.2.1: 15
 // characters, or 8 with --allow-short.
 import { passwordProblem } from '#auth/credentials.ts';
-import type { CommandInput, CommandOption } from '#cli/command.ts';
+import { type CommandInput, type CommandOption, switchOption, textOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from './secret-input.ts';
@@ -34,27 +34,16 @@ const commonPasswords: ReadonlySet<string> = new Set([
 ]);
 
 export const passwordOptions: readonly CommandOption[] = [
-  {
-    name: 'password-file',
-    kind: 'text',
-    value: 'FILE',
-    defaultValue: '',
-    description: 'read the password from a file, or from standard input with -',
-  },
-  {
-    name: 'generate',
-    kind: 'switch',
-    value: '',
-    defaultValue: 'false',
-    description: 'generate a random password and print it',
-  },
-  {
-    name: 'allow-short',
-    kind: 'switch',
-    value: '',
-    defaultValue: 'false',
-    description: `lower the minimum length from ${charactersMin} to ${shortCharactersMin} characters`,
-  },
+  textOption(
+    'password-file',
+    'FILE',
+    'read the password from a file, or from standard input with -',
+  ),
+  switchOption('generate', 'generate a random password and print it'),
+  switchOption(
+    'allow-short',
+    `lower the minimum length from ${charactersMin} to ${shortCharactersMin} characters`,
+  ),
 ];
 
 /** The reason to reject the password, if any. */
@@ -92,7 +81,7 @@ const promptForPassword = async (user: string): Promise<string> => {
       hint: 'Use --password-file FILE, --password-file - for standard input, or --generate.',
     });
   }
-  const questions = [`New password of ${user}: `, 'Once more: '];
+  const questions = [`New password of ${user}: `, 'Repeat the password: '];
   const [password = '', confirmation] = await promptForSecrets(questions);
   if (confirmation === password) return password;
   throw new CodedError('usage', 'the passwords do not match; nothing was changed');

@@ -2,14 +2,14 @@
 // its digest is stored.
 
 import { newToken } from '#auth/credentials.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, jsonOption, textOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#table.ts';
 import { fileOptions, type RawToken, replaceUser, requireUser } from './auth-file-edit.ts';
-import { jsonOption, requireOneArgument, splitList, validatePermissions } from './user-options.ts';
+import { requireOneArgument, splitList, validatePermissions } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 /** A longer lifetime would defeat the purpose of expiry. */
@@ -88,7 +88,7 @@ const list = async (input: CommandInput): Promise<number> => {
 const revoke = async (input: CommandInput): Promise<number> => {
   const argument = requireOneArgument(
     input,
-    'token by its id',
+    'token ID',
     'stockade user token revoke 9f86d081884c7d65',
   );
   // Accept the complete token as well as its ID.
@@ -123,20 +123,12 @@ export const userTokenCommands: readonly Command[] = [
         defaultValue: '30d',
         description: 'lifetime in minutes (m), hours (h) or days (d), at most 366d',
       },
-      {
-        name: 'perms',
-        kind: 'text',
-        value: 'NAMES',
-        defaultValue: '',
-        description: 'limit the token to these permissions (default: all that the user has)',
-      },
-      {
-        name: 'note',
-        kind: 'text',
-        value: 'TEXT',
-        defaultValue: '',
-        description: 'a description of the token',
-      },
+      textOption(
+        'perms',
+        'NAMES',
+        'limit the token to these permissions (default: all that the user has)',
+      ),
+      textOption('note', 'TEXT', 'a description of the token'),
       ...fileOptions,
     ],
     run: add,

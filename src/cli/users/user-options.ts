@@ -1,18 +1,10 @@
 // Options and argument parsers shared by the `stockade user` commands.
 import { isPermission, permissionNames } from '#auth/principal.ts';
 import { parseDurationOption } from '#cli/cluster/options.ts';
-import type { CommandInput, CommandOption } from '#cli/command.ts';
+import { type CommandInput, type CommandOption, textOption } from '#cli/command.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
 import type { RawUser } from './auth-file-edit.ts';
-
-const textOption = (name: string, value: string, description: string): CommandOption => ({
-  name,
-  kind: 'text',
-  value,
-  defaultValue: '',
-  description,
-});
 
 /** Restrictions on a user's source addresses, tables and statement times. */
 export const ruleOptions: readonly CommandOption[] = [
@@ -30,14 +22,6 @@ export const ruleOptions: readonly CommandOption[] = [
     "how long one write may run, e.g. 10m; empty: the server's limit",
   ),
 ];
-
-export const jsonOption: CommandOption = {
-  name: 'json',
-  kind: 'switch',
-  value: '',
-  defaultValue: 'false',
-  description: 'print JSON',
-};
 
 /** Splits a comma-separated list. */
 export const splitList = (text: string): readonly string[] =>
@@ -111,5 +95,5 @@ export const requireOneArgument = (
 ): string => {
   const [name, ...extra] = input.args;
   if (name !== undefined && extra.length === 0) return name;
-  throw new CodedError('usage', `name the ${description}`, { hint: `For example: ${example}` });
+  throw new CodedError('usage', `specify the ${description}`, { hint: `For example: ${example}` });
 };

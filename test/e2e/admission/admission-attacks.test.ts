@@ -6,7 +6,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { leafName, signed as signedDer } from '#certs-tool/x509/certificate.ts';
+import { leafName, signDer as signedDer } from '#certs-tool/x509/certificate.ts';
 import {
   type DerValue,
   encodePem,
@@ -211,7 +211,10 @@ test('hostile signing requests are refused by the signer, with nothing committed
     [/requests CA rights/, forgeCsr(key.key, 'n2', [authorityConstraints()])],
     [/identity of another holder/, forgeCsr(key.key, 'n2', [subjectAltName(uri('n1'), [])])],
     [/common name is .*expected n2/, forgeCsr(key.key, 'n1', [subjectAltName(uri('n2'), [])])],
-    [/another key than the one that was proved/, forgeCsr(createHostileKey(token).key, 'n2', [])],
+    [
+      /differs from the key that the node authenticated with/,
+      forgeCsr(createHostileKey(token).key, 'n2', []),
+    ],
     [/exactly one PEM/, 'nothing that is a request'],
   ];
   for (const [reason, peerRequest] of hostile) {

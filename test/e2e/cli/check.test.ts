@@ -60,7 +60,7 @@ test('a valid node passes every check with a strict posture and exit code 0', as
     /^ok +settings /m,
     /^ok +data directory +node n1 of cluster [0-9a-f]{32}$/m,
     /^ok +peer certificate +chain, dates, name, purposes and key are valid/m,
-    /^ok +certificate end +certificate peer expires in \d+(\.\d)? days$/m,
+    /^ok +certificate expiry +certificate peer expires in \d+(\.\d)? days$/m,
     /^ok +CA keys +none beside the certificates of this node$/m,
     /^ok +auth file +1 users/m,
     /^ok +peer\.listen +127\.0\.0\.1:\d+ is free$/m,
@@ -174,11 +174,11 @@ test('a port in use and a loosened setting are reported together', async () => {
     report.checks
       .filter(({ state }) => state === 'wrong')
       .map(({ what, detail }) => [what, detail]),
-    [['http.listen', `${busyAddress}: another program listens there`]],
+    [['http.listen', `${busyAddress}: in use by another program`]],
   );
   assert.deepEqual(
     report.posture.filter(({ state }) => state === 'loosened').map(({ what }) => what),
-    ['pages of other sites', 'compat.statusCodes'],
+    ['cross-origin requests', 'compat.statusCodes'],
   );
 });
 
@@ -203,10 +203,13 @@ test('check and run reject a damaged log or database', async (t) => {
   const node = new RunningCommand(['run', '--config', config()]);
   t.after(() => node.stop());
   await eventually('the node is running', async () =>
-    (await check()).stdout.includes('this node runs'),
+    (await check()).stdout.includes('in use by this node'),
   );
   await node.stop();
-  assert.match((await check()).stdout, /^ok +stored data +a whole log to entry \d+; a database/m);
+  assert.match(
+    (await check()).stdout,
+    /^ok +stored data +an intact log up to entry \d+; a database/m,
+  );
   const segment = readdirSync(nodePath('data', 'raft')).find((name) => name.endsWith('.log')) ?? '';
   for (const [path, reason] of [
     [nodePath('data', 'raft', segment), /segment header is corrupt/],

@@ -25,7 +25,7 @@ test('PEER-03 a promoted replica is followed only once a voter or the operator c
     if (at > 0) await replica.stop();
   }
   await command(0, /r1 is now a voter/, 'promote', 'r1');
-  await command(1, /r1 leads/, 'transfer', 'r1');
+  await command(1, /r1 is the leader/, 'transfer', 'r1');
   await run(2).waitForOutput(/"msg":"serving"/);
 
   await command(1, /n1 is removed|no member n1/, 'remove', 'n1');

@@ -104,7 +104,7 @@ test('status --watch refreshes until Ctrl-C and exits with 0', async () => {
 const transfer = (from: number, to: string, ...args: readonly string[]): Promise<unknown> =>
   eventually(`${to} is the leader`, async () => {
     const { code, stdout } = await runCommand(from, ['transfer', ...args]);
-    return code === 0 && stdout === `${to} leads\n`;
+    return code === 0 && stdout === `${to} is the leader\n`;
   });
 
 test('leadership is transferred to the named voter, never to a read replica', async () => {

@@ -93,7 +93,7 @@ test('a silent read replica is removed after the configured time, and a node wit
   await restarted.waitForOutput(/"msg":"serving"/);
   const isLeader = await eventually('n2 is the leader', async () => {
     const { stdout } = await stockade(['transfer', 'n2', '--data', cluster.data(1)]);
-    return stdout === 'n2 leads\n';
+    return stdout === 'n2 is the leader\n';
   });
   assert.ok(isLeader);
   await replica.stop();

@@ -145,7 +145,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       suggestedArgs.with(suggestedArgs.indexOf('--expect') + 1, '0'.repeat(64)),
     );
     assert.equal(wrongHash.code, 5, wrongHash.stdout);
-    assert.match(wrongHash.stderr, /has another hash/);
+    assert.match(wrongHash.stderr, /hash of the local entry is not/);
   });
 
   await t.test(

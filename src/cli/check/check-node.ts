@@ -155,11 +155,17 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
     () => openHttpsMaterial(config.http, effects).current(),
     () => 'chain, dates, host names and key are valid; the key is private',
   );
-  const rules = { plaintextPasswords: false, anonymousPermissions: anonymousPermissionsDefault };
+  const rules = {
+    plaintextPasswords: config.compat.plaintextPasswords,
+    anonymousPermissions: [...anonymousPermissionsDefault, ...config.insecure.anonymous],
+  };
+  const passwords = rules.plaintextPasswords
+    ? 'plaintext passwords allowed'
+    : 'passwords as bcrypt hashes';
   const auth = runCheck(
     'auth file',
     () => parseAuthFile(readPrivateText(config.auth.file, files), rules),
-    (users) => `${users.size} users, passwords as bcrypt hashes; the file is private`,
+    (users) => `${users.size} users, ${passwords}; the file is private`,
   );
   const expiries = [
     ...(peer?.value === undefined ? [] : peerExpiries(peer.value)),

@@ -54,8 +54,8 @@ interface HostEvidence {
 /**
  * The hosts to certify, the joining node's peer host first.
  *
- * @throws CodedError `permission_denied` if the joining node advertises a host that the operator did
- *   not name, and that is unverified or belongs to another member
+ * @throws CodedError `permission_denied` if the joining node advertises a host that the operator
+ *   did not name, and that is unverified or belongs to another member
  */
 export const certifiedHosts = (
   joiningPeer: Addresses,

@@ -6,7 +6,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { leafName, signDer as signedDer } from '#certs-tool/x509/certificate.ts';
+import { leafName, signDer } from '#certs-tool/x509/certificate.ts';
 import {
   type DerValue,
   encodePem,
@@ -198,7 +198,7 @@ const forgeCsr = (key: string, commonName: string, extensions: readonly DerValue
     publicKeyInfo(createPublicKey(privateKey)),
     tagged(0, sequence(objectIdentifier(oidExtensionRequest), setOf(sequence(...extensions)))),
   );
-  return encodePem('CERTIFICATE REQUEST', signedDer(info, privateKey));
+  return encodePem('CERTIFICATE REQUEST', signDer(info, privateKey));
 };
 
 test('hostile signing requests are refused by the signer, with nothing committed', async (t) => {

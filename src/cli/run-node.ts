@@ -6,7 +6,7 @@ import { readPublicText } from '#data-directory/node-files.ts';
 import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { collectLessOften } from '#io/garbage-collector.ts';
+import { setHeapGrowth } from '#io/garbage-collector.ts';
 import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
 import { Server } from '#server/server.ts';
 import { createLogger } from '#telemetry/logger.ts';
@@ -70,7 +70,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
       }),
     );
     scheduleCodeCacheWrite();
-    collectLessOften();
+    setHeapGrowth(50);
   });
   reload = () => void node.reload();
   if (isReloadPending) reload();

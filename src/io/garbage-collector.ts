@@ -28,11 +28,12 @@ export const collectYoung = (): void => collector()({ type: 'minor' });
 const startupMs = 4000;
 
 /**
- * Lets the heap grow to four times its live size, V8's own maximum. Buffers count as growth, so a
- * small heap under heavy I/O otherwise had four 10 ms full collections per second.
+ * Lets the heap exceed its live size by `percent` before a full collection. V8 alone chooses from
+ * 10%, which means several collections per second under heavy I/O, to 300%, at which garbage
+ * accumulates for many minutes.
  */
-export const collectLessOften = (): void => {
-  setTimeout(() => setFlagsFromString('--heap-growing-percent=300'), startupMs).unref();
+export const setHeapGrowth = (percent: number): void => {
+  setTimeout(() => setFlagsFromString(`--heap-growing-percent=${percent}`), startupMs).unref();
 };
 
 /** A process is idle if its event loop was busy for at most this share of an interval. */

@@ -13,7 +13,7 @@ import { machineMs, systemClock } from '#io/clock.ts';
 import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
-import { collectLessOften, collectYoung, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
+import { collectYoung, setHeapGrowth, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
@@ -253,7 +253,7 @@ channel.on(pushCertificates, (expiries) => {
 
 channel.serve(startApiServer, (start, reply) => {
   scheduleCodeCacheWrite();
-  collectLessOften();
+  setHeapGrowth(100);
   shrinkHeapWhenIdle();
   const log = createLogger(start.logLevel, start.logFormat, {
     node: start.name,

@@ -28,8 +28,8 @@ export const transportMutations: readonly Mutation[] = [
   {
     name: 'transport: a closed connection delivers the rest of its chunk',
     file: 'transport/peer-connection.ts',
-    find: 'if (this.#arrived.length === 0 || this.#closed) return;',
-    replace: 'if (this.#arrived.length === 0) return;',
+    find: 'if (this.#receivedMessages.length === 0 || this.#closed) return;',
+    replace: 'if (this.#receivedMessages.length === 0) return;',
   },
   {
     name: 'transport: appends travel on the connection of heartbeats',
@@ -46,8 +46,8 @@ export const transportMutations: readonly Mutation[] = [
   {
     name: 'transport: the frames of one turn are sent in reverse order',
     file: 'transport/frame-link.ts',
-    find: 'for (const { kind, payload } of this.#queued) at',
-    replace: 'for (const { kind, payload } of this.#queued.reverse()) at',
+    find: 'for (const { kind, payload } of this.#queued) offset',
+    replace: 'for (const { kind, payload } of this.#queued.reverse()) offset',
   },
   {
     name: 'transport: a reply completes the oldest call',

@@ -85,9 +85,9 @@ class Recovery {
   readonly #files: FileSystem;
   readonly #directory: string;
   /** Segments with a valid header. */
-  readonly segments = new SegmentList();
+  readonly #segments = new SegmentList();
   /** The offset after the last valid frame. */
-  end = 0;
+  #end = 0;
   readonly #positions = new PositionIndex();
   #state: LogState | undefined;
   #configurationEntries: Entry[] = [];
@@ -103,12 +103,12 @@ class Recovery {
   result(): RecoveredSegments | undefined {
     if (this.#state === undefined) return undefined;
     return {
-      segments: this.segments,
+      segments: this.#segments,
       state: this.#state,
       positions: this.#positions,
       configurationEntries: this.#configurationEntries,
       nextFrame: this.#nextFrame,
-      end: this.end,
+      end: this.#end,
       lastFrame: this.#lastFrame,
     };
   }
@@ -124,12 +124,12 @@ class Recovery {
       const actualBytes = file.status().bytes;
       const bytes = Math.max(actualBytes, header.bytes);
       const { salt, firstFrame } = header;
-      this.segments.add({ number, bytes, salt, firstFrame }, state.terms.lastIndex);
+      this.#segments.add({ number, bytes, salt, firstFrame }, state.terms.lastIndex);
       const reader = new SegmentReader(file, header, this.#scratch);
-      this.end = segmentHeaderBytes;
+      this.#end = segmentHeaderBytes;
       this.#lastFrame = undefined;
       for (;;) {
-        const frame = reader.frameAt(this.end, this.#nextFrame);
+        const frame = reader.frameAt(this.#end, this.#nextFrame);
         if (frame === undefined) break;
         this.#apply(state, frame, number, path);
       }
@@ -137,10 +137,10 @@ class Recovery {
       if (actualBytes < bytes)
         throw logDamagedError(path, `it has ${actualBytes} bytes but was created with ${bytes}`);
       if (!isLast) return;
-      const laterFrameOffset = reader.findLaterFrame(this.end, this.#nextFrame);
+      const laterFrameOffset = reader.findLaterFrame(this.#end, this.#nextFrame);
       if (laterFrameOffset !== undefined) {
         throw logDamagedError(
-          `${path}, byte ${this.end}`,
+          `${path}, byte ${this.#end}`,
           `the frame is corrupt, but a later frame exists at byte ${laterFrameOffset}`,
         );
       }
@@ -180,11 +180,11 @@ class Recovery {
     if (reason !== undefined) throw logDamagedError(location, reason);
     const position = { segment, position: frame.position, frame: frame.frame };
     this.#positions.apply(records, position);
-    this.segments.apply(records, state.terms.lastIndex);
+    this.#segments.apply(records, state.terms.lastIndex);
     for (const record of records) this.#trackConfiguration(record);
     this.#lastFrame = frame.position;
     this.#nextFrame = frame.frame + 1;
-    this.end = frame.end;
+    this.#end = frame.end;
   }
 
   #trackConfiguration(record: ScannedRecord): void {

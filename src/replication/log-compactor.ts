@@ -114,7 +114,7 @@ export class LogCompactor {
   }
 
   /** A snapshot was installed: the log restarts after `index`. */
-  restarted(index: LogIndex): void {
+  snapshotInstalled(index: LogIndex): void {
     this.#compactedIndex = index;
     this.#appliedIndex = index;
     this.#samples = [{ index, bytes: this.#appliedBytes }];

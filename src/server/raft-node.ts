@@ -380,9 +380,12 @@ export class RaftNode {
 
   /** A snapshot replaces the database. No later entry has been appended yet. */
   #onLogRestarted({ index, clusterRecord }: ReceivedSnapshot): void {
-    this.compactor.restarted(logIndex(index));
+    this.compactor.snapshotInstalled(logIndex(index));
     this.writes.sequencer.outcomesUnknown(index);
-    this.cluster.membership.restarted(logIndex(index), Buffer.from(clusterRecord, 'base64'));
+    this.cluster.membership.snapshotInstalled(
+      logIndex(index),
+      Buffer.from(clusterRecord, 'base64'),
+    );
     this.setPeersLater();
   }
 

@@ -100,7 +100,7 @@ export class SnapshotReceiver {
   }
 
   /** Called when Raft has accepted a snapshot, before its log record is written. */
-  restarted(snapshot: { readonly index: number }): void {
+  snapshotInstalled(snapshot: { readonly index: number }): void {
     const received = this.#deciding;
     invariant(received?.index === snapshot.index, 'Raft accepts only the snapshot it was offered');
     this.#installing = received;

@@ -77,7 +77,7 @@ export class Snapshots {
         invariant(isNodeName(to), 'member ids are node names');
         sender.request(to, message.index);
       },
-      onSnapshot: (snapshot) => receiver.restarted(snapshot),
+      onSnapshot: (snapshot) => receiver.snapshotInstalled(snapshot),
       onSnapshotDurable: () => receiver.durable(),
     };
   }

@@ -16,19 +16,19 @@ export interface CertificateExpiry {
   readonly notAfterMs: number;
 }
 
-/** Renewal is due at `ageing` and urgent at `ending`. */
-export type ExpiryState = 'good' | 'ageing' | 'ending' | 'ended';
+/** Renewal is due at `warning` and urgent at `critical`. */
+export type ExpiryState = 'good' | 'warning' | 'critical' | 'expired';
 
-const ageingBelow = 1 / 3;
-const endingBelow = 1 / 10;
+const warningFraction = 1 / 3;
+const criticalFraction = 1 / 10;
 const dayMs = 86_400_000;
 
 export const expiryStateOf = (expiry: CertificateExpiry, nowMs: number): ExpiryState => {
   const leftMs = expiry.notAfterMs - nowMs;
-  if (leftMs <= 0) return 'ended';
+  if (leftMs <= 0) return 'expired';
   const remainingFraction = leftMs / (expiry.notAfterMs - expiry.notBeforeMs);
-  if (remainingFraction < endingBelow) return 'ending';
-  return remainingFraction < ageingBelow ? 'ageing' : 'good';
+  if (remainingFraction < criticalFraction) return 'critical';
+  return remainingFraction < warningFraction ? 'warning' : 'good';
 };
 
 /** Days until expiry, to one decimal. Negative after expiry. */
@@ -40,7 +40,7 @@ const formatNotAfter = ({ notAfterMs }: CertificateExpiry): string =>
 
 /** Describes a certificate that needs renewal. */
 export const describeExpiry = (expiry: CertificateExpiry, nowMs: number): string =>
-  expiryStateOf(expiry, nowMs) === 'ended'
+  expiryStateOf(expiry, nowMs) === 'expired'
     ? `certificate ${expiry.name} expired on ${formatNotAfter(expiry)}: renew it with stockade-certs renew`
     : `certificate ${expiry.name} expires in ${daysLeft(expiry, nowMs)} days`;
 
@@ -53,7 +53,7 @@ export const readyLines = (
     .filter((expiry) => expiryStateOf(expiry, nowMs) !== 'good')
     .map(
       (expiry) =>
-        `[+]${describeExpiry(expiry, nowMs)}${expiryStateOf(expiry, nowMs) === 'ended' ? '' : ' ok'}`,
+        `[+]${describeExpiry(expiry, nowMs)}${expiryStateOf(expiry, nowMs) === 'expired' ? '' : ' ok'}`,
     );
 
 /** The certificate section of `/status`. */
@@ -155,10 +155,10 @@ export class ExpiryMonitor {
   }
 
   #report(expiry: CertificateExpiry, state: string, nowMs: number): void {
-    const fields = { certificate: expiry.name, ends: new Date(expiry.notAfterMs).toISOString() };
+    const fields = { certificate: expiry.name, notAfter: formatNotAfter(expiry) };
     const text = describeExpiry(expiry, nowMs);
     if (state === 'good') this.#log.info(fields, text);
-    else if (state === 'ageing') this.#log.warn(fields, text);
+    else if (state === 'warning') this.#log.warn(fields, text);
     else this.#log.error(fields, text);
   }
 }

@@ -204,7 +204,7 @@ test("installing a snapshot resets the compactor's accounting", async () => {
   );
   // The reply arrives when the log already starts after entry 1000.
   compactor.applied([...database.applied]);
-  compactor.restarted(logIndex(1000));
+  compactor.snapshotInstalled(logIndex(1000));
   await new Promise(setImmediate);
   assert.deepEqual(compactions, []);
 });

@@ -77,7 +77,7 @@ const setUp = async (t: TestContext) => {
       raft.step(message);
       while (raft.hasReady()) {
         const { snapshot } = raft.ready();
-        if (snapshot !== undefined) receiver.restarted(snapshot);
+        if (snapshot !== undefined) receiver.snapshotInstalled(snapshot);
       }
     },
     onRestart: (complete) => restarts.push(complete),

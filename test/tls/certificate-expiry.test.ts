@@ -22,10 +22,10 @@ test('EXP-02 expiry thresholds are relative to the certificate lifetime', () => 
   const at = (days: number) => expiryStateOf(year, issuedMs + days * dayMs);
   assert.deepEqual(
     [at(0), at(239), at(241), at(323), at(325), at(360)],
-    ['good', 'good', 'ageing', 'ageing', 'ending', 'ended'],
+    ['good', 'good', 'warning', 'warning', 'critical', 'expired'],
   );
   assert.equal(expiryStateOf(expiryAfter(1), issuedMs + 0.5 * dayMs), 'good');
-  assert.equal(expiryStateOf(expiryAfter(1), issuedMs + 0.95 * dayMs), 'ending');
+  assert.equal(expiryStateOf(expiryAfter(1), issuedMs + 0.95 * dayMs), 'critical');
   assert.equal(daysLeft(year, issuedMs + 347.7 * dayMs), 12.3);
   assert.equal(daysLeft(year, issuedMs + 361 * dayMs), -1);
 });
@@ -49,7 +49,7 @@ test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is
   assert.deepEqual(await ready(), [200, ['[+]certificate peer expires in 10 days ok']]);
   const status = jsonOf(await send('GET', '/status', { user })) as { certificates: unknown };
   assert.deepEqual(status.certificates, [
-    { name: 'peer', not_after: '2026-12-27T00:00:00.000Z', days_left: 10, state: 'ending' },
+    { name: 'peer', not_after: '2026-12-27T00:00:00.000Z', days_left: 10, state: 'critical' },
     { name: 'peer-ca', not_after: '2030-12-06T00:00:00.000Z', days_left: 1450, state: 'good' },
   ]);
   const metrics = (await send('GET', '/metrics', { user })).text;

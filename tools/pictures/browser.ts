@@ -117,7 +117,7 @@ export class Browser {
   }
 
   /** Sets the viewport size in CSS pixels, and the preferred colour scheme. */
-  async show(width: number, height: number, dark: boolean): Promise<void> {
+  async setViewport(width: number, height: number, dark: boolean): Promise<void> {
     const size = { width, height, deviceScaleFactor: 1, mobile: false };
     await this.#call('Emulation.setDeviceMetricsOverride', size);
     const value = dark ? 'dark' : 'light';
@@ -125,12 +125,12 @@ export class Browser {
     await this.#call('Emulation.setEmulatedMedia', { features });
   }
 
-  async go(url: string): Promise<void> {
+  async navigate(url: string): Promise<void> {
     await this.#call('Page.navigate', { url });
   }
 
   /** Evaluates an expression in the page and awaits its result. */
-  async value(expression: string): Promise<unknown> {
+  async evaluate(expression: string): Promise<unknown> {
     const evaluation = { expression, awaitPromise: true, returnByValue: true };
     const { result, exceptionDetails } = await this.#call('Runtime.evaluate', evaluation);
     if (exceptionDetails !== undefined) throw new Error(JSON.stringify(exceptionDetails));
@@ -138,14 +138,14 @@ export class Browser {
   }
 
   /** Waits until an expression is true in the page. */
-  async until(expression: string): Promise<void> {
+  async waitFor(expression: string): Promise<void> {
     const deadline = performance.now() + timeoutMs;
     for (;;) {
       // Evaluation fails during navigation.
-      const value = await this.value(`Boolean(${expression})`).catch(() => false);
+      const value = await this.evaluate(`Boolean(${expression})`).catch(() => false);
       if (value === true) return;
       if (performance.now() > deadline) {
-        const text = await this.value('document.body.innerText').catch(() => '');
+        const text = await this.evaluate('document.body.innerText').catch(() => '');
         throw new Error(
           `timed out waiting for ${expression}; ${this.consoleErrors.join('; ')}; ${String(text)}`,
         );
@@ -169,7 +169,7 @@ export class Browser {
   }
 
   /** Sets the file of a file input. */
-  async choose(selector: string, file: string): Promise<void> {
+  async chooseFile(selector: string, file: string): Promise<void> {
     const { root } = await this.#call('DOM.getDocument', {});
     const { nodeId } = root as { readonly nodeId: number };
     const found = await this.#call('DOM.querySelector', { nodeId, selector });
@@ -177,7 +177,7 @@ export class Browser {
   }
 
   /** Takes a PNG screenshot. */
-  async picture(): Promise<Buffer> {
+  async screenshot(): Promise<Buffer> {
     const { data } = await this.#call('Page.captureScreenshot', { format: 'png' });
     return Buffer.from(String(data), 'base64');
   }

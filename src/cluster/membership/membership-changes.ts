@@ -146,8 +146,8 @@ export class MembershipChanges {
   }
 
   /** Resets after a snapshot is installed. */
-  restarted(index: LogIndex, clusterRecord: Uint8Array): void {
-    this.#changes.restarted(index);
+  snapshotInstalled(index: LogIndex, clusterRecord: Uint8Array): void {
+    this.#changes.snapshotInstalled(index);
     this.#context.members.restart(index, clusterRecord);
   }
 

@@ -76,7 +76,7 @@ export class RecordChanges {
   }
 
   /** Called after a snapshot is installed. The outcome of a change that it covers is unknown. */
-  restarted(index: LogIndex): void {
+  snapshotInstalled(index: LogIndex): void {
     if (this.#pending !== undefined && this.#pending.index <= index) {
       this.#pending.done('unknown');
     }

@@ -65,7 +65,7 @@ const createLeader = (context: TestContext) => {
   const drain = (): void => {
     while (raft.hasReady()) {
       const ready = raft.ready();
-      if (ready.snapshot !== undefined) changes.restarted(ready.snapshot.index, snapshot);
+      if (ready.snapshot !== undefined) changes.snapshotInstalled(ready.snapshot.index, snapshot);
       changes.appended(ready.entries);
       if (ready.mustSync) raft.durable(ready.sequence);
       if (ready.commitIndex <= committed) continue;

@@ -25,9 +25,9 @@ const setUp = async (
   const browser = await Browser.open({ username, password: testPassword });
   context.after(() => browser.close());
   const host = `127.0.0.1:${apiServer.port}`;
-  await browser.show(1000, 900, false);
-  await browser.go(`https://${host}/`);
-  await browser.until(`${textOf('user')} === '${username}'`);
+  await browser.setViewport(1000, 900, false);
+  await browser.navigate(`https://${host}/`);
+  await browser.waitFor(`${textOf('user')} === '${username}'`);
   return { apiServer, browser, host };
 };
 
@@ -67,13 +67,13 @@ test('CON-01 the page runs statements, shows schema and cluster, kills a request
     alarms: [{ name: 'disk_low', message: '<i>little</i> space', since: '2026-01-01T00:00:00Z' }],
   };
 
-  await browser.value('document.getElementById("editor").focus()');
+  await browser.evaluate('document.getElementById("editor").focus()');
   await browser.type(`CREATE TABLE t(a INTEGER, b TEXT, c BLOB, "<u>" REAL);
 INSERT INTO t VALUES (9223372036854775807, '<img src=x onerror=alert(1)>; <b>bold</b>', x'00ff', 1.0), (NULL, '', NULL, -0.5);
 SELECT * FROM t; SELECT nonsense`);
   await browser.pressEnter(true);
-  await browser.until(`/^failed: .* in the server/.test(${textOf('announcement')})`);
-  const results = String(await browser.value(textOf('results')));
+  await browser.waitFor(`/^failed: .* in the server/.test(${textOf('announcement')})`);
+  const results = String(await browser.evaluate(textOf('results')));
   for (const expected of [
     '9223372036854775807',
     '<img src=x onerror=alert(1)>; <b>bold</b>',
@@ -89,35 +89,35 @@ SELECT * FROM t; SELECT nonsense`);
   }
   const countInjectedElements =
     'document.querySelectorAll("#results :is(img, b, u, i, script)").length';
-  assert.equal(await browser.value(countInjectedElements), 0);
+  assert.equal(await browser.evaluate(countInjectedElements), 0);
 
-  await browser.value('location.hash = "schema"');
-  await browser.until(`${textOf('schema-list')}.includes('t table')`);
-  await browser.value('document.querySelector("#schema-list summary").click()');
-  await browser.until(`/<u>\\s+REAL/.test(${textOf('schema-list')})`);
+  await browser.evaluate('location.hash = "schema"');
+  await browser.waitFor(`${textOf('schema-list')}.includes('t table')`);
+  await browser.evaluate('document.querySelector("#schema-list summary").click()');
+  await browser.waitFor(`/<u>\\s+REAL/.test(${textOf('schema-list')})`);
 
-  await browser.value('location.hash = "cluster"');
-  await browser.until(`${textOf('cluster-parts')}.includes('SELECT <b>')`);
-  const cluster = String(await browser.value(textOf('cluster-parts')));
+  await browser.evaluate('location.hash = "cluster"');
+  await browser.waitFor(`${textOf('cluster-parts')}.includes('SELECT <b>')`);
+  const cluster = String(await browser.evaluate(textOf('cluster-parts')));
   for (const expected of ['[+]node ok', '<i>little</i> space'])
     assert.ok(cluster.includes(expected));
-  await browser.value('document.querySelector("#cluster-parts button").click()');
-  await browser.until(`${textOf('announcement')} === 'request test-99 was killed'`);
+  await browser.evaluate('document.querySelector("#cluster-parts button").click()');
+  await browser.waitFor(`${textOf('announcement')} === 'request test-99 was killed'`);
   assert.deepEqual(killedIds, ['test-99']);
 
   const file = join(directory, 'other.sqlite');
   writeDatabaseFile(file);
-  await browser.value('location.hash = "backup"');
-  await browser.choose('#restore-file', file);
-  await browser.until(`${textOf('restore-words')}.includes('replaces the whole')`);
+  await browser.evaluate('location.hash = "backup"');
+  await browser.chooseFile('#restore-file', file);
+  await browser.waitFor(`${textOf('restore-words')}.includes('replaces the whole')`);
   const isRestoreEnabled = 'document.getElementById("restore").disabled === false';
-  await browser.value('document.getElementById("restore-confirmation").focus()');
+  await browser.evaluate('document.getElementById("restore-confirmation").focus()');
   await browser.type(host.slice(0, -1));
-  assert.equal(await browser.value(isRestoreEnabled), false);
+  assert.equal(await browser.evaluate(isRestoreEnabled), false);
   await browser.type(host.slice(-1));
-  await browser.until(isRestoreEnabled);
-  await browser.value('document.getElementById("restore").click()');
-  await browser.until(`${textOf('restore-outcome')}.includes('other.sqlite was loaded')`);
+  await browser.waitFor(isRestoreEnabled);
+  await browser.evaluate('document.getElementById("restore").click()');
+  await browser.waitFor(`${textOf('restore-outcome')}.includes('other.sqlite was loaded')`);
   const restored = await apiServer.send(
     'GET',
     '/db/query?q=SELECT+count(*)+FROM+came_with_the_file',
@@ -130,7 +130,9 @@ SELECT * FROM t; SELECT nonsense`);
   const externalUrls = browser.requested.filter((url) => !url.startsWith(`https://${host}/`));
   assert.deepEqual(externalUrls, []);
   assert.deepEqual(browser.consoleErrors, []);
-  const storage = JSON.parse(String(await browser.value('JSON.stringify({ ...sessionStorage })')));
+  const storage = JSON.parse(
+    String(await browser.evaluate('JSON.stringify({ ...sessionStorage })')),
+  );
   assert.deepEqual(Object.keys(storage as object), ['stockade-history']);
 });
 
@@ -144,8 +146,8 @@ test('a user with only `ui` sees the missing permission on every tab', {
     ['cluster', 'the permission status'],
     ['backup', 'the permission load'],
   ] as const) {
-    await browser.value(`location.hash = '${name}'`);
-    await browser.until(`${textOf(`part-${name}`)}.includes('${notice}')`);
+    await browser.evaluate(`location.hash = '${name}'`);
+    await browser.waitFor(`${textOf(`part-${name}`)}.includes('${notice}')`);
   }
-  assert.equal(await browser.value('document.getElementById("run").disabled'), true);
+  assert.equal(await browser.evaluate('document.getElementById("run").disabled'), true);
 });

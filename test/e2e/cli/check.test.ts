@@ -149,6 +149,15 @@ test('CFG-03 NODE_OPTIONS is refused only for options that expose keys or load c
   }
 });
 
+test('check accepts a plaintext password only with compat.plaintextPasswords', async () => {
+  const file = join(root, 'plaintext.json');
+  const user = { username: 'ada', password: 'a plaintext password', perms: ['all'] };
+  writeFileSync(file, JSON.stringify([user]), { mode: 0o600 });
+  assert.equal((await check('--auth.file', file)).code, 78);
+  const { code, stdout } = await check('--auth.file', file, '--compat.plaintextPasswords', 'true');
+  assert.equal(code, 0, stdout);
+});
+
 test('a port in use and a loosened setting are reported together', async () => {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));

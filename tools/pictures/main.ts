@@ -1,10 +1,10 @@
-// Generates docs/pictures from a real cluster under load. Needs Prometheus, Chromium and `script`.
+// Generates docs/pictures from a real cluster under load. Needs Chromium and `script`.
 //
-//   node tools/run.mjs tools/pictures/main.ts --seconds 120 [--port-base PORT]
+//   node tools/run.mjs tools/pictures/main.ts [--port-base PORT]
 //     [--shell-only | --console-only DIRECTORY]
 //
 // With `--console-only`, the narrow and dark variants are written to DIRECTORY for review.
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,21 +12,17 @@ import { parseArgs } from 'node:util';
 import { Load } from '../soak/load.ts';
 import { Nodes, pause } from '../soak/nodes.ts';
 import { captureConsole } from './console.ts';
-import { type Panel, renderDashboard } from './dashboard.ts';
 import { renderScreen, Screen } from './screen.ts';
 
-const prometheusFile = '/usr/bin/prometheus';
 const chromiumFile = '/usr/bin/chromium';
 const scriptFile = '/usr/bin/script';
 const pictureBytesMax = 300 * 1024;
-const prometheusPort = 36_190;
 
 const root = join(import.meta.dirname, '..', '..');
 const program = join(root, 'src', 'cli', 'main.ts');
 const target = join(root, 'docs', 'pictures');
 const { values } = parseArgs({
   options: {
-    seconds: { type: 'string', default: '120' },
     'shell-only': { type: 'boolean', default: false },
     'console-only': { type: 'string' },
     'port-base': { type: 'string', default: '36001' },
@@ -86,37 +82,6 @@ const captureTerminal = async (
   return text;
 };
 
-const startPrometheus = (nodes: Nodes): ChildProcess => {
-  const password = join(directory, 'password');
-  const first = nodes.directoryOf(0);
-  writeFileSync(password, readFileSync(join(first, 'admin.password'), 'utf8').trim(), {
-    mode: 0o600,
-  });
-  const targets = nodes.all.map(
-    (index) => `
-      - targets: ['127.0.0.1:${nodes.portBase + 10 * index}']
-        labels: { instance: n${index + 1} }`,
-  );
-  const file = join(directory, 'prometheus.yaml');
-  writeFileSync(
-    file,
-    `global: { scrape_interval: 2s }
-scrape_configs:
-  - job_name: stockade
-    scheme: https
-    tls_config: { ca_file: ${join(first, 'certs', 'client-ca.crt')} }
-    basic_auth: { username: admin, password_file: ${password} }
-    static_configs:${targets.join('')}
-`,
-  );
-  const args = [
-    `--config.file=${file}`,
-    `--storage.tsdb.path=${join(directory, 'prometheus')}`,
-    `--web.listen-address=127.0.0.1:${prometheusPort}`,
-  ];
-  return spawn(prometheusFile, args, { stdio: 'ignore' });
-};
-
 const shellInput = [
   'CREATE TABLE novel (id INTEGER PRIMARY KEY, title TEXT, year INTEGER);',
   "INSERT INTO novel(title, year) VALUES ('The Sea', 2005), ('Stoner', 1965);",
@@ -133,32 +98,12 @@ const shellPicture = async (nodes: Nodes): Promise<void> => {
   takePicture('shell', renderScreen(await captureTerminal(args, shellInput, 8000)));
 };
 
-const dashboardPictures = async (nodes: Nodes): Promise<void> => {
-  const prometheus = startPrometheus(nodes);
-  const from = Date.now() / 1000;
+const statusPicture = async (nodes: Nodes): Promise<void> => {
   const load = await Load.start(nodes, 6, (message) => process.stderr.write(`${message}\n`));
-  const third = (Number(values.seconds) * 1000) / 3;
-  await pause(third);
-  // Produce data for the dashboard's last row.
-  await nodes.kill(1, 'SIGKILL');
-  nodes.start(1);
-  await nodes.waitForReady(1);
-  await nodes.stockade('transfer', 'n3', '--data', nodes.directoryOf(0));
-  await pause(third);
-  const first = nodes.directoryOf(0);
-  const watch = await captureTerminal(['status', '--watch', '--data', first], [], 15_000);
-  await pause(third);
-  const { panels } = JSON.parse(
-    readFileSync(join(root, 'config', 'grafana', 'stockade.json'), 'utf8'),
-  ) as { readonly panels: readonly Panel[] };
-  const label =
-    'Drawn by tools/pictures from the queries of config/grafana/stockade.json and the results of a real Prometheus; not by Grafana. Rates are over 20 seconds here.';
-  const source = { port: prometheusPort, from, to: Date.now() / 1000 };
-  const dashboard = await renderDashboard(panels, source, label);
+  const args = ['status', '--watch', '--data', nodes.directoryOf(0)];
+  const screen = await captureTerminal(args, [], 15_000);
   await load.stop();
-  prometheus.kill();
-  takePicture('board', dashboard);
-  takePicture('status-watch', renderScreen(watch));
+  takePicture('status-watch', renderScreen(screen));
 };
 
 /** The screenshots used in the documentation. */
@@ -189,7 +134,7 @@ try {
   await nodes.form(numbers.map((number) => join(directory, `n${number}`)));
   const onlyConsole = values['console-only'] !== undefined;
   if (!values['shell-only']) await consolePictures(nodes);
-  if (!values['shell-only'] && !onlyConsole) await dashboardPictures(nodes);
+  if (!values['shell-only'] && !onlyConsole) await statusPicture(nodes);
   if (!onlyConsole) await shellPicture(nodes);
 } finally {
   await nodes.stop();

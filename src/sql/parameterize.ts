@@ -19,7 +19,7 @@ export interface Parameterized {
  * - `search`: FROM and WHERE, whose literals the query planner examines.
  * - `rows`, `assignments`: the values of INSERT and of UPDATE.
  * - `verbatim`: its text names result columns, or is matched with that of another clause.
- * - `nested`: anything in parentheses within a `verbatim` clause.
+ * - `nested`: anything in parentheses within a `verbatim` clause, or after LIKE or ESCAPE.
  */
 type Clause = 'search' | 'rows' | 'assignments' | 'verbatim' | 'nested';
 
@@ -83,7 +83,7 @@ export const parameterize = (
       isDoubleQuotedItem(text, tokens, at);
     if (token.kind === 'open') {
       outer.push(clause);
-      if (clause === 'verbatim') clause = 'nested';
+      if (clause === 'verbatim' || mayEncloseEscape(text, tokens, at)) clause = 'nested';
     } else if (token.kind === 'close') clause = outer.pop() ?? 'nested';
     else if (token.kind === 'word' && clause !== 'nested') {
       clause = clauseAt(text, tokens, at, outer.length) ?? clause;
@@ -155,6 +155,10 @@ const clauseAt = (
   if (keyword === 'VALUES' && depth > 0) return 'verbatim';
   return clauses.get(keyword);
 };
+
+/** `like('a%', name, '!')` and `ESCAPE ('!')` can use an index only if the escape is a literal. */
+const mayEncloseEscape = (text: string, tokens: readonly Token[], open: number): boolean =>
+  ['LIKE', 'ESCAPE'].includes(keywordOf(text, tokens[open - 1]));
 
 const precedesOperand = (text: string, token: Token | undefined): boolean =>
   token?.kind === 'operator' ||

@@ -61,12 +61,15 @@ const templates = [
   'PRAGMA table_info(@)',
 ];
 
-/** Keyset pagination and optional filters, which scan the table if they have parameters. */
+/** Keyset pagination, optional filters and prefixes, which scan the table if they have parameters. */
 const planSensitive = [
   'SELECT * FROM job WHERE id > 30 OR (id = 30 AND n > 4) ORDER BY id LIMIT 5',
   'SELECT * FROM job WHERE (id = 12 AND n < 4) or id < 12 ORDER BY id DESC LIMIT 5',
   "SELECT * FROM job WHERE ('x' IS NULL OR id = 5)",
   'DELETE FROM job WHERE ((6) ISNULL OR id = 5)',
+  "SELECT * FROM job WHERE like('ne%', state) AND n > 4",
+  "SELECT * FROM job WHERE like('ne%', state, '!') AND n > 4",
+  "SELECT * FROM job WHERE state LIKE 'ne%' ESCAPE ('!')",
 ];
 
 const edgeCases = `0 1 2 3 7 9 007 0.0 0.5 2. .5 7.0 1e3 0x7 1_0 99999 9223372036854775807

@@ -23,7 +23,7 @@ export interface AuditEvent {
   /** ISO 8601. Defaults to the time of writing. */
   readonly time?: string;
   readonly requestId?: string;
-  /** An existing user. Without `delta`, the client only claimed to be this user. */
+  /** An existing user. Without `by`, the client only claimed to be this user. */
   readonly user?: string;
   /** The credential: `password`, `token ID`, `certificate SERIAL`, `socket` or `nothing`. */
   readonly by?: string;

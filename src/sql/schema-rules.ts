@@ -117,7 +117,7 @@ export const tableQueryOf = (parsed: ParsedStatement): TableQuery | undefined =>
 const builtinTable = /^(?:_stockade$|pragma_|jsonb?_(?:each|tree)$)/;
 
 /**
- * Refuses a statement whose trial run created an object that hides a table-valued function.
+ * Refuses a statement that created an object that hides a table-valued function.
  * Internal queries avoid such objects with `temp.`, but table rules match by name.
  */
 export const refuseBuiltinShadowing = (

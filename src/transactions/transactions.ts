@@ -61,7 +61,7 @@ export type TransactionReply =
     }
   /** `prefix` is the SQL that the authorizer has to replay on the committed schema. */
   | { readonly kind: 'state'; readonly revision: number; readonly prefix: readonly string[] }
-  /** `json` holds the elements of `results`. `transaction` is false after `OR ROLLBACK`. */
+  /** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
   | { readonly kind: 'ran'; readonly json: Uint8Array; readonly open: boolean }
   | { readonly kind: 'committed'; readonly index: number }
   | { readonly kind: 'rolled-back' }

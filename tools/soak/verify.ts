@@ -44,7 +44,6 @@ export const verify = async (nodes: Nodes, counts: readonly number[]): Promise<V
   const chains = await waitForSameIndex(nodes);
   if (new Set(chains).size !== 1) faults.push(`outcome chains differ: ${chains.join(', ')}`);
   let digests: readonly ContentHash[] = [];
-  // The file does not yet contain the writer's open group commit.
   await waitUntil('all database files reach the same index', () => {
     digests = nodes.all.map((index) => readContentHash(nodes.directoryOf(index)));
     return Promise.resolve(new Set(digests.map(({ appliedIndex }) => appliedIndex)).size === 1);

@@ -118,7 +118,7 @@ export const checkCommand: Command = {
 
 export interface PostureRow {
   readonly what: string;
-  /** `detail` means weaker than the default. */
+  /** `loosened` means weaker than the default. */
   readonly state: 'strict' | 'loosened';
   readonly detail: string;
 }

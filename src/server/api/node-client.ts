@@ -287,7 +287,7 @@ export class ApiServerBackend implements Backend {
 
   status: Backend['status'] = singleFlight(() => this.#channel.request(nodeStatus, undefined));
 
-  /** Runs `isPending` under a node-wide permit, which is held until the job's process exits. */
+  /** Runs `open` under a node-wide permit, which is held until the job's process exits. */
   async #withPermit<Job extends { readonly exited: Promise<unknown> }>(
     kind: PermitKind,
     busyMessage: string,

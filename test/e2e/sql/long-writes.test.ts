@@ -16,9 +16,11 @@ before(async () => {
   cluster = await Cluster.startSteady();
   await cluster.execute(0, ['CREATE TABLE a(v)', 'CREATE TABLE b(g)']);
   await addUsers(cluster, [
-    ...['app', 'endless', 'hungry', 'impatient', 'killed', 'deposed'].map((username) => ({
-      username,
-    })),
+    ...['app', 'endless', 'hungry', 'impatient', 'retrying', 'killed', 'deposed'].map(
+      (username) => ({
+        username,
+      }),
+    ),
     { username: 'limited', write_timeout_ms: 100 },
   ]);
   leader = (await cluster.waitForLeader()).at;
@@ -102,6 +104,19 @@ test('db_timeout and the limit of a user apply through a follower too', async ()
     await send('limited', endless, '?db_timeout=1h', follower),
     /100 ms \(write_timeout_ms/,
   );
+});
+
+test('a stopped write is not run again at once, unless its values differ', async () => {
+  const countTo = (rows: number): Promise<HttpResponse> =>
+    sendWithRetries(
+      'retrying',
+      `INSERT INTO b WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < ${rows})
+        SELECT count(*) FROM c`,
+      '?db_timeout=200ms',
+    );
+  assertStopped(await countTo(1e12), /200 ms \(db_timeout\)/);
+  assertStopped(await countTo(1e12), /stopped recently/);
+  assert.match((await countTo(10)).text, /"rows_affected":1/);
 });
 
 test('DELETE /queries/:id ends a write that is executing, and the write queued after it succeeds', async () => {

@@ -1,0 +1,49 @@
+// Expiry of interactive transactions, over the real sequencer and writer.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { cryptoRandom } from '#io/random.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { executeJson, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { openLocalWrites } from '#test/http/local-writes.ts';
+import {
+  type TransactionAction,
+  type TransactionReply,
+  Transactions,
+} from '#transactions/transactions.ts';
+
+test('each step restarts the idle timeout, and its expiry undoes the transaction', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const writer = writerIn(t, temporaryDirectory(t));
+  executeJson(writer, ['CREATE TABLE t(a UNIQUE)']);
+  const { writes, close } = openLocalWrites(writer, () => undefined);
+  t.after(close);
+  const transactions = new Transactions(writes, cryptoRandom);
+  const send = (action: TransactionAction) =>
+    new Promise<TransactionReply>((resolve) => {
+      transactions.transact({ ...action, user: 'ada', requestId: 'r', deadlineMs: 1000 }, resolve);
+    });
+  const run = async (id: string, text: string): Promise<string> => {
+    const { command } = requestOf(2, [text], { schemaIndex: 1 });
+    const render = renderBits.wanted;
+    const reply = await send({ kind: 'run', id, revision: 0, command, render, long: false });
+    assert.equal(reply.kind, 'ran');
+    return Buffer.from(reply.json).toString();
+  };
+
+  const first = await send({ kind: 'open' });
+  assert.equal(first.kind, 'opened');
+  t.mock.timers.tick(first.idleMs - 1);
+  assert.match(await run(first.id, 'INSERT INTO t VALUES (1)'), /"rows_affected":1/);
+  t.mock.timers.tick(first.idleMs - 1);
+  assert.equal(transactions.size, 1);
+  t.mock.timers.tick(1);
+
+  const commit = await send({ kind: 'commit', id: first.id, key: '' });
+  assert.equal(commit.kind, 'refused');
+  assert.deepEqual([commit.code, commit.applied], ['transaction_ended', 'no']);
+  assert.match(commit.message, /db\.transactionIdleMs/);
+
+  const second = await send({ kind: 'open' });
+  assert.equal(second.kind, 'opened');
+  assert.match(await run(second.id, 'INSERT INTO t VALUES (1)'), /"rows_affected":1/);
+});

@@ -61,7 +61,7 @@ const templates = [
   'PRAGMA table_info(@)',
 ];
 
-/** Keyset pagination, optional filters and prefixes, which scan the table if they have parameters. */
+/** Pagination, optional filters and prefixes, which scan the table if they have parameters. */
 const planSensitive = [
   'SELECT * FROM job WHERE id > 30 OR (id = 30 AND n > 4) ORDER BY id LIMIT 5',
   'SELECT * FROM job WHERE (id = 12 AND n < 4) or id < 12 ORDER BY id DESC LIMIT 5',

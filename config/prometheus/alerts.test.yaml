@@ -75,7 +75,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: n2, alarm: differs }
             exp_annotations:
-              summary: n2 raises an alarm
+              summary: n2 has an active alarm
               action: "Run `stockade status`, and look up the alarm in docs/guides/monitoring.md."
       - eval_time: 7m
         alertname: StockadeFollowerLags

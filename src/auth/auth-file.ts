@@ -27,6 +27,15 @@ import { type JsonNode, parseStrictJson } from './strict-json.ts';
 /** Permissions that the anonymous user may hold by default. */
 export const anonymousPermissionsDefault: readonly Permission[] = ['ready'];
 
+/** The rules that a node with these settings applies to its auth file. */
+export const authFileRulesOf = (config: {
+  readonly compat: { readonly plaintextPasswords: boolean };
+  readonly insecure: { readonly anonymous: readonly Permission[] };
+}): AuthFileRules => ({
+  plaintextPasswords: config.compat.plaintextPasswords,
+  anonymousPermissions: [...anonymousPermissionsDefault, ...config.insecure.anonymous],
+});
+
 /** Accepts every file that some node could accept. */
 export const lenientRules: AuthFileRules = {
   plaintextPasswords: true,

@@ -3,7 +3,7 @@
 // hashing run in other threads and processes.
 
 import { AuditLog } from '#audit/audit-log.ts';
-import { anonymousPermissionsDefault, parseAuthFile } from '#auth/auth-file.ts';
+import { authFileRulesOf, parseAuthFile } from '#auth/auth-file.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
 import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
@@ -342,9 +342,8 @@ const apiServerSettings = (
   clientCa: config.http.clientCa,
   verifyClient: config.http.verifyClient,
   certificateUser: config.http.certificateUser,
-  plaintextPasswords: config.compat.plaintextPasswords,
+  ...authFileRulesOf(config),
   auditRefuses: config.audit.refuseOnFailure,
-  anonymousPermissions: [...anonymousPermissionsDefault, ...config.insecure.anonymous],
   bodyBytesMax: config.http.bodyBytesMax,
   allowOrigins: config.http.allowOrigins,
   allowHosts: [config.http.advertise.host.toLowerCase(), ...config.http.allowHosts],

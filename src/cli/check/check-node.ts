@@ -2,7 +2,7 @@
 // once, and warn about certificates that expire soon.
 
 import { join } from 'node:path';
-import { anonymousPermissionsDefault, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
+import { authFileRulesOf, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
 import { describeStore } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
@@ -155,10 +155,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
     () => openHttpsMaterial(config.http, effects).current(),
     () => 'chain, dates, host names and key are valid; the key is private',
   );
-  const rules = {
-    plaintextPasswords: config.compat.plaintextPasswords,
-    anonymousPermissions: [...anonymousPermissionsDefault, ...config.insecure.anonymous],
-  };
+  const rules = authFileRulesOf(config);
   const passwords = rules.plaintextPasswords
     ? 'plaintext passwords allowed'
     : 'passwords as bcrypt hashes';

@@ -1,7 +1,12 @@
 // Reads and edits an auth file on disk. A change is validated first and written atomically.
 
 import { dirname, resolve } from 'node:path';
-import { type AuthFileRules, lenientRules, parseAuthFile } from '#auth/auth-file.ts';
+import {
+  type AuthFileRules,
+  authFileRulesOf,
+  lenientRules,
+  parseAuthFile,
+} from '#auth/auth-file.ts';
 import { defaultDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { type CommandInput, type CommandOption, textOption } from '#cli/command.ts';
 import { parseConfig } from '#config/config.ts';
@@ -55,14 +60,12 @@ export const resolveAuthFile = (
     return { path: nodeDirectory(resolve(input.text('data'))).auth, rules: undefined };
   }
   const path = input.text('config');
-  const { auth, node, compat, insecure } = parseConfig({
+  const config = parseConfig({
     flags: new Map(),
     environment: processEnvironment(),
     file: { path, text: readPublicText(path, systemEffects.files) },
   });
-  const { plaintextPasswords } = compat;
-  const anonymousPermissions = ['ready' as const, ...insecure.anonymous];
-  return { path: auth.file, data: node.data, rules: { plaintextPasswords, anonymousPermissions } };
+  return { path: config.auth.file, data: config.node.data, rules: authFileRulesOf(config) };
 };
 
 const readAuthFile = (path: string): string => {

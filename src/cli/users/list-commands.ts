@@ -1,6 +1,11 @@
 // `stockade user list` and `stockade user check`.
 
-import { type AuthFileRules, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
+import {
+  type AuthFileRules,
+  anonymousPermissionsDefault,
+  type FileUser,
+  parseAuthFile,
+} from '#auth/auth-file.ts';
 import { bcryptCostDefault } from '#auth/credentials.ts';
 import { type Command, type CommandInput, jsonOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
@@ -11,7 +16,10 @@ import { fileOptions, type RawUser, resolveAuthFile } from './auth-file-edit.ts'
 import { openUserStore } from './user-store.ts';
 
 /** The rules of a server with default settings. */
-const defaultRules: AuthFileRules = { plaintextPasswords: false, anonymousPermissions: ['ready'] };
+const defaultRules: AuthFileRules = {
+  plaintextPasswords: false,
+  anonymousPermissions: anonymousPermissionsDefault,
+};
 
 const passwordKind = ({ password }: RawUser): string => {
   if (password === undefined || password === null || password === '') return 'none';

@@ -1,4 +1,5 @@
 // The declaration of a command. program.ts derives its parser and help text from it.
+import { CodedError } from '#errors.ts';
 
 /** An option: `--name value`, or a switch. */
 export interface CommandOption {
@@ -45,6 +46,21 @@ export interface CommandInput {
   /** `--a.b value` for settings, when the command takes settings. */
   readonly settings: ReadonlyMap<string, string>;
 }
+
+/**
+ * The command's only argument. `description` completes the message "specify ...".
+ *
+ * @throws CodedError `usage`
+ */
+export const requireOneArgument = (
+  input: CommandInput,
+  description: string,
+  example: string,
+): string => {
+  const [argument, ...extra] = input.args;
+  if (argument !== undefined && extra.length === 0) return argument;
+  throw new CodedError('usage', `specify ${description}`, { hint: `For example: ${example}` });
+};
 
 export interface Command {
   readonly name: string;

@@ -3,7 +3,13 @@ import { resolve } from 'node:path';
 import { readIdentities } from '#backup/store/open-store.ts';
 import { storedBackupOptions, withStoredBackup } from '#cli/backups/backups-command.ts';
 import { verifyBackupFile, withUncompressed } from '#cli/backups/verified-download.ts';
-import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
+import {
+  type Command,
+  type CommandInput,
+  requireOneArgument,
+  switchOption,
+  textOption,
+} from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { type ApiClient, withClient } from './api-client.ts';
@@ -14,13 +20,8 @@ const report = (text: string): void => {
   process.stderr.write(text);
 };
 
-const requireFileArgument = (input: CommandInput, example: string): string => {
-  const [file, ...extra] = input.args;
-  if (file !== undefined && extra.length === 0) return file;
-  throw new CodedError('usage', 'specify one file, or - for standard input or output', {
-    hint: `For example: ${example}`,
-  });
-};
+const requireFileArgument = (input: CommandInput, example: string): string =>
+  requireOneArgument(input, 'one file, or - for standard input or output', example);
 
 const backupExample = 'stockade backup before-upgrade.sqlite';
 /** Saves the database as a SQLite file. */

@@ -4,12 +4,10 @@ import { connect } from 'node:net';
 import { join, relative } from 'node:path';
 import type { CommandInput } from '#cli/command.ts';
 import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
-import type { NodeName } from '#identity/names.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { resolveDataDirectory } from './node-directory.ts';
-import { parseNodeName } from './options.ts';
 
 export interface AdminClient {
   readonly channel: Channel;
@@ -98,21 +96,4 @@ export const requestLocalNode = async <Request, Value>(
   } finally {
     client.close();
   }
-};
-
-/**
- * The command's only argument, a node name.
- *
- * @throws CodedError `usage`
- */
-export const requireNodeNameArgument = (
-  input: CommandInput,
-  action: string,
-  example: string,
-): NodeName => {
-  const [argument, ...extra] = input.args;
-  if (argument !== undefined && extra.length === 0) return parseNodeName(argument);
-  throw new CodedError('usage', `specify one member to ${action}`, {
-    hint: `For example: ${example}`,
-  });
 };

@@ -1,14 +1,16 @@
 // `stockade promote`, `transfer` and `remove`. They use the admin socket of the local node, which
 // takes over leadership if a membership change requires it.
-import type { Command, CommandInput } from '#cli/command.ts';
+import { type Command, type CommandInput, requireOneArgument } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { adminPromote, adminRemove, adminTransfer } from '#ipc/admin-rpc.ts';
-import { requestLocalNode, requireNodeNameArgument } from './admin-client.ts';
+import { requestLocalNode } from './admin-client.ts';
 import { dataOption, parseNodeName } from './options.ts';
 
 const promote = async (input: CommandInput): Promise<number> => {
-  const name = requireNodeNameArgument(input, 'promote', promoteCommand.example);
+  const name = parseNodeName(
+    requireOneArgument(input, 'one member to promote', promoteCommand.example),
+  );
   await requestLocalNode(input, adminPromote, { name });
   process.stdout.write(`${name} is now a voter\n`);
   return exitCodes.done;
@@ -48,7 +50,9 @@ export const transferCommand: Command = {
 };
 
 const remove = async (input: CommandInput): Promise<number> => {
-  const name = requireNodeNameArgument(input, 'remove', removeCommand.example);
+  const name = parseNodeName(
+    requireOneArgument(input, 'one member to remove', removeCommand.example),
+  );
   await requestLocalNode(input, adminRemove, { name });
   process.stdout.write(
     `${name} is removed: its votes do not count and its key is refused permanently\n`,

@@ -6,6 +6,7 @@ import {
   type Command,
   type CommandInput,
   type CommandOption,
+  requireOneArgument,
   switchOption,
   textOption,
 } from '#cli/command.ts';
@@ -22,13 +23,7 @@ import {
   resolveAuthFile,
 } from './auth-file-edit.ts';
 import { obtainNewPassword, passwordOptions } from './new-password.ts';
-import {
-  applyRules,
-  requireOneArgument,
-  ruleOptions,
-  splitList,
-  validatePermissions,
-} from './user-options.ts';
+import { applyRules, ruleOptions, splitList, validatePermissions } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 const report = (message: string): number => {
@@ -54,7 +49,11 @@ const requireUnusedName = (users: readonly RawUser[], name: string): void => {
 };
 
 const add = async (input: CommandInput): Promise<number> => {
-  const name = requireOneArgument(input, 'new user', 'stockade user add app --perms query,execute');
+  const name = requireOneArgument(
+    input,
+    'the new user',
+    'stockade user add app --perms query,execute',
+  );
   if (!isUserName(name)) {
     throw new CodedError('usage', `${JSON.stringify(name)} is not a user name`, {
       hint: 'Use 1 to 64 letters, digits and the characters . _ @ -',
@@ -81,7 +80,7 @@ const add = async (input: CommandInput): Promise<number> => {
 };
 
 const passwd = async (input: CommandInput): Promise<number> => {
-  const name = requireOneArgument(input, 'user', 'stockade user passwd app');
+  const name = requireOneArgument(input, 'the user', 'stockade user passwd app');
   const store = await openUserStore(input);
   requireNamedUser(requireUser(store.read(), name));
   const password = await obtainPasswordHash(input, name);
@@ -102,7 +101,7 @@ const requireNamedUser = ({ username }: RawUser): void => {
 };
 
 const remove = async (input: CommandInput): Promise<number> => {
-  const name = requireOneArgument(input, 'user', 'stockade user remove app');
+  const name = requireOneArgument(input, 'the user', 'stockade user remove app');
   const store = await openUserStore(input);
   await store.edit((users) => {
     requireUser(users, name);
@@ -157,7 +156,7 @@ const revoke = async (input: CommandInput): Promise<number> => {
 const rules = async (input: CommandInput): Promise<number> => {
   const name = requireOneArgument(
     input,
-    'user',
+    'the user',
     'stockade user rules app --read orders --allow-from 10.0.0.0/8',
   );
   const store = await openUserStore(input);

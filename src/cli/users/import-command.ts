@@ -4,7 +4,7 @@ import { bcryptCostOf, passwordProblem } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { isPermission } from '#auth/principal.ts';
 import { type JsonNode, parseStrictJson } from '#auth/strict-json.ts';
-import { type Command, type CommandInput, switchOption } from '#cli/command.ts';
+import { type Command, type CommandInput, requireOneArgument, switchOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -17,7 +17,6 @@ import {
   type RawUser,
   resolveAuthFile,
 } from './auth-file-edit.ts';
-import { requireOneArgument } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 /**
@@ -49,7 +48,7 @@ export const importUsersFrom = async (source: string, input: CommandInput): Prom
 
 const importUsers = async (input: CommandInput): Promise<number> => {
   await importUsersFrom(
-    requireOneArgument(input, 'rqlite auth file', 'stockade user import /etc/rqlite/auth.json'),
+    requireOneArgument(input, 'the rqlite auth file', 'stockade user import /etc/rqlite/auth.json'),
     input,
   );
   return exitCodes.done;
@@ -73,7 +72,7 @@ export const userApplyCommand: Command = {
   takesSettings: false,
   options: fileOptions,
   run: async (input) => {
-    const source = requireOneArgument(input, 'auth file', 'stockade user apply auth.json');
+    const source = requireOneArgument(input, 'the auth file', 'stockade user apply auth.json');
     const text = readPublicText(source, systemEffects.files);
     const { rules = { ...lenientRules, plaintextPasswords: false } } = resolveAuthFile(input);
     const { size } = parseAuthFile(text, rules);

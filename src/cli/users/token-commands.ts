@@ -2,14 +2,20 @@
 // its digest is stored.
 
 import { newToken } from '#auth/credentials.ts';
-import { type Command, type CommandInput, jsonOption, textOption } from '#cli/command.ts';
+import {
+  type Command,
+  type CommandInput,
+  jsonOption,
+  requireOneArgument,
+  textOption,
+} from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#table.ts';
 import { fileOptions, type RawToken, replaceUser, requireUser } from './auth-file-edit.ts';
-import { requireOneArgument, splitList, validatePermissions } from './user-options.ts';
+import { splitList, validatePermissions } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 /** A longer lifetime would defeat the purpose of expiry. */
@@ -29,7 +35,7 @@ const parseTtlMs = (text: string): number => {
 };
 
 const add = async (input: CommandInput): Promise<number> => {
-  const name = requireOneArgument(input, 'user', 'stockade user token add ci --ttl 30d');
+  const name = requireOneArgument(input, 'the user', 'stockade user token add ci --ttl 30d');
   const expiresMs = systemEffects.clock.wallMs() + parseTtlMs(input.text('ttl'));
   const expires = `${new Date(expiresMs).toISOString().slice(0, 19)}Z`;
   const { id, token, digest } = newToken(systemEffects.random);
@@ -88,7 +94,7 @@ const list = async (input: CommandInput): Promise<number> => {
 const revoke = async (input: CommandInput): Promise<number> => {
   const argument = requireOneArgument(
     input,
-    'token ID',
+    'the token ID',
     'stockade user token revoke 9f86d081884c7d65',
   );
   // Accept the complete token as well as its ID.

@@ -82,18 +82,3 @@ export const applyRules = (input: CommandInput, user: RawUser): RawUser => {
     ...(writeMs === undefined ? {} : { write_timeout_ms: writeMs }),
   };
 };
-
-/**
- * The command's only argument.
- *
- * @throws CodedError `usage`
- */
-export const requireOneArgument = (
-  input: CommandInput,
-  description: string,
-  example: string,
-): string => {
-  const [name, ...extra] = input.args;
-  if (name !== undefined && extra.length === 0) return name;
-  throw new CodedError('usage', `specify the ${description}`, { hint: `For example: ${example}` });
-};

@@ -2,7 +2,8 @@
 // large file starts faster than hundreds of modules. Dependencies stay external, so that users can
 // update a vulnerable one.
 //
-//   node tools/bundle.mjs DIRECTORY    builds the programs there, unless they are up to date
+//   node tools/bundle.mjs DIRECTORY    builds the programs there
+//   node tools/bundle.mjs              prints the directory of a build of the current sources
 import { createHash } from 'node:crypto';
 import {
   existsSync,
@@ -10,6 +11,7 @@ import {
   readdirSync,
   readFileSync,
   renameSync,
+  rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
@@ -151,15 +153,51 @@ const sourcesStamp = () => {
     const status = statSync(join(root, path), { throwIfNoEntry: false });
     hash.update(`${path} ${status?.size} ${status?.ctimeMs}\n`);
   }
-  return Buffer.from(hash.digest('hex'));
+  return hash.digest('hex').slice(0, 16);
 };
 
-/** Like `bundlePrograms`, but does nothing if `target` was built from the current sources. */
-export const updatePrograms = async (target) => {
-  const stamp = { path: join(target, 'sources.stamp'), contents: sourcesStamp() };
-  if (isUpToDate(stamp)) return;
-  await bundlePrograms(target);
-  write(stamp);
+const stamp = sourcesStamp();
+const builds = join(root, 'build', 'programs');
+
+const isRunning = (pid) => {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    return error.code === 'EPERM';
+  }
 };
 
-if (process.argv[1] === import.meta.filename) await updatePrograms(process.argv[2]);
+/** Deletes each build whose users have all exited. */
+const removeUnusedBuilds = () => {
+  for (const build of readdirSync(builds)) {
+    const users = join(builds, build, 'users');
+    const pids = existsSync(users) ? readdirSync(users) : [];
+    const exited = pids.filter((pid) => !isRunning(Number(pid)));
+    for (const pid of exited) rmSync(join(users, pid), { force: true });
+    if (exited.length === pids.length && build !== stamp) {
+      rmSync(join(builds, build), { recursive: true, force: true });
+    }
+  }
+};
+
+/**
+ * Returns the directory of a build of the current sources, which is kept until the process `pid`
+ * exits. A build is never changed: a node starts processes all its life, and they must all run the
+ * same code.
+ */
+export const currentPrograms = async (pid = process.pid) => {
+  const target = join(builds, stamp);
+  mkdirSync(join(target, 'users'), { recursive: true });
+  writeFileSync(join(target, 'users', String(pid)), '');
+  if (!existsSync(join(target, 'complete'))) {
+    await bundlePrograms(target);
+    writeFileSync(join(target, 'complete'), '');
+  }
+  removeUnusedBuilds();
+  return target;
+};
+
+if (process.argv[1] === import.meta.filename) {
+  if (process.argv[2] === undefined) process.stdout.write(await currentPrograms(process.ppid));
+  else await bundlePrograms(process.argv[2]);
+}

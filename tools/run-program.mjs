@@ -41,20 +41,16 @@ export const runInPlace = (node, command, parameters) => {
 };
 
 /**
- * The file to run for a program. In a repository that is its bundle, which is rebuilt if a source
- * has changed. The sources work too, but start more slowly and need more memory.
+ * The file to run for a program. In a repository that is its bundle in a build of the current
+ * sources. The sources work too, but start more slowly and need more memory.
  */
 const entryPointOf = (node, file) => {
   const bundler = join(root, 'tools', 'bundle.mjs');
   const bundled = file.replace(/\.ts$/, '.js');
   if (!existsSync(bundler)) return join(root, bundled);
-  const programs = join(root, 'build', 'programs');
-  if (spawnSync(node, [bundler, programs], { stdio: 'ignore' }).status === 0) {
-    return join(programs, bundled);
-  }
-  process.stderr.write(
-    'stockade: `node tools/bundle.mjs build/programs` failed; using the sources\n',
-  );
+  const build = spawnSync(node, [bundler], { encoding: 'utf8' });
+  if (build.status === 0) return join(build.stdout, bundled);
+  process.stderr.write('stockade: `node tools/bundle.mjs` failed; using the sources\n');
   return join(root, file);
 };
 

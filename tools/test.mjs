@@ -9,7 +9,7 @@
 import { spawn } from 'node:child_process';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, relative } from 'node:path';
-import { updatePrograms } from './bundle.mjs';
+import { currentPrograms } from './bundle.mjs';
 import { root } from './find-node.mjs';
 
 const findTestFiles = (path) =>
@@ -59,13 +59,12 @@ const files = (paths.length === 0 ? suite() : paths.flatMap(findTestFiles))
   .map((file) => relative(process.cwd(), file))
   .sort();
 
-const programs = join(root, 'build', 'programs');
 const fromSources = process.env.STOCKADE_TEST_SOURCES === '1';
-if (!fromSources) await updatePrograms(programs);
+const programs = fromSources ? root : await currentPrograms();
 
 // The cache saves every test process from stripping types again. It must be the programs' own
 // cache directory, because a node refuses to start with any other.
-const codeCache = join(fromSources ? root : programs, 'build', 'code-cache');
+const codeCache = join(programs, 'build', 'code-cache');
 const env = { ...process.env, NODE_COMPILE_CACHE: codeCache };
 
 // Four files at once keep two cores busy: many wait for elections, disks and timeouts.

@@ -8,8 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { program } from 'commander';
 import { removeDirectory } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
-import { bundlePrograms } from '../bundle.mjs';
-import { root } from '../find-node.mjs';
+import { currentPrograms } from '../bundle.mjs';
 import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
 import { memoryMiBOf } from './process-tree.ts';
@@ -28,8 +27,7 @@ const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
 
 const start = async (nodes: number): Promise<BenchCluster> => {
   if (spawnSync('wrk', ['--version']).error !== undefined) program.error('Install wrk first.');
-  const programs = join(root, 'build', 'programs');
-  await bundlePrograms(programs);
+  const programs = await currentPrograms();
   return startStockade(join(programs, 'src/cli/main.js'), join(directory, 'stockade'), nodes);
 };
 

@@ -117,6 +117,25 @@ test('pods in config/kubernetes are not root, hold no capability, no token and n
   assert.doesNotMatch(example('kubernetes/nodes/nodes.yaml'), /password|\.key\b/i);
 });
 
+test('a pod of config/kubernetes/three mounts no peer key but its own', () => {
+  const [patches] = readDocuments('kubernetes/three/secrets.yaml') as (readonly Patch[])[];
+  const added = (list: string) =>
+    (patches ?? []).filter(({ path }) => path.endsWith(`/${list}/-`)).map(({ value }) => value);
+  for (const pod of ['stockade-0', 'stockade-1', 'stockade-2']) {
+    const mountedSecrets = added('volumeMounts').flatMap(({ name, subPathExpr }) => {
+      const sources = added('volumes').find((volume) => volume.name === name)?.projected?.sources;
+      const file = subPathExpr?.replace('$(POD_NAME)', pod);
+      return (sources ?? [])
+        .filter(
+          ({ secret }) => file === undefined || secret.items?.some(({ path }) => path === file),
+        )
+        .map(({ secret }) => secret.name);
+    });
+    const peerSecrets = mountedSecrets.filter((name) => name.endsWith('-peer'));
+    assert.deepEqual(new Set(peerSecrets), new Set([`${pod}-peer`]));
+  }
+});
+
 test('the ports of the manifests and of the container are those of a node', () => {
   const services = example('kubernetes/base/services.yaml');
   for (const port of [4001, 4002, 4003]) {
@@ -154,6 +173,20 @@ interface StatefulSet {
         readonly securityContext: Readonly<Record<string, unknown>>;
         readonly containers: readonly { readonly securityContext: unknown }[];
       };
+    };
+  };
+}
+
+/** Adds a volume or a mount. */
+interface Patch {
+  readonly path: string;
+  readonly value: {
+    readonly name: string;
+    readonly subPathExpr?: string;
+    readonly projected?: {
+      readonly sources: readonly {
+        readonly secret: { readonly name: string; readonly items?: readonly { path: string }[] };
+      }[];
     };
   };
 }

@@ -4,6 +4,7 @@
 set -eu
 directory=/data/node
 secrets=/secrets
+peer=/peer/tls
 domain="${CLUSTER_DOMAIN:-cluster.local}"
 peers="stockade-peers.$POD_NAMESPACE.svc.$domain"
 host="$POD_NAME.$peers"
@@ -27,8 +28,8 @@ http:
 peer:
   listen: 0.0.0.0:4002
   advertise: $host:4002
-  certificate: $secrets/$POD_NAME.crt
-  key: $secrets/$POD_NAME.key
+  certificate: $peer.crt
+  key: $peer.key
   ca: $secrets/peer-ca.crt
 auth:
   file: $secrets/auth.json

@@ -19,6 +19,20 @@
             items:
               - { key: tls.crt, path: https.crt }
               - { key: tls.key, path: https.key }
+# Pods share a template, so the volume lists all peer Secrets, and each pod mounts only its own files.
+- op: add
+  path: /spec/template/spec/containers/0/volumeMounts/-
+  value: { name: peer, mountPath: /peer/tls.crt, subPathExpr: $(POD_NAME).crt, readOnly: true }
+- op: add
+  path: /spec/template/spec/containers/0/volumeMounts/-
+  value: { name: peer, mountPath: /peer/tls.key, subPathExpr: $(POD_NAME).key, readOnly: true }
+- op: add
+  path: /spec/template/spec/volumes/-
+  value:
+    name: peer
+    projected:
+      defaultMode: 288 # 0440
+      sources:
         - secret:
             name: stockade-0-peer
             items:

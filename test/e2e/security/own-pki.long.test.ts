@@ -116,7 +116,8 @@ const startPod = (pod: number, variables: Record<string, string> = fromSecrets):
   const path = join(import.meta.dirname, '../../../config/kubernetes/nodes/start.sh');
   const script = readFileSync(path, 'utf8')
     .replace('=/data/node', `=${volume(pod)}`)
-    .replace('=/secrets', `=${secrets}`);
+    .replace('=/secrets', `=${secrets}`)
+    .replace('=/peer/tls', `=${secrets}/stockade-${pod}`);
   const env = {
     PATH: `${root}:/usr/bin:/bin`,
     POD_NAME: `stockade-${pod}`,

@@ -55,19 +55,11 @@ const membersAt = async (at: number): Promise<readonly string[]> =>
 /** The term and the leader, which a non-member must not be able to change. */
 const leadership = ({ store }: FormedStatus) => [store.raft.term, store.leader.node_id];
 
-/**
- * Asserts that an attack changes neither leader nor term. It retries, because an overloaded machine
- * causes occasional elections, whereas a real defect causes one every time.
- */
+/** Asserts that an attack changes neither leader nor term. The cluster must be steady. */
 const assertLeadershipUnchanged = async (attack: () => Promise<void>): Promise<void> => {
-  for (let tries = 1; ; tries++) {
-    const before = leadership(await cluster.status(0));
-    await attack();
-    const after = leadership(await cluster.status(0));
-    if (tries < 10 && JSON.stringify(after) !== JSON.stringify(before)) continue;
-    assert.deepEqual(after, before);
-    return;
-  }
+  const before = leadership(await cluster.status(0));
+  await attack();
+  assert.deepEqual(leadership(await cluster.status(0)), before);
 };
 
 let tries = 0;
@@ -325,6 +317,7 @@ test('if admit dies before the join, a new token for the same name works', async
 });
 
 test('AMNESIA a member that comes back with another disk is refused, leader and term unchanged', async () => {
+  await cluster.makeSteady([0, 1]);
   const path = join(cluster.data(2), 'data', 'identity.json');
   const identity = readFileSync(path, 'utf8');
   writeFileSync(path, identity.replace(/"store": "[0-9a-f]+"/, `"store": "${'e'.repeat(32)}"`));

@@ -23,6 +23,7 @@ before(async () => {
     const { nodes } = (await cluster.status(0)).store;
     return nodes.length === 2 && nodes.every(({ suffrage }) => suffrage === 'voter');
   });
+  await cluster.makeSteady([0, 1]);
   await cluster.execute(0, 'CREATE TABLE t (n INTEGER)');
 });
 after(() => cluster.remove());
@@ -93,7 +94,11 @@ const floodDuringWrites = async (): Promise<{
     writes += 1;
     silenceSeconds = Math.max(
       silenceSeconds,
-      await readMetric(1, 'stockade_raft_leader_contact_seconds'),
+      ...(
+        await Promise.all(
+          [0, 1].map((at) => readMetric(at, 'stockade_raft_leader_contact_seconds')),
+        )
+      ).filter(Number.isFinite),
     );
   }
   await flood;
@@ -101,18 +106,13 @@ const floodDuringWrites = async (): Promise<{
 };
 
 test('a flood of the join listener causes no election, blocks no write, and a node can join afterwards', async (t) => {
-  // An overloaded machine causes occasional elections; a real defect causes one every time.
-  let newCampaigns = Number.NaN;
-  for (let tries = 1; tries <= 8 && newCampaigns !== 0; tries++) {
-    const before = await countCampaigns();
-    const { writes, silenceSeconds } = await floodDuringWrites();
-    newCampaigns = (await countCampaigns()) - before;
-    assert.ok(writes > 0);
-    t.diagnostic(
-      `${connections} connections, ${writes} writes, campaigns ${newCampaigns}; the leader was last heard ${silenceSeconds.toFixed(2)} s ago at most`,
-    );
-  }
-  assert.equal(newCampaigns, 0);
+  const campaigns = await countCampaigns();
+  const { writes, silenceSeconds } = await floodDuringWrites();
+  t.diagnostic(
+    `${writes} writes; the leader was silent for ${silenceSeconds.toFixed(2)} s at most`,
+  );
+  assert.ok(writes > 0);
+  assert.equal(await countCampaigns(), campaigns);
   // Retry: the listener may not have noticed yet that the flood has ended.
   await eventually('the joining node is admitted', () =>
     cluster

@@ -10,7 +10,13 @@ import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { adminDeny } from '#ipc/admin-rpc.ts';
-import { Cluster, eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
+import {
+  Cluster,
+  eventually,
+  retryDuringElection,
+  steadyElectionMs,
+  stockade,
+} from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
 import { openTransport } from '#transport/peer-transport.ts';
@@ -72,13 +78,14 @@ const denyWhenReady = (from: number, name: string): Promise<number> =>
   });
 
 /**
- * Retries an eviction that missed the target time. A stalled machine misses it occasionally; a
- * defect would miss it every time.
+ * A stalled machine misses the target time occasionally, so that is retried. An eviction that takes
+ * an election timeout did not work, and fails the test at once.
  */
 const assertEvictedInTime = (t: TestContext, evict: () => Promise<number>): Promise<boolean> =>
   eventually(`an eviction in less than ${evictionMsMax} ms`, async () => {
     const tookMs = await evict();
     t.diagnostic(`evicted in ${tookMs.toFixed(0)} ms`);
+    assert.ok(tookMs < steadyElectionMs, `an eviction took ${tookMs} ms`);
     return tookMs < evictionMsMax;
   });
 

@@ -1,10 +1,16 @@
 // A cluster formed with `init --admit` and `join`, as in production. Node i (from 0) uses the
 // directory `n<i+1>` and three consecutive ports from base + 10 i: HTTPS, peer and join.
-import { mkdtempSync, readFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { eventually, freePortBase, removeDirectory, retryUntilReady } from './cluster.ts';
+import {
+  eventually,
+  freePortBase,
+  removeDirectory,
+  retryUntilReady,
+  steadyElectionMs,
+} from './cluster.ts';
 import { RunningCommand } from './running-command.ts';
 
 interface FormedResponse {
@@ -147,6 +153,22 @@ export class FormedCluster {
 
   async status(nodeIndex: number): Promise<FormedStatus> {
     return JSON.parse((await this.request(nodeIndex, '/status')).text) as FormedStatus;
+  }
+
+  /**
+   * Restarts the nodes with a long election timeout, and waits for a leader. Afterwards a busy
+   * machine causes no election, so a test may count any election as a failure.
+   */
+  async makeSteady(nodeIndexes: readonly number[]): Promise<void> {
+    const pidOf = async (at: number) => (await this.status(at)).processes.node;
+    for (const at of nodeIndexes) {
+      const setting = `raft:\n  electionMs: ${steadyElectionMs}\n`;
+      appendFileSync(join(this.data(at), 'node.yaml'), setting);
+      const pid = await pidOf(at);
+      process.kill(pid, 'SIGKILL');
+      await eventually('the node is back', async () => (await pidOf(at).catch(() => pid)) !== pid);
+    }
+    for (const at of nodeIndexes) await this.query(at, 'SELECT 1');
   }
 
   /** The content hashes, once the given number of nodes have reported. */

@@ -13,12 +13,13 @@ export const commonFiles: readonly string[] = [
 ];
 
 /** Directories without effects: no clock, disk, network, randomness, process. */
-export const pureLayers: readonly string[] = ['identity', 'raft', 'protocol', 'sql'];
+export const pureLayers: readonly string[] = ['identity', 'json', 'raft', 'protocol', 'sql'];
 
 /** From the lowest layer to the highest. A layer imports only those listed before it. */
 export const layers: readonly string[] = [
   ...commonFiles,
   'identity',
+  'json',
   'command-line',
   'certs-tool',
   'raft',
@@ -92,6 +93,8 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'lru-cache', only: impureLayers },
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
+  { module: 'ajv', only: ['json/', 'http/'] },
+  { module: 'typebox', only: ['json/', ...impureLayers] },
   { module: 'pino', only: ['telemetry/'] },
   { module: '@bufbuild/', only: ['protocol/'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },

@@ -55,6 +55,7 @@ const checkImport = (path: string, imported: Import): string | undefined => {
   }
   if (kind === 'export') return 're-exports are not allowed';
   if (/^(?:\.|#protocol)\/generated\/\w+_pb\.js$/.test(module)) return undefined;
+  if (path === 'src/http/licenses.ts' && module.endsWith('/package-lock.json')) return undefined;
   if (module === '?') return 'a dynamic import must use a string literal';
   if (module.startsWith('..')) return 'across directories import #layer/x.ts, never ../';
   if (module.startsWith('./')) {

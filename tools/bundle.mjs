@@ -31,8 +31,9 @@ const programs = sources.filter(isProgram);
 
 const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
-/** The protobuf runtime is bundled, because loading all of it costs each process 3 MiB. */
-const external = Object.keys(dependencies).filter((name) => name !== '@bufbuild/protobuf');
+/** Only the used parts of these are bundled. All of them would cost a process 3 and 20 MiB. */
+const bundled = ['@bufbuild/protobuf', 'typebox'];
+const external = Object.keys(dependencies).filter((name) => !bundled.includes(name));
 
 /** The console's files are served unmodified. */
 const consoleDirectory = join('src', 'http', 'console');
@@ -54,6 +55,17 @@ const rewritePaths = (program) => ({
     });
   },
 });
+
+/** The list of licenses is computed from package-lock.json, which is not shipped. */
+const inlineLicenses = {
+  name: 'inline-licenses',
+  setup: ({ onLoad }) => {
+    onLoad({ filter: /[\\/]http[\\/]licenses\.ts$/ }, async () => {
+      const { licenseText } = await import('#http/licenses.ts');
+      return { contents: `export const licenseText = ${JSON.stringify(licenseText)};` };
+    });
+  },
+};
 
 /** Slow modules, loaded on the first call of one of their functions. */
 const slowModules = new Set(
@@ -124,7 +136,7 @@ const bundle = async (program, target) => {
     footer: { js: '})' },
     logLevel: 'warning',
     write: false,
-    plugins: [rewritePaths(program), leanBuiltins],
+    plugins: [inlineLicenses, rewritePaths(program), leanBuiltins],
   });
   for (const file of outputFiles) write(file);
   const toRoot = JSON.stringify(relative(dirname(path), target));

@@ -1,28 +1,21 @@
-// Parses and compares auth files: rqlite's JSON array of users, with additional optional keys.
+// Parses and compares auth files.
 //
 // Parsing is strict, because a mistake could grant more than intended. Duplicates, unknown keys,
 // unknown permissions and missing fields are reported with their line.
 import { hash } from 'node:crypto';
 import { CodedError } from '#errors.ts';
-import { isUserName } from '#identity/names.ts';
+import { parseJsonFile } from '#json/schema.ts';
 import { type AddressRange, parseAddressRange } from './addresses.ts';
+import { authFileSchema, type TokenEntry, type UserEntry } from './auth-file-schema.ts';
 import {
   bcryptCostMax,
   bcryptCostMin,
   bcryptCostOf,
   type FileToken,
-  isTokenDigest,
-  isTokenId,
   passwordProblem,
 } from './credentials.ts';
-import {
-  isPermission,
-  type Login,
-  type Permission,
-  permissionNames,
-  TableRules,
-} from './principal.ts';
-import { type JsonNode, parseStrictJson } from './strict-json.ts';
+import { type Login, type Permission, permissionNames, TableRules } from './principal.ts';
+import type { UserLimits } from './user-limits.ts';
 
 /** Permissions that the anonymous user may hold by default. */
 export const anonymousPermissionsDefault: readonly Permission[] = ['ready'];
@@ -42,9 +35,6 @@ export const lenientRules: AuthFileRules = {
   anonymousPermissions: permissionNames,
 };
 
-const depthMax = 8;
-const usersMax = 10_000;
-
 /**
  * The users of an auth file by name.
  *
@@ -54,27 +44,30 @@ export const parseAuthFile = (
   text: string,
   rules: AuthFileRules,
 ): ReadonlyMap<string, FileUser> => {
-  const parsed = parseStrictJson(text, depthMax);
-  if (parsed.kind === 'fault') refuse(parsed.line, parsed.reason);
-  const list = parsed.value;
-  if (list.kind !== 'array') refuse(list.line, 'the file must be an array of users');
-  if (list.items.length > usersMax) refuse(list.line, `more than ${usersMax} users`);
+  const file = parseJsonFile(authFileSchema, text, invalidFile);
   const users = new Map<string, FileUser>();
   const tokenIds = new Set<string>();
-  for (const item of list.items) {
-    const user = parseUser(item, rules);
-    if (users.has(user.name)) refuse(item.line, `the user ${user.name} is listed twice`);
+  for (const [index, entry] of file.value.entries()) {
+    const refusal: Refusal = (reason, ...path) =>
+      invalidFile(`line ${file.lineOf(index, ...path)}: ${reason}`);
+    const user = { ...userFrom(entry, rules, refusal), line: file.lineOf(index) };
+    if (users.has(user.name)) throw refusal(`the user ${user.name} is listed twice`);
     users.set(user.name, user);
     for (const { id } of user.tokens) {
-      if (tokenIds.has(id)) refuse(item.line, `the token ${id} is listed twice`);
+      if (tokenIds.has(id)) throw refusal(`the token ${id} is listed twice`);
       tokenIds.add(id);
     }
   }
-  if (!hasAdministrator(users.values())) {
-    refuse(list.line, 'no user holds "all" or "admin", so the users could not be administered');
-  }
-  return users;
+  if (hasAdministrator(users.values())) return users;
+  throw invalidFile(
+    `line ${file.lineOf()}: no user holds "all" or "admin", so the users could not be administered`,
+  );
 };
+
+const invalidFile = (reason: string): CodedError =>
+  new CodedError('auth_file_invalid', reason, {
+    hint: 'Correct the auth file; until then the previous users apply. Validate it with `stockade user check`.',
+  });
 
 const hasAdministrator = (users: Iterable<FileUser>): boolean => {
   for (const { name, permissions } of users) {
@@ -103,10 +96,7 @@ export interface FileUser {
   readonly allowFrom: readonly AddressRange[] | undefined;
   /** The user's table rules; undefined if unrestricted. */
   readonly tables: TableRules | undefined;
-  /** Time limit for one read. Undefined: the server's limit. */
-  readonly deadlineMs: number | undefined;
-  /** Time limit for one write. Undefined: the server's limit. */
-  readonly writeTimeoutMs: number | undefined;
+  readonly limits: UserLimits;
   readonly tokens: readonly FileToken[];
   /** Line of the file, from 1. */
   readonly line: number;
@@ -120,245 +110,81 @@ export interface AuthFileRules {
   readonly anonymousPermissions: readonly Permission[];
 }
 
-const userKeys: ReadonlySet<string> = new Set([
-  'username',
-  'password',
-  'perms',
-  'allow_from',
-  'tables',
-  'tokens',
-  'statement_deadline_ms',
-  'write_timeout_ms',
-]);
-const tokenKeys: ReadonlySet<string> = new Set(['id', 'sha256', 'expires', 'note', 'perms']);
-const tokensMax = 100;
-const noteCharactersMax = 200;
+/** The error for a user, with the line of the value at `path` within it. */
+type Refusal = (reason: string, ...path: readonly (string | number)[]) => CodedError;
 
 /** Permissions that give access to every table, so table rules cannot restrict them. */
 const allTablePermissions: readonly Permission[] = ['all', 'backup', 'load'];
 
-const parseUser = (item: JsonNode, rules: AuthFileRules): FileUser => {
-  if (item.kind !== 'object') refuse(item.line, 'every user must be an object');
-  const { line, members } = item;
-  refuseUnknownKeys(members, userKeys);
-  const name = parseUserName(line, members.get('username'));
-  const permissions = parsePermissions(line, members.get('perms'));
-  const tables = parseTableRules(members.get('tables'));
-  const conflictingPermission = allTablePermissions.find((permission) =>
-    permissions.has(permission),
-  );
-  if (tables !== undefined && conflictingPermission !== undefined) {
-    refuse(
-      line,
-      `"tables" cannot restrict a user who holds ${JSON.stringify(conflictingPermission)}`,
-    );
-  }
-  const common = {
-    name,
-    permissions,
-    allowFrom: parseAllowFrom(members.get('allow_from')),
-    tables,
-    deadlineMs: parseTimeLimit(members, 'statement_deadline_ms'),
-    writeTimeoutMs: parseTimeLimit(members, 'write_timeout_ms'),
-    line,
-  };
-  const password = members.get('password');
-  const tokens = parseTokens(members.get('tokens'));
-  if (name === anonymousName) {
-    if (tokens.length > 0) refuse(line, 'the anonymous user * cannot have tokens');
-    validateAnonymousUser(line, password, permissions, rules);
-    return { ...common, credential: { kind: 'none' }, tokens };
-  }
-  return { ...common, credential: parseCredential(line, password, rules), tokens };
-};
-
-const refuseUnknownKeys = (
-  members: ReadonlyMap<string, JsonNode>,
-  knownKeys: ReadonlySet<string>,
-): void => {
-  for (const [key, value] of members) {
-    if (!knownKeys.has(key)) refuse(value.line, `unknown key ${JSON.stringify(key)}`);
-  }
-};
-
-const parseUserName = (line: number, node: JsonNode | undefined): string => {
-  if (node === undefined) refuse(line, 'a user has no "username"');
-  if (node.kind !== 'string') refuse(node.line, '"username" must be a string');
-  if (node.value !== anonymousName && !isUserName(node.value)) {
-    refuse(node.line, 'a user name must have 1 to 64 letters, digits and the characters . _ @ -');
-  }
-  return node.value;
-};
-
-const parsePermissions = (line: number, node: JsonNode | undefined): ReadonlySet<Permission> => {
-  if (node === undefined) refuse(line, 'a user has no "perms" (an empty list is allowed)');
-  const permissions = new Set<Permission>();
-  for (const { line: at, text } of parseStringArray(node, 'perms')) {
-    if (!isPermission(text)) {
-      refuse(
-        at,
-        `unknown permission ${JSON.stringify(text)}; there are ${permissionNames.join(', ')}`,
-      );
-    }
-    permissions.add(text);
-  }
-  return permissions;
-};
-
-const parseCredential = (
-  line: number,
-  node: JsonNode | undefined,
+const userFrom = (
+  entry: UserEntry,
   rules: AuthFileRules,
+  refusal: Refusal,
+): Omit<FileUser, 'line'> => {
+  const { username, password, perms, allow_from: ranges, tables, tokens = [], ...limits } = entry;
+  const unrestricted = allTablePermissions.find((permission) => perms.includes(permission));
+  if (tables !== undefined && unrestricted !== undefined) {
+    throw refusal(`"tables" cannot restrict a user who holds "${unrestricted}"`);
+  }
+  const isAnonymous = username === anonymousName;
+  if (isAnonymous) checkAnonymousUser(entry, rules, refusal);
+  return {
+    name: username,
+    credential: isAnonymous ? { kind: 'none' } : credentialFrom(password, rules, refusal),
+    permissions: new Set(perms),
+    allowFrom: ranges?.map((text, index) => {
+      const range = parseAddressRange(text);
+      if (typeof range === 'string') throw refusal(range, 'allow_from', index);
+      return range;
+    }),
+    tables: tables && new TableRules(tables.read ?? [], tables.write ?? []),
+    limits,
+    tokens: tokens.map((token) => tokenFrom(token, refusal)),
+  };
+};
+
+const checkAnonymousUser = (
+  { password, perms, tokens = [] }: UserEntry,
+  rules: AuthFileRules,
+  refusal: Refusal,
+): void => {
+  if (tokens.length > 0) throw refusal('the anonymous user * cannot have tokens');
+  if ((password ?? '') !== '') throw refusal('the anonymous user * cannot have a password');
+  const excess = perms.find((permission) => !rules.anonymousPermissions.includes(permission));
+  if (excess === undefined) return;
+  throw refusal(`the user * may not hold "${excess}" unless insecure.anonymous names it`);
+};
+
+const credentialFrom = (
+  password: UserEntry['password'],
+  rules: AuthFileRules,
+  refusal: Refusal,
 ): Credential => {
-  if (node === undefined) refuse(line, 'a user has no "password"');
-  if (node.kind === 'literal' && node.value === null) return { kind: 'none' };
-  if (node.kind !== 'string') refuse(node.line, '"password" must be a string or null');
-  const cost = bcryptCostOf(node.value);
-  if (cost !== undefined) return { kind: 'bcrypt', hash: node.value, cost };
-  if (node.value.startsWith('$2')) {
-    refuse(
-      node.line,
+  if (password === undefined) throw refusal('"password" is missing');
+  if (password === null) return { kind: 'none' };
+  const cost = bcryptCostOf(password);
+  if (cost !== undefined) return { kind: 'bcrypt', hash: password, cost };
+  if (password.startsWith('$2')) {
+    throw refusal(
       `the password looks like a bcrypt hash, but is none of $2a$, $2b$, $2y$ with a cost from ${bcryptCostMin} to ${bcryptCostMax}`,
+      'password',
     );
   }
   if (!rules.plaintextPasswords) {
-    refuse(node.line, 'the password is not a bcrypt hash; make one with `stockade user passwd`');
-  }
-  const fault = passwordProblem(node.value);
-  if (fault !== undefined) refuse(node.line, `invalid password: ${fault}`);
-  return { kind: 'plaintext', password: node.value };
-};
-
-const validateAnonymousUser = (
-  line: number,
-  password: JsonNode | undefined,
-  permissions: ReadonlySet<Permission>,
-  rules: AuthFileRules,
-): void => {
-  const empty =
-    password === undefined ||
-    (password.kind === 'string' && password.value === '') ||
-    (password.kind === 'literal' && password.value === null);
-  if (!empty) refuse(line, 'the anonymous user * cannot have a password');
-  for (const permission of permissions) {
-    if (rules.anonymousPermissions.includes(permission)) continue;
-    refuse(
-      line,
-      `the user * may not hold ${JSON.stringify(permission)} unless insecure.anonymous names it`,
+    throw refusal(
+      'the password is not a bcrypt hash; make one with `stockade user passwd`',
+      'password',
     );
   }
+  const problem = passwordProblem(password);
+  if (problem !== undefined) throw refusal(`invalid password: ${problem}`, 'password');
+  return { kind: 'plaintext', password };
 };
 
-const parseTokens = (node: JsonNode | undefined): readonly FileToken[] => {
-  if (node === undefined) return [];
-  if (node.kind !== 'array') refuse(node.line, '"tokens" must be an array of tokens');
-  if (node.items.length > tokensMax)
-    refuse(node.line, `a user may have at most ${tokensMax} tokens`);
-  return node.items.map(parseToken);
-};
-
-const parseToken = (item: JsonNode): FileToken => {
-  if (item.kind !== 'object') refuse(item.line, 'every token must be an object');
-  const { line, members } = item;
-  refuseUnknownKeys(members, tokenKeys);
-  const id = parseString(line, members.get('id'), 'id');
-  if (!isTokenId(id)) refuse(line, 'the "id" of a token must have 16 hexadecimal digits');
-  const digest = parseString(line, members.get('sha256'), 'sha256');
-  if (!isTokenDigest(digest)) refuse(line, '"sha256" of a token must have 64 hexadecimal digits');
-  const expires = parseString(line, members.get('expires'), 'expires');
-  const expiresMs = utcPattern.test(expires) ? Date.parse(expires) : Number.NaN;
-  if (Number.isNaN(expiresMs)) {
-    refuse(line, '"expires" of a token must be a time such as 2027-01-31T00:00:00Z');
-  }
-  const note = members.get('note');
-  const isNoteValid = note?.kind === 'string' && note.value.length <= noteCharactersMax;
-  if (note !== undefined && !isNoteValid) {
-    refuse(line, `"note" of a token must be a string of at most ${noteCharactersMax} characters`);
-  }
-  const perms = members.get('perms');
-  const permissions = perms === undefined ? undefined : [...parsePermissions(line, perms)];
-  return { id, digest, expiresMs, permissions };
-};
-
-const utcPattern = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,3})?Z$/;
-
-const rangesMax = 100;
-const tablesMax = 1000;
-const tableNameCharactersMax = 200;
-const deadlineMsMin = 10;
-const deadlineMsMax = 3_600_000;
-
-interface LineText {
-  readonly line: number;
-  readonly text: string;
-}
-
-const parseStringArray = (node: JsonNode, key: string): readonly LineText[] => {
-  if (node.kind !== 'array') refuse(node.line, `${JSON.stringify(key)} must be an array of names`);
-  return node.items.map((item) =>
-    item.kind === 'string'
-      ? { line: item.line, text: item.value }
-      : refuse(item.line, `${JSON.stringify(key)} must be an array of names`),
-  );
-};
-
-const parseString = (line: number, node: JsonNode | undefined, key: string): string => {
-  if (node?.kind !== 'string') refuse(line, `${JSON.stringify(key)} must be a string`);
-  return node.value;
-};
-
-const parseAllowFrom = (node: JsonNode | undefined): readonly AddressRange[] | undefined => {
-  if (node === undefined) return undefined;
-  const texts = parseStringArray(node, 'allow_from');
-  if (texts.length === 0 || texts.length > rangesMax) {
-    refuse(node.line, `"allow_from" must hold 1 to ${rangesMax} ranges of addresses`);
-  }
-  return texts.map(({ line, text }) => {
-    const range = parseAddressRange(text);
-    return typeof range === 'string' ? refuse(line, range) : range;
-  });
-};
-
-const parseTimeLimit = (
-  members: ReadonlyMap<string, JsonNode>,
-  key: string,
-): number | undefined => {
-  const node = members.get(key);
-  if (node === undefined) return undefined;
-  const ms = node.kind === 'number' ? Number(node.source) : Number.NaN;
-  if (Number.isInteger(ms) && ms >= deadlineMsMin && ms <= deadlineMsMax) return ms;
-  refuse(node.line, `"${key}" must be an integer from ${deadlineMsMin} to ${deadlineMsMax}`);
-};
-
-const parseTableRules = (node: JsonNode | undefined): TableRules | undefined => {
-  if (node === undefined) return undefined;
-  if (node.kind !== 'object') {
-    refuse(node.line, '"tables" must be an object with the lists "read" and "write"');
-  }
-  for (const [key, value] of node.members) {
-    if (key !== 'read' && key !== 'write') refuse(value.line, `unknown key ${JSON.stringify(key)}`);
-  }
-  return new TableRules(
-    parseTableNames(node.members.get('read'), 'read'),
-    parseTableNames(node.members.get('write'), 'write'),
-  );
-};
-
-const parseTableNames = (node: JsonNode | undefined, key: string): readonly string[] => {
-  if (node === undefined) return [];
-  const texts = parseStringArray(node, key);
-  if (texts.length > tablesMax) refuse(node.line, `more than ${tablesMax} tables`);
-  for (const { line, text } of texts) {
-    if (text.length > 0 && text.length <= tableNameCharactersMax) continue;
-    refuse(line, `a table name must have 1 to ${tableNameCharactersMax} characters`);
-  }
-  return texts.map(({ text }) => text);
-};
-
-const refuse: (line: number, reason: string) => never = (line, reason) => {
-  throw new CodedError('auth_file_invalid', `line ${line}: ${reason}`, {
-    hint: 'Correct the auth file; until then the previous users apply. Validate it with `stockade user check`.',
-  });
+const tokenFrom = ({ id, sha256, expires, perms }: TokenEntry, refusal: Refusal): FileToken => {
+  const expiresMs = Date.parse(expires);
+  if (Number.isNaN(expiresMs)) throw refusal(`"expires" of the token ${id} is not a valid date`);
+  return { id, digest: sha256, expiresMs, permissions: perms && [...new Set(perms)] };
 };
 
 /** The user names and token ids that a reload changed. */
@@ -426,8 +252,7 @@ const describeRules = (user: FileUser): string =>
     user.allowFrom,
     user.tables?.canonicalForm,
     user.tokens,
-    user.deadlineMs,
-    user.writeTimeoutMs,
+    Object.entries(user.limits).sort(([left], [right]) => (left < right ? -1 : 1)),
   ]);
 
 /**
@@ -445,7 +270,7 @@ export const usersDigest = (text: string): string => {
 
 /** Removes from a valid auth file the permissions of `*` that `rules` do not allow. */
 export const restrictAnonymous = (text: string, rules: AuthFileRules): string => {
-  const users = JSON.parse(text) as { username: string; perms: Permission[] }[];
+  const users = JSON.parse(text) as UserEntry[];
   const anonymous = users.find(({ username }) => username === anonymousName);
   const isAllowed = (name: Permission): boolean => rules.anonymousPermissions.includes(name);
   if (anonymous === undefined || anonymous.perms.every(isAllowed)) return text;

@@ -81,10 +81,6 @@ const secretBytes = 32;
 const tokenPattern = /^stk_([0-9a-f]{16})_[A-Za-z0-9_-]{43}$/;
 const bearerPattern = /^bearer +(\S+) *$/i;
 
-export const isTokenId = (text: string): boolean => /^[0-9a-f]{16}$/.test(text);
-
-export const isTokenDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
-
 /** Generates a token. Only `id` and `digest` may be stored. */
 export const newToken = (
   random: Random,

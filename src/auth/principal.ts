@@ -1,5 +1,6 @@
 // Authorization: the permissions, table rules and limits of an authenticated user.
 import { type AddressRange, inRanges } from './addresses.ts';
+import type { UserLimits } from './user-limits.ts';
 
 /** Permission names of the auth file. Those shared with rqlite have rqlite's meaning. */
 export const permissionNames = [
@@ -39,10 +40,7 @@ export interface PrincipalRules {
   readonly allowFrom?: readonly AddressRange[] | undefined;
   /** Undefined if unrestricted. */
   readonly tables?: TableRules | undefined;
-  /** Time limit for one read. Undefined: the server's limit. */
-  readonly deadlineMs?: number | undefined;
-  /** Time limit for one write. Undefined: the server's limit. */
-  readonly writeTimeoutMs?: number | undefined;
+  readonly limits?: UserLimits;
 }
 
 /** A user's rights. Immutable: a change of users creates new principals. */
@@ -51,18 +49,14 @@ export class Principal {
   readonly permissions: ReadonlySet<Permission>;
   /** The user's table rules; undefined if unrestricted. */
   readonly tables: TableRules | undefined;
-  /** Time limit for one read. Undefined: the server's limit. */
-  readonly deadlineMs: number | undefined;
-  /** Time limit for one write. Undefined: the server's limit. */
-  readonly writeTimeoutMs: number | undefined;
+  readonly limits: UserLimits;
   readonly #allowFrom: readonly AddressRange[] | undefined;
 
   constructor(name: string, rules: PrincipalRules) {
     this.name = name;
     this.permissions = rules.permissions;
     this.tables = rules.tables;
-    this.deadlineMs = rules.deadlineMs;
-    this.writeTimeoutMs = rules.writeTimeoutMs;
+    this.limits = rules.limits ?? {};
     this.#allowFrom = rules.allowFrom;
   }
 
@@ -78,20 +72,20 @@ export class Principal {
 
   /** This user, restricted to the intersection of its permissions and `permissions`. */
   narrowedTo(permissions: ReadonlySet<Permission>): Principal {
-    const { name, tables, deadlineMs, writeTimeoutMs } = this;
+    const { name, tables, limits } = this;
     const limit = new Principal(name, { permissions });
     const intersection = permissionNames.filter(
       (permission) => this.may(permission) && limit.may(permission),
     );
-    const rules = { tables, deadlineMs, writeTimeoutMs, allowFrom: this.#allowFrom };
+    const rules = { tables, limits, allowFrom: this.#allowFrom };
     return new Principal(name, { permissions: new Set(intersection), ...rules });
   }
 
   /** The smaller of the requested and the user's read limit, or undefined if neither is set. */
   readTimeoutMs(requestedMs: number | undefined): number | undefined {
-    if (this.deadlineMs === undefined || requestedMs === undefined)
-      return requestedMs ?? this.deadlineMs;
-    return Math.min(requestedMs, this.deadlineMs);
+    const deadlineMs = this.limits.statement_deadline_ms;
+    if (deadlineMs === undefined || requestedMs === undefined) return requestedMs ?? deadlineMs;
+    return Math.min(requestedMs, deadlineMs);
   }
 
   /** Whether this user holds every one of the permissions; true for an empty list. */

@@ -1,6 +1,6 @@
 // The IPC methods of the sender process. It reads secrets from their files itself.
 
-import type { WebhookSettings } from '#config/webhook-config.ts';
+import type { WebhookSettings } from '#config/settings.ts';
 import { type ChannelEvent, jsonCodec, type Method } from '#ipc/channel.ts';
 
 export interface SenderStart {

@@ -1,7 +1,7 @@
 // Delivers captured changes in order, at least once. The node stores the high-water mark, so that
 // the next sender can resume after it.
 
-import type { WebhookSettings } from '#config/webhook-config.ts';
+import type { WebhookSettings } from '#config/settings.ts';
 import { isGap } from '#db/changes/change-event.ts';
 import type { ChangesPage, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
@@ -30,7 +30,7 @@ export class Sender {
 
   constructor(options: SenderOptions) {
     this.#options = options;
-    this.#filter = new RegExp(options.settings.tableFilter, 'u');
+    this.#filter = new RegExp(options.settings.tableFilter ?? '', 'u');
     const sent = { requests: 0, events: 0 };
     const { highWater } = options;
     this.#state = { highWater, sent, failures: 0, consecutiveFailures: 0, problem: '' };
@@ -101,15 +101,16 @@ export class Sender {
   }
 
   #backoffMs(consecutiveFailures: number): number {
-    const { policy, minBackoffMs, maxBackoffMs } = this.#options.settings.retry;
-    const doublings = policy === 'exponential' ? Math.min(consecutiveFailures - 1, 30) : 0;
-    return Math.min(minBackoffMs * 2 ** doublings, maxBackoffMs);
+    const { settings } = this.#options;
+    const doublings =
+      settings.transmitRetryPolicy === 'exponential' ? Math.min(consecutiveFailures - 1, 30) : 0;
+    return Math.min(settings.transmitMinBackoffMs * 2 ** doublings, settings.transmitMaxBackoffMs);
   }
 
   #encodeBody(entries: readonly ReadEntry[]): Buffer {
     const { node, settings } = this.#options;
     const service =
-      settings.serviceId === '' ? '' : `"service_id":${jsonString(settings.serviceId)},`;
+      settings.serviceId === undefined ? '' : `"service_id":${jsonString(settings.serviceId)},`;
     const payload = entries.map(({ index, timeMs, events }) => {
       const time = timeMs === 0 ? '' : `"commit_timestamp":${timeMs},`;
       return `{"index":${index},${time}"events":[${events.map((event) => this.#encodeEvent(event)).join(',')}]}`;

@@ -3,7 +3,7 @@
 import { createHmac } from 'node:crypto';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Agent, request as secureRequest } from 'node:https';
-import type { WebhookSettings } from '#config/webhook-config.ts';
+import type { WebhookSettings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { plainHttp } from '#io/plain-http.ts';
@@ -13,8 +13,8 @@ import { responseBytesMax, secretBytesMax } from './limits.ts';
 /** Shorter keys can be guessed. */
 const signatureKeyLengthMin = 32;
 
-const readSecret = (path: string, files: FileSystem): string | undefined => {
-  if (path === '') return undefined;
+const readSecret = (path: string | undefined, files: FileSystem): string | undefined => {
+  if (path === undefined) return undefined;
   const text = readPrivateFile(path, secretBytesMax, files).toString('utf8').trim();
   if (text !== '' && !/[^\x21-\x7e]/.test(text)) return text;
   throw new CodedError('config_invalid', `${path} does not contain a valid key`, {
@@ -25,8 +25,8 @@ const readSecret = (path: string, files: FileSystem): string | undefined => {
 /** Enough for a long certificate chain. */
 const pemBytesMax = 65_536;
 
-const readPem = (path: string, files: FileSystem): string | undefined => {
-  if (path === '') return undefined;
+const readPem = (path: string | undefined, files: FileSystem): string | undefined => {
+  if (path === undefined) return undefined;
   const file = files.open(path, 'read-through-link');
   try {
     const content = Buffer.alloc(Math.min(file.status().bytes, pemBytesMax));
@@ -56,12 +56,12 @@ export class WebhookClient {
       });
     }
     this.#bearer = readSecret(bearerFile, files);
-    const key = tls.key === '' ? undefined : readPrivateFile(tls.key, pemBytesMax, files);
+    const key = tls.key === undefined ? undefined : readPrivateFile(tls.key, pemBytesMax, files);
     const options = {
       ca: readPem(tls.ca, files),
       cert: readPem(tls.certificate, files),
       key: key?.toString('utf8'),
-      servername: tls.serverName === '' ? undefined : tls.serverName,
+      servername: tls.serverName,
     };
     const tlsOptions = Object.fromEntries(
       Object.entries(options).filter(([, value]) => value !== undefined),

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { extraCaEnvironment } from '#config/process-environment.ts';
-import type { WebhookSettings } from '#config/webhook-config.ts';
+import type { WebhookSettings } from '#config/settings.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import { Channel } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
@@ -226,11 +226,12 @@ export interface OpenWebhookOptions
 /** Returns undefined if change capture is disabled. */
 export const openWebhook = (options: OpenWebhookOptions): Webhook | undefined => {
   const { config, supervisor, transport, ...rest } = options;
-  if (config.cdc === undefined) return undefined;
+  const { enabled, endpoint } = config.cdc;
+  if (!enabled) return undefined;
   return new Webhook({
     ...rest,
     directory: config.node.data,
-    webhook: config.cdc.webhook,
+    webhook: endpoint === undefined ? undefined : { ...config.cdc, endpoint },
     saveMark: (index) => supervisor.noteHighWater(index),
     transport: () => transport,
   });

@@ -79,8 +79,8 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
   }
 
   const givenSettings = new Map<string, string>();
-  for (const { key, description } of command.takesSettings ? settings : []) {
-    const help = `${description} (${environmentNameOf(key)})`;
+  for (const [key, { schema }] of command.takesSettings ? settings : []) {
+    const help = `${schema.description} (${environmentNameOf(key)})`;
     parser.addOption(new Option(`--${key} <VALUE>`, help).helpGroup('Settings:'));
     parser.on(`option:${key}`, (text: string) => givenSettings.set(key, text));
   }

@@ -22,7 +22,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     environment: processEnvironment(),
     file: { path, text: readPublicText(path, systemFiles) },
   });
-  const log = createLogger(config.node.logLevel, config.node.logFormat, {
+  const log = createLogger(config.node.log.level, config.node.log.format, {
     node: config.node.name,
     part: 'node',
   });

@@ -1,4 +1,4 @@
-// Checks that a node's listen addresses do not overlap. Runs when the configuration is loaded, and
+// A node's own addresses. That they do not overlap is checked when the configuration is loaded, and
 // before a join token is spent.
 import { CodedError } from '#errors.ts';
 
@@ -14,6 +14,14 @@ export interface ListenAddresses {
   readonly join: Address;
 }
 
+/** Parses `host:port` or `[address]:port`. Port 0 means any free port. */
+export const parseAddress = (text: string): Address | undefined => {
+  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]\s]+)):(\d{1,5})$/.exec(text);
+  const host = match?.[1] ?? match?.[2];
+  const port = Number(match?.[3]);
+  return host === undefined || port > 65_535 ? undefined : { host, port };
+};
+
 /** The default join address: the next port, or an ephemeral one. */
 export const nextPort = ({ host, port }: Address): Address => ({
   host,
@@ -28,8 +36,6 @@ export const isWildcardAddress = (host: string): boolean => {
 
 /** In the canonical form that URL parsing produces. */
 const wildcardHosts: readonly string[] = ['0.0.0.0', '[::]', '[::ffff:0:0]'];
-
-const settingKeys = { http: 'http.listen', peer: 'peer.listen', join: 'join.listen' } as const;
 
 const overlap = (a: Address, b: Address): boolean =>
   a.port !== 0 &&
@@ -50,10 +56,9 @@ export const requireDistinctAddresses = (addresses: ListenAddresses): void => {
   ] as const;
   for (const [one, other] of pairs) {
     if (!overlap(addresses[one], addresses[other])) continue;
-    const [first, second] = [settingKeys[one], settingKeys[other]];
     throw new CodedError(
       'config_invalid',
-      `${first} and ${second} are both on port ${addresses[one].port}`,
+      `${one}.listen and ${other}.listen are both on port ${addresses[one].port}`,
       {
         hint:
           other === 'join'

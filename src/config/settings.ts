@@ -1,473 +1,457 @@
-// The table of settings. Configuration keys, flags, environment variables, the help text and
-// docs/reference/configuration.md are all derived from it.
-
+// Every setting of a node. One entry here defines the key in node.yaml, the flag, the environment
+// variable, the help text, the field of `NodeConfig`, the published schema and the reference page.
+// Rules that involve several settings are in conflicts.ts.
+import { isIPv6 } from 'node:net';
+import { parseAddressRange } from '#auth/addresses.ts';
+import { type Permission, permissionNames } from '#auth/principal.ts';
+import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
 import { userFields } from '#identity/certificate-uri.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import {
-  bodyBytesMax as defaultBodyBytesMax,
-  statementDeadlineMs as defaultStatementDeadlineMs,
+  bodyBytesMax,
   readerResidentBytesMax,
   readerTempBytesMax,
   resultBytesMax,
   rowsMax,
+  statementDeadlineMs,
   transactionTotalMs,
 } from '#limits.ts';
-import { cdcSettings } from './cdc-config.ts';
-import { queueDefaults } from './queue-config.ts';
-import type { Setting } from './setting.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
+import {
+  address,
+  choice,
+  choiceOrOff,
+  configError,
+  duration,
+  flag,
+  integer,
+  type ListItem,
+  list,
+  optional,
+  path,
+  required,
+  type Section,
+  Setting,
+  type SettingContext,
+  text,
+  type ValuesOf,
+} from './setting.ts';
 
-const integer = (
-  key: string,
-  defaultValue: number,
-  min: number,
-  max: number,
-  description: string,
-): Setting => ({
-  key,
-  kind: 'integer',
-  defaultValue: String(defaultValue),
-  min,
-  max,
-  description,
-});
-
-const path = (key: string, description: string, defaultValue?: string): Setting => ({
-  key,
-  kind: 'path',
-  defaultValue,
-  description,
-});
-
-/** A string setting that defaults to empty. */
-const text = (key: string, description: string): Setting => ({
-  key,
-  kind: 'text',
-  defaultValue: '',
-  description,
-});
-
-const flag = (key: string, defaultValue: boolean, description: string): Setting => ({
-  key,
-  kind: 'flag',
-  defaultValue: String(defaultValue),
-  description,
-});
-
+const [KiB, MiB, GiB, TiB] = [2 ** 10, 2 ** 20, 2 ** 30, 2 ** 40];
+const hourMs = 3_600_000;
+const yearMs = 365 * 24 * hourMs;
 /** A shorter time would remove nodes that are only restarting. */
 const reapMsMin = 5000;
-const yearMs = 365 * 24 * 3_600_000;
 
-const reapSetting = (key: string, subject: string, limit: string): Setting => ({
-  key,
-  kind: 'duration',
-  defaultValue: 'off',
-  min: reapMsMin,
-  max: yearMs,
-  description: `${subject} that is unreachable for this long (for example 30m or 24h) is removed permanently${limit}. \`off\` disables removal.`,
-});
+/** Origins must match what browsers send: no trailing slash, no uppercase letters. */
+const origin: ListItem<string> = {
+  expected: 'https://host, with a port if any',
+  parse: (item) => (URL.parse(item)?.origin === item ? item : undefined),
+};
 
-const maintenanceSetting = (key: string, operation: string): Setting => ({
-  key,
-  kind: 'duration',
-  defaultValue: 'off',
-  min: 1000,
-  max: yearMs,
-  description: `Interval between runs of ${operation}. Runs on all nodes, for databases of up to 256 MiB. \`off\` disables it.`,
-});
+const hostName: ListItem<string> = {
+  expected: 'names or addresses, without ports',
+  parse: (item) =>
+    /^[\w-]+(?:\.[\w-]+)*$/.test(item) || isIPv6(item) ? item.toLowerCase() : undefined,
+};
 
-/** All settings, in the order in which the documentation shows them. */
-export const settings: readonly Setting[] = [
-  {
-    key: 'node.name',
-    kind: 'text',
-    defaultValue: undefined,
-    description: 'The name of this node; it is in its certificate and never changes.',
+const addressRange: ListItem<string> = {
+  expected: 'IP addresses, or CIDR ranges without bits set after the prefix, as in 192.0.2.0/24',
+  parse: (item) => (typeof parseAddressRange(item) === 'string' ? undefined : item),
+};
+
+const peerAddress: ListItem<string> = {
+  expected: 'a comma-separated list of host:port',
+  parse: (item) => (parseHostPort(item) === undefined ? undefined : item),
+};
+
+const nodeName: ListItem<NodeName> = {
+  expected: 'a comma-separated list of node names',
+  parse: (item) => (isNodeName(item) ? item : undefined),
+};
+
+/** Anonymous access never includes administration. */
+const anonymousPermissions = permissionNames.filter((name) => name !== 'all' && name !== 'admin');
+
+const anonymousPermission: ListItem<Permission> = {
+  expected: anonymousPermissions.join(', '),
+  parse: (item) => anonymousPermissions.find((name) => name === item),
+};
+
+const regularExpression = (source: string, { key }: SettingContext): string => {
+  try {
+    new RegExp(source, 'u');
+    return source;
+  } catch {
+    throw configError(`${key} is not a regular expression`, 'For example ^(orders|customers)$.');
+  }
+};
+
+/** Errors do not quote the URL, which may hold a secret. */
+const webhookUrl = (value: string, { key }: SettingContext): string => {
+  const url = URL.parse(value);
+  if (url === null || url.hash !== '') {
+    throw configError(`${key} must be a URL`, 'For example https://events.example.com/changes.');
+  }
+  if (url.username === '' && url.password === '') return url.href;
+  throw configError(
+    `${key} must not contain credentials`,
+    'Put a token into a file: cdc.bearerFile.',
+  );
+};
+
+/** In the order in which the documentation shows them. */
+export const sections = {
+  node: {
+    name: required(text('The name of this node; it is in its certificate and never changes.')),
+    data: required(path('The data directory (mode 0700).')),
+    log: {
+      level: choice('info', ['debug', 'info', 'warn', 'error'], 'Minimum level of log messages.'),
+      format: choice(
+        'auto',
+        ['auto', 'pretty', 'json'],
+        '`auto` is pretty on a terminal, else JSON lines.',
+      ),
+    },
+    drainMs: integer(
+      5000,
+      [0, 600_000],
+      'How long running requests may take to finish after SIGTERM.',
+    ),
   },
-  path('node.data', 'The data directory (mode 0700).'),
-  {
-    key: 'node.log.level',
-    kind: 'choice',
-    defaultValue: 'info',
-    choices: ['debug', 'info', 'warn', 'error'],
-    description: 'Minimum level of log messages.',
-  },
-  {
-    key: 'node.log.format',
-    kind: 'choice',
-    defaultValue: 'auto',
-    choices: ['auto', 'pretty', 'json'],
-    description: '`auto` is pretty on a terminal, else JSON lines.',
-  },
-  integer(
-    'node.drainMs',
-    5000,
-    0,
-    600_000,
-    'How long running requests may take to finish after SIGTERM.',
-  ),
-  {
-    key: 'http.listen',
-    kind: 'address',
-    defaultValue: '127.0.0.1:4001',
-    description: 'Where the HTTPS API listens.',
-  },
-  {
-    key: 'http.advertise',
-    kind: 'address',
-    defaultValue: '',
-    description: 'API address advertised to clients and other nodes. Defaults to http.listen.',
-  },
-  path('http.certificate', 'Certificate (PEM, with chain) of the HTTPS API.'),
-  path('http.key', 'Key of the HTTPS API (mode 0600).'),
-  path('http.clientCa', 'CA for client certificates. If empty, none are requested.', ''),
-  flag('http.verifyClient', false, 'Refuse connections without a certificate from http.clientCa.'),
-  {
-    key: 'http.certificateUser',
-    kind: 'choice',
-    defaultValue: 'off',
-    choices: ['off', ...userFields],
-    description:
+  http: {
+    listen: required(address('Where the HTTPS API listens.'), '127.0.0.1:4001'),
+    advertise: address(
+      'API address advertised to clients and other nodes. Defaults to http.listen.',
+    ),
+    certificate: required(path('Certificate (PEM, with chain) of the HTTPS API.')),
+    key: required(path('Key of the HTTPS API (mode 0600).')),
+    clientCa: path('CA for client certificates. If empty, none are requested.'),
+    verifyClient: flag(false, 'Refuse connections without a certificate from http.clientCa.'),
+    certificateUser: choiceOrOff(
+      userFields,
       'Log a client in as the common name, first DNS name or first email address of its certificate.',
+    ),
+    limits: {
+      bodyBytes: integer(
+        bodyBytesMax,
+        [KiB, GiB],
+        'Largest request body. Raising it also allows more statements.',
+      ),
+    },
+    allowOrigins: list(origin, 'Comma-separated origins whose web pages may use the API (CORS).'),
+    allowHosts: list(
+      hostName,
+      'Comma-separated Host header values to accept besides the names in the certificate.',
+    ),
+    proxyProtocolFrom: list(
+      addressRange,
+      'Comma-separated addresses or CIDR ranges of proxies. They must send a PROXY protocol header (v1 or v2), and the client address in it is trusted.',
+    ),
   },
-  integer(
-    'http.limits.bodyBytes',
-    defaultBodyBytesMax,
-    1024,
-    1024 * 1024 * 1024,
-    'Largest request body. Raising it also allows more statements.',
-  ),
-  text('http.allowOrigins', 'Comma-separated origins whose web pages may use the API (CORS).'),
-  text(
-    'http.allowHosts',
-    'Comma-separated Host header values to accept besides the names in the certificate.',
-  ),
-  text(
-    'http.proxyProtocolFrom',
-    'Comma-separated addresses or CIDR ranges of proxies. They must send a PROXY protocol header (v1 or v2), and the client address in it is trusted.',
-  ),
-  {
-    key: 'peer.listen',
-    kind: 'address',
-    defaultValue: '127.0.0.1:4002',
-    description: 'Where other nodes connect (mutual TLS 1.3 only).',
+  peer: {
+    listen: required(address('Where other nodes connect (mutual TLS 1.3 only).'), '127.0.0.1:4002'),
+    advertise: address('Peer address advertised to other nodes. Defaults to peer.listen.'),
+    certificate: required(path('Certificate (PEM) of this node, issued by the peer CA.')),
+    key: required(path('Key of that certificate (mode 0600).')),
+    ca: required(path('The CA (PEM) that issues the node certificates of this cluster.')),
   },
-  {
-    key: 'peer.advertise',
-    kind: 'address',
-    defaultValue: '',
-    description: 'Peer address advertised to other nodes. Defaults to peer.listen.',
-  },
-  path('peer.certificate', 'Certificate (PEM) of this node, issued by the peer CA.'),
-  path('peer.key', 'Key of that certificate (mode 0600).'),
-  path('peer.ca', 'The CA (PEM) that issues the node certificates of this cluster.'),
-  {
-    key: 'join.listen',
-    kind: 'address',
-    defaultValue: '',
-    description:
+  join: {
+    listen: address(
       'Listen address for joining nodes, open only during a grant. Defaults to the port after peer.listen.',
-  },
-  {
-    key: 'join.advertise',
-    kind: 'address',
-    defaultValue: '',
-    description:
+    ),
+    advertise: address(
       'Join address written into tokens. Defaults to the host of peer.advertise and the port of join.listen.',
+    ),
   },
-  text(
-    'cluster.join',
-    'Comma-separated peer addresses (host:port), used to bootstrap and to find members that moved.',
-  ),
-  integer(
-    'cluster.bootstrapExpect',
-    0,
-    0,
-    9,
-    'Bootstrap a cluster when exactly this many empty nodes have met. 0 disables bootstrap.',
-  ),
-  {
-    key: 'cluster.discovery.mode',
-    kind: 'choice',
-    defaultValue: 'off',
-    choices: ['off', 'dns', 'dns-srv', 'consul', 'etcd'],
-    description: 'Where addresses of other nodes come from, in place of `cluster.join`.',
-  },
-  text(
-    'cluster.discovery.name',
-    'DNS name to resolve, or key prefix in Consul and etcd (default `stockade`).',
-  ),
-  path(
-    'cluster.discovery.config',
-    'JSON file (mode 0600) with discovery options; see docs/guides/discovery.md.',
-    '',
-  ),
-  {
-    key: 'cluster.leaveOnStop',
-    kind: 'flag',
-    defaultValue: 'false',
-    description: 'Leave the cluster permanently on shutdown. Intended for ephemeral machines.',
-  },
-  {
-    key: 'cluster.replicaWrites',
-    kind: 'flag',
-    defaultValue: 'true',
-    description:
+  cluster: {
+    join: list(
+      peerAddress,
+      'Comma-separated peer addresses (host:port), used to bootstrap and to find members that moved.',
+    ),
+    bootstrapExpect: integer(
+      0,
+      [0, 9],
+      'Bootstrap a cluster when exactly this many empty nodes have met. 0 disables bootstrap.',
+    ),
+    discovery: {
+      mode: choiceOrOff(
+        ['dns', 'dns-srv', 'consul', 'etcd'],
+        'Where addresses of other nodes come from, in place of `cluster.join`.',
+      ),
+      name: text('DNS name to resolve, or key prefix in Consul and etcd (default `stockade`).'),
+      config: path('JSON file (mode 0600) with discovery options; see docs/guides/discovery.md.'),
+    },
+    leaveOnStop: flag(
+      false,
+      'Leave the cluster permanently on shutdown. Intended for ephemeral machines.',
+    ),
+    replicaWrites: flag(
+      true,
       'Accept writes that read replicas forward. Set it to false on every voter to make the key of a replica read-only.',
+    ),
+    reap: {
+      voter: duration(
+        'off',
+        [reapMsMin, yearMs],
+        'A voter that is unreachable for this long (for example 30m or 24h) is removed permanently, while three voters or more are left. `off` disables removal.',
+      ),
+      readReplica: duration(
+        'off',
+        [reapMsMin, yearMs],
+        'A read replica that is unreachable for this long (for example 30m or 24h) is removed permanently. `off` disables removal.',
+      ),
+    },
   },
-  reapSetting('cluster.reap.voter', 'A voter', ', while three voters or more are left'),
-  reapSetting('cluster.reap.readReplica', 'A read replica', ''),
-  path('auth.file', 'The auth file: users, bcrypt hashes, permissions (mode 0600).'),
-  {
-    key: 'auth.source',
-    kind: 'choice',
-    defaultValue: 'cluster',
-    choices: ['cluster', 'file'],
-    description:
+  auth: {
+    file: required(path('The auth file: users, bcrypt hashes, permissions (mode 0600).')),
+    source: choice(
+      'cluster',
+      ['cluster', 'file'],
       '`cluster`: users are replicated from the first `stockade user` change on; `file`: this node always follows its own auth file.',
+    ),
   },
-  path(
-    'audit.file',
-    'The audit log (mode 0600); empty: audit/audit.log in the data directory.',
-    '',
-  ),
-  {
-    key: 'audit.onFailure',
-    kind: 'choice',
-    defaultValue: 'refuse',
-    choices: ['refuse', 'alarm'],
-    description:
+  audit: {
+    file: path('The audit log (mode 0600); empty: audit/audit.log in the data directory.'),
+    onFailure: choice(
+      'refuse',
+      ['refuse', 'alarm'],
       'If the audit log cannot be written: `refuse` rejects the action; `alarm` performs and logs it.',
+    ),
+    fileBytes: integer(64 * MiB, [64 * KiB, GiB], 'Size at which the audit log is rotated.'),
+    files: integer(16, [2, 1000], 'How many files of the audit log are kept.'),
   },
-  integer(
-    'audit.fileBytes',
-    64 * 1024 * 1024,
-    64 * 1024,
-    1024 * 1024 * 1024,
-    'Size at which the audit log is rotated.',
-  ),
-  integer('audit.files', 16, 2, 1000, 'How many files of the audit log are kept.'),
-  integer('raft.heartbeatMs', 100, 10, 10_000, 'Interval between leader heartbeats.'),
-  integer(
-    'raft.electionMs',
-    600,
-    100,
-    60_000,
-    'An election starts after one to two times this long without a leader.',
-  ),
-  integer(
-    'raft.segmentBytes',
-    16 * 1024 * 1024,
-    1024 * 1024,
-    1024 * 1024 * 1024,
-    'Size of one file of the Raft log.',
-  ),
-  integer(
-    'raft.trailingEntries',
-    500_000,
-    0,
-    100_000_000,
-    'Applied entries retained in the Raft log. A node that lags further needs a snapshot.',
-  ),
-  integer(
-    'raft.trailingBytes',
-    256 * 1024 * 1024,
-    1024 * 1024,
-    1024 * 1024 * 1024 * 1024,
-    'Maximum size of retained entries, also capped at the larger of a quarter of the database and four segments (one segment on a single node); ' +
-      'up to four times this value while another node needs them.',
-  ),
-  {
-    key: 'db.foreignKeys',
-    kind: 'flag',
-    defaultValue: 'false',
-    description:
+  raft: {
+    heartbeatMs: integer(100, [10, 10_000], 'Interval between leader heartbeats.'),
+    electionMs: integer(
+      600,
+      [100, 60_000],
+      'An election starts after one to two times this long without a leader.',
+    ),
+    segmentBytes: integer(16 * MiB, [MiB, GiB], 'Size of one file of the Raft log.'),
+    trailingEntries: integer(
+      500_000,
+      [0, 100_000_000],
+      'Applied entries retained in the Raft log. A node that lags further needs a snapshot.',
+    ),
+    trailingBytes: integer(
+      256 * MiB,
+      [MiB, TiB],
+      'Maximum size of retained entries, also capped at the larger of a quarter of the database and four segments (one segment on a single node); up to four times this value while another node needs them.',
+    ),
+  },
+  db: {
+    foreignKeys: flag(
+      false,
       'Enforce foreign keys. Chosen when a cluster is created; the same on all its nodes.',
+    ),
+    readers: integer(
+      4,
+      [1, 64],
+      'Maximum reader processes per API server. One user may occupy all but one.',
+    ),
+    statementDeadlineMs: integer(
+      statementDeadlineMs,
+      [10, hourMs],
+      'A read that runs longer is killed.',
+    ),
+    writeTimeoutMs: integer(
+      5000,
+      [10, 24 * hourMs],
+      'CPU time of one write request or transaction. All other writes wait while it runs.',
+    ),
+    schemaTimeoutMs: integer(
+      60_000,
+      [10, 24 * hourMs],
+      'The CPU time limit for a request that changes the schema or loads SQL text.',
+    ),
+    writeMemoryBytes: integer(
+      GiB,
+      [128 * MiB, TiB],
+      'Memory of the writer process above which a write is stopped. Every node needs this much to spare.',
+    ),
+    readMemoryBytes: integer(
+      readerResidentBytesMax,
+      [128 * MiB, 8 * GiB],
+      'Memory of a reader process above which its query is stopped.',
+    ),
+    readTempBytes: integer(
+      readerTempBytesMax,
+      [64 * MiB, 128 * TiB],
+      'Size of one temporary file that a query writes, for example to sort.',
+    ),
+    transactionIdleMs: integer(
+      30_000,
+      [10, 1_800_000],
+      'An interactive transaction is rolled back after this long without a request.',
+    ),
+    transactionTotalMs: integer(
+      transactionTotalMs,
+      [10, 1_800_000],
+      'An interactive transaction is rolled back when it has been open this long.',
+    ),
+    transactionBlockMs: integer(
+      5000,
+      [10, 120_000],
+      'An interactive transaction is rolled back when its pauses have kept other writes waiting this long.',
+    ),
+    slowStatementMs: integer(
+      1000,
+      [0, hourMs],
+      'Log data requests that take longer than this. 0 disables the log.',
+    ),
+    maxRows: integer(rowsMax, [1, 100_000_000], 'Maximum rows in one result.'),
+    autoVacuum: duration(
+      'off',
+      [1000, yearMs],
+      'Interval between runs of VACUUM, which removes free pages and preserves rowids. Runs on all nodes, for databases of up to 256 MiB. `off` disables it.',
+    ),
+    autoOptimize: duration(
+      'off',
+      [1000, yearMs],
+      'Interval between runs of ANALYZE, which updates query planner statistics. Runs on all nodes, for databases of up to 256 MiB. `off` disables it.',
+    ),
+    maxBytes: integer(resultBytesMax, [KiB, 30 * MiB], 'Maximum result size of one request.'),
+    quotaBytes: integer(
+      0,
+      [0, 128 * TiB],
+      'Database size above which the leader refuses new data. 0 disables the quota.',
+    ),
   },
-  integer(
-    'db.readers',
-    4,
-    1,
-    64,
-    'Maximum reader processes per API server. One user may occupy all but one.',
-  ),
-  integer(
-    'db.statementDeadlineMs',
-    defaultStatementDeadlineMs,
-    10,
-    3_600_000,
-    'A read that runs longer is killed.',
-  ),
-  integer(
-    'db.writeTimeoutMs',
-    5000,
-    10,
-    86_400_000,
-    'CPU time of one write request or transaction. All other writes wait while it runs.',
-  ),
-  integer(
-    'db.schemaTimeoutMs',
-    60_000,
-    10,
-    86_400_000,
-    'The CPU time limit for a request that changes the schema or loads SQL text.',
-  ),
-  integer(
-    'db.writeMemoryBytes',
-    2 ** 30,
-    2 ** 27,
-    2 ** 40,
-    'Memory of the writer process above which a write is stopped. Every node needs this much to spare.',
-  ),
-  integer(
-    'db.readMemoryBytes',
-    readerResidentBytesMax,
-    2 ** 27,
-    2 ** 33,
-    'Memory of a reader process above which its query is stopped.',
-  ),
-  integer(
-    'db.readTempBytes',
-    readerTempBytesMax,
-    2 ** 26,
-    2 ** 47,
-    'Size of one temporary file that a query writes, for example to sort.',
-  ),
-  integer(
-    'db.transactionIdleMs',
-    30_000,
-    10,
-    1_800_000,
-    'An interactive transaction is rolled back after this long without a request.',
-  ),
-  integer(
-    'db.transactionTotalMs',
-    transactionTotalMs,
-    10,
-    1_800_000,
-    'An interactive transaction is rolled back when it has been open this long.',
-  ),
-  integer(
-    'db.transactionBlockMs',
-    5000,
-    10,
-    120_000,
-    'An interactive transaction is rolled back when its pauses have kept other writes waiting this long.',
-  ),
-  integer(
-    'db.slowStatementMs',
-    1000,
-    0,
-    3_600_000,
-    'Log data requests that take longer than this. 0 disables the log.',
-  ),
-  integer('db.maxRows', rowsMax, 1, 100_000_000, 'Maximum rows in one result.'),
-  maintenanceSetting('db.autoVacuum', 'VACUUM, which removes free pages and preserves rowids'),
-  maintenanceSetting('db.autoOptimize', 'ANALYZE, which updates query planner statistics'),
-  integer('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Maximum result size of one request.'),
-  integer(
-    'db.quotaBytes',
-    0,
-    0,
-    2 ** 47,
-    'Database size above which the leader refuses new data. 0 disables the quota.',
-  ),
-  integer(
-    'consistency.checkHours',
-    168,
-    0,
-    8760,
-    'Hours between full consistency checks. With 0 they run only on POST /consistency.',
-  ),
-  ...cdcSettings,
-  path(
-    'backup.auto.store',
-    'JSON file (mode 0600) that describes the store for scheduled backups; see docs/guides/backups.md.',
-    '',
-  ),
-  {
-    key: 'backup.auto.interval',
-    kind: 'duration',
-    defaultValue: 'off',
-    min: 1000,
-    max: yearMs,
-    description:
-      'Interval between backups, for example 30m or 24h. Skipped if nothing has changed.',
+  consistency: {
+    checkHours: integer(
+      168,
+      [0, 8760],
+      'Hours between full consistency checks. With 0 they run only on POST /consistency.',
+    ),
   },
-  flag('backup.auto.compress', true, 'Store backups as gzip files.'),
-  flag('backup.auto.vacuum', false, 'Omit free pages. Backups are smaller but take longer.'),
-  flag(
-    'backup.auto.readBack',
-    true,
-    'Download each backup to verify it. Otherwise the local copy is verified.',
-  ),
-  integer('backup.auto.keep', 0, 0, 100_000, 'Number of backups to keep. 0 keeps all.'),
-  {
-    key: 'backup.auto.keepFor',
-    kind: 'duration',
-    defaultValue: 'off',
-    min: 1000,
-    max: 100 * yearMs,
-    description: 'Delete backups older than this, except the newest. `off` disables the age limit.',
+  cdc: {
+    enabled: flag(
+      false,
+      'Capture row changes for GET /db/changes; see docs/guides/change-capture.md. Each entry is then committed separately.',
+    ),
+    retentionBytes: integer(
+      retentionBytesDefault,
+      [retentionBytesMin, TiB],
+      'Bytes of captured changes that this node keeps; the oldest are dropped first.',
+    ),
+    endpoint: optional(
+      'The https:// URL to which the leader posts changes. If empty, the webhook is disabled.',
+      webhookUrl,
+    ),
+    serviceId: text('Sent to the receiver as service_id, unless empty.'),
+    rowIdsOnly: flag(false, 'Post rowids without the values of rows.'),
+    tableFilter: optional(
+      'Regular expression: only tables whose names match are posted.',
+      regularExpression,
+    ),
+    tls: {
+      ca: path('CA (PEM) that verifies the receiver. Defaults to the system CAs.'),
+      certificate: path('Optional client certificate (PEM) presented to the receiver.'),
+      key: path('Key of that certificate (mode 0600).'),
+      serverName: text(
+        "Name expected in the receiver's certificate. Defaults to the host of the endpoint.",
+      ),
+    },
+    signatureKeyFile: path(
+      'File (mode 0600) with a key of at least 32 characters: requests are signed with HMAC-SHA256.',
+    ),
+    bearerFile: path('File (mode 0600) with a token, sent as Authorization: Bearer.'),
+    maxBatchSize: integer(10, [1, 1000], 'Maximum log entries in one request.'),
+    maxBatchDelayMs: integer(200, [10, 60_000], 'How long changes wait for their batch to fill.'),
+    highWatermarkIntervalMs: integer(
+      1000,
+      [100, 60_000],
+      'Interval at which the leader reports delivery progress to the other nodes.',
+    ),
+    transmitTimeoutMs: integer(5000, [100, 600_000], 'Timeout of one request.'),
+    transmitRetryPolicy: choice(
+      'linear',
+      ['linear', 'exponential'],
+      'Delay between attempts: `linear` always uses the minimum, `exponential` doubles it each time. Retries are unlimited.',
+    ),
+    transmitMinBackoffMs: integer(1000, [10, hourMs], 'Minimum delay between attempts.'),
+    transmitMaxBackoffMs: integer(30_000, [10, hourMs], 'Maximum delay between attempts.'),
   },
-  path(
-    'restore.auto.store',
-    'JSON file that describes the store from which a new cluster is restored.',
-    '',
-  ),
-  text('restore.auto.name', 'Name of the backup to restore. Defaults to the newest.'),
-  path(
-    'restore.auto.file',
-    'Database file, optionally gzipped, from which a new cluster is restored.',
-    '',
-  ),
-  {
-    key: 'restore.auto.onFailure',
-    kind: 'choice',
-    defaultValue: 'refuse',
-    choices: ['refuse', 'continue'],
-    description: 'If the backup is unavailable: `refuse` does not start; `continue` starts empty.',
+  backup: {
+    auto: {
+      store: path(
+        'JSON file (mode 0600) that describes the store for scheduled backups; see docs/guides/backups.md.',
+      ),
+      interval: duration(
+        'off',
+        [1000, yearMs],
+        'Interval between backups, for example 30m or 24h. Skipped if nothing has changed.',
+      ),
+      compress: flag(true, 'Store backups as gzip files.'),
+      vacuum: flag(false, 'Omit free pages. Backups are smaller but take longer.'),
+      readBack: flag(
+        true,
+        'Download each backup to verify it. Otherwise the local copy is verified.',
+      ),
+      keep: integer(0, [0, 100_000], 'Number of backups to keep. 0 keeps all.'),
+      keepFor: duration(
+        'off',
+        [1000, 100 * yearMs],
+        'Delete backups older than this, except the newest. `off` disables the age limit.',
+      ),
+    },
   },
-  integer(
-    'queue.depth',
-    queueDefaults.depth,
-    1,
-    1_000_000,
-    'Maximum queued writes per API server.',
-  ),
-  integer('queue.batch', queueDefaults.batch, 1, 10_000, 'Maximum queued writes in one batch.'),
-  integer(
-    'queue.timeoutMs',
-    queueDefaults.timeoutMs,
-    1,
-    60_000,
-    'How long a queued write waits for its batch to fill.',
-  ),
-  {
-    key: 'queue.transaction',
-    kind: 'flag',
-    defaultValue: String(queueDefaults.transaction),
-    description: 'Execute each batch as one transaction.',
+  restore: {
+    auto: {
+      store: path('JSON file that describes the store from which a new cluster is restored.'),
+      name: text('Name of the backup to restore. Defaults to the newest.'),
+      file: path('Database file, optionally gzipped, from which a new cluster is restored.'),
+      onFailure: choice(
+        'refuse',
+        ['refuse', 'continue'],
+        'If the backup is unavailable: `refuse` does not start; `continue` starts empty.',
+      ),
+    },
   },
-  flag('compat.statusCodes', false, 'Respond with 401 to every denied request, as rqlite does.'),
-  flag(
-    'compat.doubleQuotedStrings',
-    true,
-    'Read "text" as a string where no column has that name, as rqlite does. Turn it off to make a misspelt "column" an error.',
-  ),
-  flag(
-    'compat.plaintextPasswords',
-    false,
-    'Accept plaintext passwords in the auth file, as rqlite does.',
-  ),
-  flag('insecure.cdcEndpoint', false, 'Allow an http:// cdc.endpoint on loopback, for testing.'),
-  text(
-    'insecure.anonymous',
-    'Comma-separated permissions that the user `*` may hold besides `ready`. Loopback only.',
-  ),
-  text(
-    'insecure.trustedVoters',
-    'Comma-separated names of nodes to accept as voters while no known voter is reachable. Set it for one start of a node that was down while its voters were replaced.',
-  ),
-];
+  // The same defaults as rqlite.
+  queue: {
+    depth: integer(1024, [1, 1_000_000], 'Maximum queued writes per API server.'),
+    batch: integer(128, [1, 10_000], 'Maximum queued writes in one batch.'),
+    timeoutMs: integer(50, [1, 60_000], 'How long a queued write waits for its batch to fill.'),
+    transaction: flag(false, 'Execute each batch as one transaction.'),
+  },
+  compat: {
+    statusCodes: flag(false, 'Respond with 401 to every denied request, as rqlite does.'),
+    doubleQuotedStrings: flag(
+      true,
+      'Read "text" as a string where no column has that name, as rqlite does. Turn it off to make a misspelt "column" an error.',
+    ),
+    plaintextPasswords: flag(false, 'Accept plaintext passwords in the auth file, as rqlite does.'),
+  },
+  insecure: {
+    cdcEndpoint: flag(false, 'Allow an http:// cdc.endpoint on loopback, for testing.'),
+    anonymous: list(
+      anonymousPermission,
+      'Comma-separated permissions that the user `*` may hold besides `ready`. Loopback only.',
+    ),
+    trustedVoters: list(
+      nodeName,
+      'Comma-separated names of nodes to accept as voters while no known voter is reachable. Set it for one start of a node that was down while its voters were replaced.',
+    ),
+  },
+} satisfies Section;
+
+/** The values as the operator set them. Durations are in milliseconds, and paths are absolute. */
+export type Settings = ValuesOf<typeof sections>;
+
+export type QueueSettings = Settings['queue'];
+
+/** Secrets appear only as paths. The sender process reads the files. */
+export type WebhookSettings = Settings['cdc'] & { readonly endpoint: string };
+
+const flatten = (section: Section, prefix: string): [string, Setting<unknown>][] =>
+  Object.entries(section).flatMap(([name, node]): [string, Setting<unknown>][] =>
+    node instanceof Setting ? [[prefix + name, node]] : flatten(node, `${prefix}${name}.`),
+  );
+
+/** All settings by their dotted key, such as `http.listen`. */
+export const settings: ReadonlyMap<string, Setting<unknown>> = new Map(flatten(sections, ''));
 
 /** `http.clientCa` is `STOCKADE_HTTP_CLIENT_CA` in the environment. */
 export const environmentNameOf = (key: string): string =>

@@ -4,7 +4,7 @@
 import type { Server, ServerOptions } from 'node:https';
 import type { Auth } from '#auth/auth.ts';
 import type { AuthReload } from '#auth/auth-file.ts';
-import type { QueueSettings } from '#config/queue-config.ts';
+import type { QueueSettings } from '#config/settings.ts';
 import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';

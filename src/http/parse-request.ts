@@ -3,7 +3,7 @@
 // INTEGER; any other is a REAL.
 
 import { isUtf8 } from 'node:buffer';
-import { parseStrictJson } from '#auth/strict-json.ts';
+import { checkStrictJson } from '#json/strict-json.ts';
 import {
   bodyBytesMax,
   commandStatementsMax,
@@ -236,6 +236,6 @@ const unsupportedTypeMessage = (value: unknown): string => {
 
 /** Parsers disagree on which duplicate key wins, and JSON.parse silently keeps the last. */
 const refuseRepeatedKeys = (source: string): void => {
-  const strict = parseStrictJson(source, jsonDepthMax);
+  const strict = checkStrictJson(source, jsonDepthMax);
   if (strict.kind === 'fault') fail(`invalid JSON body: ${strict.reason}`);
 };

@@ -79,7 +79,7 @@ export class NodeUsers {
       onReloaded: (reason, reply, requestId) => this.#record(reason, reply, requestId),
       log,
     });
-    if (config.auth.replicate) this.#replicated = node.members.committed.users;
+    if (config.auth.source === 'cluster') this.#replicated = node.members.committed.users;
     else if (this.#readMarker() !== undefined) effects.files.remove(this.#markerPath);
     this.#digest = usersDigest(this.#replicated ?? this.#file.text);
   }
@@ -103,7 +103,7 @@ export class NodeUsers {
     this.#apiServers = apiServers;
     this.#file.watch();
     this.#timer = setInterval(() => void this.#compare(), compareIntervalMs).unref();
-    if (!this.#options.config.auth.replicate) return;
+    if (this.#options.config.auth.source === 'file') return;
     if (this.#replicated !== undefined) {
       if (this.#isEdited(this.#file.text)) void this.reload('start');
       else this.#updateFile();
@@ -141,7 +141,7 @@ export class NodeUsers {
   }
 
   async #textToEdit(): Promise<{ readonly text: string } | null> {
-    if (!this.#options.config.auth.replicate) return null;
+    if (this.#options.config.auth.source === 'file') return null;
     // The first change overwrites the file, so it must include an edit made a moment ago.
     if (this.#replicated === undefined) await this.reload('stockade user');
     return { text: this.#replicated ?? this.#file.text };

@@ -677,7 +677,7 @@ export class RaftNode {
     return new BackgroundTasks({
       restore,
       maintenance: new Maintenance({
-        intervals: config.db.maintenance,
+        intervals: { vacuum: config.db.autoVacuum, optimize: config.db.autoOptimize },
         log: options.log,
         mayRun: () =>
           this.isLeader &&

@@ -209,8 +209,8 @@ const startRaftNode = async (
       directory: config.node.data,
       cluster: identity.cluster,
       foreignKeys: config.db.foreignKeys,
-      changeBytes: config.cdc?.retentionBytes ?? 0,
-      resultLimits: { rowsMax: config.db.rowsMax, bytesMax: config.db.bytesMax },
+      changeBytes: config.cdc.enabled ? config.cdc.retentionBytes : 0,
+      resultLimits: { rowsMax: config.db.maxRows, bytesMax: config.db.maxBytes },
     },
     log,
   );
@@ -301,7 +301,7 @@ const deregister = (discovery: Discovery, log: Logger): Promise<void> =>
 
 /** Opens the audit log. Its first line lists the settings that weaken security. */
 const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): AuditLog => {
-  const { file, fileBytes, filesMax } = audit;
+  const { file, fileBytes, files: filesMax } = audit;
   const auditLog = new AuditLog({ path: file, node: node.name, fileBytes, filesMax }, log);
   const weakSettings = [
     ...Object.entries(compat).flatMap(([name, on]) => (on ? [`compat.${name}`] : [])),
@@ -333,7 +333,7 @@ const apiServerSettings = (
   version,
   cluster,
   dataDirectory: config.node.data,
-  capturesChanges: config.cdc !== undefined,
+  capturesChanges: config.cdc.enabled,
   electionMs: config.raft.electionMs,
   advertise: formatAddress(config.http.advertise),
   peerAdvertise: formatAddress(config.peer.advertise),
@@ -343,8 +343,8 @@ const apiServerSettings = (
   verifyClient: config.http.verifyClient,
   certificateUser: config.http.certificateUser,
   ...authFileRulesOf(config),
-  auditRefuses: config.audit.refuseOnFailure,
-  bodyBytesMax: config.http.bodyBytesMax,
+  auditRefuses: config.audit.onFailure === 'refuse',
+  bodyBytesMax: config.http.limits.bodyBytes,
   allowOrigins: config.http.allowOrigins,
   allowHosts: [config.http.advertise.host.toLowerCase(), ...config.http.allowHosts],
   proxyProtocolFrom: config.http.proxyProtocolFrom,
@@ -356,8 +356,8 @@ const apiServerSettings = (
   readTempBytes: config.db.readTempBytes,
   statementDeadlineMs: config.db.statementDeadlineMs,
   slowStatementMs: config.db.slowStatementMs,
-  rowsMax: config.db.rowsMax,
-  bytesMax: config.db.bytesMax,
-  logLevel: config.node.logLevel,
-  logFormat: config.node.logFormat,
+  rowsMax: config.db.maxRows,
+  bytesMax: config.db.maxBytes,
+  logLevel: config.node.log.level,
+  logFormat: config.node.log.format,
 });

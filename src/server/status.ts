@@ -24,7 +24,7 @@ const auditStatus = (
         audit: {
           state: audit.fault === '' ? 'kept' : 'failing',
           ...(audit.fault === '' ? {} : { fault: audit.fault }),
-          on_failure: config.audit.refuseOnFailure ? 'refuse' : 'alarm',
+          on_failure: config.audit.onFailure === 'refuse' ? 'refuse' : 'alarm',
           lines: audit.lines,
           hash: audit.hash,
           waiting: audit.waiting,

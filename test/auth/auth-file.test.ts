@@ -49,11 +49,11 @@ test('AUTH-11 a key given twice is refused, however it is spelled', () => {
 test('AUTH-12 an unknown permission and an unknown key are refused', () => {
   const text = (perm: string): string =>
     `[{"username":"root",\n"password":"${hash}",\n"perms":["all",\n"${perm}"]}]`;
-  assert.match(refusal(text('queries')), /^line 4: unknown permission "queries"/);
-  assert.match(refusal(text('ALL')), /unknown permission "ALL"/);
+  assert.match(refusal(text('queries')), /^line 4: "perms\[1\]" must be one of all, execute/);
+  assert.match(refusal(text('ALL')), /must be one of/);
   for (const name of ['constructor', '__proto__', 'toString']) {
-    assert.match(refusal(text(name)), /unknown permission/);
-    assert.match(refusal(`[{"username":"root","${name}":1}]`), /unknown key/);
+    assert.match(refusal(text(name)), /must be one of/);
+    assert.match(refusal(`[{"username":"root","perms":[],"${name}":1}]`), /unknown key/);
   }
 });
 
@@ -61,13 +61,13 @@ test('AUTH-13 an entry with a missing field inherits nothing and is refused', ()
   const first = `{"username":"root","password":"${hash}","perms":["all"]}`;
   assert.equal(
     refusal(`[${first},\n{"username":"bob","password":"${hash}"}]`),
-    'line 2: a user has no "perms" (an empty list is allowed)',
+    'line 2: "perms" is missing',
   );
   assert.equal(
     refusal(`[${first},\n{"username":"bob","perms":[]}]`),
-    'line 2: a user has no "password"',
+    'line 2: "password" is missing',
   );
-  assert.equal(refusal(`[${first},{"perms":[]}]`), 'line 1: a user has no "username"');
+  assert.equal(refusal(`[${first},{"perms":[]}]`), 'line 1: "username" is missing');
 });
 
 test('AUTH-14 an unhashed password is refused unless plain text is allowed', () => {
@@ -111,11 +111,14 @@ test('AUTH-12 a deadline out of range and a token with an unknown permission are
     );
   }
   const users = parseAuthFile(text('"statement_deadline_ms":250'), strict);
-  assert.equal(users.get('bob')?.deadlineMs, 250);
+  assert.equal(users.get('bob')?.limits.statement_deadline_ms, 250);
   const token = (perms: string): string =>
     `"tokens":[{"id":"${'a'.repeat(16)}","sha256":"${'b'.repeat(64)}","expires":"2099-01-01T00:00:00Z","perms":${perms}}]`;
-  assert.match(refusal(text(token('["queries"]'))), /^line 2: unknown permission "queries"/);
-  assert.match(refusal(text(token('"query"'))), /"perms" must be an array/);
+  assert.match(
+    refusal(text(token('["queries"]'))),
+    /^line 2: "tokens\[0\].perms\[0\]" must be one of/,
+  );
+  assert.match(refusal(text(token('"query"'))), /perms" must be an array/);
   const [first] = parseAuthFile(text(token('[]')), strict).get('bob')?.tokens ?? [];
   assert.deepEqual(first?.permissions, [], 'an empty list grants nothing');
 });
@@ -158,17 +161,18 @@ const rules = (extra: string): string =>
 test('AUTH-14 an invalid user rule is refused, not ignored', () => {
   const token = `"id": "${'a'.repeat(16)}", "sha256": "${'b'.repeat(64)}"`;
   for (const [extra, reason] of [
-    ['"allow_from": []', /1 to 100 ranges/],
+    ['"allow_from": []', /"allow_from" must be an array of 1 to 100 items/],
     ['"allow_from": "10.0.0.0/8"', /"allow_from" must be an array/],
     ['"allow_from": ["10.0.0.1/8"]', /bits set after its prefix/],
     ['"tables": ["t"]', /"tables" must be an object/],
-    ['"tables": {"reed": ["t"]}', /unknown key "reed"/],
-    ['"tables": {"read": "t"}', /"read" must be an array/],
-    ['"tables": {"read": [""]}', /a table name must/],
+    ['"tables": {"reed": ["t"]}', /unknown key "tables.reed"/],
+    ['"tables": {"read": "t"}', /"tables.read" must be an array/],
+    ['"tables": {"read": [""]}', /must be a string of 1 to 200 characters/],
     ['"tokens": {}', /"tokens" must be an array/],
-    [`"tokens": [{${token}}]`, /"expires" must be a string/],
+    [`"tokens": [{${token}}]`, /expires" is missing/],
     [`"tokens": [{${token}, "expires": "tomorrow"}]`, /must be a time/],
     [`"tokens": [{${token}, "expires": "2027-01-31"}]`, /must be a time/],
+    [`"tokens": [{${token}, "expires": "2027-13-31T00:00:00Z"}]`, /not a valid date/],
     [`"tokens": [{"id": "x", "sha256": "y", "expires": "z"}]`, /16 hexadecimal digits/],
     [`"tokens": [{${token}, "expires": "2027-01-31T00:00:00Z", "secret": "s"}]`, /unknown key/],
   ] as const) {

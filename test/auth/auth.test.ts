@@ -227,7 +227,7 @@ test('many requests with the same new credentials cost one hash', async (context
 test('AUTH-10 an invalid file leaves the previous users in force', async (context) => {
   const { auth, write } = await setUp(context);
   write('[{"username":"eve"}]');
-  assert.throws(() => auth.reload(), /a user has no "perms"/);
+  assert.throws(() => auth.reload(), /"perms" is missing/);
   assert.equal(auth.principal('ada')?.name, 'ada');
   assert.equal(auth.principal('eve'), undefined);
   assert.equal(await kindOf(auth, basic('ada', password)), 'authenticated');

@@ -7,26 +7,18 @@ import { type TestContext, test } from 'node:test';
 import { Sender } from '#cdc/sender.ts';
 import type { SenderState } from '#cdc/sender-rpc.ts';
 import { WebhookClient } from '#cdc/webhook-client.ts';
-import {
-  parseWebhookSettings,
-  type WebhookSettings,
-  webhookSettings,
-} from '#config/webhook-config.ts';
+import type { WebhookSettings } from '#config/settings.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { configWith } from '#test/config/support.ts';
 import { captureSettings, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { openSink, type Sink } from './sink.ts';
 
 const settingsFrom = (values: Readonly<Record<string, string>>): WebhookSettings | undefined => {
-  const defaults = new Map(
-    webhookSettings.map(({ key, defaultValue }) => [key, defaultValue ?? '']),
-  );
-  const overrides = { 'cdc.enabled': 'true', 'insecure.cdcEndpoint': 'false', ...values };
-  return parseWebhookSettings(
-    (key) => new Map([...defaults, ...Object.entries(overrides)]).get(key) ?? '',
-  );
+  const { cdc } = configWith({ 'cdc.enabled': 'true', ...values });
+  return cdc.endpoint === undefined ? undefined : { ...cdc, endpoint: cdc.endpoint };
 };
 
 const wallMs = (): number => 1_764_061_200_999;

@@ -312,11 +312,11 @@ test("importing rqlite's auth file hashes the passwords and gives a valid file",
   const before = text();
   assert.equal((await user(`import ${source}`)).code, 5, 'existing users require --replace');
   for (const [users, reason] of [
-    [[bob, { username: 'eve', perms: ['all'] }], /line 1 of rqlite's file: "password" is missing/],
+    [[bob, { username: 'eve', perms: ['all'] }], /rqlite's file, line 1: "password" is missing/],
     [[bob, { username: 'eve', password: 'x' }], /"perms" is missing; rqlite would reuse/],
-    [[bob, { ...mary, perms: ['sudo'] }], /unknown permission "sudo"/],
+    [[bob, { ...mary, perms: ['sudo'] }], /"perms\[0\]" must be one of/],
     [[bob, { ...mary, password: '' }], /cannot be used: it is empty/],
-    [[bob, { ...mary, username: 'a b' }], /a user name must have/],
+    [[bob, { ...mary, username: 'a b' }], /"username" must be 1 to 64/],
   ] as const) {
     rqlite(users);
     const refused = await user(`import ${source} --replace`);

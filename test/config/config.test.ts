@@ -8,16 +8,9 @@ import {
   parseConfig,
   unknownVariables,
 } from '#config/config.ts';
-import { settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import { version } from '#version.ts';
-
-const minimalYaml = `
-node: { name: n1, data: data }
-http: { certificate: https.crt, key: https.key }
-peer: { certificate: peer.crt, key: peer.key, ca: ca.crt }
-auth: { file: /etc/auth.json }
-`;
+import { minimalYaml } from './support.ts';
 
 const sources = (overrides: Partial<ConfigSources> = {}): ConfigSources => ({
   flags: new Map(),
@@ -113,21 +106,6 @@ test('invalid YAML, duplicate keys and lists are refused', () => {
   }
 });
 
-test('docs/reference/configuration.md lists every setting with its default', () => {
-  const page = readFileSync(
-    new URL('../../docs/reference/configuration.md', import.meta.url),
-    'utf8',
-  );
-  for (const { key, defaultValue } of settings) {
-    const line = page.split('\n').find((row) => row.startsWith(`| \`${key}\` |`));
-    assert.ok(line !== undefined, `${key} is not in the page`);
-    assert.ok(
-      defaultValue === undefined || defaultValue === '' || line.includes(defaultValue),
-      line,
-    );
-  }
-});
-
 test('the version matches package.json', () => {
   const manifest: unknown = JSON.parse(
     readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
@@ -174,7 +152,7 @@ test('the queue settings and compat.statusCodes are parsed', () => {
 
 test('a duration is "off", or a number with a unit within its bounds', () => {
   const voterMs = (text: string): number | undefined =>
-    parseConfig(sources({ flags: new Map([['cluster.reap.voter', text]]) })).cluster.reap.voterMs;
+    parseConfig(sources({ flags: new Map([['cluster.reap.voter', text]]) })).cluster.reap.voter;
   assert.deepEqual(
     [voterMs('off'), voterMs('90s'), voterMs('24h')],
     [undefined, 90_000, 86_400_000],
@@ -233,7 +211,7 @@ test('contradictory discovery settings are refused with a hint', () => {
   const wildcard: [string, string][] = [['peer.listen', '0.0.0.0:4002'], dns, dnsName, expect];
   assert.match(errorMessage(wildcard), /cannot reach this node at 0\.0\.0\.0/);
   const { cluster } = parseConfig(sources({ flags: new Map([dns, dnsName, expect]) }));
-  assert.deepEqual([cluster.bootstrapExpect, cluster.discovery?.name], [3, 'peers.example']);
+  assert.deepEqual([cluster.bootstrapExpect, cluster.discovery.name], [3, 'peers.example']);
 });
 
 test('the variables of Kubernetes Services and other programs do not stop a node', () => {

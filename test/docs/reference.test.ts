@@ -5,7 +5,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { commands } from '#cli/commands.ts';
 import type { Setting } from '#config/setting.ts';
-import { settings } from '#config/settings.ts';
+import { sections, settings } from '#config/settings.ts';
+import type { Keywords } from '#json/schema.ts';
 import * as limits from '#limits.ts';
 import { families } from '#telemetry/families.ts';
 
@@ -36,28 +37,24 @@ const unitsOf = (name: string): Units => {
   return /Ms(?:Max|Min)?$/.test(name) ? timeUnits : {};
 };
 
-const rangeOf = ({ kind, min, max, choices = [] }: Setting): string => {
-  if (min === undefined || max === undefined) return choices.join(', ');
-  if (kind === 'duration') return `${quantity(min, timeUnits)} to ${quantity(max, timeUnits)}`;
-  return `${min}–${max}`;
-};
+/** Booleans and free text need no explanation. */
+const valuesOf = ({ title, minimum, maximum, enum: choices = [] }: Keywords): string =>
+  title ?? (minimum === undefined ? choices.join(', ') : `${minimum}–${maximum}`);
 
-const settingRow = (setting: Setting): Row => [
-  code(setting.key),
-  setting.defaultValue === undefined ? 'required' : code(setting.defaultValue),
-  setting.description,
-  rangeOf(setting),
+const settingRow = ([key, { schema }]: [string, Setting<unknown>]): Row => [
+  code(key),
+  schema.default === undefined ? 'required' : code(String(schema.default)),
+  schema.description ?? '',
+  valuesOf(schema),
 ];
 
-const sectionOf = ({ key }: Setting): string => key.slice(0, key.indexOf('.'));
-
 const settingsSection = (name: string): string => {
-  const rows = settings.filter((setting) => sectionOf(setting) === name).map(settingRow);
+  const rows = [...settings].filter(([key]) => key.startsWith(`${name}.`)).map(settingRow);
   return `## ${name}\n\n${table(['Setting', 'Default', 'Description', 'Values'], rows)}`;
 };
 
 const pages: Readonly<Record<string, string>> = {
-  configuration: [...new Set(settings.map(sectionOf))].map(settingsSection).join('\n'),
+  configuration: Object.keys(sections).map(settingsSection).join('\n'),
   limits: table(
     ['Constant', 'Value'],
     Object.entries(limits).map(([name, value]) => [code(name), quantity(value, unitsOf(name))]),

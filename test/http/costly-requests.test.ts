@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { queueDefaults } from '#config/queue-config.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { prettyJson } from '#http/go-json.ts';
 import { firstPlaceholder, withPlaceholders } from '#http/json-scan.ts';
 import { WriteQueue } from '#http/queue/write-queue.ts';
+import { queueDefaults } from '#test/config/support.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 test('pretty output matches JSON.stringify, and a large result stays compact', async (t) => {

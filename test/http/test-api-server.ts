@@ -12,13 +12,13 @@ import { type Auth, openAuth } from '#auth/auth.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
-import { queueDefaults } from '#config/queue-config.ts';
 import { type ApiServer, type ApiServerOptions, createApiServer } from '#http/api-server.ts';
 import type { Denial } from '#http/plugins/auth.ts';
 import { clusterIdFrom } from '#identity/names.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
+import { queueDefaults } from '#test/config/support.ts';
 import { findUndocumented } from './documented.ts';
 import { LocalBackend } from './local-backend.ts';
 

@@ -259,7 +259,7 @@ for (const endpoint of endpoints) {
 
 test('TLS-02 no setting enables plaintext, and unknown settings are refused', () => {
   const suspect = /^(?:peer|http|join)\..*(?:tls|plain|insecure|verify)/i;
-  const matchingKeys = settings.map(({ key }) => key).filter((key) => suspect.test(key));
+  const matchingKeys = [...settings.keys()].filter((key) => suspect.test(key));
   // This one only adds a requirement: a client certificate.
   assert.deepEqual(matchingKeys, ['http.verifyClient']);
   for (const flag of ['peer.tls', 'peer.insecure', 'http.tls', 'insecure.peer']) {

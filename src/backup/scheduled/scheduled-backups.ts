@@ -229,8 +229,16 @@ export const openScheduledBackups = (
   options: OpenScheduledOptions,
 ): ScheduledBackups | undefined => {
   const { config, effects, identity, log, alarms, mayRun, monotonicMs } = options;
-  if (config.backup === undefined) return undefined;
-  const { storeFile, intervalMs, compress, vacuum, readBack, keep } = config.backup;
+  const {
+    store: storeFile,
+    interval,
+    compress,
+    vacuum,
+    readBack,
+    keep,
+    keepFor,
+  } = config.backup.auto;
+  if (storeFile === undefined || interval === undefined) return undefined;
   const store = (): StoreSettings => readStoreSettings(storeFile, effects.files);
   const { name: node, cluster } = identity;
   return new ScheduledBackups({
@@ -243,8 +251,8 @@ export const openScheduledBackups = (
       compress,
       vacuum,
       readBack,
-      keep,
-      intervalMs,
+      keep: { count: keep, ageMs: keepFor },
+      intervalMs: interval,
     },
     alarms,
     log,

@@ -2,7 +2,10 @@
 // (docs/internals/formats/backup.md). A backup consists of a database file and a manifest. The
 // manifest is written last and deleted first, so its presence marks a complete backup. Names
 // include the cluster ID, which lets clusters share a store.
+import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
+import { parseJsonFile } from '#json/schema.ts';
+import { count, hexDigits } from '#json/shapes.ts';
 import type { BackupStore, StoredObject } from './backup-store.ts';
 
 /** The fields encoded in a backup's object name. */
@@ -44,68 +47,44 @@ const manifestBytesMax = 64 * 1024;
 
 export const manifestFormat = 1;
 
-/** The origin and checksums of a backup. */
-export interface Manifest {
-  readonly format: typeof manifestFormat;
-  readonly cluster: string;
-  readonly node: string;
+const manifestSchema = Type.Object({
+  format: Type.Literal(manifestFormat, {
+    title: `${manifestFormat}, the only format that this build supports`,
+  }),
+  cluster: Type.String(),
+  node: Type.String(),
   /** The Stockade version that took the backup. */
-  readonly version: string;
+  version: Type.String(),
   /** Index of the last log entry in the backup. */
-  readonly index: number;
-  readonly term: number;
+  index: count(),
+  term: count(),
   /** Milliseconds since the Unix epoch. */
-  readonly createdMs: number;
-  /** Content hash of the database (docs/internals/formats/database.md), in hexadecimal. */
-  readonly content: string;
-  readonly rows: number;
+  createdMs: count(),
+  /** Content hash of the database (docs/internals/formats/database.md). */
+  content: hexDigits(64),
+  rows: count(),
   /** Size before compression. */
-  readonly databaseBytes: number;
-  readonly compressed: boolean;
-  readonly bytes: number;
-  /** Hash of the stored object, in hexadecimal. */
-  readonly sha256: string;
+  databaseBytes: count(),
+  compressed: Type.Boolean(),
+  bytes: count(),
+  /** Hash of the stored object. */
+  sha256: hexDigits(64),
   /** The age public keys that the object is encrypted to. Absent if it is not encrypted. */
-  readonly recipients?: readonly string[] | undefined;
-}
+  recipients: Type.Optional(Type.Immutable(Type.Array(Type.String()))),
+});
+
+/** The origin and checksums of a backup. */
+export type Manifest = Readonly<Type.Static<typeof manifestSchema>>;
 
 export const encodeManifest = (manifest: Manifest): string =>
   `${JSON.stringify(manifest, undefined, 2)}\n`;
 
-const isCount = (value: unknown): value is number =>
-  typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
-
-const isDigest = (value: unknown): boolean =>
-  typeof value === 'string' && /^[0-9a-f]{64}$/.test(value);
-
-const countKeys = ['index', 'term', 'createdMs', 'rows', 'databaseBytes', 'bytes'] as const;
-const textKeys = ['cluster', 'node', 'version'] as const;
-
 const parseManifest = (name: string, text: string): Manifest => {
   const invalid = (reason: string): CodedError =>
-    new CodedError('backup_invalid', `the manifest of ${name} ${reason}`, {
+    new CodedError('backup_invalid', `the manifest of ${name} is invalid: ${reason}`, {
       hint: 'Choose another backup.',
     });
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    throw invalid('is not JSON');
-  }
-  if (typeof value !== 'object' || value === null) throw invalid('is not an object');
-  const fields = value as Readonly<Record<string, unknown>>;
-  if (fields['format'] !== manifestFormat) {
-    throw invalid(
-      `has format ${String(fields['format'])}, but this build supports only format ${manifestFormat}`,
-    );
-  }
-  const invalidKey =
-    countKeys.find((key) => !isCount(fields[key])) ??
-    textKeys.find((key) => typeof fields[key] !== 'string') ??
-    (['content', 'sha256'] as const).find((key) => !isDigest(fields[key]));
-  if (invalidKey !== undefined) throw invalid(`has an invalid "${invalidKey}" field`);
-  if (typeof fields['compressed'] !== 'boolean') throw invalid('has an invalid "compressed" field');
-  return fields as unknown as Manifest;
+  return parseJsonFile(manifestSchema, text, invalid).value;
 };
 
 export interface ListedBackup extends BackupName {
@@ -145,12 +124,12 @@ const unfinishedMsMax = 24 * 3_600_000;
 export const expiredObjects = (
   objects: readonly StoredObject[],
   cluster: string,
-  { count, ageMs }: Retention,
+  { count: countMax, ageMs }: Retention,
   nowMs: number,
 ): readonly string[] => {
   const [newest, ...older] = filterByCluster(completeBackups(objects), cluster);
   if (newest === undefined) return [];
-  const tooMany = count === 0 ? [] : older.slice(count - 1);
+  const tooMany = countMax === 0 ? [] : older.slice(countMax - 1);
   const tooOld = older.filter(({ createdMs }) => ageMs !== undefined && nowMs - createdMs > ageMs);
   const complete = new Set([newest, ...older].map(({ name }) => name));
   const unfinished = objects.flatMap(({ name }) => {

@@ -1,22 +1,65 @@
 // Reads a store file (docs/guides/backups.md) and opens the store that it describes. The file must
 // be private because it can contain credentials.
 import { dirname, resolve } from 'node:path';
+import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { readPrivateFile } from '#io/private-path.ts';
-import type {
-  BackupStore,
-  EncryptionSettings,
-  S3Credentials,
-  S3Settings,
-  StoreSettings,
-} from './backup-store.ts';
+import { parseJsonFile } from '#json/schema.ts';
+import { closedObject, taggedUnion } from '#json/shapes.ts';
+import type { BackupStore, S3Settings, StoreSettings } from './backup-store.ts';
 import { openDirectoryStore } from './directory-store.ts';
 
 const storeFileBytesMax = 64 * 1024;
 /** Large enough for a system CA bundle. */
 const caFileBytesMax = 1024 * 1024;
+
+const optionalText = Type.String({ default: '' });
+
+const encryption = {
+  recipients: Type.Optional(
+    Type.Array(
+      Type.String({
+        pattern: '^age1[a-z0-9]{58,}$',
+        title: 'an age public key (age1...), as printed by: age-keygen -y KEYFILE',
+      }),
+      { minItems: 1 },
+    ),
+  ),
+  identityFile: optionalText,
+};
+
+const s3File = closedObject({
+  type: Type.Literal('s3'),
+  endpoint: Type.String(),
+  region: optionalText,
+  bucket: Type.String({
+    pattern: '^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$',
+    title: '3 to 63 lowercase letters, digits, dots and hyphens',
+  }),
+  prefix: Type.String({
+    default: '',
+    pattern: '^(?!(.*/)?\\.\\.(/|$))[A-Za-z0-9._/=@-]*$',
+    title: 'letters, digits and . _ - = @ / without ".."',
+  }),
+  pathStyle: Type.Boolean({ default: false }),
+  ca: optionalText,
+  insecure: Type.Boolean({ default: false }),
+  accessKeyId: optionalText,
+  secretAccessKey: optionalText,
+  sessionToken: optionalText,
+  ...encryption,
+});
+
+const storeFile = taggedUnion([
+  closedObject({
+    type: Type.Literal('directory'),
+    path: Type.String({ minLength: 1 }),
+    ...encryption,
+  }),
+  s3File,
+]);
 
 /** Opens a store without contacting it. `signal` cancels its requests. */
 export const openStore = async (
@@ -50,16 +93,16 @@ export const credentialEnvironment = (
  * @throws CodedError `config_invalid`, or `file_permissions` if the file is not private
  */
 export const readStoreSettings = (path: string, files: FileSystem): StoreSettings => {
-  const file = new StoreFile(
-    path,
-    readText(path, () => readPrivateFile(path, storeFileBytesMax, files)),
-  );
-  const type = file.string('type');
-  if (type === 's3') return { ...parseS3Settings(file, files), ...parseEncryption(file) };
-  if (type !== 'directory')
-    throw file.error(`unknown type ${JSON.stringify(type)}`, 'Use "directory" or "s3".');
-  file.allowKeys(['type', 'path', ...encryptionKeys]);
-  return { kind: 'directory', path: file.path('path'), ...parseEncryption(file) };
+  const text = readText(path, () => readPrivateFile(path, storeFileBytesMax, files));
+  const file = parseJsonFile(storeFile, text, (reason) => invalidFile(path, reason)).value;
+  const { recipients, identityFile } = file;
+  return {
+    ...(file.type === 's3'
+      ? s3SettingsFrom(file, path, files)
+      : { kind: 'directory', path: resolve(dirname(path), file.path) }),
+    ...(recipients !== undefined && { recipients }),
+    ...(identityFile !== '' && { identityFile: resolve(dirname(path), identityFile) }),
+  };
 };
 
 /**
@@ -77,131 +120,41 @@ export const readIdentities = (path: string | undefined, files: FileSystem): rea
   });
 };
 
-/** Typed access to the fields of a store file. */
-class StoreFile {
-  readonly #path: string;
-  readonly #fields: Readonly<Record<string, unknown>>;
+const invalidFile = (path: string, reason: string): CodedError =>
+  new CodedError('config_invalid', `${path}: ${reason}`, { hint: 'See docs/guides/backups.md.' });
 
-  constructor(path: string, text: string) {
-    this.#path = path;
-    let value: unknown;
-    try {
-      value = JSON.parse(text);
-    } catch {
-      // The parser's message may quote a secret.
-      throw this.error('invalid JSON', 'Check its syntax.');
-    }
-    if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-      throw this.error(
-        'expected a JSON object',
-        'For example: {"type": "directory", "path": "/srv/backups"}',
-      );
-    }
-    this.#fields = { ...value };
-  }
-
-  error(message: string, hint: string): CodedError {
-    return new CodedError('config_invalid', `${this.#path}: ${message}`, { hint });
-  }
-
-  allowKeys(known: readonly string[]): void {
-    const unknown = Object.keys(this.#fields).find((key) => !known.includes(key));
-    if (unknown === undefined) return;
-    throw this.error(`unknown key "${unknown}"`, `Valid keys: ${known.join(', ')}.`);
-  }
-
-  /** Without a fallback, the field is required and must not be empty. */
-  string(key: string, fallback?: string): string {
-    const value = this.#fields[key] ?? fallback;
-    if (typeof value === 'string' && (value !== '' || fallback !== undefined)) return value;
-    throw this.error(`"${key}" must be a non-empty string`, `Set "${key}".`);
-  }
-
-  /** An optional list, which must not be empty if it is present. */
-  strings(key: string): readonly string[] | undefined {
-    const value = this.#fields[key];
-    if (value === undefined) return undefined;
-    const isList = Array.isArray(value) && value.every((item) => typeof item === 'string');
-    if (isList && value.length > 0) return value;
-    throw this.error(`"${key}" must be a non-empty list of strings`, `Fix or remove "${key}".`);
-  }
-
-  path(key: string): string {
-    return resolve(dirname(this.#path), this.string(key));
-  }
-
-  boolean(key: string): boolean {
-    const value = this.#fields[key] ?? false;
-    if (typeof value === 'boolean') return value;
-    throw this.error(`"${key}" must be a boolean`, 'Use true or false, without quotes.');
-  }
-}
-
-const encryptionKeys = ['recipients', 'identityFile'];
-
-const parseEncryption = (file: StoreFile): EncryptionSettings => {
-  const recipients = file.strings('recipients');
-  if (recipients?.some((recipient) => !/^age1[a-z0-9]{58,}$/.test(recipient))) {
-    throw file.error(
-      '"recipients" must be age public keys (age1...)',
-      'Print the public key with: age-keygen -y KEYFILE',
+const s3SettingsFrom = (
+  file: Type.Static<typeof s3File>,
+  path: string,
+  files: FileSystem,
+): S3Settings => {
+  const url = URL.parse(file.endpoint);
+  if (url === null || url.pathname !== '/' || url.search !== '' || url.username !== '') {
+    throw invalidFile(
+      path,
+      '"endpoint" must be a URL without a path, query or credentials, for example https://s3.eu-central-1.amazonaws.com',
     );
   }
-  return {
-    ...(recipients !== undefined && { recipients }),
-    ...(file.string('identityFile', '') !== '' && { identityFile: file.path('identityFile') }),
-  };
-};
-
-const credentialKeys = ['accessKeyId', 'secretAccessKey', 'sessionToken'];
-const s3Keys = ['type', 'endpoint', 'region', 'bucket', 'prefix', 'pathStyle', 'ca', 'insecure'];
-
-const parseS3Settings = (file: StoreFile, files: FileSystem): S3Settings => {
-  file.allowKeys([...s3Keys, ...credentialKeys, ...encryptionKeys]);
-  const bucket = file.string('bucket');
-  if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) {
-    throw file.error('invalid bucket name', 'Use lowercase letters, digits, dots and hyphens.');
+  const isTestStore = url.protocol === 'http:' && file.insecure && isLoopback(url.hostname);
+  if (url.protocol !== 'https:' && !isTestStore) {
+    throw invalidFile(path, '"endpoint" must use https, or http on loopback with "insecure": true');
   }
-  const prefix = file.string('prefix', '').replace(/^\/+|\/+$/g, '');
-  if (!/^[A-Za-z0-9._/=@-]*$/.test(prefix) || prefix.split('/').includes('..')) {
-    throw file.error('invalid prefix', 'Use letters, digits and . _ - = @ / without "..".');
+  // Incomplete credentials are an error, so a mistake cannot silently select another identity.
+  const { accessKeyId, secretAccessKey, sessionToken } = file;
+  const hasCredentials = accessKeyId !== '' || secretAccessKey !== '' || sessionToken !== '';
+  if (hasCredentials && (accessKeyId === '' || secretAccessKey === '')) {
+    throw invalidFile(path, 'credentials need both "accessKeyId" and "secretAccessKey"');
   }
+  const prefix = file.prefix.replace(/^\/+|\/+$/g, '');
   return {
     kind: 's3',
-    endpoint: parseEndpoint(file),
-    region: file.string('region', '') || 'us-east-1',
-    bucket,
+    endpoint: url.origin,
+    region: file.region || 'us-east-1',
+    bucket: file.bucket,
     prefix: prefix === '' ? '' : `${prefix}/`,
-    pathStyle: file.boolean('pathStyle'),
-    ca: file.string('ca', '') === '' ? undefined : readCaFile(file.path('ca'), files),
-    credentials: parseCredentials(file),
-  };
-};
-
-const parseEndpoint = (file: StoreFile): string => {
-  const url = URL.parse(file.string('endpoint'));
-  if (url === null || url.pathname !== '/' || url.search !== '' || url.username !== '') {
-    throw file.error(
-      '"endpoint" must be a URL without a path, query or credentials',
-      'For example: https://s3.eu-central-1.amazonaws.com',
-    );
-  }
-  if (url.protocol === 'https:') return url.origin;
-  if (url.protocol === 'http:' && file.boolean('insecure') && isLoopback(url.hostname))
-    return url.origin;
-  throw file.error(
-    '"endpoint" must use https',
-    'Plain http is allowed only on loopback, with "insecure": true.',
-  );
-};
-
-/** Incomplete credentials are an error, so a mistake cannot silently select another identity. */
-const parseCredentials = (file: StoreFile): S3Credentials | undefined => {
-  if (credentialKeys.every((key) => file.string(key, '') === '')) return undefined;
-  return {
-    accessKeyId: file.string('accessKeyId'),
-    secretAccessKey: file.string('secretAccessKey'),
-    sessionToken: file.string('sessionToken', ''),
+    pathStyle: file.pathStyle,
+    ca: file.ca === '' ? undefined : readCaFile(resolve(dirname(path), file.ca), files),
+    credentials: hasCredentials ? { accessKeyId, secretAccessKey, sessionToken } : undefined,
   };
 };
 

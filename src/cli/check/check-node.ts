@@ -123,9 +123,6 @@ const checkDataDirectory = (config: NodeConfig, { files }: NodeEffects): Directo
   return identity;
 };
 
-const restoreStoreFile = ({ restore }: NodeConfig): string | undefined =>
-  restore?.from.kind === 'store' ? restore.from.storeFile : undefined;
-
 /** Runs all checks without changing anything. */
 export const checkNode = async (options: CheckOptions): Promise<CheckReport> => {
   const { config, effects, environment } = options;
@@ -178,7 +175,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
     () => requireSafeEnvironment(environment),
     () => 'no unsafe variables are set',
   );
-  const stores = [config.backup?.storeFile, restoreStoreFile(config)].flatMap((path) =>
+  const stores = [config.backup.auto.store, config.restore.auto.store].flatMap((path) =>
     path === undefined
       ? []
       : [

@@ -1,15 +1,16 @@
 // Commands on a whole set of users: `stockade user import`, `apply` and `export`.
+import * as Type from 'typebox';
 import { lenientRules, parseAuthFile } from '#auth/auth-file.ts';
+import { userSchema } from '#auth/auth-file-schema.ts';
 import { bcryptCostOf, passwordProblem } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
-import { isPermission } from '#auth/principal.ts';
-import { type JsonNode, parseStrictJson } from '#auth/strict-json.ts';
 import { type Command, type CommandInput, requireOneArgument, switchOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { isUserName } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
+import { parseJsonFile } from '#json/schema.ts';
+import { closedObject } from '#json/shapes.ts';
 import {
   fileOptions,
   formatUsers,
@@ -105,22 +106,19 @@ export interface RqliteUsers {
 
 /** The only anonymous permission allowed without `insecure.anonymous`. */
 const anonymousPermission = 'ready';
-const depthMax = 4;
 const recommendedPasswordLength = 15;
 
-const refuse: (line: number, reason: string) => never = (line, reason) => {
-  throw new CodedError('auth_file_invalid', `line ${line} of rqlite's file: ${reason}`, {
+const rqliteUser = closedObject({
+  username: userSchema.properties.username,
+  password: Type.Optional(Type.String()),
+  perms: Type.Optional(userSchema.properties.perms),
+});
+const rqliteFile = Type.Array(rqliteUser);
+
+const invalidFile = (reason: string): CodedError =>
+  new CodedError('auth_file_invalid', `rqlite's file, ${reason}`, {
     hint: 'Correct that file and import it again; nothing was changed.',
   });
-};
-
-const requireString = (line: number, node: JsonNode | undefined, key: string): string => {
-  if (node === undefined) {
-    refuse(line, `"${key}" is missing; rqlite would reuse the value of the previous user`);
-  }
-  if (node.kind !== 'string') refuse(node.line, `"${key}" must be a string`);
-  return node.value;
-};
 
 /**
  * Converts rqlite's auth file. In rqlite, an entry without a password or permissions inherits them
@@ -129,13 +127,12 @@ const requireString = (line: number, node: JsonNode | undefined, key: string): s
  * @throws CodedError `auth_file_invalid` with the line number
  */
 const convertRqliteUsers = (source: string): RqliteUsers => {
-  const parsed = parseStrictJson(source, depthMax);
-  if (parsed.kind === 'fault') refuse(parsed.line, parsed.reason);
-  const list = parsed.value;
-  if (list.kind !== 'array') refuse(list.line, 'expected an array of users');
+  const file = parseJsonFile(rqliteFile, source, invalidFile);
   const warnings: string[] = [];
   // Validate everything first, because hashing is slow.
-  const parsedUsers = list.items.map((item) => parseUser(item, warnings));
+  const parsedUsers = file.value.map((user, index) =>
+    parseUser(user, file.lineOf(index), warnings),
+  );
   const users = parsedUsers.map(({ user, password }) =>
     password === undefined ? user : { ...user, password: hashPassword(password) },
   );
@@ -148,41 +145,27 @@ interface ParsedUser {
   readonly password?: string;
 }
 
-const parseUser = (item: JsonNode, warnings: string[]): ParsedUser => {
-  if (item.kind !== 'object') refuse(item.line, 'a user must be an object');
-  const { line, members } = item;
-  for (const [key, value] of members) {
-    if (!['username', 'password', 'perms'].includes(key))
-      refuse(value.line, `unknown key "${key}"`);
-  }
-  const username = requireString(line, members.get('username'), 'username');
-  if (username !== '*' && !isUserName(username)) {
-    refuse(line, 'a user name must have 1 to 64 letters, digits and the characters . _ @ -');
-  }
-  const perms = parsePermissions(line, members.get('perms'));
+const parseUser = (
+  { username, password, perms }: Type.Static<typeof rqliteUser>,
+  line: number,
+  warnings: string[],
+): ParsedUser => {
+  const inherited = (key: string): CodedError =>
+    invalidFile(`line ${line}: "${key}" is missing; rqlite would reuse that of the previous user`);
+  if (perms === undefined) throw inherited('perms');
   if (username === '*') return { user: convertAnonymousUser(perms, warnings) };
-  const password = requireString(line, members.get('password'), 'password');
+  if (password === undefined) throw inherited('password');
   if (bcryptCostOf(password) !== undefined) return { user: { username, password, perms } };
   const problem = passwordProblem(password);
-  if (problem !== undefined) refuse(line, `the password of ${username} cannot be used: ${problem}`);
+  if (problem !== undefined) {
+    throw invalidFile(`line ${line}: the password of ${username} cannot be used: ${problem}`);
+  }
   if (Array.from(password).length < recommendedPasswordLength) {
     warnings.push(
       `${username}: its password is short; change it with: stockade user passwd ${username}`,
     );
   }
   return { user: { username, perms }, password };
-};
-
-const parsePermissions = (line: number, node: JsonNode | undefined): readonly string[] => {
-  if (node === undefined) {
-    refuse(line, '"perms" is missing; rqlite would reuse the permissions of the previous user');
-  }
-  if (node.kind !== 'array') refuse(node.line, '"perms" must be an array');
-  return node.items.map((item) => {
-    const name = requireString(node.line, item, 'perms');
-    if (!isPermission(name)) refuse(item.line, `unknown permission ${JSON.stringify(name)}`);
-    return name;
-  });
 };
 
 const convertAnonymousUser = (perms: readonly string[], warnings: string[]): RawUser => {

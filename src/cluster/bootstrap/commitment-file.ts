@@ -2,15 +2,24 @@
 // before the commitment is sent and removed once the cluster exists. Format:
 // docs/internals/formats/bootstrap-commitment.md.
 import { join } from 'node:path';
+import * as Type from 'typebox';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { parseMessage } from '#json/schema.ts';
 import type { Commitment } from './initial-configuration.ts';
 
 const formatVersion = 1;
 const fileName = 'bootstrap-commitment.json';
+
+const fileSchema = Type.Object({
+  version: Type.Literal(formatVersion),
+  proposal: Type.String(),
+  creator: Type.String(),
+  creatorStoreId: Type.String(),
+});
 
 /**
  * Returns the stored commitment, if any.
@@ -19,31 +28,13 @@ const fileName = 'bootstrap-commitment.json';
 export const readCommitment = (directory: string, files: FileSystem): Commitment | undefined => {
   const path = join(directory, fileName);
   if (files.status(path) === undefined) return undefined;
-  const commitment = parseCommitment(readPrivateText(path, files));
-  if (commitment !== undefined) return commitment;
+  const file = parseMessage(fileSchema, readPrivateText(path, files));
+  if (file !== undefined) {
+    return { proposal: file.proposal, creator: file.creator, creatorStoreId: file.creatorStoreId };
+  }
   throw new CodedError('data_directory_foreign', `${path} cannot be read`, {
     hint: 'If no cluster was formed with this node, give it an empty data directory.',
   });
-};
-
-const parseCommitment = (text: string): Commitment | undefined => {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    return undefined;
-  }
-  if (typeof value !== 'object' || value === null) return undefined;
-  const { version, proposal, creator, creatorStoreId }: Record<string, unknown> = { ...value };
-  const hasStringFields = [proposal, creator, creatorStoreId].every(
-    (field) => typeof field === 'string',
-  );
-  if (version !== formatVersion || !hasStringFields) return undefined;
-  return {
-    proposal: String(proposal),
-    creator: String(creator),
-    creatorStoreId: String(creatorStoreId),
-  };
 };
 
 /** Writes the commitment atomically and durably. */

@@ -231,7 +231,7 @@ export const openMembership = (
       ...shared,
       self,
       membership,
-      reap,
+      reap: { voterMs: reap.voter, readReplicaMs: reap.readReplica },
       fetchAddresses,
     }),
   };

@@ -2,7 +2,7 @@
 // time. A failure is recorded by sequence number and does not stop the queue. As in rqlite, the
 // queue is in memory only and is lost if the process dies.
 
-import type { QueueSettings } from '#config/queue-config.ts';
+import type { QueueSettings } from '#config/settings.ts';
 import {
   queueBatchBytesMax,
   queueBytesMax,

@@ -1,16 +1,9 @@
 // Documents about the server itself: its licenses and its OpenAPI description.
 import type { FastifyInstance } from 'fastify';
 import { jsonType, prettyJson } from '#http/go-json.ts';
-import { licenses } from '#http/licenses.ts';
+import { licenseText } from '#http/licenses.ts';
 import { apiDocument } from '#http/openapi/document.ts';
 import { toJson } from './replies.ts';
-
-const licenseText = [
-  'Stockade is released under the MIT license: see the file LICENSE. It includes these packages, whose full license texts are in node_modules:',
-  '',
-  ...Object.entries(licenses).map(([name, license]) => `${name}: ${license}`),
-  '',
-].join('\n');
 
 export const aboutRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({

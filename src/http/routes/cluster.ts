@@ -1,11 +1,13 @@
 // Membership and leadership. These requests are never forwarded to another node.
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { parseStrictJson } from '#auth/strict-json.ts';
+import * as Type from 'typebox';
 import { formatGoDuration } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { jsonType } from '#http/go-json.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
+import { parseJsonFile } from '#json/schema.ts';
+import { closedObject, nullable } from '#json/shapes.ts';
 import type { ClusterNode } from '#protocol/backend.ts';
 import {
   noLeaderError,
@@ -140,21 +142,13 @@ const nodeObject = (node: ClusterNode): Record<string, unknown> => ({
   ...(node.error === '' ? {} : { error: node.error }),
 });
 
-const depthMax = 2;
+const nodeBody = closedObject({ id: Type.Optional(nullable(Type.String())) });
 
 /** Parses `{"id": "name"}`. Returns undefined if the body or the id is absent or empty. */
 const parseNodeId = (body: Buffer): string | undefined => {
   if (body.length === 0) return undefined;
-  const parsed = parseStrictJson(body.toString('utf8'), depthMax);
-  if (parsed.kind === 'fault') throw invalidBodyError(parsed.reason);
-  const { value } = parsed;
-  if (value.kind !== 'object') throw invalidBodyError('the body must be an object');
-  const id = value.members.get('id');
-  const hasUnknownKeys = value.members.size > (id === undefined ? 0 : 1);
-  if (hasUnknownKeys) throw invalidBodyError('the body may hold an id and nothing else');
-  if (id === undefined || (id.kind === 'literal' && id.value === null)) return undefined;
-  if (id.kind !== 'string') throw invalidBodyError('the id must be a string');
-  return id.value === '' ? undefined : id.value;
+  const { id } = parseJsonFile(nodeBody, body.toString(), invalidBodyError).value;
+  return id === null || id === '' ? undefined : id;
 };
 
 const invalidBodyError = (reason: string): CodedError =>

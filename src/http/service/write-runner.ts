@@ -30,7 +30,7 @@ export const timeoutsOf = (
   auth: Pick<Auth, 'principal'>,
 ): WriteTimeouts => ({
   long: changesSchema || kind === 'load',
-  userTimeoutMs: auth.principal(user)?.writeTimeoutMs ?? 0,
+  userTimeoutMs: auth.principal(user)?.limits.write_timeout_ms ?? 0,
   dbTimeoutMs,
 });
 

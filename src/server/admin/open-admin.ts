@@ -32,7 +32,7 @@ export const openAdmin = async (
     wallMs: () => effects.clock.wallMs(),
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
-    const runAudited = createAuditedRunner(audit, config.audit.refuseOnFailure);
+    const runAudited = createAuditedRunner(audit, config.audit.onFailure === 'refuse');
     users.serveAdmin(channel, runAudited);
     serveAdmin(channel, {
       self: identity.name,

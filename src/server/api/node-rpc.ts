@@ -3,7 +3,7 @@
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type { Permission } from '#auth/principal.ts';
-import type { QueueSettings } from '#config/queue-config.ts';
+import type { QueueSettings } from '#config/settings.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import type {
   BackendProposal,

@@ -2,11 +2,13 @@
 // remaining members as [{"id", "address", "non_voter"}]. At startup it is applied like `stockade
 // recover`, then renamed to peers.info.
 import { join } from 'node:path';
+import * as Type from 'typebox';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { peersFilePath } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { readPrivateFile } from '#io/private-path.ts';
+import { parseJsonFile } from '#json/schema.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { beginEpoch, planEpoch, type Survivor } from './new-epoch.ts';
@@ -19,31 +21,23 @@ const invalidFileError = (path: string, reason: string): CodedError =>
     hint: 'Expected format: [{"id": "n1", "address": "host:4002", "non_voter": false}]. Remove the file unless the quorum is lost.',
   });
 
-const parseSurvivor = (path: string, value: unknown): Survivor => {
-  if (typeof value !== 'object' || value === null)
-    throw invalidFileError(path, 'an element is not an object');
-  const fields: Readonly<Record<string, unknown>> = { ...value };
-  const { id, address, non_voter: nonVoter = false } = fields;
-  if (typeof id !== 'string' || id === '') throw invalidFileError(path, 'an element has no id');
-  if (typeof address !== 'string' || !/^[^\s:]+:\d+$|^\[[^\s\]]+\]:\d+$/.test(address)) {
-    throw invalidFileError(path, `the address of ${id} is not host:port`);
-  }
-  if (typeof nonVoter !== 'boolean')
-    throw invalidFileError(path, `non_voter of ${id} is not a boolean`);
-  return { name: id, voter: !nonVoter, peerAddress: address };
-};
+const peersFile = Type.Array(
+  Type.Object({
+    id: Type.String({ minLength: 1 }),
+    address: Type.String({ pattern: '^([^\\s:]+|\\[[^\\s\\]]+\\]):\\d+$', title: 'host:port' }),
+    non_voter: Type.Boolean({ default: false }),
+  }),
+  { minItems: 1 },
+);
 
 /** Parses peers.json. @throws CodedError `config_invalid` */
 export const parsePeersFile = (path: string, text: string): readonly Survivor[] => {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    throw invalidFileError(path, 'it is not JSON');
-  }
-  if (!Array.isArray(value) || value.length === 0)
-    throw invalidFileError(path, 'it must be a non-empty list of nodes');
-  const survivors = value.map((item: unknown) => parseSurvivor(path, item));
+  const { value } = parseJsonFile(peersFile, text, (reason) => invalidFileError(path, reason));
+  const survivors = value.map((peer) => ({
+    name: peer.id,
+    voter: !peer.non_voter,
+    peerAddress: peer.address,
+  }));
   if (new Set(survivors.map(({ name }) => name)).size < survivors.length) {
     throw invalidFileError(path, 'it names a node twice');
   }

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-process.ts';
 import type { BackupOrigin } from '#backup/scheduled/scheduled-rpc.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
-import type { RestoreConfig } from '#config/backup-config.ts';
+import type { Settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import type { DataReply, DataRequest } from '#http/service/data-request.ts';
@@ -21,7 +21,7 @@ const retryMs = 2000;
 
 export interface RestoreOptions {
   readonly directory: string;
-  readonly restore: RestoreConfig | undefined;
+  readonly restore: Settings['restore'];
   readonly effects: NodeEffects;
   readonly log: Logger;
   /** This node has no log and is about to create a cluster. */
@@ -122,13 +122,6 @@ const runStep = async (
   done(await proposeLoadStep(context, request));
 };
 
-const originOf = ({ from }: RestoreConfig, effects: NodeEffects): BackupOrigin => {
-  if (from.kind === 'file') return from;
-  const { storeFile, name } = from;
-  const store = readStoreSettings(storeFile, effects.files);
-  return { kind: 'store', store, name };
-};
-
 /**
  * Fetches and verifies the configured backup. Returns undefined if there is nothing to restore.
  *
@@ -139,19 +132,24 @@ export const prepareRestore = async (
 ): Promise<RestoreAtStart | undefined> => {
   const { directory, restore, effects, log, createsCluster, schemaIndex } = options;
   const hasMarker = hasRestoreMarker(directory, effects.files);
-  if (restore === undefined || schemaIndex > 0) {
+  const { file, store, name, onFailure } = restore.auto;
+  const path = file ?? store;
+  if (path === undefined || schemaIndex > 0) {
     if (hasMarker) removeRestoreMarker(directory, effects.files);
     return undefined;
   }
   if (!hasMarker && !createsCluster) return undefined;
   try {
-    const origin = originOf(restore, effects);
+    const origin: BackupOrigin =
+      store === undefined
+        ? { kind: 'file', path }
+        : { kind: 'store', store: readStoreSettings(store, effects.files), name };
     const source = await openRestoreSource(directory, origin);
     log.info({ name: source.info.name }, 'fetched and verified the backup to restore');
     if (!hasMarker) writeRestoreMarker(directory, source.info.name, effects);
     return new RestoreAtStart(options, source);
   } catch (error) {
-    if (!(error instanceof CodedError) || !restore.continueOnFailure) throw error;
+    if (!(error instanceof CodedError) || onFailure === 'refuse') throw error;
     log.error({ err: error }, 'the backup could not be restored: starting with an empty database');
     removeRestoreMarker(directory, effects.files);
     return undefined;

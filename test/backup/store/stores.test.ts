@@ -273,10 +273,10 @@ test('a store file must be private and valid, and use TLS except on loopback', (
     path: join(directory, 'b'),
   });
   const invalid: readonly (readonly [unknown, RegExp])[] = [
-    ['{', /invalid JSON/],
-    ['[]', /expected a JSON object/],
-    [{ type: 'gcs' }, /unknown type "gcs"/],
-    [{ type: 'directory' }, /"path" must be/],
+    ['{', /line 1: a key in double quotes is missing/],
+    ['[]', /must be an object/],
+    [{ type: 'gcs' }, /"type" must be one of directory, s3/],
+    [{ type: 'directory' }, /"path" is missing/],
     [{ type: 'directory', path: 'b', bucket: 'x' }, /unknown key "bucket"/],
     [{ ...s3, acessKeyId: 'A' }, /unknown key "acessKeyId"/],
     [{ ...s3, endpoint: 'http://s3.example' }, /must use https/],
@@ -284,10 +284,10 @@ test('a store file must be private and valid, and use TLS except on loopback', (
     [{ ...s3, endpoint: 'http://s3.example', insecure: true }, /must use https/],
     [{ ...s3, endpoint: 'https://s3.example/path' }, /must be a URL/],
     [{ ...s3, endpoint: 'https://u:p@s3.example' }, /must be a URL/],
-    [{ ...s3, bucket: '../x' }, /invalid bucket/],
+    [{ ...s3, bucket: '../x' }, /"bucket" must be/],
     [{ ...s3, prefix: 'a/../b' }, /prefix/],
     [{ ...s3, pathStyle: 'yes' }, /pathStyle/],
-    [{ ...s3, accessKeyId: '' }, /"accessKeyId" must be/],
+    [{ ...s3, accessKeyId: '' }, /need both "accessKeyId"/],
     [{ ...s3, ca: 'none.pem' }, /cannot be read/],
   ];
   for (const [content, pattern] of invalid) assert.throws(() => read(content), pattern);

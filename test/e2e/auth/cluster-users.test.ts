@@ -84,7 +84,10 @@ test('USR-02 differing auth files raise an alarm, and user apply makes one of th
 test('AUTH-10 an invalid file is refused with its line number, and the users are unchanged', async () => {
   const path = join(cluster.directory, 'invalid.json');
   writeFileSync(path, '[\n\n{"username": "x", "password": null, "perms": ["al"]}]');
-  assert.match((await run(1, 'user', 'apply', path)).stderr, /line 3: unknown permission/);
+  assert.match(
+    (await run(1, 'user', 'apply', path)).stderr,
+    /line 3: "perms\[\d\]" must be one of/,
+  );
   assert.equal(await readStatus(1, basic('app')), 200);
 });
 

@@ -1,9 +1,10 @@
 // Queued writes over HTTP: sequence numbers, order, waiting, failures, users and shutdown.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { type QueueSettings, queueDefaults } from '#config/queue-config.ts';
+import type { QueueSettings } from '#config/settings.ts';
 import type { QueueFailure } from '#http/queue/write-queue.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
+import { queueDefaults } from '#test/config/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   jsonOf,

@@ -325,11 +325,11 @@ test("peers.json is parsed in rqlite's format, and errors name the problem", () 
   );
   assert.equal(read('[{"id":"n1","address":"h:1","non_voter":true}]')[0]?.voter, false);
   for (const [text, reason] of [
-    ['[', /not JSON/],
-    ['[]', /non-empty list/],
-    ['[{"address":"h:1"}]', /has no id/],
-    ['[{"id":"n1","address":"h"}]', /not host:port/],
-    ['[{"id":"n1","address":"h:1","non_voter":"no"}]', /not a boolean/],
+    ['[', /line 1: a value is missing/],
+    ['[]', /an array of 1 or more items/],
+    ['[{"address":"h:1"}]', /"id" is missing/],
+    ['[{"id":"n1","address":"h"}]', /"address" must be host:port/],
+    ['[{"id":"n1","address":"h:1","non_voter":"no"}]', /"non_voter" must be true or false/],
     ['[{"id":"n1","address":"h:1"},{"id":"n1","address":"h:2"}]', /twice/],
   ] as const) {
     assert.throws(() => read(text), reason, text);

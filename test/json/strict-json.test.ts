@@ -1,37 +1,22 @@
-// The strict JSON parser yields the same values as JSON.parse but accepts less.
+// The strict check accepts what JSON.parse accepts, except duplicate keys and deep nesting.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type JsonNode, parseStrictJson } from '#auth/strict-json.ts';
+import { parseJsonFile } from '#json/schema.ts';
+import { checkStrictJson } from '#json/strict-json.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
 const depthMax = 100;
 
-const plain = (node: JsonNode): unknown => {
-  switch (node.kind) {
-    case 'object':
-      return Object.fromEntries([...node.members].map(([key, value]) => [key, plain(value)]));
-    case 'array':
-      return node.items.map(plain);
-    case 'number':
-      return Number(node.source);
-    case 'string':
-    case 'literal':
-      return node.value;
-  }
-};
-
 const faultOf = (text: string, depth = depthMax): string => {
-  const parsed = parseStrictJson(text, depth);
+  const parsed = checkStrictJson(text, depth);
   return parsed.kind === 'fault' ? `${parsed.line}: ${parsed.reason}` : '';
 };
 
-test('valid JSON yields the same values as JSON.parse', () => {
+test('valid JSON is accepted', () => {
   fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 5 }), fc.constantFrom(undefined, 2), (value, space) => {
       const text = JSON.stringify(value, undefined, space);
-      const parsed = parseStrictJson(text, depthMax);
-      assert.equal(parsed.kind, 'value');
-      if (parsed.kind === 'value') assert.deepEqual(plain(parsed.value), JSON.parse(text));
+      assert.equal(faultOf(text), '');
     }),
   );
 });
@@ -68,8 +53,8 @@ test('BIG-02 the nesting limit prevents a stack overflow', () => {
 });
 
 test('PP-01 __proto__ is an ordinary key', () => {
-  const parsed = parseStrictJson('{"__proto__":{"polluted":true}}', depthMax);
-  assert.ok(parsed.kind === 'value' && parsed.value.kind === 'object');
-  assert.deepEqual([...parsed.value.members.keys()], ['__proto__']);
+  const text = '{"__proto__":{"polluted":true}}';
+  const { value } = parseJsonFile({ type: 'object' } as const, text, (reason) => new Error(reason));
+  assert.deepEqual(Object.keys(value), ['__proto__']);
   assert.equal(Object.hasOwn(Object.prototype, 'polluted'), false);
 });

@@ -1,0 +1,62 @@
+// The schema of the auth file, published as config/auth.schema.json. It is rqlite's array of users,
+// with additional optional keys.
+import * as Type from 'typebox';
+import { closedObject, hexDigits, nullable } from '#json/shapes.ts';
+import { permissionNames } from './principal.ts';
+import { userLimits } from './user-limits.ts';
+
+const permissions = (description: string) =>
+  Type.Array(Type.Enum(permissionNames), { description });
+
+const tableNames = Type.Optional(
+  Type.Array(Type.String({ minLength: 1, maxLength: 200 }), { maxItems: 1000 }),
+);
+
+const token = closedObject({
+  id: hexDigits(16),
+  sha256: hexDigits(64, { description: 'The digest of the whole token.' }),
+  expires: Type.String({
+    title: 'a time such as 2027-01-31T00:00:00Z',
+    pattern: '^\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\d(\\.\\d{1,3})?Z$',
+  }),
+  note: Type.Optional(Type.String({ maxLength: 200 })),
+  perms: Type.Optional(permissions("Restricts the user's permissions for this token.")),
+});
+
+export type TokenEntry = Type.Static<typeof token>;
+
+export const userSchema = closedObject({
+  username: Type.String({
+    description: 'The user * applies to requests without credentials.',
+    title: '1 to 64 letters, digits and the characters . _ @ -',
+    pattern: '^(\\*|(?!\\.\\.?$)[A-Za-z0-9._@-]{1,64})$',
+  }),
+  password: Type.Optional(
+    nullable(
+      Type.String({
+        description:
+          'A bcrypt hash, or null for a user with only tokens or certificates. Only * may omit it.',
+      }),
+    ),
+  ),
+  perms: permissions('What the user may do. An empty list is allowed.'),
+  allow_from: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'The addresses or CIDR ranges from which the user may connect.',
+      minItems: 1,
+      maxItems: 100,
+    }),
+  ),
+  tables: Type.Optional(
+    closedObject(
+      { read: tableNames, write: tableNames },
+      { description: 'The only tables that the user may read and write.' },
+    ),
+  ),
+  tokens: Type.Optional(Type.Array(token, { maxItems: 100 })),
+  ...userLimits.properties,
+});
+
+export type UserEntry = Type.Static<typeof userSchema>;
+
+export const authFileSchema = Type.Array(userSchema, { maxItems: 10_000 });

@@ -2,22 +2,22 @@
 // module may be used. A layer is a directory or root file of src, or certs-tool.
 
 /** Files of src that every layer may import. */
-export const commonFiles: readonly string[] = [
-  'invariant',
-  'errors',
-  'limits',
-  'version',
-  'slab',
-  'duration',
-  'table',
-];
+export const commonFiles: readonly string[] = ['invariant', 'errors', 'limits', 'version'];
 
 /** Directories without effects: no clock, disk, network, randomness, process. */
-export const pureLayers: readonly string[] = ['identity', 'json', 'raft', 'protocol', 'sql'];
+export const pureLayers: readonly string[] = [
+  'text',
+  'identity',
+  'json',
+  'raft',
+  'protocol',
+  'sql',
+];
 
 /** From the lowest layer to the highest. A layer imports only those listed before it. */
 export const layers: readonly string[] = [
   ...commonFiles,
+  'text',
   'identity',
   'json',
   'command-line',

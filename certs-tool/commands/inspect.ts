@@ -11,7 +11,7 @@ import { encodePem, type PemBlock, parsePem } from '#certs-tool/x509/der.ts';
 import { keyPinOf, parsePrivateKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
-import { formatTableLines } from '#table.ts';
+import { formatTableLines } from '#text/table.ts';
 import { authorityOption, type Command, openSelectedAuthority } from './command.ts';
 
 export const list: Command = {

@@ -13,8 +13,8 @@ import type { Machine } from '#certs-tool/system.ts';
 import { type ParsedCertificate, parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { parsePem } from '#certs-tool/x509/der.ts';
 import { dayMs } from '#certs-tool/x509/profile.ts';
-import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
+import { parseDurationMs } from '#text/duration.ts';
 import { type Command, type CommandInput, type Report, usageError } from './command.ts';
 
 interface Finding {

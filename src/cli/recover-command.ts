@@ -17,7 +17,7 @@ import {
 } from '#server/recovery/new-epoch.ts';
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
-import { formatTable } from '#table.ts';
+import { formatTable } from '#text/table.ts';
 import { type Command, type CommandInput, switchOption, textOption } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 

@@ -2,8 +2,8 @@
 // and unknown keys are ignored. A flag is true if present, even as `?pretty=false`. Durations use
 // Go's syntax. Every known parameter is validated on every route.
 
-import { parseGoDurationMs } from '#duration.ts';
 import type { Level } from '#protocol/forward.ts';
+import { parseGoDurationMs } from '#text/duration.ts';
 import { queryKeysMax } from './limits.ts';
 
 /** The parsed query string, with defaults filled in. */

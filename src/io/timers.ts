@@ -1,5 +1,5 @@
 // Injectable timers, pause-tolerant timeouts and batched deadlines.
-import { Slab } from '#slab.ts';
+import { Slab } from './slab.ts';
 
 /** Schedules callbacks. They never run synchronously. */
 export interface Timers {

@@ -1,7 +1,7 @@
 // Typed RPC between two processes over a Link. A method has one reply; an event has none.
 import { deserialize, serialize } from 'node:v8';
 import { unreachable } from '#invariant.ts';
-import { Slab } from '#slab.ts';
+import { Slab } from '#io/slab.ts';
 import { type ByteStream, type Frame, Link, type LinkOptions } from './link.ts';
 
 /**

@@ -4,10 +4,10 @@ import type { AuditState } from '#audit/audit-log.ts';
 import { votingNames } from '#cluster/membership/members.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
-import { formatGoDuration } from '#duration.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
+import { formatGoDuration } from '#text/duration.ts';
 import { version } from '#version.ts';
 import type { RaftNode } from './raft-node.ts';
 

@@ -1,10 +1,10 @@
 // Query strings, and Go-compatible durations and JSON formatting.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { formatGoDuration, parseGoDurationMs } from '#duration.ts';
 import { goJsonString, prettyJson } from '#http/go-json.ts';
 import { parseQueryParameters, type QueryParameters } from '#http/query-parameters.ts';
 import { fc } from '#test/seeded-fast-check.ts';
+import { formatGoDuration, parseGoDurationMs } from '#text/duration.ts';
 
 const read = (query: string): QueryParameters => {
   const parameters = parseQueryParameters(query);

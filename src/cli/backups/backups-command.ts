@@ -15,7 +15,7 @@ import {
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { formatTable } from '#table.ts';
+import { formatTable } from '#text/table.ts';
 import { withTemporaryFile } from './verified-download.ts';
 
 const example = 'stockade backups --store backups.json';

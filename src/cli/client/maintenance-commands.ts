@@ -1,7 +1,7 @@
 // `stockade snapshot`, `reap`, `queries` and `kill`: maintenance of one node through the HTTPS API.
 import { type Command, jsonOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
-import { formatTable } from '#table.ts';
+import { formatTable } from '#text/table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
 import { connectionOptions } from './connection-options.ts';
 

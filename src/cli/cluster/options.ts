@@ -1,8 +1,8 @@
 // Options and argument parsers shared by the cluster and admission commands.
 import { type CommandOption, switchOption } from '#cli/command.ts';
-import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+import { parseDurationMs } from '#text/duration.ts';
 import { defaultDirectory } from './node-directory.ts';
 
 const portOption = (name: string, defaultValue: string, description: string): CommandOption => ({

@@ -4,7 +4,7 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { isOutputClosed, listenForStop, type StopRequest } from '#cli/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type AdminMember, type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
-import { formatTable } from '#table.ts';
+import { formatTable } from '#text/table.ts';
 import { requestLocalNode } from './admin-client.ts';
 import { dataOption, watchOption } from './options.ts';
 

@@ -6,7 +6,7 @@ import { loadFile, saveBackup } from '#cli/client/transfer.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
 import { appendText, openStream } from '#io/file-streams.ts';
-import { formatTable } from '#table.ts';
+import { formatTable } from '#text/table.ts';
 import { escapeForTerminal, modes } from './render.ts';
 import { readScriptLines } from './script.ts';
 import { levels, type RunCommand, type Session } from './session.ts';

@@ -11,7 +11,7 @@ import { type Command, type CommandInput, jsonOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemEffects } from '#io/effects.ts';
-import { formatTable } from '#table.ts';
+import { formatTable } from '#text/table.ts';
 import { fileOptions, type RawUser, resolveAuthFile } from './auth-file-edit.ts';
 import { openUserStore } from './user-store.ts';
 

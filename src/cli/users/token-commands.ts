@@ -10,10 +10,10 @@ import {
   textOption,
 } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
-import { formatTable } from '#table.ts';
+import { parseDurationMs } from '#text/duration.ts';
+import { formatTable } from '#text/table.ts';
 import { fileOptions, type RawToken, replaceUser, requireUser } from './auth-file-edit.ts';
 import { splitList, validatePermissions } from './user-options.ts';
 import { openUserStore } from './user-store.ts';

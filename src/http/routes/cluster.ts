@@ -2,13 +2,13 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
-import { formatGoDuration } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { jsonType } from '#http/go-json.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import { closedObject, nullable } from '#json/shapes.ts';
 import type { ClusterNode } from '#protocol/backend.ts';
+import { formatGoDuration } from '#text/duration.ts';
 import {
   noLeaderError,
   redirectTo,

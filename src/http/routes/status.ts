@@ -1,7 +1,6 @@
 // GET /status for operators, and /readyz for load balancers.
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { formatGoDuration } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { leaderSilentMs } from '#http/backend.ts';
 import { jsonType } from '#http/go-json.ts';
@@ -9,6 +8,7 @@ import { leaderContactElectionsMax, leaderContactTimeoutMsMin } from '#http/limi
 import { principalOf } from '#http/plugins/auth.ts';
 import type { Services } from '#http/plugins/context.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
+import { formatGoDuration } from '#text/duration.ts';
 import { expiryStatus, readyLines } from '#tls/certificate-expiry.ts';
 import { catchUp, sendJson, toJson } from './replies.ts';
 

@@ -4,7 +4,7 @@
 import type { RunningQuery } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { listedRequestsMax, schemaAttemptsMin, schemaRetryMs } from '#http/limits.ts';
-import { Slab } from '#slab.ts';
+import { Slab } from '#io/slab.ts';
 import type {
   DataDone,
   DataReply,

@@ -1,7 +1,7 @@
 // Slot allocation and reuse.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Slab } from '#slab.ts';
+import { Slab } from '#io/slab.ts';
 import { fc } from './seeded-fast-check.ts';
 
 test('a freed slot is reused, and live values never share one', () => {

@@ -1,6 +1,5 @@
 // The main-thread side of the log: batches appends for the log thread and reports durability.
 import { invariant, unreachable } from '#invariant.ts';
-import { WireWriter } from '#protocol/wire.ts';
 import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
 import type { DurableLog, DurableLogEvents, LogAppend, RecoveredLog } from './durable-log.ts';
 import { batchBytesMax, entryBytesOf } from './limits.ts';
@@ -40,7 +39,6 @@ export class LogClient implements DurableLog {
   readonly #events: DurableLogEvents;
   /** The state of the log including all queued appends. */
   readonly #state: LogState;
-  readonly #writer = new WireWriter();
   /**
    * The batch being written, or empty. Only one is in flight, so appends during a sync share the
    * next. Two in flight measured 10 to 40% slower and used 20 to 30% more CPU per append (16 to 64
@@ -160,7 +158,7 @@ export class LogClient implements DurableLog {
     if (this.#held || this.#inFlight.length > 0 || this.#queue.length === 0) return;
     this.#inFlight = this.#nextBatch();
     const records = this.#inFlight.flatMap((pending) => pending.records);
-    const payload = toTransferable(encodeBatch(records, this.#writer));
+    const payload = toTransferable(encodeBatch(records));
     this.#post({ kind: 'batch', payload }, payload.buffer);
   }
 

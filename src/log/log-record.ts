@@ -1,9 +1,12 @@
 // Encodes and decodes log records (src/protocol/log.proto). Although checksummed, they are parsed
 // as strictly as untrusted input.
 
-import { CodedError } from '#errors.ts';
-import { unreachable } from '#invariant.ts';
-import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
+import {
+  BatchSchema,
+  type HardState as HardStateMessage,
+  type Record as RecordMessage,
+} from '#protocol/generated/log_pb.js';
+import { decodeProto, encodeProto, malformedMessage, uint64 } from '#protocol/protobuf.ts';
 import {
   type Entry,
   type EntryKind,
@@ -24,70 +27,17 @@ export type LogRecord =
   /** Empties the log, which continues after this entry. */
   | { readonly kind: 'snapshot'; readonly index: LogIndex; readonly term: Term };
 
-const batchField = { record: 1 } as const;
-const recordField = { entry: 1, hardState: 2, truncate: 3, snapshot: 4 } as const;
-const entryField = { index: 1, term: 2, kind: 3, data: 4 } as const;
-const hardStateField = { term: 1, votedFor: 2, commitIndex: 3 } as const;
-const truncateField = { from: 1, previousTerm: 2 } as const;
-const snapshotField = { index: 1, term: 2 } as const;
-
+/** In the order of EntryKind in log.proto, which starts at 1. */
 const entryKinds: readonly EntryKind[] = ['command', 'configuration', 'barrier'];
 
+/** The size of a frame limits its records. */
+const limits = { records: Number.POSITIVE_INFINITY };
+
 /** Serializes a batch. */
-export const encodeBatch = (records: Iterable<LogRecord>, writer = new WireWriter()): Buffer => {
-  for (const record of records) {
-    const start = writer.begin(batchField.record);
-    writeRecord(writer, record);
-    writer.end(start);
-  }
-  return writer.finish();
-};
-
-const writeRecord = (writer: WireWriter, record: LogRecord): void => {
-  const start = writer.begin(recordFieldOf[record.kind]);
-  switch (record.kind) {
-    case 'entry':
-      writeUnlessZero(writer, entryField.index, record.entry.index);
-      writeUnlessZero(writer, entryField.term, record.entry.term);
-      writeUnlessZero(writer, entryField.kind, entryKinds.indexOf(record.entry.kind) + 1);
-      if (record.entry.data.length > 0) writer.bytesField(entryField.data, record.entry.data);
-      break;
-    case 'hard-state':
-      writeHardState(writer, record.hardState);
-      break;
-    case 'truncate':
-      writeUnlessZero(writer, truncateField.from, record.from);
-      writeUnlessZero(writer, truncateField.previousTerm, record.previousTerm);
-      break;
-    case 'snapshot':
-      writeUnlessZero(writer, snapshotField.index, record.index);
-      writeUnlessZero(writer, snapshotField.term, record.term);
-      break;
-    default:
-      unreachable(record);
-  }
-  writer.end(start);
-};
-
-const recordFieldOf = {
-  entry: recordField.entry,
-  'hard-state': recordField.hardState,
-  truncate: recordField.truncate,
-  snapshot: recordField.snapshot,
-} as const;
-
-/** Writes the fields of a hard state, without a tag or length. */
-export const writeHardState = (writer: WireWriter, hardState: HardState): void => {
-  writeUnlessZero(writer, hardStateField.term, hardState.term);
-  if (hardState.votedFor !== undefined) {
-    writer.stringField(hardStateField.votedFor, hardState.votedFor);
-  }
-  writeUnlessZero(writer, hardStateField.commitIndex, hardState.commitIndex);
-};
-
-const writeUnlessZero = (writer: WireWriter, field: number, value: number): void => {
-  if (value !== 0) writer.varintField(field, value);
-};
+export const encodeBatch = (records: readonly LogRecord[]): Buffer =>
+  encodeProto(BatchSchema, {
+    records: records.map((record) => ({ record: recordFields(record) })),
+  });
 
 /**
  * Decodes a batch. Each entry's `data` is a view into `bytes`.
@@ -95,105 +45,69 @@ const writeUnlessZero = (writer: WireWriter, field: number, value: number): void
  * @throws CodedError `bad_request` for malformed input or an unknown record kind, which cannot
  *   safely be skipped
  */
-export const decodeBatch = (bytes: Uint8Array): LogRecord[] => {
-  const records: LogRecord[] = [];
-  const reader = new WireReader(bytes);
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag !== bytesTag(batchField.record))
-      throw corruptRecordError('a batch has a field that is not a record');
-    const batch = reader.enter();
-    const kind = reader.tag();
-    const record = reader.enter();
-    records.push(readRecord(kind, reader));
-    reader.leave(record);
-    if (!reader.done) throw corruptRecordError('a record has more than one kind');
-    reader.leave(batch);
-  }
-  return records;
-};
+export const decodeBatch = (bytes: Uint8Array): LogRecord[] =>
+  decodeProto(BatchSchema, bytes, limits).records.map(recordFrom);
 
-/** Decodes the nested message that the reader has entered. */
-const readRecord = (tag: number, reader: WireReader): LogRecord => {
-  switch (tag) {
-    case bytesTag(recordField.entry):
-      return { kind: 'entry', entry: readEntry(reader) };
-    case bytesTag(recordField.hardState):
-      return { kind: 'hard-state', hardState: readHardState(reader) };
-    case bytesTag(recordField.truncate): {
-      const fields = readVarintFields(reader);
-      return {
-        kind: 'truncate',
-        from: logIndex(fields[truncateField.from] ?? 0),
-        previousTerm: term(fields[truncateField.previousTerm] ?? 0),
+const recordFields = (record: LogRecord) => {
+  switch (record.kind) {
+    case 'entry': {
+      const { entry } = record;
+      const kind = entryKinds.indexOf(entry.kind) + 1;
+      const value = {
+        index: uint64(entry.index),
+        term: uint64(entry.term),
+        kind,
+        data: entry.data,
       };
+      return { case: 'entry', value } as const;
     }
-    case bytesTag(recordField.snapshot): {
-      const fields = readVarintFields(reader);
+    case 'hard-state':
+      return { case: 'hardState', value: hardStateFields(record.hardState) } as const;
+    case 'truncate': {
+      const value = { from: uint64(record.from), previousTerm: uint64(record.previousTerm) };
+      return { case: 'truncate', value } as const;
+    }
+    case 'snapshot': {
+      const value = { index: uint64(record.index), term: uint64(record.term) };
+      return { case: 'snapshot', value } as const;
+    }
+  }
+};
+
+const recordFrom = ({ record: { case: kind, value } }: RecordMessage): LogRecord => {
+  switch (kind) {
+    case 'entry': {
+      const entryKind = entryKinds[value.kind - 1];
+      if (entryKind === undefined) throw malformedMessage('an entry of an unknown kind');
+      const index = logIndex(Number(value.index));
+      const entry = { index, term: term(Number(value.term)), kind: entryKind, data: value.data };
+      return { kind, entry };
+    }
+    case 'hardState':
+      return { kind: 'hard-state', hardState: hardStateFrom(value) };
+    case 'truncate':
       return {
-        kind: 'snapshot',
-        index: logIndex(fields[snapshotField.index] ?? 0),
-        term: term(fields[snapshotField.term] ?? 0),
+        kind,
+        from: logIndex(Number(value.from)),
+        previousTerm: term(Number(value.previousTerm)),
       };
-    }
-    default:
-      throw corruptRecordError('a record of an unknown kind');
+    case 'snapshot':
+      return { kind, index: logIndex(Number(value.index)), term: term(Number(value.term)) };
+    case undefined:
+      throw malformedMessage('a record of an unknown kind');
   }
 };
 
-const noData = new Uint8Array(0);
+/** The fields of a HardState message. */
+export const hardStateFields = (state: HardState) => ({
+  term: uint64(state.term),
+  votedFor: state.votedFor ?? '',
+  commitIndex: uint64(state.commitIndex),
+});
 
-const readEntry = (reader: WireReader): Entry => {
-  let index = 0;
-  let entryTerm = 0;
-  let kind: EntryKind | undefined;
-  let data: Uint8Array = noData;
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === varintTag(entryField.index)) index = reader.varint();
-    else if (tag === varintTag(entryField.term)) entryTerm = reader.varint();
-    else if (tag === varintTag(entryField.kind)) kind = entryKinds[reader.varint() - 1];
-    else if (tag === bytesTag(entryField.data)) data = reader.bytes();
-    else reader.skip(tag);
-  }
-  if (kind === undefined) throw corruptRecordError('an entry of an unknown kind');
-  return { index: logIndex(index), term: term(entryTerm), kind, data };
-};
-
-/** Decodes a hard state. Throws CodedError `bad_request` for malformed input. */
-export const decodeHardState = (bytes: Uint8Array): HardState =>
-  readHardState(new WireReader(bytes));
-
-const readHardState = (reader: WireReader): HardState => {
-  let stateTerm = 0;
-  let votedFor: string | undefined;
-  let commitIndex = 0;
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === varintTag(hardStateField.term)) stateTerm = reader.varint();
-    else if (tag === bytesTag(hardStateField.votedFor)) votedFor = reader.string();
-    else if (tag === varintTag(hardStateField.commitIndex)) commitIndex = reader.varint();
-    else reader.skip(tag);
-  }
-  return {
-    term: term(stateTerm),
-    votedFor: votedFor === undefined || votedFor === '' ? undefined : nodeId(votedFor),
-    commitIndex: logIndex(commitIndex),
-  };
-};
-
-/** The varint fields of a message by field number. */
-const readVarintFields = (reader: WireReader): Record<number, number> => {
-  const fields: Record<number, number> = {};
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag % 8 === wireType.varint) fields[Math.floor(tag / 8)] = reader.varint();
-    else reader.skip(tag);
-  }
-  return fields;
-};
-
-const bytesTag = (field: number): number => field * 8 + wireType.bytes;
-const varintTag = (field: number): number => field * 8 + wireType.varint;
-const corruptRecordError = (reason: string): CodedError =>
-  new CodedError('bad_request', `corrupt log record: ${reason}`);
+/** An absent message is the state of a new log. */
+export const hardStateFrom = (message: HardStateMessage | undefined): HardState => ({
+  term: term(Number(message?.term ?? 0)),
+  votedFor: message?.votedFor ? nodeId(message.votedFor) : undefined,
+  commitIndex: logIndex(Number(message?.commitIndex ?? 0)),
+});

@@ -9,8 +9,8 @@ import {
   type Term,
   termZero,
 } from '#raft/types.ts';
-import type { ScannedRecord } from './command-run.ts';
 import type { RecoveredLog } from './durable-log.ts';
+import type { LogRecord } from './log-record.ts';
 import { TermRanges } from './term-ranges.ts';
 
 /** The state before a log's first record. */
@@ -56,7 +56,7 @@ export class LogState {
    * Applies a batch. Returns a reason if a record is inconsistent, after which the state is
    * unusable.
    */
-  apply(records: readonly ScannedRecord[]): string | undefined {
+  apply(records: readonly LogRecord[]): string | undefined {
     for (const record of records) {
       const reason = this.#applyOne(record);
       if (reason !== undefined) return reason;
@@ -68,12 +68,10 @@ export class LogState {
     return undefined;
   }
 
-  #applyOne(record: ScannedRecord): string | undefined {
+  #applyOne(record: LogRecord): string | undefined {
     switch (record.kind) {
       case 'entry':
-        return this.#append(record.entry.index, record.entry.term, 1);
-      case 'commands':
-        return this.#append(record.from, record.term, record.count);
+        return this.#append(record.entry.index, record.entry.term);
       case 'hard-state':
         if (record.hardState.term < this.#hardState.term) {
           return `term ${record.hardState.term} comes after term ${this.#hardState.term}`;
@@ -90,13 +88,13 @@ export class LogState {
     }
   }
 
-  #append(index: LogIndex, entryTerm: Term, count: number): string | undefined {
+  #append(index: LogIndex, entryTerm: Term): string | undefined {
     const { lastIndex, lastTerm } = this.terms;
     if (index !== lastIndex + 1) return `entry ${index} comes after entry ${lastIndex}`;
     if (entryTerm < lastTerm) {
       return `entry ${index} of term ${entryTerm} comes after term ${lastTerm}`;
     }
-    this.terms.append(entryTerm, count);
+    this.terms.append(entryTerm);
     return undefined;
   }
 

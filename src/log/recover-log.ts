@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Entry } from '#raft/types.ts';
-import { type ScannedRecord, scanBatch } from './command-run.ts';
 import { readWindowBytes } from './limits.ts';
 import { decodeBatch, type LogRecord } from './log-record.ts';
 import { LogState } from './log-state.ts';
@@ -175,7 +174,7 @@ class Recovery {
 
   #apply(state: LogState, frame: Frame, segment: number, path: string): void {
     const location = `${path}, byte ${frame.position}`;
-    const records = readFrame(frame, location, scanBatch);
+    const records = decodeFrame(frame, location);
     const reason = state.apply(records);
     if (reason !== undefined) throw logDamagedError(location, reason);
     const position = { segment, position: frame.position, frame: frame.frame };
@@ -187,7 +186,7 @@ class Recovery {
     this.#end = frame.end;
   }
 
-  #trackConfiguration(record: ScannedRecord): void {
+  #trackConfiguration(record: LogRecord): void {
     if (record.kind === 'truncate') {
       this.#configurationEntries = this.#configurationEntries.filter(
         (entry) => entry.index < record.from,
@@ -203,12 +202,9 @@ class Recovery {
 }
 
 /** Decodes a frame. Its checksum is valid, so a parse error means a bug or a newer format. */
-export const decodeFrame = (frame: Frame, location: string): readonly LogRecord[] =>
-  readFrame(frame, location, decodeBatch);
-
-const readFrame = <T>(frame: Frame, location: string, read: (payload: Buffer) => T): T => {
+export const decodeFrame = (frame: Frame, location: string): readonly LogRecord[] => {
   try {
-    return read(frame.payload);
+    return decodeBatch(frame.payload);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     throw logDamagedError(location, error.message);

@@ -4,9 +4,10 @@
 import { crc32 } from 'node:zlib';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
-import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
+import { SegmentHeaderSchema } from '#protocol/generated/log_pb.js';
+import { decodeProto, encodeProto, uint64 } from '#protocol/protobuf.ts';
 import { type HardState, type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
-import { decodeHardState, writeHardState } from './log-record.ts';
+import { hardStateFields, hardStateFrom } from './log-record.ts';
 
 /** Size of the header page. Frames follow it. */
 export const segmentHeaderBytes = 4096;
@@ -18,15 +19,6 @@ const formatVersion = 1;
 const magic = Buffer.from('STKDRAFT', 'latin1');
 /** Magic 8, version 4, length of the message 4, checksum of the message 4. */
 const fixedBytes = 20;
-const field = {
-  number: 1,
-  salt: 2,
-  firstFrame: 3,
-  hardState: 4,
-  previousIndex: 5,
-  previousTerm: 6,
-  bytes: 7,
-} as const;
 
 /** The decoded header. */
 export interface SegmentHeader {
@@ -45,17 +37,15 @@ export interface SegmentHeader {
 
 /** Encodes the header page. */
 export const encodeSegmentHeader = (header: SegmentHeader): Buffer => {
-  const writer = new WireWriter();
-  writer.varintField(field.number, header.number);
-  writer.bytesField(field.salt, header.salt);
-  writer.varintField(field.firstFrame, header.firstFrame);
-  const start = writer.begin(field.hardState);
-  writeHardState(writer, header.hardState);
-  writer.end(start);
-  writer.varintField(field.previousIndex, header.previousIndex);
-  writer.varintField(field.previousTerm, header.previousTerm);
-  writer.varintField(field.bytes, header.bytes);
-  const message = writer.finish();
+  const message = encodeProto(SegmentHeaderSchema, {
+    number: uint64(header.number),
+    salt: header.salt,
+    firstFrame: uint64(header.firstFrame),
+    hardState: hardStateFields(header.hardState),
+    previousIndex: uint64(header.previousIndex),
+    previousTerm: uint64(header.previousTerm),
+    bytes: uint64(header.bytes),
+  });
   invariant(
     fixedBytes + message.length <= segmentHeaderBytes,
     "a segment's header fits its first page (node ids are short)",
@@ -88,30 +78,14 @@ export const decodeSegmentHeader = (page: Buffer, path: string): SegmentHeader |
   if (length > segmentHeaderBytes - fixedBytes) return undefined;
   const message = page.subarray(fixedBytes, fixedBytes + length);
   if (crc32(message) !== page.readUInt32LE(16)) return undefined;
-  return decodeHeaderFields(message);
-};
-
-const decodeHeaderFields = (message: Buffer): SegmentHeader => {
-  const varints: Record<number, number> = {};
-  let salt = new Uint8Array(0);
-  let hardState = decodeHardState(new Uint8Array(0));
-  const reader = new WireReader(message);
-  while (!reader.done) {
-    const tag = reader.tag();
-    const number = Math.floor(tag / 8);
-    if (tag % 8 === wireType.varint) varints[number] = reader.varint();
-    else if (tag === field.salt * 8 + wireType.bytes) salt = new Uint8Array(reader.bytes());
-    else if (tag === field.hardState * 8 + wireType.bytes) {
-      hardState = decodeHardState(reader.bytes());
-    } else reader.skip(tag);
-  }
+  const header = decodeProto(SegmentHeaderSchema, message);
   return {
-    number: varints[field.number] ?? 0,
-    salt,
-    firstFrame: varints[field.firstFrame] ?? 0,
-    hardState,
-    previousIndex: logIndex(varints[field.previousIndex] ?? 0),
-    previousTerm: term(varints[field.previousTerm] ?? 0),
-    bytes: varints[field.bytes] ?? 0,
+    number: Number(header.number),
+    salt: new Uint8Array(header.salt),
+    firstFrame: Number(header.firstFrame),
+    hardState: hardStateFrom(header.hardState),
+    previousIndex: logIndex(Number(header.previousIndex)),
+    previousTerm: term(Number(header.previousTerm)),
+    bytes: Number(header.bytes),
   };
 };

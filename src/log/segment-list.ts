@@ -1,7 +1,7 @@
 // In-memory indexes of the log: its segments, and the file positions of entries.
 import { indexAfter, type LogIndex } from '#raft/types.ts';
-import type { ScannedRecord } from './command-run.ts';
 import { positionSpacingBytes } from './limits.ts';
+import type { LogRecord } from './log-record.ts';
 
 /** One segment. */
 export interface Segment {
@@ -36,7 +36,7 @@ export class SegmentList {
   }
 
   /** Records a batch written to the active segment. `lastIndex` is the new end of the log. */
-  apply(records: readonly ScannedRecord[], lastIndex: LogIndex): void {
+  apply(records: readonly LogRecord[], lastIndex: LogIndex): void {
     for (const record of records) {
       if (record.kind === 'truncate') this.#capEndIndexes(indexAfter(record.from, -1));
       else if (record.kind === 'snapshot') this.#capEndIndexes(record.index);
@@ -81,10 +81,9 @@ export class PositionIndex {
   #points: Point[] = [];
 
   /** Indexes the batch whose frame is at `location`. */
-  apply(records: readonly ScannedRecord[], location: LogPosition): void {
+  apply(records: readonly LogRecord[], location: LogPosition): void {
     for (const record of records) {
       if (record.kind === 'entry') this.#maybeAddPoint(record.entry.index, location);
-      else if (record.kind === 'commands') this.#maybeAddPoint(record.from, location);
       else if (record.kind === 'truncate') this.#truncate(record.from);
       else if (record.kind === 'snapshot') this.#points = [];
     }

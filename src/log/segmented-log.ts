@@ -11,10 +11,10 @@ import { DroppedFiles } from '#io/large-file.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import type { Random } from '#io/random.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
-import { scanBatch } from './command-run.ts';
 import type { DurableLogOptions, RecoveredLog } from './durable-log.ts';
 import { crcSeedOf, encodeFrameHeader, frameBytesOf } from './frame.ts';
 import { spareThresholdFraction } from './limits.ts';
+import { decodeBatch } from './log-record.ts';
 import { emptyLogState, LogState } from './log-state.ts';
 import { EntryReader } from './read-entries.ts';
 import { type RecoveredSegments, recoverSegments } from './recover-log.ts';
@@ -159,7 +159,7 @@ export class SegmentedLog {
   }
 
   #append(payload: Uint8Array): number {
-    const records = scanBatch(payload);
+    const records = decodeBatch(payload);
     const bytes = frameBytesOf(payload.length);
     if (this.#active.position + bytes > this.#active.segment.bytes) this.#rotate(bytes);
     const active = this.#active;

@@ -2,8 +2,14 @@
 import { membersMax } from './configuration-codec.ts';
 import { ClusterRecordSchema } from './generated/configuration_pb.js';
 import type { ClusterRecord, DeniedRecord } from './member.ts';
-import { decodeProto, encodeProto } from './protobuf.ts';
-import { checkFormat, formatVersion, malformedMessage, tooMany } from './wire.ts';
+import {
+  checkFormat,
+  decodeProto,
+  encodeProto,
+  formatVersion,
+  malformedMessage,
+  tooMany,
+} from './protobuf.ts';
 
 /** Tokens are short-lived, so a few dozen are enough. */
 export const grantsMax = 64;

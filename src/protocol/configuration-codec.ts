@@ -3,8 +3,14 @@
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
 import { ConfigurationSchema } from './generated/configuration_pb.js';
-import { bufferOf, decodeProto, encodeProto } from './protobuf.ts';
-import { checkFormat, formatVersion, malformedMessage, tooMany } from './wire.ts';
+import {
+  checkFormat,
+  decodeProto,
+  encodeProto,
+  formatVersion,
+  malformedMessage,
+  tooMany,
+} from './protobuf.ts';
 
 /** The maximum number of names in one list, as in the peer protocol. */
 export const membersMax = 256;
@@ -53,14 +59,8 @@ export const encodeConfiguration = (record: ConfigurationRecord): Buffer => {
  * @throws CodedError `bad_request` for malformed input
  */
 export const decodeConfiguration = (input: Uint8Array): ConfigurationRecord => {
-  const {
-    $typeName: _type,
-    format,
-    context,
-    ...membership
-  } = decodeProto(ConfigurationSchema, input);
+  const { $typeName: _type, format, ...record } = decodeProto(ConfigurationSchema, input);
   checkFormat('configuration', format);
-  const record = { ...membership, context: bufferOf(context) };
   checkRecord(record);
   return record;
 };

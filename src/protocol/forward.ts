@@ -2,20 +2,17 @@
 // (forward.proto). The leader authorizes the user again. Administrative requests are not forwarded
 // this way.
 import { invariant } from '#invariant.ts';
-import { commandStatementsMax } from '#limits.ts';
 import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts';
-import { checkStatementTable, readStatement, writeStatement } from './statement-codec.ts';
+import { ForwardReplySchema, ForwardRequestSchema } from './generated/forward_pb.js';
 import {
   checkFormat,
+  decodeProto,
+  encodeProto,
   formatVersion,
   malformedMessage,
-  noBytes,
-  pushBounded,
-  tagOf,
-  WireReader,
-  WireWriter,
-  wireType,
-} from './wire.ts';
+  uint64,
+} from './protobuf.ts';
+import { statementLimits, statementsMessage, statementTableFrom } from './statement-codec.ts';
 
 /** Consistency of a read; `auto` is resolved before anything is forwarded. */
 export type Level = 'none' | 'weak' | 'linearizable' | 'strong';
@@ -86,62 +83,39 @@ export interface ForwardReply {
   readonly warning: string;
 }
 
-const { varint, bytes } = wireType;
-
 /** In the order of ForwardRequest.Level in forward.proto, which starts at 1. */
 const levels: readonly Level[] = ['none', 'weak', 'linearizable', 'strong'];
 
 /** `render` is one byte. */
 const renderMax = 255;
-const timeoutMsMax = 2 ** 32 - 1;
 const statusMin = 100;
 const statusMax = 599;
 /** Prevents header injection by another node. */
 const headerValuePattern = /^[ -~]{0,500}$/;
 
-const writer = new WireWriter();
+const checkRequest = ({ render, idempotencyKey, transactionId }: ForwardRequest): void => {
+  if (render > renderMax) throw malformedMessage(`render ${render}`);
+  if (idempotencyKey !== '' && !isIdempotencyKey(idempotencyKey)) {
+    throw malformedMessage('an invalid idempotency key');
+  }
+  if (transactionId !== '' && !isTransactionId(transactionId)) {
+    throw malformedMessage('an invalid transaction ID');
+  }
+};
 
 /**
  * Encodes a request.
  * @throws CodedError `bad_request`, as `encodeCommand`
  */
 export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
-  checkStatementTable(request);
-  invariant(request.render <= renderMax, 'render is one byte');
-  const { timeoutMs, linearizableTimeoutMs, dbTimeoutMs, idempotencyKey } = request;
-  const longestMs = Math.max(timeoutMs, linearizableTimeoutMs, dbTimeoutMs);
-  invariant(longestMs <= timeoutMsMax, 'a timeout fits 32 bits');
-  const hasKey = idempotencyKey !== '';
-  if (hasKey) checkKey(idempotencyKey);
-  checkTransaction(request.transactionId);
-  writer.start();
-  writer.varintField(1, formatVersion);
-  writer.varintField(2, forwardKinds.indexOf(request.kind) + 1);
-  writer.varintField(3, levels.indexOf(request.level) + 1);
-  if (request.render !== 0) writer.varintField(4, request.render);
-  if (request.transaction) writer.varintField(5, 1);
-  if (timeoutMs !== 0) writer.varintField(6, timeoutMs);
-  if (request.user !== '') writer.stringField(7, request.user);
-  if (request.requestId !== '') writer.stringField(8, request.requestId);
-  if (request.clientAddress !== '') writer.stringField(9, request.clientAddress);
-  for (const text of request.texts) writer.stringField(10, text);
-  for (const statement of request.statements) writeStatement(writer, 11, statement);
-  if (hasKey) writer.stringField(12, idempotencyKey);
-  if (linearizableTimeoutMs !== 0) writer.varintField(13, linearizableTimeoutMs);
-  if (dbTimeoutMs !== 0) writer.varintField(14, dbTimeoutMs);
-  if (request.transactionId !== '') writer.stringField(16, request.transactionId);
-  const { foreignKeys, doubleQuotedStrings } = request;
-  if (foreignKeys !== undefined) writer.varintField(17, Number(foreignKeys));
-  if (doubleQuotedStrings !== undefined) writer.varintField(18, Number(doubleQuotedStrings));
-  return writer.finish();
-};
-
-const checkKey = (key: string): void => {
-  if (!isIdempotencyKey(key)) throw malformedMessage('an invalid idempotency key');
-};
-
-const checkTransaction = (id: string): void => {
-  if (id !== '' && !isTransactionId(id)) throw malformedMessage('an invalid transaction ID');
+  checkRequest(request);
+  return encodeProto(ForwardRequestSchema, {
+    ...request,
+    statements: statementsMessage(request),
+    format: formatVersion,
+    kind: forwardKinds.indexOf(request.kind) + 1,
+    level: levels.indexOf(request.level) + 1,
+  });
 };
 
 /**
@@ -149,137 +123,26 @@ const checkTransaction = (id: string): void => {
  * @throws CodedError `bad_request` for malformed input
  */
 export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
-  const reader = new WireReader(input);
-  const texts: string[] = [];
-  const statements: Statement[] = [];
-  const overrides: SqlOverrides = {};
-  const numbers = {
-    format: 0,
-    kind: 0,
-    level: 0,
-    render: 0,
-    transaction: 0,
-    timeoutMs: 0,
-    linearizableTimeoutMs: 0,
-    dbTimeoutMs: 0,
-  };
-  const strings = {
-    user: '',
-    requestId: '',
-    clientAddress: '',
-    idempotencyKey: '',
-    transactionId: '',
-  };
-  while (!reader.done) {
-    const tag = reader.tag();
-    switch (tag) {
-      case tagOf(1, varint):
-        numbers.format = reader.varint();
-        break;
-      case tagOf(2, varint):
-        numbers.kind = reader.varint();
-        break;
-      case tagOf(3, varint):
-        numbers.level = reader.varint();
-        break;
-      case tagOf(4, varint):
-        numbers.render = reader.varint();
-        break;
-      case tagOf(5, varint):
-        numbers.transaction = reader.varint();
-        break;
-      case tagOf(6, varint):
-        numbers.timeoutMs = reader.varint();
-        break;
-      case tagOf(7, bytes):
-        strings.user = reader.string();
-        break;
-      case tagOf(8, bytes):
-        strings.requestId = reader.string();
-        break;
-      case tagOf(9, bytes):
-        strings.clientAddress = reader.string();
-        break;
-      case tagOf(10, bytes):
-        pushBounded(texts, reader.string(), commandStatementsMax, 'texts');
-        break;
-      case tagOf(11, bytes):
-        pushBounded(statements, readStatement(reader), commandStatementsMax, 'statements');
-        break;
-      case tagOf(12, bytes):
-        strings.idempotencyKey = reader.string();
-        break;
-      case tagOf(13, varint):
-        numbers.linearizableTimeoutMs = reader.varint();
-        break;
-      case tagOf(14, varint):
-        numbers.dbTimeoutMs = reader.varint();
-        break;
-      case tagOf(16, bytes):
-        strings.transactionId = reader.string();
-        break;
-      case tagOf(17, varint):
-        overrides.foreignKeys = reader.varint() !== 0;
-        break;
-      case tagOf(18, varint):
-        overrides.doubleQuotedStrings = reader.varint() !== 0;
-        break;
-      default:
-        reader.skip(tag, 18);
-    }
-  }
-  return Object.assign(forwardRequestFrom(numbers, strings, { texts, statements }), overrides);
+  const message = decodeProto(ForwardRequestSchema, input, statementLimits);
+  const { $typeName: _type, format, ...fields } = message;
+  checkFormat('forwarded request', format);
+  const kind = forwardKinds[fields.kind - 1];
+  const level = levels[fields.level - 1];
+  if (kind === undefined) throw malformedMessage(`a forwarded request of kind ${fields.kind}`);
+  if (level === undefined) throw malformedMessage(`a forwarded request of level ${fields.level}`);
+  const request = { ...fields, ...statementTableFrom(fields.statements), kind, level };
+  checkRequest(request);
+  return request;
 };
 
-type NumberName =
-  | 'format'
-  | 'kind'
-  | 'level'
-  | 'render'
-  | 'transaction'
-  | 'timeoutMs'
-  | 'linearizableTimeoutMs'
-  | 'dbTimeoutMs';
-
-const forwardRequestFrom = (
-  numbers: Readonly<Record<NumberName, number>>,
-  strings: Pick<
-    ForwardRequest,
-    'user' | 'requestId' | 'clientAddress' | 'idempotencyKey' | 'transactionId'
-  >,
-  table: Pick<ForwardRequest, 'texts' | 'statements'>,
-): ForwardRequest => {
-  const hasKey = strings.idempotencyKey !== '';
-  checkFormat('forwarded request', numbers.format);
-  if (hasKey) checkKey(strings.idempotencyKey);
-  checkTransaction(strings.transactionId);
-  const kind = forwardKinds[numbers.kind - 1];
-  const level = levels[numbers.level - 1];
-  if (kind === undefined) throw malformedMessage(`a forwarded request of kind ${numbers.kind}`);
-  if (level === undefined) throw malformedMessage(`a forwarded request of level ${numbers.level}`);
-  const { render, timeoutMs, linearizableTimeoutMs, dbTimeoutMs } = numbers;
-  const longestMs = Math.max(timeoutMs, linearizableTimeoutMs, dbTimeoutMs);
-  if (render > renderMax) throw malformedMessage(`render ${render}`);
-  if (longestMs > timeoutMsMax) throw malformedMessage(`a timeout of ${longestMs} ms`);
-  checkStatementTable(table);
-  const transaction = numbers.transaction !== 0;
-  const timeouts = { timeoutMs, linearizableTimeoutMs, dbTimeoutMs };
-  return { kind, level, render, transaction, ...timeouts, ...strings, ...table };
-};
-
-/** Encodes a response. The body is copied only once unless there is a warning. */
+/** Encodes a response. */
 export const encodeForwardReply = (reply: ForwardReply): Buffer => {
   invariant(reply.status >= statusMin && reply.status <= statusMax, 'a status is 100 to 599');
-  writer.start();
-  writer.varintField(1, reply.status);
-  if (reply.raftIndex !== 0) writer.varintField(2, reply.raftIndex);
-  if (reply.microseconds !== 0) writer.varintField(3, reply.microseconds);
-  if (reply.servedBy !== '') writer.stringField(4, reply.servedBy);
-  if (reply.error !== '') writer.stringField(5, reply.error);
-  if (reply.warning === '') return writer.finishWith(6, reply.json);
-  if (reply.json.length > 0) writer.bytesField(6, reply.json);
-  writer.stringField(7, reply.warning);
-  return writer.finish();
+  return encodeProto(ForwardReplySchema, {
+    ...reply,
+    raftIndex: uint64(reply.raftIndex),
+    microseconds: uint64(reply.microseconds),
+  });
 };
 
 /**
@@ -287,44 +150,10 @@ export const encodeForwardReply = (reply: ForwardReply): Buffer => {
  * @throws CodedError `bad_request` for malformed input or a status outside 100 to 599
  */
 export const decodeForwardReply = (input: Uint8Array): ForwardReply => {
-  const reader = new WireReader(input);
-  let status = 0;
-  let raftIndex = 0;
-  let microseconds = 0;
-  let servedBy = '';
-  let error = '';
-  let warning = '';
-  let json: Uint8Array = noBytes;
-  while (!reader.done) {
-    const tag = reader.tag();
-    switch (tag) {
-      case tagOf(1, varint):
-        status = reader.varint();
-        break;
-      case tagOf(2, varint):
-        raftIndex = reader.varint();
-        break;
-      case tagOf(3, varint):
-        microseconds = reader.varint();
-        break;
-      case tagOf(4, bytes):
-        servedBy = reader.string();
-        break;
-      case tagOf(5, bytes):
-        error = reader.string();
-        break;
-      case tagOf(6, bytes):
-        json = reader.bytes();
-        break;
-      case tagOf(7, bytes):
-        warning = reader.string();
-        break;
-      default:
-        reader.skip(tag, 7);
-    }
-  }
+  const { $typeName: _type, ...reply } = decodeProto(ForwardReplySchema, input);
+  const { status, warning } = reply;
   if (status < statusMin || status > statusMax) throw malformedMessage(`status ${status}`);
   if (!headerValuePattern.test(warning))
     throw malformedMessage('a warning that is not a valid header value');
-  return { status, json, error, raftIndex, servedBy, microseconds, warning };
+  return { ...reply, raftIndex: Number(reply.raftIndex), microseconds: Number(reply.microseconds) };
 };

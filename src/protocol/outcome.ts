@@ -1,6 +1,6 @@
 // The result of a command as reported by the writer, and its codec (outcome.proto).
-import { unreachable } from '#invariant.ts';
-import { malformedMessage, noBytes, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
+import { OutcomeSchema } from './generated/outcome_pb.js';
+import { decodeProto, encodeProto, malformedMessage, uint64 } from './protobuf.ts';
 
 /** Results as JSON text, or the reason why the command did not run. */
 export type Outcome =
@@ -44,91 +44,37 @@ export const renderBits = {
   hrana: 128,
 } as const;
 
-const { varint, bytes } = wireType;
-const kindResults = 1;
-const kindSchemaChanged = 2;
-const kindRepeated = 3;
-const kindKeyReused = 4;
-const kindConflict = 5;
+/** In the order of Outcome.Kind in outcome.proto, which starts at 1. */
+const kinds = ['results', 'schema-changed', 'repeated', 'key-reused', 'conflict'] as const;
 
-const writer = new WireWriter();
-
-/** Encodes an outcome, copying the results only once. */
-export const encodeOutcome = (outcome: Outcome): Buffer => {
-  writer.start();
-  switch (outcome.kind) {
-    case 'results':
-      writer.varintField(1, kindResults);
-      if (outcome.microseconds !== 0) writer.varintField(3, outcome.microseconds);
-      if (outcome.error !== '') writer.stringField(4, outcome.error);
-      return writer.finishWith(5, outcome.json);
-    case 'schema-changed':
-      writer.varintField(1, kindSchemaChanged);
-      if (outcome.schemaIndex !== 0) writer.varintField(2, outcome.schemaIndex);
-      return writer.finish();
-    case 'repeated':
-      writer.varintField(1, kindRepeated);
-      if (outcome.error !== '') writer.stringField(4, outcome.error);
-      if (outcome.json.length > 0) writer.bytesField(5, outcome.json);
-      if (outcome.index !== 0) writer.varintField(6, outcome.index);
-      if (outcome.lost) writer.varintField(7, 1);
-      return writer.finish();
-    case 'key-reused':
-      writer.varintField(1, kindKeyReused);
-      return writer.finish();
-    case 'conflict':
-      writer.varintField(1, kindConflict);
-      return writer.finish();
-    default:
-      return unreachable(outcome);
-  }
-};
+/** Encodes an outcome. */
+export const encodeOutcome = (outcome: Outcome): Buffer =>
+  encodeProto(OutcomeSchema, {
+    ...outcome,
+    kind: kinds.indexOf(outcome.kind) + 1,
+    microseconds: uint64('microseconds' in outcome ? outcome.microseconds : 0),
+    schemaIndex: uint64('schemaIndex' in outcome ? outcome.schemaIndex : 0),
+    index: uint64('index' in outcome ? outcome.index : 0),
+  });
 
 /**
  * Decodes an outcome. `json` is a view into `input`.
  * @throws CodedError `bad_request` for malformed input or an unknown kind
  */
 export const decodeOutcome = (input: Uint8Array): Outcome => {
-  const reader = new WireReader(input);
-  let kind = 0;
-  let schemaIndex = 0;
-  let microseconds = 0;
-  let error = '';
-  let json: Uint8Array = noBytes;
-  let index = 0;
-  let lost = false;
-  while (!reader.done) {
-    const tag = reader.tag();
-    switch (tag) {
-      case tagOf(1, varint):
-        kind = reader.varint();
-        break;
-      case tagOf(2, varint):
-        schemaIndex = reader.varint();
-        break;
-      case tagOf(3, varint):
-        microseconds = reader.varint();
-        break;
-      case tagOf(4, bytes):
-        error = reader.string();
-        break;
-      case tagOf(5, bytes):
-        json = reader.bytes();
-        break;
-      case tagOf(6, varint):
-        index = reader.varint();
-        break;
-      case tagOf(7, varint):
-        lost = reader.varint() !== 0;
-        break;
-      default:
-        reader.skip(tag, 7);
-    }
+  const message = decodeProto(OutcomeSchema, input);
+  const { json, error, lost } = message;
+  const kind = kinds[message.kind - 1];
+  if (kind === undefined) throw malformedMessage(`an outcome of kind ${message.kind}`);
+  switch (kind) {
+    case 'results':
+      return { kind, json, error, microseconds: Number(message.microseconds) };
+    case 'schema-changed':
+      return { kind, schemaIndex: Number(message.schemaIndex) };
+    case 'repeated':
+      return { kind, index: Number(message.index), json, error, lost };
+    case 'key-reused':
+    case 'conflict':
+      return { kind };
   }
-  if (kind === kindResults) return { kind: 'results', json, error, microseconds };
-  if (kind === kindSchemaChanged) return { kind: 'schema-changed', schemaIndex };
-  if (kind === kindRepeated) return { kind: 'repeated', index, json, error, lost };
-  if (kind === kindKeyReused) return { kind: 'key-reused' };
-  if (kind === kindConflict) return { kind: 'conflict' };
-  throw malformedMessage(`an outcome of kind ${kind}`);
 };

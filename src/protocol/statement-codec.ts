@@ -1,28 +1,49 @@
 // Encodes statements and parameters for commands and forwarded requests (command.proto). Encoding
 // enforces the same limits as decoding, because an undecodable log entry would stop every node.
+import { create } from '@bufbuild/protobuf';
 import { CodedError } from '#errors.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
 import type { Statement, Value } from './command.ts';
 import {
-  malformedMessage,
-  pushBounded,
-  tagOf,
-  tooMany,
-  type WireReader,
-  type WireWriter,
-  wireType,
-} from './wire.ts';
-
-const { varint, fixed64, bytes } = wireType;
-
-/** NULL_VALUE. Only the presence of the field matters. */
-const nullValue = 0;
+  Statements_Kind as Kind,
+  NamingSchema,
+  type Statements,
+  StatementsSchema,
+} from './generated/command_pb.js';
+import { type ListLimits, malformedMessage, tooMany } from './protobuf.ts';
 
 /** A request's SQL texts and the statements that refer to them by index. */
 export interface StatementTable {
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
 }
+
+/** The parameters of all statements together. A body of 8 MiB cannot hold many more. */
+const valuesMax = 4 * 1024 * 1024;
+
+/** Stops many tiny items from exhausting the memory of the decoder. */
+export const statementLimits: ListLimits = {
+  texts: commandStatementsMax,
+  text_indexes: commandStatementsMax,
+  parameter_counts: commandStatementsMax,
+  namings: commandStatementsMax,
+  names: parametersMax,
+  places: parametersMax,
+  kinds: valuesMax,
+  integers: valuesMax,
+  reals: valuesMax,
+  strings: valuesMax,
+  blobs: valuesMax,
+};
+
+/**
+ * Returns the text if UTF-8 can hold it. Replacing a lone surrogate would alter the data.
+ * @throws CodedError `bad_request`
+ */
+export const wellFormed = (text: string): string => {
+  if (!text.isWellFormed()) throw malformedMessage('text with an unpaired surrogate');
+  return text;
+};
 
 const checkText = (text: string): void => {
   // A UTF-16 unit is at most three bytes of UTF-8, so most texts need no counting.
@@ -59,119 +80,94 @@ const checkPlaces = (places: readonly number[], { positional, named }: Statement
   }
 };
 
-/**
- * Checks the statement count, text sizes, parameter counts and text indexes.
- * @throws CodedError `bad_request`
- */
-export const checkStatementTable = ({ texts, statements }: StatementTable): void => {
+const checkTable = ({ texts, statements }: StatementTable): void => {
   if (statements.length > commandStatementsMax) throw tooMany('statements', commandStatementsMax);
   if (texts.length > commandStatementsMax) throw tooMany('texts', commandStatementsMax);
   for (const text of texts) checkText(text);
   for (const statement of statements) checkStatement(statement, texts.length);
 };
 
-const writeValue = (writer: WireWriter, field: number, value: Value): void => {
-  const start = writer.begin(field);
-  if (typeof value === 'bigint') writer.signedField(1, value);
-  else if (typeof value === 'string') writer.stringField(3, value);
-  else if (typeof value === 'number') writer.doubleField(2, value);
-  else if (value === null) writer.varintField(6, nullValue);
-  else if (typeof value === 'boolean') writer.varintField(5, value ? 1 : 0);
-  else writer.bytesField(4, value);
-  writer.end(start);
+/** Appends a value to the list of its kind, and returns that kind. */
+const storeValue = (message: Statements, value: Value): Kind => {
+  if (value === null) return Kind.NULL;
+  if (typeof value === 'boolean') return value ? Kind.TRUE : Kind.FALSE;
+  if (typeof value === 'bigint') {
+    if (BigInt.asIntN(64, value) !== value) throw malformedMessage('an integer beyond 64 bits');
+    message.integers.push(value);
+    return Kind.INTEGER;
+  }
+  if (typeof value === 'number') {
+    message.reals.push(value);
+    return Kind.REAL;
+  }
+  if (typeof value === 'string') {
+    message.strings.push(wellFormed(value));
+    return Kind.STRING;
+  }
+  message.blobs.push(value);
+  return Kind.BLOB;
 };
 
-/** Writes a Statement as field number `field` of the message being written. */
-export const writeStatement = (writer: WireWriter, field: number, statement: Statement): void => {
-  const start = writer.begin(field);
-  if (statement.text !== 0) writer.varintField(1, statement.text);
-  for (const value of statement.positional) writeValue(writer, 2, value);
-  for (const [name, value] of statement.named) {
-    const pair = writer.begin(3);
-    if (name !== '') writer.stringField(1, name);
-    writeValue(writer, 2, value);
-    writer.end(pair);
+/**
+ * Converts statements to a message.
+ * @throws CodedError `bad_request` for an exceeded limit, a text index out of range, an integer
+ *   wider than 64 bits, or a lone surrogate
+ */
+export const statementsMessage = (table: StatementTable): Statements => {
+  checkTable(table);
+  const message = create(StatementsSchema, { texts: table.texts.map(wellFormed) });
+  for (const [statement, { text, positional, named, places = [] }] of table.statements.entries()) {
+    message.textIndexes.push(text);
+    message.parameterCounts.push(positional.length + named.length);
+    for (const value of positional) message.kinds.push(storeValue(message, value));
+    for (const [, value] of named) message.kinds.push(storeValue(message, value));
+    if (named.length === 0) continue;
+    const names = named.map(([name]) => wellFormed(name));
+    message.namings.push(create(NamingSchema, { statement, names, places: [...places] }));
   }
-  for (const place of statement.places ?? []) writer.varintField(4, place);
-  writer.end(start);
+  if (message.kinds.length > valuesMax) throw tooMany('parameters', valuesMax);
+  return message;
 };
 
-/** `previous` is an earlier occurrence of the field: protobuf merges them. */
-const readValue = (reader: WireReader, previous?: Value): Value => {
-  let value = previous;
-  const outer = reader.enter();
-  while (!reader.done) {
-    const tag = reader.tag();
-    switch (tag) {
-      case tagOf(1, varint):
-        value = reader.signed();
-        break;
-      case tagOf(2, fixed64):
-        value = reader.double();
-        break;
-      case tagOf(3, bytes):
-        value = reader.string();
-        break;
-      case tagOf(4, bytes):
-        value = reader.bytes();
-        break;
-      case tagOf(5, varint):
-        value = reader.varint() !== 0;
-        break;
-      case tagOf(6, varint):
-        reader.varint();
-        value = null;
-        break;
-      default:
-        reader.skip(tag, 6);
-    }
-  }
-  reader.leave(outer);
-  if (value === undefined) throw malformedMessage('a parameter of unknown kind');
+const required = <T>(value: T | undefined): T => {
+  if (value === undefined) throw malformedMessage('a parameter is missing or of unknown kind');
   return value;
 };
 
-const readNamed = (reader: WireReader): readonly [string, Value] => {
-  let name = '';
-  let value: Value | undefined;
-  const outer = reader.enter();
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === tagOf(1, bytes)) name = reader.string();
-    else if (tag === tagOf(2, bytes)) value = readValue(reader, value);
-    else reader.skip(tag, 2);
-  }
-  reader.leave(outer);
-  if (value === undefined) throw malformedMessage('a named parameter without a value');
-  return [name, value];
+/** The parameters of all statements, in order. */
+const valuesFrom = ({ kinds, integers, reals, strings, blobs }: Statements): Value[] => {
+  const sources: Partial<Record<Kind, Iterator<Value, undefined>>> = {
+    [Kind.INTEGER]: integers.values(),
+    [Kind.REAL]: reals.values(),
+    [Kind.STRING]: strings.values(),
+    [Kind.BLOB]: blobs.values(),
+  };
+  return kinds.map((kind) => {
+    if (kind === Kind.NULL) return null;
+    if (kind === Kind.FALSE || kind === Kind.TRUE) return kind === Kind.TRUE;
+    return required(sources[kind]?.next().value);
+  });
 };
 
-const push = <Item>(list: Item[], item: Item): void =>
-  pushBounded(list, item, parametersMax, 'parameters of a statement');
-
-/** Protobuf decoders must accept both packed and unpacked repeated numbers. */
-const readPacked = (reader: WireReader, into: number[]): void => {
-  const outer = reader.enter();
-  while (!reader.done) push(into, reader.varint());
-  reader.leave(outer);
-};
-
-/** Reads one Statement whose tag was just read; blobs are views into the input. */
-export const readStatement = (reader: WireReader): Statement => {
-  let text = 0;
-  const positional: Value[] = [];
-  const named: (readonly [string, Value])[] = [];
-  const places: number[] = [];
-  const outer = reader.enter();
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === tagOf(2, bytes)) push(positional, readValue(reader));
-    else if (tag === tagOf(1, varint)) text = reader.varint();
-    else if (tag === tagOf(3, bytes)) push(named, readNamed(reader));
-    else if (tag === tagOf(4, varint)) push(places, reader.varint());
-    else if (tag === tagOf(4, bytes)) readPacked(reader, places);
-    else reader.skip(tag, 4);
-  }
-  reader.leave(outer);
-  return places.length === 0 ? { text, positional, named } : { text, positional, named, places };
+/** Reverses {@link statementsMessage}. @throws CodedError `bad_request` */
+export const statementTableFrom = (message = create(StatementsSchema)): StatementTable => {
+  const values = valuesFrom(message);
+  const namings = new Map(message.namings.map((naming) => [naming.statement, naming]));
+  let end = 0;
+  const statements = message.textIndexes.map((text, at): Statement => {
+    const start = end;
+    end += required(message.parameterCounts[at]);
+    const positional = values.slice(start, end);
+    const naming = namings.get(at);
+    if (naming === undefined) return { text, positional, named: [] };
+    const { names, places } = naming;
+    const last = positional.splice(positional.length - names.length);
+    const named = names.map((name, index) => [name, required(last[index])] as const);
+    return { text, positional, named, ...(places.length > 0 && { places }) };
+  });
+  if (end !== values.length)
+    throw malformedMessage(`${values.length} values for ${end} parameters`);
+  const table = { texts: message.texts, statements };
+  checkTable(table);
+  return table;
 };

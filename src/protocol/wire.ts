@@ -1,27 +1,18 @@
 // The subset of the Protocol Buffers wire format that the hand-written codecs need. Input is
 // untrusted: every length is checked before anything is allocated or read.
-import { CodedError } from '#errors.ts';
+
 import { invariant } from '#invariant.ts';
+import { malformedMessage } from './protobuf.ts';
 import type { Allocate } from './slab-allocator.ts';
 
 /** Wire types of the encoding (protobuf.dev, "Encoding", message structure). */
 export const wireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
-
-/** A shared default, because even an empty Buffer is expensive to create. */
-export const noBytes: Buffer = Buffer.alloc(0);
 
 const initialBytes = 1024;
 /** A writer does not reuse a buffer that has grown beyond this size. */
 const reusedBytesMax = 256 * 1024;
 /** Up to this length, copying ASCII in a loop is faster than two native calls. */
 const shortTextMax = 42;
-
-/** The error for malformed input. */
-export const malformedMessage = (reason: string): CodedError =>
-  new CodedError('bad_request', `malformed message: ${reason}`);
-
-/** The tag of a field, as `WireReader.tag` returns it. */
-export const tagOf = (field: number, type: number): number => field * 8 + type;
 
 const allocateFromPool: Allocate = (bytes) => Buffer.allocUnsafe(bytes);
 
@@ -367,29 +358,3 @@ export class WireReader {
     if (bytes > this.#end - this.#offset) throw malformedMessage('a length beyond its end');
   }
 }
-
-// The first field of commands, proposals and other versioned messages.
-
-export const formatVersion = 1;
-
-/** @throws CodedError `bad_request` when `format` is not {@link formatVersion} */
-export const checkFormat = (what: string, format: number): void => {
-  if (format !== formatVersion) {
-    throw malformedMessage(`a ${what} of format ${format}, this version reads ${formatVersion}`);
-  }
-};
-
-/** The error for a list that exceeds its limit. */
-export const tooMany = (what: string, max: number): CodedError =>
-  new CodedError('bad_request', `more than ${max} ${what} in one message`, {
-    hint: 'split it into several smaller ones',
-  });
-
-/**
- * Appends to a list being decoded. The limit stops many tiny items from exhausting memory.
- * @throws CodedError `bad_request` if the list already has `max` items
- */
-export const pushBounded = <Item>(list: Item[], item: Item, max: number, what: string): void => {
-  if (list.length >= max) throw tooMany(what, max);
-  list.push(item);
-};

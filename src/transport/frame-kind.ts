@@ -19,6 +19,9 @@ export const frameKind = {
   snapshotProgress: 8,
 } as const;
 
+/** A `snapshot` message is never sent: the receiver creates it after verifying the snapshot. */
+export type PeerMessage = Exclude<Message, { readonly kind: 'snapshot' }>;
+
 /** Frames that are Raft messages. */
 export const messageFrameKind = {
   append: 16,
@@ -27,20 +30,15 @@ export const messageFrameKind = {
   'vote-reply': 19,
   heartbeat: 20,
   'heartbeat-reply': 21,
-  snapshot: 22,
   'timeout-now': 23,
-} as const satisfies Record<Message['kind'], number>;
+} as const satisfies Record<PeerMessage['kind'], number>;
 
 export type FrameName = keyof typeof frameKind | keyof typeof messageFrameKind;
 
-/**
- * The connection for each Raft message. A `snapshot` message is rejected on the wire: the receiver
- * creates it locally after verifying the snapshot.
- */
-export const connectionOf: Readonly<Record<Message['kind'], ConnectionKind>> = {
+/** The connection for each Raft message. */
+export const connectionOf: Readonly<Record<PeerMessage['kind'], ConnectionKind>> = {
   append: 'bulk',
   'append-reply': 'bulk',
-  snapshot: 'snapshot',
   'vote-request': 'heartbeat',
   'vote-reply': 'heartbeat',
   heartbeat: 'heartbeat',

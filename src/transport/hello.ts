@@ -7,7 +7,7 @@ import {
   type StoreId,
   storeIdFrom,
 } from '#identity/names.ts';
-import { HelloSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
+import { HelloSchema, HelloVersionSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
@@ -17,10 +17,9 @@ import type { Admission, PeerIdentity } from './transport.ts';
 import {
   type Decoded,
   decodeError,
-  decodeNodeName,
+  requireNodeName,
   requirePrintableText,
   tryDecode,
-  WireFields,
 } from './wire-fields.ts';
 
 /** Version of everything that nodes exchange, log entries included. Peers must have the same. */
@@ -64,7 +63,7 @@ const idOf = (bytes: Uint8Array): string => {
 /** Reads the version first, because another version may give the fields other types. */
 export const decodeHello = (payload: Buffer): Decoded<Hello> =>
   tryDecode(() => {
-    const version = new WireFields(payload, { 1: 'varint' }, 1).varint(1);
+    const { version } = decodeProto(HelloVersionSchema, payload);
     if (version !== protocolVersion) {
       throw decodeError(
         `the peer uses protocol version ${version}, but this node uses ${protocolVersion}`,
@@ -76,7 +75,7 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
     return {
       version,
       cluster: clusterIdFrom(idOf(hello.cluster)),
-      name: decodeNodeName(Buffer.from(hello.name)),
+      name: requireNodeName(hello.name),
       storeId: storeIdFrom(idOf(hello.storeId)),
       boot: idOf(hello.boot),
       connection,

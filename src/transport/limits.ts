@@ -72,5 +72,3 @@ export const closeGraceMs = 1000;
 
 /** Barrier entries are tiny, so the frame size alone would allow millions per append. */
 export const appendEntriesMax = 65_536;
-/** Names in one list of a membership. */
-export const membersMax = 256;

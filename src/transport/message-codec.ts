@@ -3,171 +3,117 @@
 // is a view into the frame.
 
 import { unreachable } from '#invariant.ts';
-import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
-import type { Membership } from '#raft/membership.ts';
-import type { Append, AppendReply, Message, Snapshot } from '#raft/message.ts';
-import {
-  type Entry,
-  type EntryKind,
-  type LogIndex,
-  logIndex,
-  type NodeId,
-  nodeId,
-  type Term,
-  term,
-} from '#raft/types.ts';
-import { messageFrameKind } from './frame-kind.ts';
-import { appendEntriesMax, membersMax } from './limits.ts';
-import {
-  type Decoded,
-  decodeError,
-  decodeNodeName,
-  type FieldType,
-  tryDecode,
-  WireFields,
-} from './wire-fields.ts';
+import * as proto from '#protocol/generated/peer_pb.js';
+import { decodeProto, encodeProto, uint64 } from '#protocol/protobuf.ts';
+import { type EntryKind, type LogIndex, logIndex, nodeId, type Term, term } from '#raft/types.ts';
+import { messageFrameKind, type PeerMessage } from './frame-kind.ts';
+import { appendEntriesMax } from './limits.ts';
+import { type Decoded, decodeError, requireNodeName, tryDecode } from './wire-fields.ts';
 
+/** In the order of EntryKind in peer.proto. */
 const entryKinds: readonly EntryKind[] = ['command', 'configuration', 'barrier'];
 
-const empty = Buffer.alloc(0);
-
-const writer = new WireWriter();
-
-const writeNumber = (field: number, value: number): void => {
-  if (value !== 0) writer.varintField(field, value);
-};
-
-const writeFlag = (field: number, value: boolean): void => {
-  if (value) writer.varintField(field, 1);
-};
-
-const encodeEntries = (entries: readonly Entry[]): void => {
-  for (const entry of entries) {
-    const start = writer.begin(7);
-    writeNumber(1, entry.term);
-    writeNumber(2, entryKinds.indexOf(entry.kind));
-    if (entry.data.length > 0) writer.bytesField(3, entry.data);
-    writer.end(start);
-  }
-};
-
-const encodeMembership = (field: number, membership: Membership): void => {
-  const start = writer.begin(field);
-  for (const name of membership.voters) writer.stringField(1, name);
-  for (const name of membership.votersOutgoing) writer.stringField(2, name);
-  for (const name of membership.learners) writer.stringField(3, name);
-  for (const name of membership.learnersNext) writer.stringField(4, name);
-  writeFlag(5, membership.autoLeave);
-  writer.end(start);
-};
-
-const encodeAppendReply = (message: AppendReply): void => {
-  writeFlag(4, message.accepted);
-  if (message.accepted) {
-    writeNumber(5, message.matchIndex);
-    return;
-  }
-  writeNumber(6, message.rejectedIndex);
-  writeNumber(7, message.hintIndex);
-  writeNumber(8, message.hintTerm);
-  writeNumber(9, message.lastIndex);
-};
-
 /** The payload of the frame of kind `messageFrameKind[message.kind]`. */
-export const encodeMessage = (message: Message): Buffer => {
-  writer.stringField(1, message.from);
-  writer.stringField(2, message.to);
-  writeNumber(3, message.term);
+export const encodeMessage = (message: PeerMessage): Buffer => {
+  const envelope = { from: message.from, to: message.to, term: uint64(message.term) };
   switch (message.kind) {
     case 'append':
-      writeNumber(4, message.prevIndex);
-      writeNumber(5, message.prevTerm);
-      writeNumber(6, message.commitIndex);
-      encodeEntries(message.entries);
-      break;
+      return encodeProto(proto.AppendSchema, {
+        ...envelope,
+        prevIndex: uint64(message.prevIndex),
+        prevTerm: uint64(message.prevTerm),
+        commitIndex: uint64(message.commitIndex),
+        entries: message.entries.map((entry) => ({
+          term: uint64(entry.term),
+          kind: entryKinds.indexOf(entry.kind),
+          data: entry.data,
+        })),
+      });
     case 'append-reply':
-      encodeAppendReply(message);
-      break;
+      return encodeProto(
+        proto.AppendReplySchema,
+        message.accepted
+          ? { ...envelope, accepted: true, matchIndex: uint64(message.matchIndex) }
+          : {
+              ...envelope,
+              rejectedIndex: uint64(message.rejectedIndex),
+              hintIndex: uint64(message.hintIndex),
+              hintTerm: uint64(message.hintTerm),
+              lastIndex: uint64(message.lastIndex),
+            },
+      );
     case 'vote-request':
-      writeFlag(4, message.preVote);
-      writeFlag(5, message.transfer);
-      writeNumber(6, message.lastIndex);
-      writeNumber(7, message.lastTerm);
-      break;
+      return encodeProto(proto.VoteRequestSchema, {
+        ...message,
+        ...envelope,
+        lastIndex: uint64(message.lastIndex),
+        lastTerm: uint64(message.lastTerm),
+      });
     case 'vote-reply':
-      writeFlag(4, message.preVote);
-      writeFlag(5, message.granted);
-      break;
+      return encodeProto(proto.VoteReplySchema, { ...message, ...envelope });
     case 'heartbeat':
-      writeNumber(4, message.commitIndex);
-      writeNumber(5, message.readContext);
-      writeNumber(6, message.leaderCommitIndex ?? 0);
-      break;
+      return encodeProto(proto.HeartbeatSchema, {
+        ...envelope,
+        commitIndex: uint64(message.commitIndex),
+        readContext: uint64(message.readContext),
+        leaderCommitIndex: uint64(message.leaderCommitIndex ?? 0),
+      });
     case 'heartbeat-reply':
-      writeNumber(4, message.readContext);
-      if (message.note !== undefined) writer.bytesField(5, message.note);
-      break;
-    case 'snapshot':
-      writeNumber(4, message.index);
-      writeNumber(5, message.indexTerm);
-      encodeMembership(6, message.membership);
-      break;
+      return encodeProto(proto.HeartbeatReplySchema, {
+        ...message,
+        ...envelope,
+        readContext: uint64(message.readContext),
+      });
     case 'timeout-now':
-      break;
+      return encodeProto(proto.TimeoutNowSchema, envelope);
     default:
-      unreachable(message);
+      return unreachable(message);
   }
-  return writer.finish();
 };
 
-const fieldTypes = (
-  varints: readonly number[],
-  rest: Readonly<Record<number, FieldType>> = {},
-): Readonly<Record<number, FieldType>> => ({
-  1: 'bytes',
-  2: 'bytes',
-  3: 'varint',
-  ...Object.fromEntries(varints.map((field) => [field, 'varint' as const])),
-  ...rest,
-});
+/** Decodes a frame. Malformed input is returned as a result, not thrown. */
+export const decodeMessage = (frameKind: number, payload: Buffer): Decoded<PeerMessage> =>
+  tryDecode(() => {
+    switch (frameKind) {
+      case messageFrameKind.append:
+        return appendFrom(decodeProto(proto.AppendSchema, payload, { entries: appendEntriesMax }));
+      case messageFrameKind['append-reply']:
+        return appendReplyFrom(decodeProto(proto.AppendReplySchema, payload));
+      case messageFrameKind['vote-request']:
+        return voteRequestFrom(decodeProto(proto.VoteRequestSchema, payload));
+      case messageFrameKind['vote-reply']:
+        return voteReplyFrom(decodeProto(proto.VoteReplySchema, payload));
+      case messageFrameKind.heartbeat:
+        return heartbeatFrom(decodeProto(proto.HeartbeatSchema, payload));
+      case messageFrameKind['heartbeat-reply']:
+        return heartbeatReplyFrom(decodeProto(proto.HeartbeatReplySchema, payload));
+      case messageFrameKind['timeout-now']:
+        return {
+          kind: 'timeout-now',
+          ...envelopeWithTerm(decodeProto(proto.TimeoutNowSchema, payload)),
+        };
+      default:
+        throw decodeError(`frame kind ${frameKind}`);
+    }
+  });
 
-const appendTypes = fieldTypes([4, 5, 6], { 7: 'repeated' });
-const appendReplyTypes = fieldTypes([4, 5, 6, 7, 8, 9]);
-const voteRequestTypes = fieldTypes([4, 5, 6, 7]);
-const voteReplyTypes = fieldTypes([4, 5]);
-const heartbeatTypes = fieldTypes([4, 5, 6]);
-const heartbeatReplyTypes = fieldTypes([4], { 5: 'bytes' });
-const snapshotTypes = fieldTypes([4, 5], { 6: 'bytes' });
-const timeoutNowTypes = fieldTypes([]);
-const membershipTypes: Readonly<Record<number, FieldType>> = {
-  1: 'repeated',
-  2: 'repeated',
-  3: 'repeated',
-  4: 'repeated',
-  5: 'varint',
-};
+const indexFrom = (value: bigint): LogIndex => logIndex(Number(value));
+const termFrom = (value: bigint): Term => term(Number(value));
 
-interface Envelope {
-  readonly from: NodeId;
-  readonly to: NodeId;
-  readonly term: Term;
-}
+/** The first fields of every message. */
+type Envelope = Pick<proto.Append, 'from' | 'to' | 'term'>;
 
-const envelopeOf = (fields: WireFields): Envelope => ({
-  from: nodeId(fields.nodeName(1)),
-  to: nodeId(fields.nodeName(2)),
-  term: term(fields.varint(3)),
+const envelopeOf = (message: Envelope) => ({
+  from: nodeId(requireNodeName(message.from)),
+  to: nodeId(requireNodeName(message.to)),
+  term: termFrom(message.term),
 });
 
 /** For messages from a leader or candidate, whose term cannot be 0. */
-const envelopeWithTerm = (fields: WireFields): Envelope => {
-  const envelope = envelopeOf(fields);
-  if (envelope.term === 0) throw decodeError('term 0 has no leader and no election');
-  return envelope;
+const envelopeWithTerm = (message: Envelope) => {
+  if (message.term === 0n) throw decodeError('term 0 has no leader and no election');
+  return envelopeOf(message);
 };
-
-const indexOf = (fields: WireFields, field: number): LogIndex => logIndex(fields.varint(field));
-const termOf = (fields: WireFields, field: number): Term => term(fields.varint(field));
 
 /** Index 0, and only index 0, has term 0. */
 const requirePosition = (index: number, entryTerm: number, latestTerm: number): void => {
@@ -177,171 +123,71 @@ const requirePosition = (index: number, entryTerm: number, latestTerm: number): 
     throw decodeError(`a log of term ${entryTerm} in a message of term ${latestTerm}`);
 };
 
-/** Avoids {@link WireFields} for speed: one append can contain thousands of entries. */
-const decodeEntry = (bytes: Buffer, index: number): Entry => {
-  const reader = new WireReader(bytes);
-  let entryTerm = 0;
-  let kindNumber = 0;
-  let data: Buffer | undefined;
-  let previousTag = 0;
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag <= previousTag) throw decodeError('an entry with unordered or duplicate fields');
-    previousTag = tag;
-    if (tag === 8 + wireType.varint) entryTerm = reader.varint();
-    else if (tag === 16 + wireType.varint) kindNumber = reader.varint();
-    else if (tag === 24 + wireType.bytes) data = reader.bytes();
-    else throw decodeError(`an entry with tag ${tag}`);
-  }
-  const kind = entryKinds[kindNumber];
-  if (kind === undefined) throw decodeError(`entry kind ${kindNumber}`);
-  return { index: logIndex(index), term: term(entryTerm), kind, data: data ?? empty };
-};
-
-const decodeAppend = (payload: Buffer): Append => {
-  const fields = new WireFields(payload, appendTypes, appendEntriesMax);
-  const envelope = envelopeWithTerm(fields);
-  const prevIndex = indexOf(fields, 4);
-  const prevTerm = termOf(fields, 5);
+const appendFrom = (message: proto.Append): PeerMessage => {
+  const envelope = envelopeWithTerm(message);
+  const prevIndex = indexFrom(message.prevIndex);
+  const prevTerm = termFrom(message.prevTerm);
   requirePosition(prevIndex, prevTerm, envelope.term);
-  const parts = fields.repeated(7);
-  if (!Number.isSafeInteger(prevIndex + parts.length))
+  if (!Number.isSafeInteger(prevIndex + message.entries.length))
     throw decodeError('entries beyond index 2^53 - 1');
   let latestTerm: number = Math.max(prevTerm, 1);
-  const entries = parts.map((bytes, at) => {
-    const entry = decodeEntry(bytes, prevIndex + 1 + at);
-    if (entry.term < latestTerm) throw decodeError(`term ${entry.term} after term ${latestTerm}`);
-    latestTerm = entry.term;
-    return entry;
+  const entries = message.entries.map((entry, at) => {
+    const kind = entryKinds[entry.kind];
+    const entryTerm = termFrom(entry.term);
+    if (kind === undefined) throw decodeError(`entry kind ${entry.kind}`);
+    if (entryTerm < latestTerm) throw decodeError(`term ${entryTerm} after term ${latestTerm}`);
+    latestTerm = entryTerm;
+    return { index: logIndex(prevIndex + 1 + at), term: entryTerm, kind, data: entry.data };
   });
   if (latestTerm > envelope.term)
     throw decodeError(`an entry of term ${latestTerm} in term ${envelope.term}`);
-  const commitIndex = indexOf(fields, 6);
+  const commitIndex = indexFrom(message.commitIndex);
   return { kind: 'append', ...envelope, prevIndex, prevTerm, entries, commitIndex };
 };
 
-const decodeAppendReply = (payload: Buffer): AppendReply => {
-  const fields = new WireFields(payload, appendReplyTypes, 1);
-  const envelope = envelopeOf(fields);
-  if (fields.flag(4)) {
-    return {
-      kind: 'append-reply',
-      ...envelope,
-      accepted: true,
-      matchIndex: indexOf(fields, 5),
-    };
-  }
+const appendReplyFrom = (message: proto.AppendReply): PeerMessage => {
+  const reply = { kind: 'append-reply', ...envelopeOf(message) } as const;
+  if (message.accepted)
+    return { ...reply, accepted: true, matchIndex: indexFrom(message.matchIndex) };
   return {
-    kind: 'append-reply',
-    ...envelope,
+    ...reply,
     accepted: false,
-    rejectedIndex: indexOf(fields, 6),
-    hintIndex: indexOf(fields, 7),
-    hintTerm: termOf(fields, 8),
-    lastIndex: indexOf(fields, 9),
+    rejectedIndex: indexFrom(message.rejectedIndex),
+    hintIndex: indexFrom(message.hintIndex),
+    hintTerm: termFrom(message.hintTerm),
+    lastIndex: indexFrom(message.lastIndex),
   };
 };
 
-const decodeVoteRequest = (payload: Buffer): Message => {
-  const fields = new WireFields(payload, voteRequestTypes, 1);
-  const envelope = envelopeWithTerm(fields);
-  const lastIndex = indexOf(fields, 6);
-  const lastTerm = termOf(fields, 7);
+const voteRequestFrom = (message: proto.VoteRequest): PeerMessage => {
+  const { preVote, transfer } = message;
+  const envelope = envelopeWithTerm(message);
+  const lastIndex = indexFrom(message.lastIndex);
+  const lastTerm = termFrom(message.lastTerm);
   requirePosition(lastIndex, lastTerm, envelope.term);
-  return {
-    kind: 'vote-request',
-    ...envelope,
-    preVote: fields.flag(4),
-    transfer: fields.flag(5),
-    lastIndex,
-    lastTerm,
-  };
+  return { kind: 'vote-request', ...envelope, preVote, transfer, lastIndex, lastTerm };
 };
 
-const namesOf = (parts: readonly Buffer[]): readonly NodeId[] => {
-  const names = parts.map((bytes) => nodeId(decodeNodeName(bytes)));
-  if (names.some((name, at) => at > 0 && name <= (names[at - 1] ?? ''))) {
-    throw decodeError('names that are not sorted or not unique');
-  }
-  return names;
-};
+const voteReplyFrom = (message: proto.VoteReply): PeerMessage => ({
+  kind: 'vote-reply',
+  ...envelopeOf(message),
+  preVote: message.preVote,
+  granted: message.granted,
+});
 
-const decodeMembership = (bytes: Buffer): Membership => {
-  const fields = new WireFields(bytes, membershipTypes, membersMax);
-  const voters = namesOf(fields.repeated(1));
-  if (voters.length === 0) throw decodeError('a membership without voters');
-  return {
-    voters,
-    votersOutgoing: namesOf(fields.repeated(2)),
-    learners: namesOf(fields.repeated(3)),
-    learnersNext: namesOf(fields.repeated(4)),
-    autoLeave: fields.flag(5),
-  };
-};
+const heartbeatFrom = (message: proto.Heartbeat): PeerMessage => ({
+  kind: 'heartbeat',
+  ...envelopeWithTerm(message),
+  commitIndex: indexFrom(message.commitIndex),
+  readContext: Number(message.readContext),
+  ...(message.leaderCommitIndex > 0n && {
+    leaderCommitIndex: indexFrom(message.leaderCommitIndex),
+  }),
+});
 
-const decodeSnapshot = (payload: Buffer): Snapshot => {
-  const fields = new WireFields(payload, snapshotTypes, 1);
-  const envelope = envelopeWithTerm(fields);
-  const index = indexOf(fields, 4);
-  const indexTerm = termOf(fields, 5);
-  if (index === 0) throw decodeError('an empty snapshot');
-  requirePosition(index, indexTerm, envelope.term);
-  const membership = decodeMembership(fields.bytes(6));
-  return { kind: 'snapshot', ...envelope, index, indexTerm, membership };
-};
-
-const decodeHeartbeat = (payload: Buffer): Message => {
-  const fields = new WireFields(payload, heartbeatTypes, 1);
-  const leaderCommitIndex = indexOf(fields, 6);
-  return {
-    kind: 'heartbeat',
-    ...envelopeWithTerm(fields),
-    commitIndex: indexOf(fields, 4),
-    readContext: fields.varint(5),
-    ...(leaderCommitIndex === 0 ? {} : { leaderCommitIndex }),
-  };
-};
-
-const decodeHeartbeatReply = (payload: Buffer): Message => {
-  const fields = new WireFields(payload, heartbeatReplyTypes, 1);
-  const note = fields.bytes(5);
-  return {
-    kind: 'heartbeat-reply',
-    ...envelopeOf(fields),
-    readContext: fields.varint(4),
-    ...(note.length === 0 ? {} : { note }),
-  };
-};
-
-const decodeByKind = (frameKind: number, payload: Buffer): Message => {
-  switch (frameKind) {
-    case messageFrameKind.append:
-      return decodeAppend(payload);
-    case messageFrameKind['append-reply']:
-      return decodeAppendReply(payload);
-    case messageFrameKind['vote-request']:
-      return decodeVoteRequest(payload);
-    case messageFrameKind['vote-reply']: {
-      const fields = new WireFields(payload, voteReplyTypes, 1);
-      const envelope = envelopeOf(fields);
-      return { kind: 'vote-reply', ...envelope, preVote: fields.flag(4), granted: fields.flag(5) };
-    }
-    case messageFrameKind.heartbeat:
-      return decodeHeartbeat(payload);
-    case messageFrameKind['heartbeat-reply']:
-      return decodeHeartbeatReply(payload);
-    case messageFrameKind.snapshot:
-      return decodeSnapshot(payload);
-    case messageFrameKind['timeout-now']:
-      return {
-        kind: 'timeout-now',
-        ...envelopeWithTerm(new WireFields(payload, timeoutNowTypes, 1)),
-      };
-    default:
-      throw decodeError(`frame kind ${frameKind}`);
-  }
-};
-
-/** Decodes a frame. Malformed input is returned as a result, not thrown. */
-export const decodeMessage = (frameKind: number, payload: Buffer): Decoded<Message> =>
-  tryDecode(() => decodeByKind(frameKind, payload));
+const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
+  kind: 'heartbeat-reply',
+  ...envelopeOf(message),
+  readContext: Number(message.readContext),
+  ...(message.note.length > 0 && { note: message.note }),
+});

@@ -21,6 +21,7 @@ import {
   type FrameName,
   frameKind,
   messageFrameKind,
+  type PeerMessage,
 } from './frame-kind.ts';
 import { FrameLink } from './frame-link.ts';
 import {
@@ -164,7 +165,7 @@ export class PeerConnection {
   }
 
   /** Queues a message, or drops it if the send buffer is full. */
-  send(message: Message): void {
+  send(message: PeerMessage): void {
     const unsentBytesMax = this.kind === 'bulk' ? bulkUnsentBytesMax : heartbeatUnsentBytesMax;
     if (this.#closed || this.#link.unsentBytes > unsentBytesMax) return;
     const payload = encodeMessage(message);

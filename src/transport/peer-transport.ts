@@ -152,6 +152,7 @@ class PeerTransport implements Transport {
 
   send(messages: readonly Message[]): void {
     for (const message of messages) {
+      invariant(message.kind !== 'snapshot', 'a snapshot is sent with sendSnapshot');
       this.#linksOf(message.to)?.pick(connectionOf[message.kind])?.send(message);
     }
   }

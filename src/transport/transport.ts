@@ -7,7 +7,7 @@ import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import type { FrameName } from './frame-kind.ts';
+import type { FrameName, PeerMessage } from './frame-kind.ts';
 
 /** A peer's identity from its certificate and its hello. */
 export interface PeerIdentity {
@@ -47,7 +47,7 @@ export interface PeerPolicy {
   allowsFrame(peer: PeerKey, frame: FrameName): boolean;
   allowsCall(peer: PeerKey, method: number): boolean;
   /** For the frames that carry the sender's term. */
-  allowsMessage(peer: PeerKey, frame: Message['kind'] | 'snapshotOffer', term: number): boolean;
+  allowsMessage(peer: PeerKey, frame: PeerMessage['kind'] | 'snapshotOffer', term: number): boolean;
   /** The connections of other peers count as unauthenticated, and may be evicted. */
   isMember(peer: PeerKey): boolean;
   /** A member's store id, which is the secret for the priority lane of its peer port. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Slab } from '#io/slab.ts';
-import { fc } from './seeded-fast-check.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 test('a freed slot is reused, and live values never share one', () => {
   const slab = new Slab<string>();

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
+import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 import { CodedError } from '#errors.ts';
 import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
 import { segmentNameOf, spareNameOf } from '#log/segment-file.ts';
 import { decodeSegmentHeader, encodeSegmentHeader } from '#log/segment-header.ts';
-import { WireWriter } from '#protocol/wire.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { entriesAt, entryAt, hardStateOf, plainEntries } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
@@ -66,8 +66,7 @@ test('a frame that extends past the end of the file is treated as torn', () => {
 });
 
 test('unknown header fields are skipped, and omitted ones are zero', () => {
-  const writer = new WireWriter();
-  writer.stringField(20, 'from the future');
+  const writer = new BinaryWriter().tag(20, WireType.LengthDelimited).string('from the future');
   const page = (message: Buffer, length = message.length): Buffer => {
     const bytes = encodeSegmentHeader({
       number: 1,
@@ -84,7 +83,7 @@ test('unknown header fields are skipped, and omitted ones are zero', () => {
     return bytes;
   };
   const zero = { number: 0, firstFrame: 0, previousIndex: 0, previousTerm: 0, bytes: 0 };
-  assert.deepEqual(decodeSegmentHeader(page(writer.finish()), ''), {
+  assert.deepEqual(decodeSegmentHeader(page(Buffer.from(writer.finish())), ''), {
     ...zero,
     salt: new Uint8Array(0),
     hardState: hardStateOf(0),

@@ -1,6 +1,8 @@
 // Limits of the codecs, and malformed input that random mutation rarely produces.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { MessageInitShape } from '@bufbuild/protobuf';
 import { InvariantError } from '#invariant.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -13,9 +15,14 @@ import {
   encodeForwardReply,
   encodeForwardRequest,
 } from '#protocol/forward.ts';
+import {
+  CommandSchema,
+  Statements_Kind as Kind,
+  type StatementsSchema,
+} from '#protocol/generated/command_pb.js';
 import { decodeOutcome } from '#protocol/outcome.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
-import { WireWriter } from '#protocol/wire.ts';
+import { encodeProto } from '#protocol/protobuf.ts';
 
 const badRequest = { name: 'CodedError', code: 'bad_request' };
 
@@ -36,8 +43,16 @@ const withValue = (value: Value): Command =>
 /** Parses hexadecimal into bytes. */
 const bytesOf = (hex: string): Buffer => Buffer.from(hex.replaceAll(' ', ''), 'hex');
 
-/** A command of format 1 with one text, then `rest`. */
-const commandWith = (rest: string): Buffer => bytesOf(`0801 3a00 ${rest}`);
+/** Decodes statements that the encoder has not checked. By default there is one text. */
+const decodeUnchecked = (
+  fields: Omit<MessageInitShape<typeof StatementsSchema>, '$typeName'>,
+): Command =>
+  decodeCommand(encodeProto(CommandSchema, { format: 1, statements: { texts: [''], ...fields } }));
+
+const repeat = <T>(value: T, length: number): T[] => new Array<T>(length).fill(value);
+
+/** One statement with parameters of these kinds. */
+const withKinds = (kinds: Kind[]) => ({ textIndexes: [0], parameterCounts: [kinds.length], kinds });
 
 test('invalid parameter positions are rejected by encoder and decoder', () => {
   const named = [['a', 1n]] as const;
@@ -48,11 +63,11 @@ test('invalid parameter positions are rejected by encoder and decoder', () => {
     assert.throws(() => encodeCommand(statement(places)), /places? of|at position/, String(places));
   }
   assert.throws(() => encodeCommand(statement([2, 2], [1n, 2n])), /at position 2/);
-  // The last byte of this command is the position.
-  const bytes = encodeCommand(statement([2]));
-  const at = bytes.lastIndexOf(Buffer.from([0x20, 2]));
-  bytes[at + 1] = 9;
-  assert.throws(() => decodeCommand(bytes), /places of/);
+  const namings = [{ names: ['a'], places: [9] }];
+  assert.throws(
+    () => decodeUnchecked({ ...withKinds([Kind.NULL, Kind.NULL]), namings }),
+    /places of/,
+  );
 });
 
 test('encoder and decoder enforce the exact statement limit', () => {
@@ -64,7 +79,8 @@ test('encoder and decoder enforce the exact statement limit', () => {
   assert.equal(decodeCommand(bytes).statements.length, commandStatementsMax);
   const overLimit = { ...full, statements: [...full.statements, statement] };
   assert.throws(() => encodeCommand(overLimit), badRequest);
-  assert.throws(() => decodeCommand(Buffer.concat([bytes, bytesOf('4200')])), badRequest);
+  const zeros = repeat(0, commandStatementsMax + 1);
+  assert.throws(() => decodeUnchecked({ textIndexes: zeros, parameterCounts: zeros }), /more than/);
 });
 
 test('encoder and decoder enforce the exact text count limit', () => {
@@ -72,7 +88,7 @@ test('encoder and decoder enforce the exact text count limit', () => {
   const bytes = encodeCommand(full);
   assert.equal(decodeCommand(bytes).texts.length, commandStatementsMax);
   assert.throws(() => encodeCommand({ ...full, texts: [...full.texts, ''] }), badRequest);
-  assert.throws(() => decodeCommand(Buffer.concat([bytes, bytesOf('3a00')])), badRequest);
+  assert.throws(() => decodeUnchecked({ texts: [...full.texts, ''] }), /more than/);
 });
 
 test('encoder and decoder enforce the exact parameter limit', () => {
@@ -83,15 +99,19 @@ test('encoder and decoder enforce the exact parameter limit', () => {
   const overLimit = { text: 0, positional: [...nulls, null], named };
   assert.throws(() => encodeCommand(commandOf({ statements: [overLimit] })), badRequest);
 
-  const writer = new WireWriter();
-  writer.varintField(1, 1);
-  writer.stringField(7, 'SELECT 1');
-  const start = writer.begin(8);
-  for (let count = 0; count <= parametersMax; count++) {
-    writer.bytesField(2, Uint8Array.of(0x30, 0));
-  }
-  writer.end(start);
-  assert.throws(() => decodeCommand(writer.finish()), badRequest);
+  assert.throws(
+    () => decodeUnchecked(withKinds(repeat(Kind.NULL, parametersMax + 1))),
+    /more than/,
+  );
+});
+
+test('encoder and decoder limit the parameters of all statements together', () => {
+  const statements = repeat({ text: 0, positional: repeat(null, parametersMax), named: [] }, 129);
+  assert.throws(() => encodeCommand(commandOf({ statements })), /more than 4194304 parameters/);
+  assert.throws(
+    () => decodeUnchecked({ kinds: repeat(Kind.NULL, 129 * parametersMax) }),
+    /more than 4194304/,
+  );
 });
 
 test('encoder and decoder enforce the exact text size limit in bytes', () => {
@@ -99,10 +119,7 @@ test('encoder and decoder enforce the exact text size limit in bytes', () => {
   const bytes = encodeCommand(commandOf({ texts: [largest] }));
   assert.equal(decodeCommand(bytes).texts[0], largest);
   assert.throws(() => encodeCommand(commandOf({ texts: [`${largest}x`] })), badRequest);
-  const writer = new WireWriter();
-  writer.varintField(1, 1);
-  writer.stringField(7, `${largest}x`);
-  assert.throws(() => decodeCommand(writer.finish()), badRequest);
+  assert.throws(() => decodeUnchecked({ texts: [`${largest}x`] }), badRequest);
 });
 
 test('a text index out of range is rejected by encoder and decoder', () => {
@@ -110,8 +127,8 @@ test('a text index out of range is rejected by encoder and decoder', () => {
     const command = commandOf({ statements: [{ text, positional: [], named: [] }] });
     assert.throws(() => encodeCommand(command), badRequest, String(text));
   }
-  assert.throws(() => decodeCommand(commandWith('4202 0801')), badRequest);
-  assert.throws(() => decodeCommand(bytesOf('0801 4200')), badRequest, 'no texts at all');
+  assert.throws(() => decodeUnchecked({ ...withKinds([]), textIndexes: [1] }), badRequest);
+  assert.throws(() => decodeUnchecked({ ...withKinds([]), texts: [] }), badRequest);
 });
 
 test('an integer beyond 64 bits is refused, not wrapped around', () => {
@@ -126,20 +143,6 @@ test('a lone surrogate is rejected in every text field', () => {
     assert.throws(() => encodeCommand(commandOf({ texts: [text] })), badRequest);
     assert.throws(() => encodeCommand(commandOf({ user: text })), badRequest);
   }
-});
-
-test('a failed encoding does not affect the next one', () => {
-  const good = withValue('good');
-  const bytes = encodeCommand(good);
-  assert.throws(() => encodeCommand(withValue('\ud800')), badRequest);
-  assert.deepEqual(encodeCommand(good), bytes);
-});
-
-test('a large encoded command is not overwritten by the next one', () => {
-  const large = encodeCommand(withValue(Buffer.alloc(1024 * 1024, 1)));
-  const before = Buffer.from(large);
-  encodeCommand(withValue(Buffer.alloc(1024 * 1024, 2)));
-  assert.deepEqual(large, before);
 });
 
 test('FRM-06 a missing or unknown format number is rejected', () => {
@@ -162,36 +165,37 @@ test('FRM-05 FRM-06 hostile bytes inside a command are refused', () => {
     ['field number 0', '00'],
     ['an overlong varint', `20${'80'.repeat(10)}00`],
     ['a schema index beyond 2^53', '20ffffffffffffffff7f'],
+    ['a duplicate field', '2001 2002'],
     ['a group', '1b1c'],
     ['an unknown group', 'c33e c43e'],
     ['wire type 6', 'c63e00'],
     ['wire type 7', 'c73e00'],
     ['a known field of another wire type', '2201ff'],
-    ['a text that is not UTF-8', '3a01ff'],
-    ['a text in overlong UTF-8', '3a02c080'],
-    ['a text with an encoded surrogate', '3a03eda080'],
-    ['a length beyond the end', '3a05616263'],
-    ['a length of 2^53', '3affffffffffffff0f'],
-    ['a parameter of no kind', '42021200'],
-    ['a parameter of a later kind', '4205 1203 c23e00'],
-    ['a parameter longer than its statement', '4203 1205 080200'],
-    ['an integer of more than ten bytes', `420e 120c 08${'ff'.repeat(10)}01`],
-    ['an integer beyond 64 bits', `420d 120b 08${'ff'.repeat(9)}02`],
-    ['a named parameter without a value', '4205 1a03 0a0161'],
+    ['a text that is not UTF-8', '4203 0a01ff'],
+    ['a text in overlong UTF-8', '4204 0a02c080'],
+    ['a text with an encoded surrogate', '4205 0a03eda080'],
+    ['a length beyond the end', '2a05616263'],
+    ['a length of 2^53', '2affffffffffffff0f'],
+    ['a text longer than its message', '4202 0a02 2001'],
+    ['a list that ends inside an integer', '4204 2a0180 01'],
+    ['a list beyond the end', '4206 2affffffff0f'],
+    ['an integer of more than ten bytes', `420d 2a0b ${'ff'.repeat(10)}01`],
+    ['an integer beyond 64 bits', `420c 2a0a ${'ff'.repeat(9)}02`],
   ] as const) {
-    assert.throws(() => decodeCommand(commandWith(rest)), badRequest, reason);
+    assert.throws(() => decodeCommand(bytesOf(`0801 ${rest}`)), badRequest, reason);
   }
-  assert.equal(decodeCommand(commandWith('4200')).statements.length, 1);
-});
-
-test('the last occurrence of a duplicate field wins', () => {
-  const command = decodeCommand(commandWith('2001 2002 2a0161 2a0162 4207 1205 0802 1a0178'));
-  assert.equal(command.schemaIndex, 2);
-  assert.equal(command.user, 'b');
-  assert.deepEqual(command.statements[0]?.positional, ['x']);
-  // Duplicate embedded messages merge, so an empty second one changes nothing.
-  const merged = decodeCommand(commandWith('420b 1a09 0a0161 12020802 1200'));
-  assert.deepEqual(merged.statements[0]?.named, [['a', 1n]]);
+  for (const [reason, fields] of Object.entries({
+    'a parameter of no kind': withKinds([Kind.UNSPECIFIED]),
+    'a parameter of a later kind': withKinds([99 as Kind]),
+    'a parameter without a value': withKinds([Kind.INTEGER]),
+    'a name without a parameter': { ...withKinds([Kind.NULL]), namings: [{ names: ['a', 'b'] }] },
+    'a statement without a count': { textIndexes: [0] },
+    'too few parameters': { ...withKinds([]), parameterCounts: [1] },
+    'too many parameters': { ...withKinds([Kind.NULL]), parameterCounts: [0] },
+  })) {
+    assert.throws(() => decodeUnchecked(fields), badRequest, reason);
+  }
+  assert.equal(decodeUnchecked(withKinds([Kind.NULL])).statements.length, 1);
 });
 
 test('a seed must have 16 bytes', () => {
@@ -259,7 +263,10 @@ test('a forwarded request has the same limits as a command', () => {
     statements: [{ text: 1, positional: [], named: [] }],
   } as const;
   assert.throws(() => encodeForwardRequest(request), badRequest);
-  assert.throws(() => decodeForwardRequest(bytesOf('0801 1001 1801 5a00')), badRequest);
+  assert.throws(
+    () => decodeForwardRequest(bytesOf('0801 1001 1801 5a06 120100 1a0100')),
+    badRequest,
+  );
   const named = { ...request, statements: [], transactionId: 'no id' };
   assert.throws(() => encodeForwardRequest(named), badRequest);
   assert.throws(() => decodeForwardRequest(bytesOf('0801 1001 1801 820101 78')), badRequest);

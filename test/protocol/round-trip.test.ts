@@ -1,6 +1,8 @@
-// Round trips of each message with boundary values.
+// Round trips of each message with boundary values, and what its decoder does with damaged bytes.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { CodedError } from '#errors.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Command, Value } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
@@ -14,6 +16,7 @@ import {
 } from '#protocol/forward.ts';
 import { decodeOutcome, encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const values: readonly Value[] = [
   null,
@@ -72,8 +75,38 @@ const command: Command = {
   requestId: 'r-1',
 };
 
-test('a command round-trips with boundary values of every parameter type', () => {
-  assert.deepEqual(decodeCommand(encodeCommand(command)), command);
+/** Tag 1000 with the value 1. */
+const unknownField = Buffer.from('c03e01', 'hex');
+
+/** Also checks that an unknown field is skipped, and that damage causes no error but `bad_request`. */
+const assertRoundTrip = <T>(
+  value: NoInfer<T>,
+  encode: (value: T) => Buffer,
+  decode: (bytes: Buffer) => T,
+): void => {
+  const bytes = encode(value);
+  assert.deepEqual(decode(bytes), value);
+  assert.deepEqual(decode(Buffer.concat([bytes, unknownField])), value);
+  assert.throws(() => decode(bytes.subarray(0, -1)), { code: 'bad_request' });
+  // Most of the structure is near the ends of a message.
+  const offset = fc
+    .integer({ min: -300, max: 300 })
+    .map((at) => (at + 300 * bytes.length) % bytes.length);
+  fc.assert(
+    fc.property(offset, fc.nat(255), fc.boolean(), (at, byte, truncates) => {
+      const damaged = Buffer.from(bytes).fill(byte, at, at + 1);
+      try {
+        decode(truncates ? bytes.subarray(0, at) : damaged);
+      } catch (error) {
+        assert.ok(error instanceof CodedError && error.code === 'bad_request', String(error));
+      }
+    }),
+    { numRuns: 200 },
+  );
+};
+
+test('FRM-06 FRM-07 a command round-trips with boundary values of every parameter type', () => {
+  assertRoundTrip(command, encodeCommand, decodeCommand);
 });
 
 test('a command with a key has the same format as one without', () => {
@@ -84,13 +117,29 @@ test('a command with a key has the same format as one without', () => {
   assert.equal(encodeCommand(command).subarray(0, 2).toString('hex'), '0801');
 });
 
+test('a transaction commit, its check and the foreign key setting round-trip', () => {
+  const check = { id: `a1-${'0f'.repeat(16)}`, timeMs: 5, seed: Buffer.alloc(16, 1) };
+  const steps = Array.from({ length: 600 }, () => Buffer.from('step'));
+  for (const interactive of [check, { ...check, steps: [] }, { ...check, steps }]) {
+    assertRoundTrip({ ...command, interactive, foreignKeys: false }, encodeCommand, decodeCommand);
+  }
+});
+
 test('a proposal round-trips with its command unchanged', () => {
   const proposal = {
     timeMs: Number.MAX_SAFE_INTEGER,
     seed: Buffer.from('00112233445566778899aabbccddeeff', 'hex'),
     command: encodeCommand(command),
   };
-  assert.deepEqual(decodeProposal(encodeProposal(proposal)), proposal);
+  assertRoundTrip(proposal, encodeProposal, decodeProposal);
+  const execution = {
+    digest: Buffer.alloc(8, 1),
+    cpuMs: 3,
+    foreignKeys: true,
+    failures: [{ statement: 2, code: 'SQLITE_ERROR', message: 'no such table' }],
+    stored: { error: '', results: '' },
+  };
+  assertRoundTrip({ ...proposal, execution }, encodeProposal, decodeProposal);
   const empty = { timeMs: 0, seed: Buffer.alloc(16), command: Buffer.alloc(0) };
   assert.deepEqual(Buffer.from(decodeProposal(encodeProposal(empty)).command), empty.command);
 });
@@ -103,11 +152,11 @@ test('every kind of outcome round-trips', () => {
     { kind: 'schema-changed', schemaIndex: 0 },
     { kind: 'schema-changed', schemaIndex: 2 ** 40 },
     { kind: 'repeated', index: 7, json, error: '', lost: false },
-    { kind: 'repeated', index: 2 ** 40, json: Buffer.alloc(0), error: 'e', lost: true },
+    { kind: 'repeated', index: 2 ** 40, json: new Uint8Array(0), error: 'e', lost: true },
     { kind: 'key-reused' },
     { kind: 'conflict' },
   ];
-  for (const outcome of outcomes) assert.deepEqual(decodeOutcome(encodeOutcome(outcome)), outcome);
+  for (const outcome of outcomes) assertRoundTrip(outcome, encodeOutcome, decodeOutcome);
 });
 
 test('a forwarded request round-trips for every kind and level', () => {
@@ -129,7 +178,7 @@ test('a forwarded request round-trips for every kind and level', () => {
         idempotencyKey: kind === 'query' ? '' : 'k-1',
         transactionId: kind === 'transaction-run' ? `a1-${'0f'.repeat(16)}` : '',
       };
-      assert.deepEqual(decodeForwardRequest(encodeForwardRequest(request)), request);
+      assertRoundTrip(request, encodeForwardRequest, decodeForwardRequest);
     }
   }
 });
@@ -144,7 +193,7 @@ test('a forwarded reply round-trips', () => {
     microseconds: 7,
     warning: 'limit_unordered: w',
   };
-  assert.deepEqual(decodeForwardReply(encodeForwardReply(reply)), reply);
+  assertRoundTrip(reply, encodeForwardReply, decodeForwardReply);
 });
 
 test('a joint configuration and its members round-trip', () => {
@@ -192,7 +241,6 @@ test('a joint configuration and its members round-trip', () => {
     autoLeave: true,
     context: encodeClusterRecord(cluster),
   };
-  const read = decodeConfiguration(encodeConfiguration(record));
-  assert.deepEqual(read, record);
-  assert.deepEqual(decodeClusterRecord(read.context), cluster);
+  assertRoundTrip(record, encodeConfiguration, decodeConfiguration);
+  assertRoundTrip(cluster, encodeClusterRecord, decodeClusterRecord);
 });

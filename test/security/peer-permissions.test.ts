@@ -18,14 +18,18 @@ import { firstTermOf, isReachableTerm, termFloorAt } from '#data-directory/epoch
 import { nodeNameFrom } from '#identity/names.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
-import type { Message } from '#raft/message.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { withKeyChange } from '#tls/key-history.ts';
 import { encodeCall, encodeReply } from '#transport/calls.ts';
-import { connectionOf, frameKind, messageFrameKind } from '#transport/frame-kind.ts';
+import {
+  connectionOf,
+  frameKind,
+  messageFrameKind,
+  type PeerMessage,
+} from '#transport/frame-kind.ts';
 import { encodeRefusal, type Hello } from '#transport/hello.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import { encodeSnapshotOffer } from '#transport/snapshot-transfer.ts';
@@ -90,9 +94,7 @@ const replicaMaySend = [
   'address',
 ];
 const isExpected = (peer: Peer, item: string): boolean =>
-  peer === voter
-    ? !['snapshot', 'unknown'].includes(item)
-    : peer === replica && replicaMaySend.includes(item);
+  peer === voter ? item !== 'unknown' : peer === replica && replicaMaySend.includes(item);
 
 /** Node n1, a follower without a leader. `delivered` lists what passed the gate. */
 const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
@@ -171,16 +173,9 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
 };
 type Target = Awaited<ReturnType<typeof openTarget>>;
 
-const messagesFrom = ({ name }: Peer): Record<Message['kind'], Message> => {
+const messagesFrom = ({ name }: Peer): Record<PeerMessage['kind'], PeerMessage> => {
   const envelope = { from: nodeId(name), to: nodeId('n1'), term: ownTerm };
   const index = logIndex(1);
-  const membership = {
-    voters: [nodeId(name)],
-    votersOutgoing: [],
-    learners: [],
-    learnersNext: [],
-    autoLeave: false,
-  };
   return {
     append: append(name, 'n1', Buffer.alloc(1)),
     heartbeat: heartbeat(name, 'n1'),
@@ -196,7 +191,6 @@ const messagesFrom = ({ name }: Peer): Record<Message['kind'], Message> => {
     },
     'vote-reply': { kind: 'vote-reply', ...envelope, preVote: false, granted: true },
     'timeout-now': { kind: 'timeout-now', ...envelope },
-    snapshot: { kind: 'snapshot', ...envelope, index, indexTerm: ownTerm, membership },
   };
 };
 

@@ -158,7 +158,7 @@ test('FRM-05 FRM-07 a malformed message closes the connection and discards its b
         frameOf(messageFrameKind.heartbeat, good.subarray(0, 5)),
       ]),
     );
-    await assertDisconnected(node, peer, /ends in the middle of a field/);
+    await assertDisconnected(node, peer, /malformed message: .* Heartbeat/);
   }));
 
 test('ID-01 a message with a forged sender or wrong recipient closes the connection', () =>

@@ -1,26 +1,14 @@
-// The Raft message codec: round trips, parity with the generated codec, and malformed input.
+// The Raft message codec: round trips and malformed input.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { create, type DescMessage, fromBinary, toBinary } from '@bufbuild/protobuf';
-import {
-  AppendReplySchema,
-  AppendSchema,
-  HeartbeatReplySchema,
-  HeartbeatSchema,
-  SnapshotSchema,
-  TimeoutNowSchema,
-  VoteReplySchema,
-  VoteRequestSchema,
-} from '#protocol/generated/peer_pb.js';
-import { WireWriter } from '#protocol/wire.ts';
-import type { Message } from '#raft/message.ts';
-import { type Entry, logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
+import { create, type DescMessage, toBinary } from '@bufbuild/protobuf';
+import { AppendSchema, HeartbeatSchema, VoteRequestSchema } from '#protocol/generated/peer_pb.js';
+import { type Entry, logIndex, nodeId, term } from '#raft/types.ts';
 import { fc } from '#test/seeded-fast-check.ts';
-import { messageFrameKind } from '#transport/frame-kind.ts';
+import { messageFrameKind, type PeerMessage } from '#transport/frame-kind.ts';
 import { decodeMessage, encodeMessage } from '#transport/message-codec.ts';
 
-const [n1, n2, n3] = ['n1', 'n2', 'n3'].map(nodeId) as [NodeId, NodeId, NodeId];
-const envelope = { from: n1, to: n2, term: term(5) };
+const envelope = { from: nodeId('n1'), to: nodeId('n2'), term: term(5) };
 const maxIndex = Number.MAX_SAFE_INTEGER;
 
 const entry = (index: number, entryTerm: number, kind: Entry['kind'], data: string): Entry => ({
@@ -30,7 +18,7 @@ const entry = (index: number, entryTerm: number, kind: Entry['kind'], data: stri
   data: Buffer.from(data),
 });
 
-const samples: readonly Message[] = [
+const samples: readonly PeerMessage[] = [
   {
     kind: 'append',
     ...envelope,
@@ -39,7 +27,7 @@ const samples: readonly Message[] = [
     commitIndex: logIndex(8),
     entries: [
       entry(10, 4, 'command', 'INSERT'),
-      entry(11, 5, 'barrier', ''),
+      { ...entry(11, 5, 'barrier', ''), data: new Uint8Array(0) },
       entry(12, 5, 'configuration', 'members'),
     ],
   },
@@ -89,34 +77,17 @@ const samples: readonly Message[] = [
   },
   { kind: 'heartbeat-reply', ...envelope, readContext: 77 },
   { kind: 'heartbeat-reply', ...envelope, readContext: 0, note: Buffer.from('a note') },
-  {
-    kind: 'snapshot',
-    ...envelope,
-    index: logIndex(8),
-    indexTerm: term(4),
-    membership: {
-      voters: [n1, n2],
-      votersOutgoing: [n1, n3],
-      learners: [],
-      learnersNext: [n3],
-      autoLeave: true,
-    },
-  },
   { kind: 'timeout-now', ...envelope },
 ];
 
-const schemas: Readonly<Record<Message['kind'], DescMessage>> = {
-  append: AppendSchema,
-  'append-reply': AppendReplySchema,
-  'vote-request': VoteRequestSchema,
-  'vote-reply': VoteReplySchema,
-  heartbeat: HeartbeatSchema,
-  'heartbeat-reply': HeartbeatReplySchema,
-  snapshot: SnapshotSchema,
-  'timeout-now': TimeoutNowSchema,
-};
+/** An encoded envelope, followed by a field in hexadecimal. */
+const withField = (hex: string): Buffer =>
+  Buffer.concat([
+    encodeMessage({ kind: 'timeout-now', ...envelope }),
+    Buffer.from(hex.replaceAll(' ', ''), 'hex'),
+  ]);
 
-const brokenReason = (kind: Message['kind'], payload: Buffer): string => {
+const brokenReason = (kind: PeerMessage['kind'], payload: Buffer): string => {
   const result = decodeMessage(messageFrameKind[kind], payload);
   return result.kind === 'broken' ? result.reason : assert.fail('it was read as a message');
 };
@@ -130,70 +101,20 @@ test('every kind of message round-trips', () => {
   assert.equal(kinds.size, Object.keys(messageFrameKind).length, 'a sample of every kind');
 });
 
-test('encoding matches the generated codec', () => {
-  for (const message of samples) {
-    const bytes = encodeMessage(message);
-    const schema = schemas[message.kind];
-    const generated = fromBinary(schema, bytes);
-    assert.equal(generated.$unknown, undefined, `${message.kind}: no field is unknown to it`);
-    assert.deepEqual(Buffer.from(toBinary(schema, generated)), bytes, message.kind);
-  }
-});
-
 test('FRM-05 unknown frame kinds, unknown entry kinds and missing names are rejected', () => {
   const heartbeat = encodeMessage({ kind: 'heartbeat-reply', ...envelope, readContext: 0 });
   assert.equal(decodeMessage(99, heartbeat).kind, 'broken');
-  assert.match(brokenReason('heartbeat', Buffer.alloc(0)), /name/);
-  const writer = new WireWriter();
-  writer.stringField(1, 'n1');
-  writer.stringField(2, 'n2');
-  writer.varintField(3, 5);
-  const start = writer.begin(7);
-  writer.varintField(1, 5);
-  writer.varintField(2, 3);
-  writer.end(start);
-  const unknownKind = writer.finish();
+  assert.match(brokenReason('heartbeat-reply', Buffer.alloc(0)), /name/);
+  const unknownKind = withField('3a04 0805 1003');
   assert.match(brokenReason('append', unknownKind), /entry kind 3/);
 });
 
 test('FRM-06 mistyped and duplicate fields are rejected, and unknown fields are skipped', () => {
-  const writer = new WireWriter();
-  const withField = (write: () => void): Buffer => {
-    writer.stringField(1, 'n1');
-    writer.stringField(2, 'n2');
-    writer.varintField(3, 5);
-    write();
-    return writer.finish();
-  };
-  assert.match(
-    brokenReason(
-      'timeout-now',
-      withField(() => writer.varintField(3, 6)),
-    ),
-    /twice/,
-  );
-  assert.match(
-    brokenReason(
-      'timeout-now',
-      withField(() => writer.stringField(1, 'n3')),
-    ),
-    /too often/,
-  );
-  assert.match(
-    brokenReason(
-      'heartbeat',
-      withField(() => writer.stringField(4, 'x')),
-    ),
-    /wire type/,
-  );
-  assert.match(
-    brokenReason(
-      'vote-reply',
-      withField(() => writer.varintField(4, 2)),
-    ),
-    /not a boolean/,
-  );
-  const newer = withField(() => writer.stringField(100, 'from a later version'));
+  assert.match(brokenReason('timeout-now', withField('1806')), /more than 1 term/);
+  assert.match(brokenReason('timeout-now', withField('0a026e33')), /more than 1 from/);
+  assert.match(brokenReason('heartbeat', withField('220178')), /wire type/);
+  assert.match(brokenReason('vote-reply', withField('2002')), /pre_vote exceeds/);
+  const newer = withField('a206 0178');
   assert.deepEqual(decodeMessage(messageFrameKind['timeout-now'], newer), {
     kind: 'ok',
     value: { kind: 'timeout-now', ...envelope },
@@ -213,7 +134,7 @@ test('FRM-07 a truncated message is rejected or has fewer fields, and never thro
 test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
   const message = (fields: object, schema: DescMessage = AppendSchema): Buffer =>
     Buffer.from(toBinary(schema, create(schema, { from: 'n1', to: 'n2', term: 5n, ...fields })));
-  const cases: readonly (readonly [Message['kind'], Buffer, RegExp])[] = [
+  const cases: readonly (readonly [PeerMessage['kind'], Buffer, RegExp])[] = [
     ['append', message({ term: 2n ** 53n }), /2\^53/],
     ['append', message({ term: 2n ** 64n - 1n }), /2\^53/],
     ['append', message({ prevIndex: 2n ** 53n, prevTerm: 5n }), /2\^53/],
@@ -233,18 +154,6 @@ test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
     ['heartbeat', message({ commitIndex: 2n ** 53n }, HeartbeatSchema), /2\^53/],
     ['vote-request', message({ term: 0n }, VoteRequestSchema), /term 0/],
     ['vote-request', message({ lastIndex: 1n, lastTerm: 6n }, VoteRequestSchema), /log of term 6/],
-    ['snapshot', message({ membership: { voters: ['n1'] } }, SnapshotSchema), /an empty snapshot/],
-    ['snapshot', message({ index: 1n, indexTerm: 1n }, SnapshotSchema), /without voters/],
-    [
-      'snapshot',
-      message({ index: 1n, indexTerm: 1n, membership: { voters: ['n2', 'n1'] } }, SnapshotSchema),
-      /not sorted/,
-    ],
-    [
-      'snapshot',
-      message({ index: 1n, indexTerm: 1n, membership: { voters: ['n1', 'n1'] } }, SnapshotSchema),
-      /not unique/,
-    ],
   ];
   for (const [kind, bytes, reason] of cases) assert.match(brokenReason(kind, bytes), reason);
 });

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
 import { nodeNameFrom } from '#identity/names.ts';
-import type { Snapshot } from '#raft/message.ts';
-import { logIndex, nodeId, term } from '#raft/types.ts';
+import { nodeId, term } from '#raft/types.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { snapshotChunkBytes, snapshotWindowBytes } from '#transport/limits.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
@@ -291,24 +290,17 @@ for (const [what, { reason, act }] of Object.entries(hostile)) {
 
 test('FRM-10 a bare snapshot message is rejected on every kind of connection', async (t) => {
   const receiver = await openReceiver(t);
-  const snapshot: Snapshot = {
-    kind: 'snapshot',
+  // A snapshot message has no frame kind. This is the one that is unassigned among the others.
+  const unassignedKind = 22;
+  const envelope = encodeMessage({
+    kind: 'timeout-now',
     from: nodeId('a'),
     to: nodeId('b'),
     term: term(3),
-    index: logIndex(100),
-    indexTerm: term(3),
-    membership: {
-      voters: [nodeId('a')],
-      votersOutgoing: [],
-      learners: [],
-      learnersNext: [],
-      autoLeave: false,
-    },
-  };
+  });
   for (const connection of ['bulk', 'snapshot'] as const) {
     const peer = await connectAs('a', receiver.node, { connection });
-    peer.sendFrame(messageFrameKind.snapshot, encodeMessage(snapshot));
+    peer.sendFrame(unassignedKind, envelope);
     await until('it is closed', () => peer.closed);
   }
   assert.deepEqual(receiver.node.messages, []);

@@ -7,8 +7,7 @@ import {
   JoinRequestSchema,
   JoinResponseSchema,
 } from '#protocol/generated/join_pb.js';
-import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
-import { checkFormat, formatVersion } from '#protocol/wire.ts';
+import { checkFormat, decodeProto, encodeProto, formatVersion } from '#protocol/protobuf.ts';
 import { type Decoded, requirePrintableText, tryDecode } from '#transport/wire-fields.ts';
 
 /** Frame kinds, in protocol order. */

@@ -4,12 +4,11 @@
 import type { Members, PeerRole } from '#cluster/membership/members.ts';
 import { isReachableTerm } from '#data-directory/epoch.ts';
 import type { NodeName } from '#identity/names.ts';
-import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { ThrottledLog } from '#telemetry/throttled-log.ts';
-import type { FrameName } from '#transport/frame-kind.ts';
+import type { FrameName, PeerMessage } from '#transport/frame-kind.ts';
 import type {
   Admission,
   PeerIdentity,
@@ -111,7 +110,11 @@ export class PeerGate implements PeerPolicy {
     return callRoles.get(name)?.includes(role) === true || this.#drop(peer, role, `call ${name}`);
   }
 
-  allowsMessage(peer: PeerKey, frame: Message['kind'] | 'snapshotOffer', term: number): boolean {
+  allowsMessage(
+    peer: PeerKey,
+    frame: PeerMessage['kind'] | 'snapshotOffer',
+    term: number,
+  ): boolean {
     const { raft, members } = this.#options;
     if (term <= raft.softState.term) return this.allowsFrame(peer, frame);
     const role = members.roleOf(peer);

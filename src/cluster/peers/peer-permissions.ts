@@ -42,8 +42,6 @@ const frames: Rows<FrameName> = {
   'vote-request': voters,
   'vote-reply': voters,
   'timeout-now': voters,
-  // The receiver builds this message itself, from a snapshot that it has verified.
-  snapshot: [],
 };
 
 const calls: Rows<keyof typeof peerCalls> = {

@@ -2,7 +2,11 @@
 // entry holds them and every database records them. A node configured differently does not start.
 
 import { CodedError } from '#errors.ts';
-import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
+import {
+  ClusterRecordSchema,
+  ClusterSettingsSchema,
+} from '#protocol/generated/configuration_pb.js';
+import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import type { PositionStore } from './position.ts';
 
 /** Fixed when the cluster is created. */
@@ -13,40 +17,12 @@ export interface ClusterSettings {
 
 const settingsVersion = 1;
 
-/** The field of the cluster record that holds it (configuration.proto). */
-const settingsField = 3;
-
 const foreignKeysName = 'foreign_keys';
 
-const writer = new WireWriter();
-
 /** Appends the settings to an encoded cluster record, for the first configuration entry. */
-export const withSettings = (clusterRecord: Uint8Array, settings: ClusterSettings): Buffer => {
-  writer.start();
-  writer.varintField(1, settingsVersion);
-  if (settings.foreignKeys) writer.varintField(2, 1);
-  const message = writer.finish();
-  writer.start();
-  writer.bytesField(settingsField, message);
-  return Buffer.concat([clusterRecord, writer.finish()]);
-};
-
-const decodeSettings = (message: Uint8Array): ClusterSettings => {
-  const reader = new WireReader(message);
-  let version = 0;
-  let foreignKeys = false;
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === 8 + wireType.varint) version = reader.varint();
-    else if (tag === 16 + wireType.varint) foreignKeys = reader.varint() !== 0;
-    else reader.skip(tag, 2);
-  }
-  if (version === settingsVersion) return { foreignKeys };
-  throw new CodedError(
-    'config_invalid',
-    `the cluster has settings of version ${version}, this build supports ${settingsVersion}`,
-    { hint: 'Start the version of this program that the other nodes run.' },
-  );
+export const withSettings = (clusterRecord: Uint8Array, cluster: ClusterSettings): Buffer => {
+  const settings = encodeProto(ClusterSettingsSchema, { ...cluster, version: settingsVersion });
+  return Buffer.concat([clusterRecord, encodeProto(ClusterRecordSchema, { settings })]);
 };
 
 /**
@@ -55,14 +31,15 @@ const decodeSettings = (message: Uint8Array): ClusterSettings => {
  * @throws CodedError `config_invalid` for an unknown version
  */
 export const settingsIn = (context: Uint8Array): ClusterSettings | undefined => {
-  const reader = new WireReader(context);
-  let settings: ClusterSettings | undefined;
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === settingsField * 8 + wireType.bytes) settings = decodeSettings(reader.bytes());
-    else reader.skip(tag);
-  }
-  return settings;
+  const { settings } = decodeProto(ClusterRecordSchema, context);
+  if (settings.length === 0) return undefined;
+  const { version, foreignKeys } = decodeProto(ClusterSettingsSchema, settings);
+  if (version === settingsVersion) return { foreignKeys };
+  throw new CodedError(
+    'config_invalid',
+    `the cluster has settings of version ${version}, this build supports ${settingsVersion}`,
+    { hint: 'Start the version of this program that the other nodes run.' },
+  );
 };
 
 const mismatchError = (cluster: ClusterSettings): CodedError =>

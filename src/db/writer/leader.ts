@@ -13,7 +13,7 @@ import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { type Execution, encodeProposal } from '#protocol/proposal.ts';
-import { noBytes } from '#protocol/wire.ts';
+import { noBytes } from '#protocol/protobuf.ts';
 import { type Job, noResults } from './commands.ts';
 import type { Marker } from './marker.ts';
 import { isRead, type Plan, planCommand } from './plan.ts';

@@ -21,7 +21,7 @@ import { isLoadStep } from '#protocol/load-step.ts';
 import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { decodeProposal, type Proposal } from '#protocol/proposal.ts';
-import { malformedMessage, noBytes } from '#protocol/wire.ts';
+import { malformedMessage, noBytes } from '#protocol/protobuf.ts';
 import {
   LoadApplier,
   type LoadEffects,

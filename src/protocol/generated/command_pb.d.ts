@@ -14,118 +14,158 @@ import type { Message } from "@bufbuild/protobuf";
 export declare const file_command: GenFile;
 
 /**
- * A statement parameter. Exactly one field is set. A decoder must reject an unknown kind rather
- * than read it as NULL, or replicas of different versions would diverge.
+ * Statements and their parameters, stored by column. A message for each value would take several
+ * times as long to encode and decode, and a request may have millions.
  *
- * @generated from message stockade.v1.Value
+ * @generated from message stockade.v1.Statements
  */
-export declare type Value = Message<"stockade.v1.Value"> & {
+export declare type Statements = Message<"stockade.v1.Statements"> & {
   /**
-   * @generated from oneof stockade.v1.Value.kind
+   * The distinct SQL texts.
+   *
+   * @generated from field: repeated string texts = 1;
    */
-  kind: {
-    /**
-     * @generated from field: sint64 integer = 1;
-     */
-    value: bigint;
-    case: "integer";
-  } | {
-    /**
-     * @generated from field: double real = 2;
-     */
-    value: number;
-    case: "real";
-  } | {
-    /**
-     * @generated from field: string text = 3;
-     */
-    value: string;
-    case: "text";
-  } | {
-    /**
-     * @generated from field: bytes blob = 4;
-     */
-    value: Uint8Array;
-    case: "blob";
-  } | {
-    /**
-     * @generated from field: bool boolean = 5;
-     */
-    value: boolean;
-    case: "boolean";
-  } | {
-    /**
-     * @generated from field: stockade.v1.Null null = 6;
-     */
-    value: Null;
-    case: "null";
-  } | { case: undefined; value?: undefined };
+  texts: string[];
+
+  /**
+   * For each statement: its index in `texts`, and its number of parameters.
+   *
+   * @generated from field: repeated uint32 text_indexes = 2;
+   */
+  textIndexes: number[];
+
+  /**
+   * @generated from field: repeated uint32 parameter_counts = 3;
+   */
+  parameterCounts: number[];
+
+  /**
+   * For each parameter of each statement: its kind, which selects the list that has its value next.
+   *
+   * @generated from field: repeated stockade.v1.Statements.Kind kinds = 4;
+   */
+  kinds: Statements_Kind[];
+
+  /**
+   * @generated from field: repeated sint64 integers = 5;
+   */
+  integers: bigint[];
+
+  /**
+   * @generated from field: repeated double reals = 6;
+   */
+  reals: number[];
+
+  /**
+   * @generated from field: repeated string strings = 7;
+   */
+  strings: string[];
+
+  /**
+   * @generated from field: repeated bytes blobs = 8;
+   */
+  blobs: Uint8Array[];
+
+  /**
+   * For the statements that have named parameters, in order.
+   *
+   * @generated from field: repeated stockade.v1.Naming namings = 9;
+   */
+  namings: Naming[];
 };
 
 /**
- * Describes the message stockade.v1.Value.
- * Use `create(ValueSchema)` to create a new message.
+ * Describes the message stockade.v1.Statements.
+ * Use `create(StatementsSchema)` to create a new message.
  */
-export declare const ValueSchema: GenMessage<Value>;
+export declare const StatementsSchema: GenMessage<Statements>;
 
 /**
- * A named parameter, without its prefix.
+ * A decoder must reject an unknown kind, or replicas of different versions would diverge.
  *
- * @generated from message stockade.v1.NamedValue
+ * @generated from enum stockade.v1.Statements.Kind
  */
-export declare type NamedValue = Message<"stockade.v1.NamedValue"> & {
+export enum Statements_Kind {
   /**
-   * @generated from field: string name = 1;
+   * @generated from enum value: KIND_UNSPECIFIED = 0;
    */
-  name: string;
+  UNSPECIFIED = 0,
 
   /**
-   * @generated from field: stockade.v1.Value value = 2;
+   * @generated from enum value: KIND_NULL = 1;
    */
-  value?: Value | undefined;
-};
+  NULL = 1,
+
+  /**
+   * @generated from enum value: KIND_FALSE = 2;
+   */
+  FALSE = 2,
+
+  /**
+   * @generated from enum value: KIND_TRUE = 3;
+   */
+  TRUE = 3,
+
+  /**
+   * @generated from enum value: KIND_INTEGER = 4;
+   */
+  INTEGER = 4,
+
+  /**
+   * @generated from enum value: KIND_REAL = 5;
+   */
+  REAL = 5,
+
+  /**
+   * @generated from enum value: KIND_STRING = 6;
+   */
+  STRING = 6,
+
+  /**
+   * @generated from enum value: KIND_BLOB = 7;
+   */
+  BLOB = 7,
+}
 
 /**
- * Describes the message stockade.v1.NamedValue.
- * Use `create(NamedValueSchema)` to create a new message.
+ * Describes the enum stockade.v1.Statements.Kind.
  */
-export declare const NamedValueSchema: GenMessage<NamedValue>;
+export declare const Statements_KindSchema: GenEnum<Statements_Kind>;
 
 /**
- * An index into the command's texts, with parameters.
+ * The names of a statement's last parameters. The others are positional.
  *
- * @generated from message stockade.v1.Statement
+ * @generated from message stockade.v1.Naming
  */
-export declare type Statement = Message<"stockade.v1.Statement"> & {
+export declare type Naming = Message<"stockade.v1.Naming"> & {
   /**
-   * @generated from field: uint32 text = 1;
+   * The number of the statement, from 0.
+   *
+   * @generated from field: uint32 statement = 1;
    */
-  text: number;
+  statement: number;
 
   /**
-   * @generated from field: repeated stockade.v1.Value positional = 2;
+   * Without their prefix.
+   *
+   * @generated from field: repeated string names = 2;
    */
-  positional: Value[];
-
-  /**
-   * @generated from field: repeated stockade.v1.NamedValue named = 3;
-   */
-  named: NamedValue[];
+  names: string[];
 
   /**
    * The 1-based position of each positional value among all parameters, named ones included.
    * Omitted unless a named parameter precedes a positional one.
    *
-   * @generated from field: repeated uint32 places = 4 [packed = false];
+   * @generated from field: repeated uint32 places = 3;
    */
   places: number[];
 };
 
 /**
- * Describes the message stockade.v1.Statement.
- * Use `create(StatementSchema)` to create a new message.
+ * Describes the message stockade.v1.Naming.
+ * Use `create(NamingSchema)` to create a new message.
  */
-export declare const StatementSchema: GenMessage<Statement>;
+export declare const NamingSchema: GenMessage<Naming>;
 
 /**
  * Makes a request safe to retry: a repeat with the same key returns the first outcome.
@@ -248,16 +288,9 @@ export declare type Command = Message<"stockade.v1.Command"> & {
   requestId: string;
 
   /**
-   * The distinct SQL texts. Statements refer to them by index.
-   *
-   * @generated from field: repeated string texts = 7;
+   * @generated from field: stockade.v1.Statements statements = 8;
    */
-  texts: string[];
-
-  /**
-   * @generated from field: repeated stockade.v1.Statement statements = 8;
-   */
-  statements: Statement[];
+  statements?: Statements | undefined;
 
   /**
    * @generated from field: stockade.v1.Idempotency idempotency = 9;
@@ -284,19 +317,52 @@ export declare type Command = Message<"stockade.v1.Command"> & {
 export declare const CommandSchema: GenMessage<Command>;
 
 /**
- * The one value of a NULL parameter.
+ * Takes the place of a Command in a Proposal.
  *
- * @generated from enum stockade.v1.Null
+ * @generated from message stockade.v1.Maintenance
  */
-export enum Null {
+export declare type Maintenance = Message<"stockade.v1.Maintenance"> & {
   /**
-   * @generated from enum value: NULL_VALUE = 0;
+   * Always 5.
+   *
+   * @generated from field: uint32 format = 1;
    */
-  VALUE = 0,
+  format: number;
+
+  /**
+   * @generated from field: stockade.v1.Maintenance.Kind kind = 2;
+   */
+  kind: Maintenance_Kind;
+};
+
+/**
+ * Describes the message stockade.v1.Maintenance.
+ * Use `create(MaintenanceSchema)` to create a new message.
+ */
+export declare const MaintenanceSchema: GenMessage<Maintenance>;
+
+/**
+ * @generated from enum stockade.v1.Maintenance.Kind
+ */
+export enum Maintenance_Kind {
+  /**
+   * @generated from enum value: KIND_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * @generated from enum value: KIND_VACUUM = 1;
+   */
+  VACUUM = 1,
+
+  /**
+   * @generated from enum value: KIND_OPTIMIZE = 2;
+   */
+  OPTIMIZE = 2,
 }
 
 /**
- * Describes the enum stockade.v1.Null.
+ * Describes the enum stockade.v1.Maintenance.Kind.
  */
-export declare const NullSchema: GenEnum<Null>;
+export declare const Maintenance_KindSchema: GenEnum<Maintenance_Kind>;
 

@@ -11,61 +11,73 @@ import { enumDesc, fileDesc, messageDesc, tsEnum } from "@bufbuild/protobuf/code
  * Describes the file command.proto.
  */
 export const file_command = /*@__PURE__*/
-  fileDesc("Cg1jb21tYW5kLnByb3RvEgtzdG9ja2FkZS52MSKIAQoFVmFsdWUSEQoHaW50ZWdlchgBIAEoEkgAEg4KBHJlYWwYAiABKAFIABIOCgR0ZXh0GAMgASgJSAASDgoEYmxvYhgEIAEoDEgAEhEKB2Jvb2xlYW4YBSABKAhIABIhCgRudWxsGAYgASgOMhEuc3RvY2thZGUudjEuTnVsbEgAQgYKBGtpbmQiPQoKTmFtZWRWYWx1ZRIMCgRuYW1lGAEgASgJEiEKBXZhbHVlGAIgASgLMhIuc3RvY2thZGUudjEuVmFsdWUifQoJU3RhdGVtZW50EgwKBHRleHQYASABKA0SJgoKcG9zaXRpb25hbBgCIAMoCzISLnN0b2NrYWRlLnYxLlZhbHVlEiYKBW5hbWVkGAMgAygLMhcuc3RvY2thZGUudjEuTmFtZWRWYWx1ZRISCgZwbGFjZXMYBCADKA1CAhAAIjoKC0lkZW1wb3RlbmN5EgsKA2tleRgBIAEoCRIOCgZkaWdlc3QYAiABKAwSDgoGcmVuZGVyGAMgASgNIlgKC0ludGVyYWN0aXZlEgoKAmlkGAEgASgJEg8KB2NvbW1pdHMYAiABKAgSDwoHdGltZV9tcxgDIAEoBBIMCgRzZWVkGAQgASgMEg0KBXN0ZXBzGAUgAygMIsMCCgdDb21tYW5kEg4KBmZvcm1hdBgBIAEoDRITCgt0cmFuc2FjdGlvbhgCIAEoCBIWCg5jaGFuZ2VzX3NjaGVtYRgDIAEoCBIUCgxzY2hlbWFfaW5kZXgYBCABKAQSDAoEdXNlchgFIAEoCRISCgpyZXF1ZXN0X2lkGAYgASgJEg0KBXRleHRzGAcgAygJEioKCnN0YXRlbWVudHMYCCADKAsyFi5zdG9ja2FkZS52MS5TdGF0ZW1lbnQSLQoLaWRlbXBvdGVuY3kYCSABKAsyGC5zdG9ja2FkZS52MS5JZGVtcG90ZW5jeRItCgtpbnRlcmFjdGl2ZRgKIAEoCzIYLnN0b2NrYWRlLnYxLkludGVyYWN0aXZlEhkKDGZvcmVpZ25fa2V5cxgLIAEoCEgAiAEBQg8KDV9mb3JlaWduX2tleXMqFgoETnVsbBIOCgpOVUxMX1ZBTFVFEABiBnByb3RvMw");
+  fileDesc("Cg1jb21tYW5kLnByb3RvEgtzdG9ja2FkZS52MSLtAgoKU3RhdGVtZW50cxINCgV0ZXh0cxgBIAMoCRIUCgx0ZXh0X2luZGV4ZXMYAiADKA0SGAoQcGFyYW1ldGVyX2NvdW50cxgDIAMoDRIrCgVraW5kcxgEIAMoDjIcLnN0b2NrYWRlLnYxLlN0YXRlbWVudHMuS2luZBIQCghpbnRlZ2VycxgFIAMoEhINCgVyZWFscxgGIAMoARIPCgdzdHJpbmdzGAcgAygJEg0KBWJsb2JzGAggAygMEiQKB25hbWluZ3MYCSADKAsyEy5zdG9ja2FkZS52MS5OYW1pbmciiwEKBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg0KCUtJTkRfTlVMTBABEg4KCktJTkRfRkFMU0UQAhINCglLSU5EX1RSVUUQAxIQCgxLSU5EX0lOVEVHRVIQBBINCglLSU5EX1JFQUwQBRIPCgtLSU5EX1NUUklORxAGEg0KCUtJTkRfQkxPQhAHIjoKBk5hbWluZxIRCglzdGF0ZW1lbnQYASABKA0SDQoFbmFtZXMYAiADKAkSDgoGcGxhY2VzGAMgAygNIjoKC0lkZW1wb3RlbmN5EgsKA2tleRgBIAEoCRIOCgZkaWdlc3QYAiABKAwSDgoGcmVuZGVyGAMgASgNIlgKC0ludGVyYWN0aXZlEgoKAmlkGAEgASgJEg8KB2NvbW1pdHMYAiABKAgSDwoHdGltZV9tcxgDIAEoBBIMCgRzZWVkGAQgASgMEg0KBXN0ZXBzGAUgAygMIrUCCgdDb21tYW5kEg4KBmZvcm1hdBgBIAEoDRITCgt0cmFuc2FjdGlvbhgCIAEoCBIWCg5jaGFuZ2VzX3NjaGVtYRgDIAEoCBIUCgxzY2hlbWFfaW5kZXgYBCABKAQSDAoEdXNlchgFIAEoCRISCgpyZXF1ZXN0X2lkGAYgASgJEisKCnN0YXRlbWVudHMYCCABKAsyFy5zdG9ja2FkZS52MS5TdGF0ZW1lbnRzEi0KC2lkZW1wb3RlbmN5GAkgASgLMhguc3RvY2thZGUudjEuSWRlbXBvdGVuY3kSLQoLaW50ZXJhY3RpdmUYCiABKAsyGC5zdG9ja2FkZS52MS5JbnRlcmFjdGl2ZRIZCgxmb3JlaWduX2tleXMYCyABKAhIAIgBAUIPCg1fZm9yZWlnbl9rZXlzIowBCgtNYWludGVuYW5jZRIOCgZmb3JtYXQYASABKA0SKwoEa2luZBgCIAEoDjIdLnN0b2NrYWRlLnYxLk1haW50ZW5hbmNlLktpbmQiQAoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASDwoLS0lORF9WQUNVVU0QARIRCg1LSU5EX09QVElNSVpFEAJiBnByb3RvMw");
 
 /**
- * Describes the message stockade.v1.Value.
- * Use `create(ValueSchema)` to create a new message.
+ * Describes the message stockade.v1.Statements.
+ * Use `create(StatementsSchema)` to create a new message.
  */
-export const ValueSchema = /*@__PURE__*/
+export const StatementsSchema = /*@__PURE__*/
   messageDesc(file_command, 0);
 
 /**
- * Describes the message stockade.v1.NamedValue.
- * Use `create(NamedValueSchema)` to create a new message.
+ * Describes the enum stockade.v1.Statements.Kind.
  */
-export const NamedValueSchema = /*@__PURE__*/
-  messageDesc(file_command, 1);
+export const Statements_KindSchema = /*@__PURE__*/
+  enumDesc(file_command, 0, 0);
 
 /**
- * Describes the message stockade.v1.Statement.
- * Use `create(StatementSchema)` to create a new message.
+ * A decoder must reject an unknown kind, or replicas of different versions would diverge.
+ *
+ * @generated from enum stockade.v1.Statements.Kind
  */
-export const StatementSchema = /*@__PURE__*/
-  messageDesc(file_command, 2);
+export const Statements_Kind = /*@__PURE__*/
+  tsEnum(Statements_KindSchema);
+
+/**
+ * Describes the message stockade.v1.Naming.
+ * Use `create(NamingSchema)` to create a new message.
+ */
+export const NamingSchema = /*@__PURE__*/
+  messageDesc(file_command, 1);
 
 /**
  * Describes the message stockade.v1.Idempotency.
  * Use `create(IdempotencySchema)` to create a new message.
  */
 export const IdempotencySchema = /*@__PURE__*/
-  messageDesc(file_command, 3);
+  messageDesc(file_command, 2);
 
 /**
  * Describes the message stockade.v1.Interactive.
  * Use `create(InteractiveSchema)` to create a new message.
  */
 export const InteractiveSchema = /*@__PURE__*/
-  messageDesc(file_command, 4);
+  messageDesc(file_command, 3);
 
 /**
  * Describes the message stockade.v1.Command.
  * Use `create(CommandSchema)` to create a new message.
  */
 export const CommandSchema = /*@__PURE__*/
+  messageDesc(file_command, 4);
+
+/**
+ * Describes the message stockade.v1.Maintenance.
+ * Use `create(MaintenanceSchema)` to create a new message.
+ */
+export const MaintenanceSchema = /*@__PURE__*/
   messageDesc(file_command, 5);
 
 /**
- * Describes the enum stockade.v1.Null.
+ * Describes the enum stockade.v1.Maintenance.Kind.
  */
-export const NullSchema = /*@__PURE__*/
-  enumDesc(file_command, 0);
+export const Maintenance_KindSchema = /*@__PURE__*/
+  enumDesc(file_command, 5, 0);
 
 /**
- * The one value of a NULL parameter.
- *
- * @generated from enum stockade.v1.Null
+ * @generated from enum stockade.v1.Maintenance.Kind
  */
-export const Null = /*@__PURE__*/
-  tsEnum(NullSchema);
+export const Maintenance_Kind = /*@__PURE__*/
+  tsEnum(Maintenance_KindSchema);
 

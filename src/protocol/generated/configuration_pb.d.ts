@@ -262,7 +262,7 @@ export declare type ClusterRecord = Message<"stockade.v1.ClusterRecord"> & {
   members: Member[];
 
   /**
-   * Encoded cluster-wide settings. Written with the first entry and copied to each later one.
+   * Encoded ClusterSettings. Written with the first entry and copied to each later one.
    *
    * @generated from field: bytes settings = 3;
    */
@@ -300,4 +300,29 @@ export declare type ClusterRecord = Message<"stockade.v1.ClusterRecord"> & {
  * Use `create(ClusterRecordSchema)` to create a new message.
  */
 export declare const ClusterRecordSchema: GenMessage<ClusterRecord>;
+
+/**
+ * Settings that the effect of a write depends on.
+ *
+ * @generated from message stockade.v1.ClusterSettings
+ */
+export declare type ClusterSettings = Message<"stockade.v1.ClusterSettings"> & {
+  /**
+   * Always 1. Other values are rejected.
+   *
+   * @generated from field: uint32 version = 1;
+   */
+  version: number;
+
+  /**
+   * @generated from field: bool foreign_keys = 2;
+   */
+  foreignKeys: boolean;
+};
+
+/**
+ * Describes the message stockade.v1.ClusterSettings.
+ * Use `create(ClusterSettingsSchema)` to create a new message.
+ */
+export declare const ClusterSettingsSchema: GenMessage<ClusterSettings>;
 

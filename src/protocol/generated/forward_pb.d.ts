@@ -6,7 +6,7 @@
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
-import type { Statement } from "./command_pb.js";
+import type { Statements } from "./command_pb.js";
 
 /**
  * Describes the file forward.proto.
@@ -69,14 +69,9 @@ export declare type ForwardRequest = Message<"stockade.v1.ForwardRequest"> & {
   clientAddress: string;
 
   /**
-   * @generated from field: repeated string texts = 10;
+   * @generated from field: stockade.v1.Statements statements = 11;
    */
-  texts: string[];
-
-  /**
-   * @generated from field: repeated stockade.v1.Statement statements = 11;
-   */
-  statements: Statement[];
+  statements?: Statements | undefined;
 
   /**
    * @generated from field: string idempotency_key = 12;
@@ -242,6 +237,39 @@ export enum ForwardRequest_Level {
  * Describes the enum stockade.v1.ForwardRequest.Level.
  */
 export declare const ForwardRequest_LevelSchema: GenEnum<ForwardRequest_Level>;
+
+/**
+ * The fields of a ForwardRequest that the leader reads before it passes the request on.
+ *
+ * @generated from message stockade.v1.ForwardHeader
+ */
+export declare type ForwardHeader = Message<"stockade.v1.ForwardHeader"> & {
+  /**
+   * @generated from field: stockade.v1.ForwardRequest.Kind kind = 2;
+   */
+  kind: ForwardRequest_Kind;
+
+  /**
+   * @generated from field: string user = 7;
+   */
+  user: string;
+
+  /**
+   * @generated from field: string request_id = 8;
+   */
+  requestId: string;
+
+  /**
+   * @generated from field: string client_address = 9;
+   */
+  clientAddress: string;
+};
+
+/**
+ * Describes the message stockade.v1.ForwardHeader.
+ * Use `create(ForwardHeaderSchema)` to create a new message.
+ */
+export declare const ForwardHeaderSchema: GenMessage<ForwardHeader>;
 
 /**
  * The leader's response.

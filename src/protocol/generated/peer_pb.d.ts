@@ -1,5 +1,4 @@
-// The peer protocol, over mutual TLS 1.3 with ALPN "stockade-peer/1". Raft messages
-// have a hand-written codec in src/transport; the others use the code generated from this file.
+// The peer protocol, over mutual TLS 1.3 with ALPN "stockade-peer/1".
 //
 // Stream: frames of [length u32 little-endian, of what follows][kind u8][payload]. A frame is at
 // most 4 KiB before the sender's hello was accepted, then 1 KiB on a heartbeat connection, 16 MiB
@@ -22,7 +21,6 @@
 //     19  VoteReply                      heartbeat
 //     20  Heartbeat                      heartbeat
 //     21  HeartbeatReply                 heartbeat
-//     22  Snapshot                       none: created locally from a verified snapshot
 //     23  TimeoutNow                     heartbeat
 //
 // The connection of a snapshot carries one snapshot and ends with it. The offer comes first; progress
@@ -30,7 +28,7 @@
 // of at most 256 KiB. Progress with `complete` is the last frame.
 //
 // Reading is strict: a known field has its type and comes once unless it is repeated; numbers are
-// at most 2^53 - 1; unknown fields are skipped, except in an Entry; unknown kinds close the
+// at most 2^53 - 1; unknown fields are skipped; unknown kinds close the
 // connection. Absent means 0, false or empty. In every Raft message `from` must be the name that
 // the sender's certificate proves and `to` the receiver's own.
 
@@ -45,6 +43,24 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file peer.proto.
  */
 export declare const file_peer: GenFile;
+
+/**
+ * The one field of a Hello that every version of the protocol has.
+ *
+ * @generated from message stockade.peer.v1.HelloVersion
+ */
+export declare type HelloVersion = Message<"stockade.peer.v1.HelloVersion"> & {
+  /**
+   * @generated from field: uint32 version = 1;
+   */
+  version: number;
+};
+
+/**
+ * Describes the message stockade.peer.v1.HelloVersion.
+ * Use `create(HelloVersionSchema)` to create a new message.
+ */
+export declare const HelloVersionSchema: GenMessage<HelloVersion>;
 
 /**
  * @generated from message stockade.peer.v1.Hello
@@ -315,7 +331,7 @@ export declare type SnapshotProgress = Message<"stockade.peer.v1.SnapshotProgres
 export declare const SnapshotProgressSchema: GenMessage<SnapshotProgress>;
 
 /**
- * Exactly these fields, in this order. The index is implied by the position in the Append.
+ * The index is implied by the position in the Append.
  *
  * @generated from message stockade.peer.v1.Entry
  */
@@ -679,85 +695,6 @@ export declare type OutcomeMark = Message<"stockade.peer.v1.OutcomeMark"> & {
  * Use `create(OutcomeMarkSchema)` to create a new message.
  */
 export declare const OutcomeMarkSchema: GenMessage<OutcomeMark>;
-
-/**
- * @generated from message stockade.peer.v1.Membership
- */
-export declare type Membership = Message<"stockade.peer.v1.Membership"> & {
-  /**
-   * Each list sorted, without duplicates, at most 256 names; voters not empty.
-   *
-   * @generated from field: repeated string voters = 1;
-   */
-  voters: string[];
-
-  /**
-   * @generated from field: repeated string voters_outgoing = 2;
-   */
-  votersOutgoing: string[];
-
-  /**
-   * @generated from field: repeated string learners = 3;
-   */
-  learners: string[];
-
-  /**
-   * @generated from field: repeated string learners_next = 4;
-   */
-  learnersNext: string[];
-
-  /**
-   * @generated from field: bool auto_leave = 5;
-   */
-  autoLeave: boolean;
-};
-
-/**
- * Describes the message stockade.peer.v1.Membership.
- * Use `create(MembershipSchema)` to create a new message.
- */
-export declare const MembershipSchema: GenMessage<Membership>;
-
-/**
- * @generated from message stockade.peer.v1.Snapshot
- */
-export declare type Snapshot = Message<"stockade.peer.v1.Snapshot"> & {
-  /**
-   * @generated from field: string from = 1;
-   */
-  from: string;
-
-  /**
-   * @generated from field: string to = 2;
-   */
-  to: string;
-
-  /**
-   * @generated from field: uint64 term = 3;
-   */
-  term: bigint;
-
-  /**
-   * @generated from field: uint64 index = 4;
-   */
-  index: bigint;
-
-  /**
-   * @generated from field: uint64 index_term = 5;
-   */
-  indexTerm: bigint;
-
-  /**
-   * @generated from field: stockade.peer.v1.Membership membership = 6;
-   */
-  membership?: Membership | undefined;
-};
-
-/**
- * Describes the message stockade.peer.v1.Snapshot.
- * Use `create(SnapshotSchema)` to create a new message.
- */
-export declare const SnapshotSchema: GenMessage<Snapshot>;
 
 /**
  * @generated from message stockade.peer.v1.TimeoutNow

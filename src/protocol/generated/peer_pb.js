@@ -1,5 +1,4 @@
-// The peer protocol, over mutual TLS 1.3 with ALPN "stockade-peer/1". Raft messages
-// have a hand-written codec in src/transport; the others use the code generated from this file.
+// The peer protocol, over mutual TLS 1.3 with ALPN "stockade-peer/1".
 //
 // Stream: frames of [length u32 little-endian, of what follows][kind u8][payload]. A frame is at
 // most 4 KiB before the sender's hello was accepted, then 1 KiB on a heartbeat connection, 16 MiB
@@ -22,7 +21,6 @@
 //     19  VoteReply                      heartbeat
 //     20  Heartbeat                      heartbeat
 //     21  HeartbeatReply                 heartbeat
-//     22  Snapshot                       none: created locally from a verified snapshot
 //     23  TimeoutNow                     heartbeat
 //
 // The connection of a snapshot carries one snapshot and ends with it. The offer comes first; progress
@@ -30,7 +28,7 @@
 // of at most 256 KiB. Progress with `complete` is the last frame.
 //
 // Reading is strict: a known field has its type and comes once unless it is repeated; numbers are
-// at most 2^53 - 1; unknown fields are skipped, except in an Entry; unknown kinds close the
+// at most 2^53 - 1; unknown fields are skipped; unknown kinds close the
 // connection. Absent means 0, false or empty. In every Raft message `from` must be the name that
 // the sender's certificate proves and `to` the receiver's own.
 
@@ -44,147 +42,140 @@ import { enumDesc, fileDesc, messageDesc, tsEnum } from "@bufbuild/protobuf/code
  * Describes the file peer.proto.
  */
 export const file_peer = /*@__PURE__*/
-  fileDesc("CgpwZWVyLnByb3RvEhBzdG9ja2FkZS5wZWVyLnYxIsMBCgVIZWxsbxIPCgd2ZXJzaW9uGAEgASgNEg8KB2NsdXN0ZXIYAiABKAwSDAoEbmFtZRgDIAEoCRIQCghzdG9yZV9pZBgEIAEoDBIMCgRib290GAUgASgMEjQKCmNvbm5lY3Rpb24YBiABKA4yIC5zdG9ja2FkZS5wZWVyLnYxLkNvbm5lY3Rpb25LaW5kEg4KBmVuZ2luZRgIIAEoCRIPCgdhZGRyZXNzGAkgASgJEhMKC2tleV9oaXN0b3J5GAogASgMIjoKCktleUhpc3RvcnkSLAoHY2hhbmdlcxgBIAMoCzIbLnN0b2NrYWRlLnBlZXIudjEuS2V5Q2hhbmdlIjIKCUtleUNoYW5nZRISCgpwdWJsaWNfa2V5GAEgASgMEhEKCXNpZ25hdHVyZRgCIAEoDCIZCgdSZWZ1c2FsEg4KBnJlYXNvbhgBIAEoCSIzCgRDYWxsEgoKAmlkGAEgASgEEg4KBm1ldGhvZBgCIAEoBBIPCgdwYXlsb2FkGAMgASgMIlUKBVJlcGx5EgoKAmlkGAEgASgEEi8KB291dGNvbWUYAiABKA4yHi5zdG9ja2FkZS5wZWVyLnYxLlJlcGx5T3V0Y29tZRIPCgdwYXlsb2FkGAMgASgMIosBCg1TbmFwc2hvdE9mZmVyEhYKDmZvcm1hdF92ZXJzaW9uGAEgASgNEhMKC3NlbmRlcl90ZXJtGAIgASgEEg0KBWluZGV4GAMgASgEEgwKBHRlcm0YBCABKAQSDQoFYnl0ZXMYBSABKAQSEQoJcmF3X2J5dGVzGAYgASgEEg4KBmRpZ2VzdBgHIAEoDCI2ChBTbmFwc2hvdFByb2dyZXNzEhAKCHJlY2VpdmVkGAEgASgEEhAKCGNvbXBsZXRlGAIgASgIIk4KBUVudHJ5EgwKBHRlcm0YASABKAQSKQoEa2luZBgCIAEoDjIbLnN0b2NrYWRlLnBlZXIudjEuRW50cnlLaW5kEgwKBGRhdGEYAyABKAwilwEKBkFwcGVuZBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEgoKcHJldl9pbmRleBgEIAEoBBIRCglwcmV2X3Rlcm0YBSABKAQSFAoMY29tbWl0X2luZGV4GAYgASgEEigKB2VudHJpZXMYByADKAsyFy5zdG9ja2FkZS5wZWVyLnYxLkVudHJ5Iq8BCgtBcHBlbmRSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIYWNjZXB0ZWQYBCABKAgSEwoLbWF0Y2hfaW5kZXgYBSABKAQSFgoOcmVqZWN0ZWRfaW5kZXgYBiABKAQSEgoKaGludF9pbmRleBgHIAEoBBIRCgloaW50X3Rlcm0YCCABKAQSEgoKbGFzdF9pbmRleBgJIAEoBCKAAQoLVm90ZVJlcXVlc3QSDAoEZnJvbRgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0ZXJtGAMgASgEEhAKCHByZV92b3RlGAQgASgIEhAKCHRyYW5zZmVyGAUgASgIEhIKCmxhc3RfaW5kZXgYBiABKAQSEQoJbGFzdF90ZXJtGAcgASgEIlYKCVZvdGVSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIcHJlX3ZvdGUYBCABKAgSDwoHZ3JhbnRlZBgFIAEoCCJ8CglIZWFydGJlYXQSDAoEZnJvbRgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0ZXJtGAMgASgEEhQKDGNvbW1pdF9pbmRleBgEIAEoBBIUCgxyZWFkX2NvbnRleHQYBSABKAQSGwoTbGVhZGVyX2NvbW1pdF9pbmRleBgGIAEoBCJcCg5IZWFydGJlYXRSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSFAoMcmVhZF9jb250ZXh0GAQgASgEEgwKBG5vdGUYBSABKAwieAoLT3V0Y29tZU5vdGUSDwoHdmVyc2lvbhgBIAEoDRIVCg1hcHBsaWVkX2luZGV4GAIgASgEEiwKBW1hcmtzGAMgAygLMh0uc3RvY2thZGUucGVlci52MS5PdXRjb21lTWFyaxITCgtxdWFyYW50aW5lZBgEIAEoCCIrCgtPdXRjb21lTWFyaxINCgVpbmRleBgBIAEoBBINCgVjaGFpbhgCIAEoDCJyCgpNZW1iZXJzaGlwEg4KBnZvdGVycxgBIAMoCRIXCg92b3RlcnNfb3V0Z29pbmcYAiADKAkSEAoIbGVhcm5lcnMYAyADKAkSFQoNbGVhcm5lcnNfbmV4dBgEIAMoCRISCgphdXRvX2xlYXZlGAUgASgIIocBCghTbmFwc2hvdBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSDQoFaW5kZXgYBCABKAQSEgoKaW5kZXhfdGVybRgFIAEoBBIwCgptZW1iZXJzaGlwGAYgASgLMhwuc3RvY2thZGUucGVlci52MS5NZW1iZXJzaGlwIjQKClRpbWVvdXROb3cSDAoEZnJvbRgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0ZXJtGAMgASgEKogBCg5Db25uZWN0aW9uS2luZBIfChtDT05ORUNUSU9OX0tJTkRfVU5TUEVDSUZJRUQQABIdChlDT05ORUNUSU9OX0tJTkRfSEVBUlRCRUFUEAESGAoUQ09OTkVDVElPTl9LSU5EX0JVTEsQAhIcChhDT05ORUNUSU9OX0tJTkRfU05BUFNIT1QQAypZCgxSZXBseU91dGNvbWUSFAoQUkVQTFlfT1VUQ09NRV9PSxAAEhYKElJFUExZX09VVENPTUVfQlVTWRABEhsKF1JFUExZX09VVENPTUVfVE9PX0xBUkdFEAIqWQoJRW50cnlLaW5kEhYKEkVOVFJZX0tJTkRfQ09NTUFORBAAEhwKGEVOVFJZX0tJTkRfQ09ORklHVVJBVElPThABEhYKEkVOVFJZX0tJTkRfQkFSUklFUhACYgZwcm90bzM");
+  fileDesc("CgpwZWVyLnByb3RvEhBzdG9ja2FkZS5wZWVyLnYxIh8KDEhlbGxvVmVyc2lvbhIPCgd2ZXJzaW9uGAEgASgNIsMBCgVIZWxsbxIPCgd2ZXJzaW9uGAEgASgNEg8KB2NsdXN0ZXIYAiABKAwSDAoEbmFtZRgDIAEoCRIQCghzdG9yZV9pZBgEIAEoDBIMCgRib290GAUgASgMEjQKCmNvbm5lY3Rpb24YBiABKA4yIC5zdG9ja2FkZS5wZWVyLnYxLkNvbm5lY3Rpb25LaW5kEg4KBmVuZ2luZRgIIAEoCRIPCgdhZGRyZXNzGAkgASgJEhMKC2tleV9oaXN0b3J5GAogASgMIjoKCktleUhpc3RvcnkSLAoHY2hhbmdlcxgBIAMoCzIbLnN0b2NrYWRlLnBlZXIudjEuS2V5Q2hhbmdlIjIKCUtleUNoYW5nZRISCgpwdWJsaWNfa2V5GAEgASgMEhEKCXNpZ25hdHVyZRgCIAEoDCIZCgdSZWZ1c2FsEg4KBnJlYXNvbhgBIAEoCSIzCgRDYWxsEgoKAmlkGAEgASgEEg4KBm1ldGhvZBgCIAEoBBIPCgdwYXlsb2FkGAMgASgMIlUKBVJlcGx5EgoKAmlkGAEgASgEEi8KB291dGNvbWUYAiABKA4yHi5zdG9ja2FkZS5wZWVyLnYxLlJlcGx5T3V0Y29tZRIPCgdwYXlsb2FkGAMgASgMIosBCg1TbmFwc2hvdE9mZmVyEhYKDmZvcm1hdF92ZXJzaW9uGAEgASgNEhMKC3NlbmRlcl90ZXJtGAIgASgEEg0KBWluZGV4GAMgASgEEgwKBHRlcm0YBCABKAQSDQoFYnl0ZXMYBSABKAQSEQoJcmF3X2J5dGVzGAYgASgEEg4KBmRpZ2VzdBgHIAEoDCI2ChBTbmFwc2hvdFByb2dyZXNzEhAKCHJlY2VpdmVkGAEgASgEEhAKCGNvbXBsZXRlGAIgASgIIk4KBUVudHJ5EgwKBHRlcm0YASABKAQSKQoEa2luZBgCIAEoDjIbLnN0b2NrYWRlLnBlZXIudjEuRW50cnlLaW5kEgwKBGRhdGEYAyABKAwilwEKBkFwcGVuZBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEgoKcHJldl9pbmRleBgEIAEoBBIRCglwcmV2X3Rlcm0YBSABKAQSFAoMY29tbWl0X2luZGV4GAYgASgEEigKB2VudHJpZXMYByADKAsyFy5zdG9ja2FkZS5wZWVyLnYxLkVudHJ5Iq8BCgtBcHBlbmRSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIYWNjZXB0ZWQYBCABKAgSEwoLbWF0Y2hfaW5kZXgYBSABKAQSFgoOcmVqZWN0ZWRfaW5kZXgYBiABKAQSEgoKaGludF9pbmRleBgHIAEoBBIRCgloaW50X3Rlcm0YCCABKAQSEgoKbGFzdF9pbmRleBgJIAEoBCKAAQoLVm90ZVJlcXVlc3QSDAoEZnJvbRgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0ZXJtGAMgASgEEhAKCHByZV92b3RlGAQgASgIEhAKCHRyYW5zZmVyGAUgASgIEhIKCmxhc3RfaW5kZXgYBiABKAQSEQoJbGFzdF90ZXJtGAcgASgEIlYKCVZvdGVSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIcHJlX3ZvdGUYBCABKAgSDwoHZ3JhbnRlZBgFIAEoCCJ8CglIZWFydGJlYXQSDAoEZnJvbRgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0ZXJtGAMgASgEEhQKDGNvbW1pdF9pbmRleBgEIAEoBBIUCgxyZWFkX2NvbnRleHQYBSABKAQSGwoTbGVhZGVyX2NvbW1pdF9pbmRleBgGIAEoBCJcCg5IZWFydGJlYXRSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSFAoMcmVhZF9jb250ZXh0GAQgASgEEgwKBG5vdGUYBSABKAwieAoLT3V0Y29tZU5vdGUSDwoHdmVyc2lvbhgBIAEoDRIVCg1hcHBsaWVkX2luZGV4GAIgASgEEiwKBW1hcmtzGAMgAygLMh0uc3RvY2thZGUucGVlci52MS5PdXRjb21lTWFyaxITCgtxdWFyYW50aW5lZBgEIAEoCCIrCgtPdXRjb21lTWFyaxINCgVpbmRleBgBIAEoBBINCgVjaGFpbhgCIAEoDCI0CgpUaW1lb3V0Tm93EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBCqIAQoOQ29ubmVjdGlvbktpbmQSHwobQ09OTkVDVElPTl9LSU5EX1VOU1BFQ0lGSUVEEAASHQoZQ09OTkVDVElPTl9LSU5EX0hFQVJUQkVBVBABEhgKFENPTk5FQ1RJT05fS0lORF9CVUxLEAISHAoYQ09OTkVDVElPTl9LSU5EX1NOQVBTSE9UEAMqWQoMUmVwbHlPdXRjb21lEhQKEFJFUExZX09VVENPTUVfT0sQABIWChJSRVBMWV9PVVRDT01FX0JVU1kQARIbChdSRVBMWV9PVVRDT01FX1RPT19MQVJHRRACKlkKCUVudHJ5S2luZBIWChJFTlRSWV9LSU5EX0NPTU1BTkQQABIcChhFTlRSWV9LSU5EX0NPTkZJR1VSQVRJT04QARIWChJFTlRSWV9LSU5EX0JBUlJJRVIQAmIGcHJvdG8z");
+
+/**
+ * Describes the message stockade.peer.v1.HelloVersion.
+ * Use `create(HelloVersionSchema)` to create a new message.
+ */
+export const HelloVersionSchema = /*@__PURE__*/
+  messageDesc(file_peer, 0);
 
 /**
  * Describes the message stockade.peer.v1.Hello.
  * Use `create(HelloSchema)` to create a new message.
  */
 export const HelloSchema = /*@__PURE__*/
-  messageDesc(file_peer, 0);
+  messageDesc(file_peer, 1);
 
 /**
  * Describes the message stockade.peer.v1.KeyHistory.
  * Use `create(KeyHistorySchema)` to create a new message.
  */
 export const KeyHistorySchema = /*@__PURE__*/
-  messageDesc(file_peer, 1);
+  messageDesc(file_peer, 2);
 
 /**
  * Describes the message stockade.peer.v1.KeyChange.
  * Use `create(KeyChangeSchema)` to create a new message.
  */
 export const KeyChangeSchema = /*@__PURE__*/
-  messageDesc(file_peer, 2);
+  messageDesc(file_peer, 3);
 
 /**
  * Describes the message stockade.peer.v1.Refusal.
  * Use `create(RefusalSchema)` to create a new message.
  */
 export const RefusalSchema = /*@__PURE__*/
-  messageDesc(file_peer, 3);
+  messageDesc(file_peer, 4);
 
 /**
  * Describes the message stockade.peer.v1.Call.
  * Use `create(CallSchema)` to create a new message.
  */
 export const CallSchema = /*@__PURE__*/
-  messageDesc(file_peer, 4);
+  messageDesc(file_peer, 5);
 
 /**
  * Describes the message stockade.peer.v1.Reply.
  * Use `create(ReplySchema)` to create a new message.
  */
 export const ReplySchema = /*@__PURE__*/
-  messageDesc(file_peer, 5);
+  messageDesc(file_peer, 6);
 
 /**
  * Describes the message stockade.peer.v1.SnapshotOffer.
  * Use `create(SnapshotOfferSchema)` to create a new message.
  */
 export const SnapshotOfferSchema = /*@__PURE__*/
-  messageDesc(file_peer, 6);
+  messageDesc(file_peer, 7);
 
 /**
  * Describes the message stockade.peer.v1.SnapshotProgress.
  * Use `create(SnapshotProgressSchema)` to create a new message.
  */
 export const SnapshotProgressSchema = /*@__PURE__*/
-  messageDesc(file_peer, 7);
+  messageDesc(file_peer, 8);
 
 /**
  * Describes the message stockade.peer.v1.Entry.
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema = /*@__PURE__*/
-  messageDesc(file_peer, 8);
+  messageDesc(file_peer, 9);
 
 /**
  * Describes the message stockade.peer.v1.Append.
  * Use `create(AppendSchema)` to create a new message.
  */
 export const AppendSchema = /*@__PURE__*/
-  messageDesc(file_peer, 9);
+  messageDesc(file_peer, 10);
 
 /**
  * Describes the message stockade.peer.v1.AppendReply.
  * Use `create(AppendReplySchema)` to create a new message.
  */
 export const AppendReplySchema = /*@__PURE__*/
-  messageDesc(file_peer, 10);
+  messageDesc(file_peer, 11);
 
 /**
  * Describes the message stockade.peer.v1.VoteRequest.
  * Use `create(VoteRequestSchema)` to create a new message.
  */
 export const VoteRequestSchema = /*@__PURE__*/
-  messageDesc(file_peer, 11);
+  messageDesc(file_peer, 12);
 
 /**
  * Describes the message stockade.peer.v1.VoteReply.
  * Use `create(VoteReplySchema)` to create a new message.
  */
 export const VoteReplySchema = /*@__PURE__*/
-  messageDesc(file_peer, 12);
+  messageDesc(file_peer, 13);
 
 /**
  * Describes the message stockade.peer.v1.Heartbeat.
  * Use `create(HeartbeatSchema)` to create a new message.
  */
 export const HeartbeatSchema = /*@__PURE__*/
-  messageDesc(file_peer, 13);
+  messageDesc(file_peer, 14);
 
 /**
  * Describes the message stockade.peer.v1.HeartbeatReply.
  * Use `create(HeartbeatReplySchema)` to create a new message.
  */
 export const HeartbeatReplySchema = /*@__PURE__*/
-  messageDesc(file_peer, 14);
+  messageDesc(file_peer, 15);
 
 /**
  * Describes the message stockade.peer.v1.OutcomeNote.
  * Use `create(OutcomeNoteSchema)` to create a new message.
  */
 export const OutcomeNoteSchema = /*@__PURE__*/
-  messageDesc(file_peer, 15);
+  messageDesc(file_peer, 16);
 
 /**
  * Describes the message stockade.peer.v1.OutcomeMark.
  * Use `create(OutcomeMarkSchema)` to create a new message.
  */
 export const OutcomeMarkSchema = /*@__PURE__*/
-  messageDesc(file_peer, 16);
-
-/**
- * Describes the message stockade.peer.v1.Membership.
- * Use `create(MembershipSchema)` to create a new message.
- */
-export const MembershipSchema = /*@__PURE__*/
   messageDesc(file_peer, 17);
-
-/**
- * Describes the message stockade.peer.v1.Snapshot.
- * Use `create(SnapshotSchema)` to create a new message.
- */
-export const SnapshotSchema = /*@__PURE__*/
-  messageDesc(file_peer, 18);
 
 /**
  * Describes the message stockade.peer.v1.TimeoutNow.
  * Use `create(TimeoutNowSchema)` to create a new message.
  */
 export const TimeoutNowSchema = /*@__PURE__*/
-  messageDesc(file_peer, 19);
+  messageDesc(file_peer, 18);
 
 /**
  * Describes the enum stockade.peer.v1.ConnectionKind.

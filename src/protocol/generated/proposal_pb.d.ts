@@ -47,7 +47,7 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
   execution?: Execution | undefined;
 
   /**
-   * An encoded Command, so that it can be relayed without decoding. It is last to save a copy.
+   * An encoded Command, so that it can be relayed without decoding.
    *
    * @generated from field: bytes command = 5;
    */

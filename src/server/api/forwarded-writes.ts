@@ -1,26 +1,22 @@
 // A node that forwards a request vouches for its user. The leader records that in its audit log for
 // every request that can write, and refuses read replicas if `cluster.replicaWrites` is off.
+
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { errorResponse, renderErrorBody } from '#http/error-response.ts';
 import type { NodeName } from '#identity/names.ts';
 import { encodeForwardReply, forwardKinds } from '#protocol/forward.ts';
+import { ForwardHeaderSchema } from '#protocol/generated/forward_pb.js';
+import { decodeProto } from '#protocol/protobuf.ts';
 import type { CallResponse } from '#transport/transport.ts';
-import { tryDecode, WireFields } from '#transport/wire-fields.ts';
+import { tryDecode } from '#transport/wire-fields.ts';
 
 /** Users recorded by name, per node and interval. A hostile node can invent any number. */
 const usersMax = 16;
-const textBytesMax = 64;
+const textLengthMax = 64;
 
-/** Field numbers of ForwardRequest in forward.proto. */
-const field = { kind: 2, user: 7, requestId: 8, clientAddress: 9 } as const;
-const fieldTypes = {
-  [field.kind]: 'varint',
-  [field.user]: 'bytes',
-  [field.requestId]: 'bytes',
-  [field.clientAddress]: 'bytes',
-} as const;
+const printable = (text: string): string => text.slice(0, textLengthMax).replace(/\p{C}/gu, '?');
 
 const replicaWriteRefusal = errorResponse(
   'permission_denied',
@@ -48,24 +44,20 @@ export class ForwardedWrites {
 
   /** Returns the response that refuses an encoded ForwardRequest, or undefined to serve it. */
   check(from: NodeName, request: Buffer): CallResponse | undefined {
-    // Skips the statements, and rejects duplicate fields that the API server might read
-    // differently.
-    const header = tryDecode(() => new WireFields(request, fieldTypes, 1));
+    const header = tryDecode(() => decodeProto(ForwardHeaderSchema, request));
     if (header.kind === 'broken') return 'declined';
-    const kind = forwardKinds[header.value.varint(field.kind) - 1];
+    const kind = forwardKinds[header.value.kind - 1];
     if (kind === undefined) return 'declined';
     if (kind === 'query' || kind === 'describe') return undefined;
-    const text = (number: number): string =>
-      header.value.bytes(number).toString('utf8', 0, textBytesMax).replace(/\p{C}/gu, '?');
     const isAllowed = this.#replicaWrites || this.#members.otherVoters.includes(from);
-    const requestId = text(field.requestId);
+    const requestId = printable(header.value.requestId);
     const event: AuditEvent = {
       event: 'forwarded',
       by: `node ${from}`,
       ...(isAllowed ? {} : { code: replicaWriteRefusal.code }),
     };
-    const details = { action: kind, requestId, address: text(field.clientAddress) };
-    this.#record(from, text(field.user), event, details);
+    const details = { action: kind, requestId, address: printable(header.value.clientAddress) };
+    this.#record(from, printable(header.value.user), event, details);
     if (isAllowed) return undefined;
     return encodeForwardReply({
       status: replicaWriteRefusal.status,

@@ -34,7 +34,8 @@ import type {
   ReportReply,
 } from '#protocol/backend.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
+import { noBytes } from '#protocol/protobuf.ts';
+import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';

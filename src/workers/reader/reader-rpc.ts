@@ -10,7 +10,8 @@ import {
   type Method,
 } from '#ipc/channel.ts';
 import type { AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
-import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
+import { noBytes } from '#protocol/protobuf.ts';
+import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 
 /** Shared by all encoders: the channel copies the bytes, and encoders do not nest. */
 const scratch = new WireWriter();

@@ -76,21 +76,16 @@ export const handshakeTimeoutMs = 5000;
 export const handshakeGraceMs = 1000;
 
 /**
- * Retention of idempotency keys, by log time and size; the oldest are evicted first. These limits
- * affect replicated state, so changing one requires a new command format.
+ * Retention of idempotency keys and transaction IDs: an hour of cluster time, or a user's last
+ * 200,000. These limits affect replicated state, so changing one requires a new command format.
  */
 export const idempotencyRetentionMs = 3_600_000;
-export const idempotencyRowsMax = 1_000_000;
-/** About 200,000 requests of one statement. */
-export const idempotencyBytesMax = 64 * mib;
+export const idempotencyKeysPerUserMax = 200_000;
+/** Beyond this a user's oldest keys lose their results. A request of one statement counts 128. */
+export const idempotencyResultBytesPerUserMax = 32 * mib;
 
 /** Default of `db.transactionTotalMs`, and the shortest time that an idle libSQL stream is kept. */
 export const transactionTotalMs = 120_000;
-/**
- * Number of committed transactions remembered so that a commit can be retried (about 12 MiB). They
- * expire after `idempotencyRetentionMs`, and like that limit this one affects replicated state.
- */
-export const endedTransactionsMax = 100_000;
 
 /** How long a read waits for acknowledged writes to become visible in the database file. */
 export const visibleWaitMs = 5000;

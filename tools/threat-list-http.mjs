@@ -102,6 +102,16 @@ export const httpThreats = [
   ),
   t('DOS-20', 'a full disk', 'writes are refused, deletes and reads continue'),
   t('DOS-30', 'writers under load and attack', 'no election'),
+  t(
+    'DOS-40',
+    'a user evicts the idempotency keys or transaction IDs of others',
+    "they are evicted only by age, or by the same user's newer ones",
+  ),
+  t(
+    'DOS-41',
+    "users fill the leader's write queue or its record of ended transactions",
+    'each user has a share of its own',
+  ),
   t('LEAK-01..05', 'information leaks to unauthenticated clients', 'responses reveal no internals'),
   t(
     'LEAK-06',

@@ -151,7 +151,7 @@ export const fetchBackup = async (
   files: FileSystem,
   identities: readonly string[] = [],
 ): Promise<FetchedBackup> => {
-  const { name } = selectBackup(await store.list(), backupName, store.description);
+  const { name } = await selectBackup(store, backupName);
   const manifest = await readManifest(store, name);
   const content = await fetchChunks(store.get(name), manifest, path, files, identities);
   return { name, manifest, ...content };

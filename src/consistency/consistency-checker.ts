@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
+import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { BackendRefusal, ReportReply } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -70,7 +71,7 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
 /** Whether the periodic content check is due. Never, if `hours` is 0. */
 export const isCheckDue = (checkedMs: number, nowMs: number, hours: number): boolean =>
-  hours > 0 && nowMs - checkedMs >= hours * hourMs;
+  hours > 0 && timeUntilDueMs(checkedMs, hours * hourMs, nowMs) === 0;
 
 /** Runs on every node. The leader compares; followers report and obey quarantine orders. */
 export class ConsistencyChecker {

@@ -56,6 +56,7 @@ const idBytes = 16;
 export const checkContent = async (options: ContentCheckOptions): Promise<CheckResult> => {
   const { self, raft, transport, hasher, random, members, drain, wallMs } = options;
   const startedMs = wallMs();
+  const began = performance.now();
   const id = Buffer.from(random.bytes(idBytes)).toString('hex');
   const { all, voters } = members();
   const others = all.filter((name) => name !== self);
@@ -88,7 +89,10 @@ export const checkContent = async (options: ContentCheckOptions): Promise<CheckR
   if (leaderHash?.content === undefined && report.result.kind === 'agree') {
     return { kind: 'failed', reason: leaderHash?.reason ?? '' };
   }
-  return { kind: 'report', report: { ...report, startedMs, tookMs: wallMs() - startedMs } };
+  return {
+    kind: 'report',
+    report: { ...report, startedMs, tookMs: Math.round(performance.now() - began) },
+  };
 };
 
 /** Compares the members' hashes at `index`. */

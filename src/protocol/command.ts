@@ -38,8 +38,14 @@ export interface Interactive {
 
 const transactionPattern = /^[0-9a-z]{1,11}-[0-9a-f]{32}$/;
 
-/** A transaction ID is its start time in base 36, a dash and 128 random bits in hexadecimal. */
+/**
+ * A transaction ID is the index of an entry that was committed before it began, in base 36, a dash
+ * and 128 random bits in hexadecimal.
+ */
 export const isTransactionId = (text: string): boolean => transactionPattern.test(text);
+
+/** The log index in a transaction ID. */
+export const transactionStartIndex = (id: string): number => Number.parseInt(id, 36);
 
 /** Enough for two UUIDs and a name. */
 const keyCharactersMax = 128;

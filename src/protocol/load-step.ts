@@ -2,7 +2,7 @@
 import { LoadStepSchema } from './generated/load_pb.js';
 import { decodeProto, encodeProto, hasFormat, malformedMessage } from './protobuf.ts';
 
-/** After this much log time without a step, a load loses its write lock and may be displaced. */
+/** After this much cluster time without a step, a load loses its lock and may be displaced. */
 export const loadExpiryMs = 30_000;
 
 /** Small enough that a chunk does not delay other traffic for long. */

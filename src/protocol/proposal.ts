@@ -1,5 +1,5 @@
 // The data of a `command` entry and its codec (proposal.proto): a command and the inputs that make
-// its execution deterministic. `timeMs` never decreases from entry to entry.
+// its execution deterministic.
 import { invariant } from '#invariant.ts';
 import { type Execution as ExecutionMessage, ProposalSchema } from './generated/proposal_pb.js';
 import {
@@ -15,6 +15,8 @@ import {
 export interface Proposal {
   /** Milliseconds since 1970 UTC: the meaning of 'now' while this entry is applied. */
   readonly timeMs: number;
+  /** For expiry. Unlike `timeMs` it never jumps; see db/writer/cluster-clock.ts. */
+  readonly clusterTimeMs: number;
   /** 16 random bytes: the source of random() and randomblob() while this entry is applied. */
   readonly seed: Uint8Array;
   /** Absent if the leader did not execute it first: maintenance, and the steps of a load. */
@@ -60,11 +62,13 @@ const seedBytes = 16;
 const limits = { failures: Number.POSITIVE_INFINITY };
 
 /** Encodes a proposal. */
-export const encodeProposal = ({ timeMs, seed, execution, command }: Proposal): Buffer => {
+export const encodeProposal = (proposal: Proposal): Buffer => {
+  const { timeMs, clusterTimeMs, seed, execution, command } = proposal;
   invariant(seed.length === seedBytes, 'a seed has 16 bytes');
   return encodeProto(ProposalSchema, {
     format: formatVersion,
     timeMs: uint64(timeMs),
+    clusterTimeMs: uint64(clusterTimeMs),
     seed,
     execution: execution && {
       ...execution,
@@ -80,11 +84,16 @@ export const encodeProposal = ({ timeMs, seed, execution, command }: Proposal): 
  * @throws CodedError `bad_request` for malformed input
  */
 export const decodeProposal = (input: Uint8Array): Proposal => {
-  const { format, timeMs, seed, execution, command } = decodeProto(ProposalSchema, input, limits);
+  const { format, timeMs, clusterTimeMs, seed, execution, command } = decodeProto(
+    ProposalSchema,
+    input,
+    limits,
+  );
   checkFormat('proposal', format);
   if (seed.length !== seedBytes) throw malformedMessage(`a seed of ${seed.length} bytes`);
   return {
     timeMs: Number(timeMs),
+    clusterTimeMs: Number(clusterTimeMs),
     seed,
     command,
     ...(execution && { execution: executionFrom(execution) }),

@@ -20,6 +20,8 @@ const activeMs = 10_000;
 const userRequestsMax = 4096;
 const userBytesMax = 32 * 1024 * 1024;
 const totalBytesMax = 4 * userBytesMax;
+/** Each user may queue this much even if others have reached the total. */
+const userBytesReserved = 1024 * 1024;
 
 const batchRequestsMax = 512;
 const batchBytesMax = 1024 * 1024;
@@ -90,7 +92,7 @@ export class FairQueue {
     const isFull =
       user.writes.length >= userRequestsMax ||
       user.bytes >= userBytesMax ||
-      this.#bytes >= totalBytesMax;
+      (user.bytes >= userBytesReserved && this.#bytes >= totalBytesMax);
     if (isFull) return false;
     user.lastWriteMs = write.queuedMs;
     user.writes.push(write);

@@ -6,7 +6,6 @@ import { snapshotGeneration } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
-import { decodeProposal } from '#protocol/proposal.ts';
 import type { RaftStart } from '#raft/raft-state.ts';
 import { logIndex, type Term, term } from '#raft/types.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
@@ -103,10 +102,4 @@ export const requireLogCoversDatabase = (
     `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has lost acknowledged entries`,
     { hint: rejoinAdvice },
   );
-};
-
-/** The log time of the newest entry, which is the lower bound for later entries. */
-export const newestTimeMs = (log: RecoveredLog, appliedTimeMs: number): number => {
-  const last = log.recentEntries.findLast(({ kind }) => kind === 'command');
-  return last === undefined ? appliedTimeMs : decodeProposal(last.data).timeMs;
 };

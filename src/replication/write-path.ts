@@ -32,7 +32,7 @@ export interface WriteTimeouts {
 export type SubmittedWrite = Omit<WriteRequest, 'limit'> & WriteTimeouts;
 
 export interface WritePathOptions extends WriterClientOptions {
-  readonly raft: SequencerOptions['raft'];
+  readonly raft: SequencerOptions['raft'] & { readonly commitIndex: number };
   readonly driver: { drain(): void };
   readonly settings: WriteSettings;
 }
@@ -82,6 +82,10 @@ export class WritePath {
       residentBytesMax: options.settings.writeMemoryBytes,
       blockMsMax: options.settings.transactionBlockMs,
     });
+  }
+
+  get commitIndex(): number {
+    return this.#options.raft.commitIndex;
   }
 
   /** Queues a write. `respond` is called once: after this node's COMMIT, or with a refusal. */

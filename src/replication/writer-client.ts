@@ -67,23 +67,10 @@ export class WriterClient implements SequencedWriter {
   readonly kills = new Map<string, number>([['statement_too_expensive', 0]]);
   readonly #options: WriterClientOptions;
   #seeds: Uint8Array = new Uint8Array(0);
-  /** The time of the newest entry. Log time is monotonic. */
-  #lastTimeMs = 0;
   #sentMs = 0;
 
   constructor(options: WriterClientOptions) {
     this.#options = options;
-  }
-
-  /** The log or the database holds an entry with this time. */
-  observeTime(timeMs: number): void {
-    this.#lastTimeMs = Math.max(this.#lastTimeMs, timeMs);
-  }
-
-  /** The time for the next entry, in milliseconds since 1970. */
-  logTimeMs(): number {
-    this.observeTime(this.#options.clock.wallMs());
-    return this.#lastTimeMs;
   }
 
   applyThrough(index: LogIndex): void {
@@ -92,7 +79,7 @@ export class WriterClient implements SequencedWriter {
 
   execute(batch: Batch, done: (executions: readonly Execution[]) => void): void {
     const { term, firstIndex, firstTicket } = batch;
-    const timeMs = this.logTimeMs();
+    const timeMs = this.#options.clock.wallMs();
     const requests = batch.requests.map(({ command, render }, offset) => ({
       ticket: firstTicket + offset,
       timeMs,
@@ -109,7 +96,12 @@ export class WriterClient implements SequencedWriter {
   begin({ command, user }: WriteRequest, done: StepDone): void {
     const { interactive, foreignKeys } = decodeCommand(command);
     invariant(interactive !== undefined, 'a held transaction must have an id');
-    const begin = { id: interactive.id, user, timeMs: this.logTimeMs(), seed: this.#nextSeed() };
+    const begin = {
+      id: interactive.id,
+      user,
+      timeMs: this.#options.clock.wallMs(),
+      seed: this.#nextSeed(),
+    };
     this.#writerForCall().beginHeld(foreignKeys === undefined ? begin : { ...begin, foreignKeys });
     queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: new Uint8Array(0) }));
   }
@@ -132,7 +124,12 @@ export class WriterClient implements SequencedWriter {
     const [request] = batch.requests;
     invariant(request !== undefined, 'a batch must not be empty');
     const { idempotency, requestId } = decodeCommand(request.command);
-    const finish = { ticket: heldTicket, term: batch.term, timeMs: this.logTimeMs(), requestId };
+    const finish = {
+      ticket: heldTicket,
+      term: batch.term,
+      timeMs: this.#options.clock.wallMs(),
+      requestId,
+    };
     this.#writerForCall().finishHeld(
       idempotency === undefined ? finish : { ...finish, idempotency },
       (result) => done([executionFrom({ ...result, wallMs: 0 })]),

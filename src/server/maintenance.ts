@@ -1,8 +1,13 @@
 // Periodic VACUUM and ANALYZE. The leader proposes an entry when one is due, and every node runs it
 // at that index. The time of the last run is stored in the database, so a new leader keeps the
 // schedule.
+import { timeUntilDueMs } from '#io/clock.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
-import { encodeMaintenance, type MaintenanceKind } from '#protocol/maintenance-codec.ts';
+import {
+  encodeMaintenance,
+  type MaintenanceKind,
+  maintenanceKinds,
+} from '#protocol/maintenance-codec.ts';
 import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -34,6 +39,14 @@ export interface MaintenanceOptions {
   readonly monotonicMs: () => number;
 }
 
+/** The wall clock is read once for each run, so a jump in between changes nothing. */
+interface Schedule {
+  /** The stored time of the run that `dueMs` follows. */
+  readonly lastMs: number;
+  /** Monotonic time. */
+  dueMs: number;
+}
+
 const noSpaceMessage =
   'maintenance was skipped here: the disk has no space for a second copy of the database';
 
@@ -41,8 +54,7 @@ export class Maintenance {
   readonly #options: MaintenanceOptions;
   readonly #timer: NodeJS.Timeout | undefined;
   readonly #lastSeconds = new Map<MaintenanceKind, number>();
-  /** Completion times. The writer's metrics are briefly stale while it is being replaced. */
-  readonly #doneMs = new Map<MaintenanceKind, number>();
+  readonly #schedules = new Map<MaintenanceKind, Schedule>();
   #isBusy = false;
   #notBeforeMs = 0;
   #hasWarned = false;
@@ -68,12 +80,12 @@ export class Maintenance {
 
   /** Runs the maintenance that is due, if any. */
   async poll(): Promise<void> {
-    const { mayRun, monotonicMs, samples, databaseBytes, wallMs, intervals, log } = this.#options;
+    const { mayRun, monotonicMs, samples, databaseBytes, log } = this.#options;
     if (this.#isBusy || monotonicMs() < this.#notBeforeMs || !mayRun()) return;
     this.#isBusy = true;
     try {
       const writerSamples = await samples();
-      const kind = this.#dueKind(intervals, writerSamples, wallMs());
+      const kind = maintenanceKinds.find((candidate) => this.#isDue(candidate, writerSamples));
       if (kind === undefined || !mayRun()) return;
       const bytes = databaseBytes();
       if (bytes > maintenanceBytesMax) {
@@ -108,7 +120,9 @@ export class Maintenance {
     const problem = errorMessageOf(reply);
     if (problem === undefined) {
       this.#lastSeconds.set(kind, tookMs / 1000);
-      this.#doneMs.set(kind, this.#options.wallMs());
+      // The writer's metrics are briefly stale while it is being replaced.
+      const schedule = this.#schedules.get(kind);
+      if (schedule) schedule.dueMs = monotonicMs() + (this.#options.intervals[kind] ?? 0);
       // The outcome is the same on all nodes. Only the writer's metrics show a local skip.
       const skipped = await this.#options.samples().then(vacuumsSkippedIn, () => 0);
       if (skipped > skippedBefore) log.warn({ kind }, noSpaceMessage);
@@ -119,19 +133,21 @@ export class Maintenance {
     log.warn({ kind, reason: problem }, 'maintenance failed; trying again later');
   }
 
-  #dueKind(
-    intervals: MaintenanceIntervals,
-    samples: readonly Sample[],
-    nowMs: number,
-  ): MaintenanceKind | undefined {
-    return (['vacuum', 'optimize'] as const).find((kind) => {
-      const interval = intervals[kind];
-      const last = samples.find(
-        ({ name, labels }) => name === lastMaintenanceMetric && labels['kind'] === kind,
-      );
-      const lastMs = Math.max((last?.value ?? 0) * 1000, this.#doneMs.get(kind) ?? 0);
-      return interval !== undefined && nowMs - lastMs >= interval;
-    });
+  #isDue(kind: MaintenanceKind, samples: readonly Sample[]): boolean {
+    const { intervals, monotonicMs, wallMs } = this.#options;
+    const intervalMs = intervals[kind];
+    if (intervalMs === undefined) return false;
+    const last = samples.find(
+      ({ name, labels }) => name === lastMaintenanceMetric && labels['kind'] === kind,
+    );
+    const known = this.#schedules.get(kind);
+    const lastMs = last === undefined ? (known?.lastMs ?? 0) : last.value * 1000;
+    let dueMs = known?.dueMs ?? 0;
+    if (lastMs !== known?.lastMs) {
+      dueMs = Math.max(dueMs, monotonicMs() + timeUntilDueMs(lastMs, intervalMs, wallMs()));
+    }
+    this.#schedules.set(kind, { lastMs, dueMs });
+    return monotonicMs() >= dueMs;
   }
 }
 

@@ -34,7 +34,6 @@ import type { NodeEffects } from '#io/effects.ts';
 import { whenWritable } from '#io/file-streams.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import { decodeProposal } from '#protocol/proposal.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -47,7 +46,6 @@ import { LeaderContact } from '#replication/leader-contact.ts';
 import { LogCompactor } from '#replication/log-compactor.ts';
 import { RaftDriver } from '#replication/raft-driver.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
-import { newestTimeMs } from '#replication/raft-start.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { WritePath } from '#replication/write-path.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
@@ -161,7 +159,7 @@ export class RaftNode {
 
   constructor(options: RaftNodeOptions, cluster: ClusterComponents) {
     const { config, effects } = options;
-    const { raft, log, database } = cluster.consensus;
+    const { raft } = cluster.consensus;
     this.options = options;
     this.cluster = cluster;
     this.raft = raft;
@@ -190,7 +188,6 @@ export class RaftNode {
     });
     this.driver = this.#createDriver();
     this.writes = this.#createWritePath();
-    this.writes.writer.observeTime(newestTimeMs(log.recovered, database.timeMs));
     this.transactions = new Transactions(this.writes, effects.random);
     this.compactor = this.#createCompactor();
     this.disk = this.#createDiskMonitor();
@@ -313,7 +310,6 @@ export class RaftNode {
         feed.attach(writer, appliedIndex);
         this.contact.applied(writer.started.appliedTerm);
         this.compactor.compactSuspectEntries(feed.settledIndex);
-        writes.writer.observeTime(writer.started.timeMs);
         this.#maybeReady();
         this.#pushView();
         writes.sequencer.writerReady({ index: appliedIndex, term: writer.started.appliedTerm });
@@ -373,9 +369,6 @@ export class RaftNode {
 
   #onAppended(entries: readonly Entry[]): void {
     if (this.cluster.membership.appended(entries)) this.setPeersLater();
-    if (this.isLeader) return;
-    const newest = entries.findLast(({ kind }) => kind === 'command');
-    if (newest) this.writes.writer.observeTime(decodeProposal(newest.data).timeMs);
   }
 
   /** A snapshot replaces the database. No later entry has been appended yet. */

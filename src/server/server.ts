@@ -41,7 +41,12 @@ import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { NodeUsers } from './node-users.ts';
 import { openRaftNode } from './open-raft-node.ts';
 import type { RaftNode } from './raft-node.ts';
-import { refuseAuthorityKeys, verifyPeerPort, warnOfGroupAccess } from './startup-checks.ts';
+import {
+  refuseAuthorityKeys,
+  verifyPeerPort,
+  waitForValidityPeriod,
+  warnOfGroupAccess,
+} from './startup-checks.ts';
 
 /** How long the writer may take to close the database. */
 const writerStopMs = 10_000;
@@ -76,6 +81,7 @@ export class Server {
   static async start(options: ServerOptions): Promise<Server> {
     const { config, effects, log } = options;
     warnOfWeakSettings(config, log);
+    await waitForValidityPeriod(config, effects, log);
     if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
     const identity = readIdentity(config.node.data, config.node.name, effects.files);
     if (freeReserveForStart(effects.files, config.node.data)) {

@@ -2,6 +2,7 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { dirname, join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
@@ -68,6 +69,48 @@ export const refuseAuthorityKeys = (
       throw new CodedError('file_permissions', `${path} is the key of a CA`, {
         hint: 'It does not belong on a server: move it to where certificates are signed.',
       });
+    }
+  }
+};
+
+const clockPollMs = 500;
+const clockWarningIntervalMs = 30_000;
+
+/** When each certificate in a file becomes valid. Loading it reports an unreadable file. */
+const validFromTimes = (path: string, files: FileSystem): readonly number[] => {
+  try {
+    return certificateBlocksIn(readPublicText(path, files)).map((block) =>
+      new X509Certificate(block).validFromDate.getTime(),
+    );
+  } catch {
+    return [];
+  }
+};
+
+/**
+ * Waits until the node's certificates are no longer dated in the future. A machine without a
+ * battery-backed clock boots in the past, and is set right by NTP a little later.
+ */
+export const waitForValidityPeriod = async (
+  { peer, http }: Pick<NodeConfig, 'peer' | 'http'>,
+  { files, clock }: NodeEffects,
+  log: Logger,
+): Promise<void> => {
+  let nextWarningMs = 0;
+  for (const path of [peer.certificate, http.certificate]) {
+    for (;;) {
+      const validFromMs = Math.max(0, ...validFromTimes(path, files));
+      if (validFromMs <= clock.wallMs()) break;
+      if (clock.monotonicMs() >= nextWarningMs) {
+        nextWarningMs = clock.monotonicMs() + clockWarningIntervalMs;
+        const [validFrom, now] = [validFromMs, clock.wallMs()].map((ms) =>
+          new Date(ms).toISOString(),
+        );
+        log.warn(
+          `waiting for the clock: ${path} is not valid before ${validFrom}, and the time here is ${now}. Check time synchronization on this machine and on the one that issued the certificate.`,
+        );
+      }
+      await setTimeout(clockPollMs);
     }
   }
 };

@@ -94,7 +94,7 @@ export const collectStatus = (node: RaftNode): Record<string, unknown> => {
     node: {
       start_time: new Date(startedMs).toISOString(),
       current_time: new Date(nowMs).toISOString(),
-      uptime: formatGoDuration(nowMs - startedMs),
+      uptime: formatGoDuration(Math.round(process.uptime() * 1000)),
     },
     alarms: node.alarms.active.map(({ name, message, sinceMs }) => ({
       name,

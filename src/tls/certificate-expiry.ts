@@ -147,7 +147,7 @@ export class ExpiryMonitor {
     for (const expiry of this.#expiries()) {
       const state = expiryStateOf(expiry, nowMs);
       const logged = this.#logged.get(expiry.name) ?? { state: 'good', atMs: 0 };
-      const isRepeatDue = state !== 'good' && nowMs - logged.atMs >= dayMs;
+      const isRepeatDue = state !== 'good' && Math.abs(nowMs - logged.atMs) >= dayMs;
       if (state === logged.state && !isRepeatDue) continue;
       this.#logged.set(expiry.name, { state, atMs: nowMs });
       this.#report(expiry, state, nowMs);

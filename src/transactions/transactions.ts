@@ -3,9 +3,10 @@
 // them. See docs/guides/transactions.md.
 
 import { createHash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { invariant, unreachable } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
-import { idempotencyRetentionMs, transactionTotalMs } from '#limits.ts';
+import { transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
@@ -89,10 +90,8 @@ interface OpenTransaction {
 }
 
 const idBytes = 16;
-/** The reasons of this many lost transactions are kept for their clients' next steps. */
+/** For each user, the reasons of this many lost transactions are kept for their next steps. */
 const reasonsMax = 1024;
-/** The record of committed transactions is not relied on shortly before it expires. */
-const commitLookupMsMax = idempotencyRetentionMs - 10 * 60_000;
 
 /** With these codes and `applied: no`, the API server retries on the next leader. */
 const leadershipCodes = new Set(['no_leader', 'not_leader', 'leadership_lost']);
@@ -115,8 +114,8 @@ export class Transactions {
   readonly #streams: IdleStreams;
   readonly #random: Pick<Random, 'bytes'>;
   #open: OpenTransaction | undefined;
-  /** By id and user, oldest first. */
-  readonly #reasons = new Map<string, WriteRefusal>();
+  /** By user, then by id. */
+  readonly #reasons = new Map<string, LRUCache<string, WriteRefusal>>();
 
   constructor(writes: WritePath, random: Pick<Random, 'bytes'>) {
     this.#writes = writes;
@@ -148,7 +147,7 @@ export class Transactions {
     }
     const transaction = this.#open;
     if (transaction?.id !== step.id || transaction.user !== step.user) {
-      const reason = this.#reasons.get(`${step.id} ${step.user}`);
+      const reason = this.#reasons.get(step.user)?.get(step.id);
       if (reason !== undefined) done(rollbackReply(reason));
       else if (step.kind === 'commit') this.#lookUp(step, done);
       else done(noSuchTransaction);
@@ -168,9 +167,9 @@ export class Transactions {
   }
 
   #begin(step: StepOf<'open'>, done: ReplyCallback): void {
-    const { sequencer, writer, settings } = this.#writes;
+    const { sequencer, commitIndex, settings } = this.#writes;
     const random = Buffer.from(this.#random.bytes(idBytes)).toString('hex');
-    const id = `${writer.logTimeMs().toString(36)}-${random}`;
+    const id = `${commitIndex.toString(36)}-${random}`;
     const { user, foreignKeys } = step;
     const onOpened = (reply: WriteReply): void => {
       if (reply.kind === 'refused') {
@@ -198,7 +197,7 @@ export class Transactions {
       });
     };
     const request = this.#requestFor(step, id, { foreignKeys });
-    sequencer.hold(request, onOpened, (reason) => this.#onLost(`${id} ${user}`, reason));
+    sequencer.hold(request, onOpened, (reason) => this.#onLost(user, id, reason));
   }
 
   #run(transaction: OpenTransaction, step: StepOf<'run'>, done: ReplyCallback): void {
@@ -264,19 +263,11 @@ export class Transactions {
    * applied, no commit of an earlier leader can follow.
    */
   #lookUp(step: StepOf<'commit'>, done: ReplyCallback): void {
-    const { sequencer, writer } = this.#writes;
-    sequencer.submit(this.#requestFor(step, step.id, idempotencyFields(step)), (reply) => {
-      const result = commitReplyFrom(reply);
-      if (
-        result === noSuchTransaction &&
-        writer.logTimeMs() - Number.parseInt(step.id, 36) > commitLookupMsMax
-      ) {
-        const message = `${noSuchTransaction.message}; it is too old to tell whether it was committed`;
-        done({ ...noSuchTransaction, message, applied: 'unknown' });
-      } else if (reply.kind === 'refused' && !leadershipCodes.has(reply.code)) {
-        // A failed lookup does not reveal the outcome of the transaction.
-        done({ ...reply, applied: 'unknown' });
-      } else done(result);
+    const request = this.#requestFor(step, step.id, idempotencyFields(step));
+    this.#writes.sequencer.submit(request, (reply) => {
+      // A failed lookup does not reveal the outcome of the transaction.
+      const isUnknown = reply.kind === 'refused' && !leadershipCodes.has(reply.code);
+      done(isUnknown ? { ...reply, applied: 'unknown' } : commitReplyFrom(reply));
     });
   }
 
@@ -298,12 +289,11 @@ export class Transactions {
     return this.#writes.requestOf({ user, requestId, command, render, deadlineMs, long: true });
   }
 
-  #onLost(key: string, reason: WriteRefusal): void {
+  #onLost(user: string, id: string, reason: WriteRefusal): void {
     this.#close();
     this.resultCounts[resultLabelOf(reason)] += 1;
-    this.#reasons.set(key, reason);
-    const [oldest = ''] = this.#reasons.keys();
-    if (this.#reasons.size > reasonsMax) this.#reasons.delete(oldest);
+    const reasons = this.#reasons.get(user) ?? new LRUCache({ max: reasonsMax });
+    this.#reasons.set(user, reasons.set(id, reason));
   }
 
   #close(): void {

@@ -55,15 +55,18 @@ interface Fixture {
     overrides?: Partial<BackupTask>,
     onProgress?: (progress: BackupProgress) => void,
   ) => Promise<BackupResult>;
-  /** Moves the clock of the backups. */
+  /** Lets time pass. */
   readonly advanceClock: (ms: number) => void;
+  /** Moves only the wall clock. */
+  readonly jumpClock: (ms: number) => void;
 }
 
 const setUp = (t: TestContext): Fixture => {
   const directory = temporaryDirectory(t);
-  const writer = writerWithEverything(t, directory);
   let nowMs = effects.clock.wallMs();
-  const clock = { ...effects.clock, wallMs: () => nowMs };
+  let errorMs = 0;
+  const clock = { ...effects.clock, wallMs: () => nowMs + errorMs, monotonicMs: () => nowMs };
+  const writer = writerWithEverything(t, directory, { clock });
   return {
     directory,
     writer,
@@ -71,6 +74,9 @@ const setUp = (t: TestContext): Fixture => {
       takeBackup(createTask(directory, overrides), store, { ...effects, clock }, onProgress),
     advanceClock: (ms) => {
       nowMs += ms;
+    },
+    jumpClock: (ms) => {
+      errorMs += ms;
     },
   };
 };
@@ -180,21 +186,10 @@ test('retention by count and age keeps the newest backup and those of other clus
   const last = assertStored(await take(store, { keep: { count: 0, ageMs: dayMs } }));
   assert.equal(last.removed, 4);
   assert.deepEqual(readdirSync(storePath).sort(), expectedFiles(last.name));
-  const objects = await store.list();
-  const expired = expiredObjects(
-    objects,
-    cluster,
-    { count: 1, ageMs: 1 },
-    Date.now() + 999 * dayMs,
-  );
-  assert.deepEqual(expired, [], 'the newest backup is kept regardless of age');
-  const abandoned = expiredObjects(
-    [{ name: unfinished, bytes: 1 }, ...objects],
-    cluster,
-    { count: 1, ageMs: 1 },
-    Date.now(),
-  );
-  assert.deepEqual(abandoned, [unfinished]);
+  const expiredAt = (ms: number) => expiredObjects(store, cluster, { count: 1, ageMs: 1 }, ms);
+  assert.deepEqual(await expiredAt(Date.now() + 999 * dayMs), [], 'the newest is kept at any age');
+  writeFileSync(join(storePath, unfinished), '');
+  assert.deepEqual(await expiredAt(Date.now()), [unfinished]);
 });
 
 test('a backup corrupted by the store gets no manifest and is removed', async (t) => {
@@ -299,3 +294,24 @@ test('a malformed manifest is refused', async (t) => {
   }
   assert.ok(wholeSecond(Number(good['createdMs'])) === good['createdMs']);
 });
+
+for (const [direction, jumpMs] of [
+  ['forwards', 400 * dayMs],
+  ['backwards', -400 * dayMs],
+] as const) {
+  test(`a clock that jumps ${direction} and is corrected expires no backup early`, async (t) => {
+    const { writer, take, advanceClock, jumpClock } = setUp(t);
+    const store = openDirectoryStore(temporaryDirectory(t), systemFiles);
+    const names: string[] = [];
+    for (const [day, errorMs] of [0, 0, jumpMs, 0, -jumpMs, 0, 0].entries()) {
+      advanceClock(dayMs);
+      jumpClock(errorMs);
+      executeJson(writer, [`CREATE TABLE t${day}(a)`]);
+      names.push(assertStored(await take(store, { keep: { count: 3, ageMs: 7 * dayMs } })).name);
+      const stored = completeBackups(await store.list()).map(({ name }) => name);
+      assert.deepEqual(stored.sort(), names.slice(-3).sort(), `day ${day}`);
+      const path = join(temporaryDirectory(t), 'newest.sqlite');
+      assert.equal((await fetchBackup(store, undefined, path, systemFiles)).name, names.at(-1));
+    }
+  });
+}

@@ -117,5 +117,6 @@ test('a content check is due after its interval, and never if that is 0', () => 
   const hour = 3_600_000;
   assert.equal(isCheckDue(1000, 1000 + 168 * hour - 1, 168), false);
   assert.equal(isCheckDue(1000, 1000 + 168 * hour, 168), true);
+  assert.equal(isCheckDue(10_000 * hour, 1000, 168), true, 'the clock was set back');
   assert.equal(isCheckDue(0, Number.MAX_SAFE_INTEGER, 0), false);
 });

@@ -10,7 +10,7 @@ import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type { CommittedEntry, RequestResult, WriteRequest, Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
-import { systemClock } from '#io/clock.ts';
+import { type Clock, systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
@@ -26,6 +26,18 @@ export interface CleanupScope {
 
 /** The real disk, clock and generator. */
 export const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
+
+/** A clock that stands still until the test moves it. */
+export class ManualClock implements Clock {
+  #nowMs = 1;
+  readonly monotonicMs = (): number => this.#nowMs;
+  readonly wallMs = (): number => systemClock.wallMs();
+  readonly cpuMs = (): number => systemClock.cpuMs();
+
+  advance(ms: number): void {
+    this.#nowMs += ms;
+  }
+}
 
 /** Writer settings for change capture. A capture error fails the test. */
 export const captureSettings = {
@@ -167,7 +179,8 @@ export const commandEntry = (
   options: CommandOptions = {},
 ): CommittedEntry => {
   const request = requestOf(index, statements, options);
-  return { index, term: 1, kind: 'command', data: encodeProposal(request), render: request.render };
+  const data = encodeProposal({ ...request, clusterTimeMs: 0 });
+  return { index, term: 1, kind: 'command', data, render: request.render };
 };
 
 /** The outcome of a request. @throws CodedError if the writer refused it */

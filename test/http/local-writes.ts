@@ -30,6 +30,9 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
       get lastIndex() {
         return lastIndex;
       },
+      get commitIndex() {
+        return writer.state.appliedIndex;
+      },
       proposeAll: (commands) => {
         const index = logIndex(lastIndex + 1);
         lastIndex = logIndex(lastIndex + commands.length);

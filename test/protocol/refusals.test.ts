@@ -200,13 +200,18 @@ test('FRM-05 FRM-06 hostile bytes inside a command are refused', () => {
 
 test('a seed must have 16 bytes', () => {
   assert.throws(() => decodeProposal(bytesOf(`0801 1a0f ${'00'.repeat(15)}`)), badRequest);
-  const proposal = { timeMs: 1, seed: Buffer.alloc(17), command: Buffer.alloc(0) };
+  const proposal = {
+    timeMs: 1,
+    clusterTimeMs: 0,
+    seed: Buffer.alloc(17),
+    command: Buffer.alloc(0),
+  };
   assert.throws(() => encodeProposal(proposal), InvariantError);
 });
 
 test('a negative or fractional time cannot be encoded', () => {
   for (const timeMs of [-1, 0.5, Number.NaN, 2 ** 53]) {
-    const proposal = { timeMs, seed: Buffer.alloc(16), command: Buffer.alloc(0) };
+    const proposal = { timeMs, clusterTimeMs: 0, seed: Buffer.alloc(16), command: Buffer.alloc(0) };
     assert.throws(() => encodeProposal(proposal), InvariantError);
   }
 });

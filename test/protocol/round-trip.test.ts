@@ -128,6 +128,7 @@ test('a transaction commit, its check and the foreign key setting round-trip', (
 test('a proposal round-trips with its command unchanged', () => {
   const proposal = {
     timeMs: Number.MAX_SAFE_INTEGER,
+    clusterTimeMs: 7,
     seed: Buffer.from('00112233445566778899aabbccddeeff', 'hex'),
     command: encodeCommand(command),
   };
@@ -140,7 +141,7 @@ test('a proposal round-trips with its command unchanged', () => {
     stored: { error: '', results: '' },
   };
   assertRoundTrip({ ...proposal, execution }, encodeProposal, decodeProposal);
-  const empty = { timeMs: 0, seed: Buffer.alloc(16), command: Buffer.alloc(0) };
+  const empty = { timeMs: 0, clusterTimeMs: 0, seed: Buffer.alloc(16), command: Buffer.alloc(0) };
   assert.deepEqual(Buffer.from(decodeProposal(encodeProposal(empty)).command), empty.command);
 });
 

@@ -63,7 +63,12 @@ for (const [limit, bytes, inFlight] of [
 
 test('the VACUUM of a large database is not mistaken for a stall', () => {
   let nowMs = 0;
-  const proposal = { timeMs: 1, seed: Buffer.alloc(16), command: encodeMaintenance('vacuum') };
+  const proposal = {
+    timeMs: 1,
+    clusterTimeMs: 0,
+    seed: Buffer.alloc(16),
+    command: encodeMaintenance('vacuum'),
+  };
   const { feed } = createNode(encodeProposal(proposal), () => nowMs);
   feed.committed(logIndex(1));
   nowMs = 60_000;

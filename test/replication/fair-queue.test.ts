@@ -88,3 +88,16 @@ test('CPU time and memory are blamed on the statement, wall time alone on the ma
   assert.equal(check(70_000, 25_001), 'not_ready');
   assert.equal(check(undefined, 5001), 'statement_too_expensive');
 });
+
+test('DOS-41 users who fill the write queue leave space for the writes of another', () => {
+  const queue = queueOf();
+  const command = new Uint8Array(8 * 1024 * 1024);
+  const large = (name: string): QueuedWrite => {
+    const queued = write(name);
+    return { ...queued, request: { ...queued.request, command } };
+  };
+  for (const name of ['a', 'b', 'c', 'd']) while (queue.push(large(name)));
+  assert.ok(queue.push(write('e1')) && queue.push(write('e2')));
+  assert.ok(queue.push(large('e')));
+  assert.equal(queue.push(large('e')), false);
+});

@@ -17,6 +17,7 @@ const outcomeWith = (error = '') =>
 const createLeader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
   const state = {
     nowMs: noonMs,
+    clockErrorMs: 0,
     lastMs: {} as Record<string, number>,
     isLeader: true,
     bytes: 1000,
@@ -40,7 +41,7 @@ const createLeader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
       if (!state.hasSpace) state.skipped += 1;
       done({ kind: 'outcome', index: 1, outcome: outcomeWith(state.error) });
     },
-    wallMs: () => state.nowMs,
+    wallMs: () => state.nowMs + state.clockErrorMs,
     monotonicMs: () => state.nowMs,
   });
   t.after(() => maintenance.stop());
@@ -99,4 +100,25 @@ test('a VACUUM skipped for lack of disk space is not logged as done', async (t) 
     state.nowMs += dayMs;
   }
   assert.match(state.output.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);
+});
+
+test('jumps of the clock neither hasten nor delay maintenance', async (t) => {
+  const { state, poll } = createLeader(t);
+  await poll();
+  state.lastMs = { vacuum: noonMs };
+  state.clockErrorMs = 400 * dayMs;
+  await poll();
+  assert.equal(state.proposals, 1);
+  state.clockErrorMs = -400 * dayMs;
+  state.nowMs += dayMs;
+  await poll();
+  assert.equal(state.proposals, 2);
+});
+
+test('a new leader does not wait for a last run that is dated in the future', async (t) => {
+  const { state, poll } = createLeader(t);
+  state.lastMs = { vacuum: noonMs + 400 * dayMs };
+  await poll();
+  await poll();
+  assert.equal(state.proposals, 1);
 });

@@ -70,6 +70,8 @@ export interface SimNode {
   /** The contents of a replaced disk, whose acknowledgements still count. */
   acknowledged: DiskContents | undefined;
   backup: Backup | undefined;
+  /** Its wall clock minus the true time. */
+  clockErrorMs: number;
   pausedUntil: number;
   /** Ticks are dropped until then. A plain pause only delays them. */
   suspendedUntil: number;
@@ -98,6 +100,7 @@ export const createSimNode = (
   return {
     id: nodeId(name),
     incarnation: undefined,
+    clockErrorMs: 0,
     diskState: 'intact',
     storeId: 1,
     storeOnRecord: 1,
@@ -336,7 +339,8 @@ export const start = (world: World, sim: SimNode): void => {
   world.trace(() => `${sim.id} starts`);
   // Only on some starts, so that competing candidates in one term stay common.
   const nowMs = Math.floor(world.queue.now);
-  const termFloor = nowMs % 3 === 0 ? term(Math.floor(nowMs / 100)) : termZero;
+  const wallMs = Math.max(0, nowMs + sim.clockErrorMs);
+  const termFloor = nowMs % 3 === 0 ? term(Math.floor(wallMs / 100)) : termZero;
   const incarnation: Incarnation = {
     node: createTestNode({
       id: sim.id,

@@ -157,7 +157,10 @@ export const startFaults = (world: World, network: SimNetwork): void => {
     () => {
       world.counts.clockJumps += 1;
       const ticks = 1 + world.random.below(30);
-      runOnNode(world, anyNode(), ({ node }) => {
+      const sim = anyNode();
+      // Its timers fire in a burst, and its wall clock is set up to 15 s ahead or behind.
+      sim.clockErrorMs = (ticks - 15) * 1000;
+      runOnNode(world, sim, ({ node }) => {
         for (let count = 0; count < ticks; count += 1) node.raft.tick();
       });
     },

@@ -47,3 +47,25 @@ test('each step restarts the idle timeout, and its expiry undoes the transaction
   assert.equal(second.kind, 'opened');
   assert.match(await run(second.id, 'INSERT INTO t VALUES (1)'), /"rows_affected":1/);
 });
+
+test("DOS-41 a user learns why its transaction ended, however many another user's did", async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const { writes, close } = openLocalWrites(writerIn(t, temporaryDirectory(t)), () => undefined);
+  t.after(close);
+  const transactions = new Transactions(writes, cryptoRandom);
+  const send = (user: string, action: TransactionAction) =>
+    new Promise<TransactionReply>((resolve) => {
+      transactions.transact({ ...action, user, requestId: 'r', deadlineMs: 60_000 }, resolve);
+    });
+  const openAndExpire = async (user: string): Promise<string> => {
+    const opened = await send(user, { kind: 'open' });
+    assert.equal(opened.kind, 'opened');
+    t.mock.timers.tick(opened.idleMs);
+    return opened.id;
+  };
+  const id = await openAndExpire('ada');
+  for (let count = 0; count < 1100; count++) await openAndExpire('bob');
+  const reply = await send('ada', { kind: 'inspect', id });
+  assert.equal(reply.kind, 'refused');
+  assert.match(reply.message, /db\.transactionIdleMs/);
+});

@@ -6,6 +6,7 @@ import type { NodeConfig } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { CodedError } from '#errors.ts';
+import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { type Job, jobFailureToError, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -176,7 +177,7 @@ export class ScheduledBackups {
     const now = monotonicMs();
     this.#nextAttemptMs = now + task.intervalMs;
     if (result.kind === 'early') {
-      this.#nextAttemptMs = now + Math.max(0, result.lastMs + task.intervalMs - wallMs());
+      this.#nextAttemptMs = now + timeUntilDueMs(result.lastMs, task.intervalMs, wallMs());
       return;
     }
     this.#counts[result.kind] += 1;

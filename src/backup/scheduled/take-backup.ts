@@ -5,10 +5,9 @@ import { encrypt } from '#backup/encryption.ts';
 import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
 import type { BackupStore, UploadSource } from '#backup/store/backup-store.ts';
 import {
-  completeBackups,
+  backupsOf,
   encodeManifest,
   expiredObjects,
-  filterByCluster,
   formatBackupName,
   type Manifest,
   manifestFormat,
@@ -22,6 +21,7 @@ import { type BackupState, backupStateOf, positionIn } from '#db/backup/backup-s
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
 import { type CreatedBackup, createBackup } from '#db/backup/create-backup.ts';
 import { CodedError } from '#errors.ts';
+import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 
 /** The source and options of a backup. */
@@ -74,13 +74,9 @@ const readLatestManifest = async (
   store: BackupStore,
   cluster: string,
 ): Promise<Manifest | undefined> => {
-  const [newest] = filterByCluster(completeBackups(await store.list()), cluster);
+  const [newest] = await backupsOf(store, await store.list(), cluster);
   return newest === undefined ? undefined : readManifest(store, newest.name);
 };
-
-/** A backup dated in the future causes no delay, since a new leader's clock may be behind. */
-const isEarly = (last: Manifest | undefined, intervalMs: number, nowMs: number): boolean =>
-  last !== undefined && last.createdMs <= nowMs && nowMs - last.createdMs < intervalMs;
 
 const textSource = (text: string): UploadSource => {
   const content = Buffer.from(text);
@@ -124,7 +120,7 @@ class BackupRun {
     this.#reportPhase('checking');
     const last = await readLatestManifest(this.#store, cluster);
     const createdMs = Math.floor(this.#effects.clock.wallMs() / 1000) * 1000;
-    if (last !== undefined && isEarly(last, intervalMs, createdMs)) {
+    if (last !== undefined && timeUntilDueMs(last.createdMs, intervalMs, createdMs) > 0) {
       return { kind: 'early', lastMs: last.createdMs };
     }
     this.#reportPhase('copying');
@@ -149,7 +145,10 @@ class BackupRun {
     const { files } = this.#effects;
     const file = await prepareForUpload(backup, compress, newBackupPath(this.#source), files);
     try {
-      return await this.#send(file, { ...state, createdMs, databaseBytes });
+      // After a restore, cluster time is lower than in the last backup.
+      const sinceLastMs = Math.max(1, state.clusterTimeMs - (last?.clusterTimeMs ?? 0));
+      const elapsedMs = last === undefined ? 0 : last.elapsedMs + sinceLastMs;
+      return await this.#send(file, { ...state, createdMs, elapsedMs, databaseBytes });
     } finally {
       file.close();
     }
@@ -165,10 +164,19 @@ class BackupRun {
 
   async #send(
     file: UploadableBackup,
-    state: BackupState & { readonly createdMs: number; readonly databaseBytes: number },
+    state: BackupState & Pick<Manifest, 'createdMs' | 'elapsedMs' | 'databaseBytes'>,
   ): Promise<BackupResult> {
     const { cluster, node, version, compress: compressed } = this.#task;
-    const { index, term, createdMs, databaseBytes, digest: content, rows } = state;
+    const {
+      index,
+      term,
+      createdMs,
+      clusterTimeMs,
+      elapsedMs,
+      databaseBytes,
+      digest: content,
+      rows,
+    } = state;
     const { bytes, sha256 } = file;
     const name = formatBackupName({
       createdMs,
@@ -184,6 +192,8 @@ class BackupRun {
       index,
       term,
       createdMs,
+      clusterTimeMs,
+      elapsedMs,
       content,
       rows,
       databaseBytes,
@@ -253,8 +263,8 @@ class BackupRun {
     let removed = 0;
     try {
       const { cluster, keep } = this.#task;
-      const objects = await this.#store.list();
-      for (const name of expiredObjects(objects, cluster, keep, this.#effects.clock.wallMs())) {
+      const nowMs = this.#effects.clock.wallMs();
+      for (const name of await expiredObjects(this.#store, cluster, keep, nowMs)) {
         await this.#store.remove(name);
         removed += 1;
       }

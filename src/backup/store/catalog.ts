@@ -60,6 +60,13 @@ const manifestSchema = Type.Object({
   term: count(),
   /** Milliseconds since the Unix epoch. */
   createdMs: count(),
+  /** Cluster time of the last entry in the backup. A restore starts it again from 0. */
+  clusterTimeMs: count(),
+  /**
+   * The cluster time that has passed since the cluster's first backup in this store, across
+   * restores. It orders backups and bounds their age, whatever the wall clock said.
+   */
+  elapsedMs: count(),
   /** Content hash of the database (docs/internals/formats/database.md). */
   content: hexDigits(64),
   rows: count(),
@@ -92,7 +99,7 @@ export interface ListedBackup extends BackupName {
   readonly bytes: number;
 }
 
-/** The backups that have a manifest, newest first. */
+/** The backups that have a manifest, by date, latest first. */
 export const completeBackups = (objects: readonly StoredObject[]): readonly ListedBackup[] => {
   const names = new Set(objects.map(({ name }) => name));
   return objects
@@ -103,12 +110,36 @@ export const completeBackups = (objects: readonly StoredObject[]): readonly List
     .sort((left, right) => right.createdMs - left.createdMs || right.index - left.index);
 };
 
-/** The backups of the cluster with this full ID. */
-export const filterByCluster = (
-  backups: readonly ListedBackup[],
+/** 0 for a damaged manifest, whose backup cannot be restored. */
+const elapsedMsOf = async (store: BackupStore, { name }: ListedBackup): Promise<number> => {
+  try {
+    return (await readManifest(store, name)).elapsedMs;
+  } catch (error) {
+    if (error instanceof CodedError && error.code === 'backup_invalid') return 0;
+    throw error;
+  }
+};
+
+/**
+ * The complete backups of a cluster, newest first. Manifests are read only if dates and log indexes
+ * disagree about the order, which they do after a jump of the clock or a restore.
+ *
+ * @param cluster its ID, full or short
+ * @throws CodedError `store_failed`
+ */
+export const backupsOf = async (
+  store: BackupStore,
+  objects: readonly StoredObject[],
   cluster: string,
-): readonly ListedBackup[] =>
-  backups.filter((backup) => backup.cluster === shortClusterId(cluster));
+): Promise<readonly ListedBackup[]> => {
+  const byDate = completeBackups(objects).filter(
+    (backup) => backup.cluster === shortClusterId(cluster),
+  );
+  if (byDate.every(({ index }, at) => index >= (byDate[at + 1]?.index ?? 0))) return byDate;
+  const timed = [];
+  for (const backup of byDate) timed.push({ backup, elapsedMs: await elapsedMsOf(store, backup) });
+  return timed.sort((left, right) => right.elapsedMs - left.elapsedMs).map(({ backup }) => backup);
+};
 
 export interface Retention {
   /** Number of backups to keep; 0 means unlimited. */
@@ -120,25 +151,34 @@ export interface Retention {
 /** A backup that has no manifest after this long is considered abandoned. */
 const unfinishedMsMax = 24 * 3_600_000;
 
-/** The cluster's objects to delete, in deletion order. The newest backup is always kept. */
-export const expiredObjects = (
-  objects: readonly StoredObject[],
+/**
+ * The cluster's objects to delete, in deletion order. The newest backup is always kept. A backup is
+ * too old only if the wall clock and cluster time both say so.
+ *
+ * @throws CodedError `store_failed`
+ */
+export const expiredObjects = async (
+  store: BackupStore,
   cluster: string,
-  { count: countMax, ageMs }: Retention,
+  { count: countMax, ageMs = Number.POSITIVE_INFINITY }: Retention,
   nowMs: number,
-): readonly string[] => {
-  const [newest, ...older] = filterByCluster(completeBackups(objects), cluster);
+): Promise<readonly string[]> => {
+  const objects = await store.list();
+  const [newest, ...older] = await backupsOf(store, objects, cluster);
   if (newest === undefined) return [];
-  const tooMany = countMax === 0 ? [] : older.slice(countMax - 1);
-  const tooOld = older.filter(({ createdMs }) => ageMs !== undefined && nowMs - createdMs > ageMs);
-  const complete = new Set([newest, ...older].map(({ name }) => name));
+  const expired = countMax === 0 ? [] : older.splice(countMax - 1);
+  const newestMs = await elapsedMsOf(store, newest);
+  for (const backup of older.filter(({ createdMs }) => nowMs - createdMs > ageMs).reverse()) {
+    if (newestMs - (await elapsedMsOf(store, backup)) <= ageMs) break;
+    expired.push(backup);
+  }
+  const complete = new Set(completeBackups(objects).map(({ name }) => name));
   const unfinished = objects.flatMap(({ name }) => {
     const parsed = parseBackupName(name);
     const isOwnIncomplete = parsed?.cluster === shortClusterId(cluster) && !complete.has(name);
     return isOwnIncomplete && nowMs - parsed.createdMs > unfinishedMsMax ? [name] : [];
   });
-  const expired = new Set([...tooMany, ...tooOld].map(({ name }) => name));
-  return [...[...expired].flatMap((name) => [manifestNameOf(name), name]), ...unfinished];
+  return [...expired.flatMap(({ name }) => [manifestNameOf(name), name]), ...unfinished];
 };
 
 /** Downloads and validates a manifest. @throws CodedError `store_failed`, `backup_invalid` */
@@ -158,11 +198,12 @@ export const readManifest = async (store: BackupStore, name: string): Promise<Ma
  *
  * @throws CodedError `not_found` if there is none, or if several clusters make it ambiguous
  */
-export const selectBackup = (
-  objects: readonly StoredObject[],
+export const selectBackup = async (
+  store: BackupStore,
   backupName: string | undefined,
-  location: string,
-): ListedBackup => {
+): Promise<ListedBackup> => {
+  const location = store.description;
+  const objects = await store.list();
   const backups = completeBackups(objects);
   const backup =
     backupName === undefined ? backups[0] : backups.find(({ name }) => name === backupName);
@@ -172,11 +213,13 @@ export const selectBackup = (
       hint: 'List the backups: stockade backups --store FILE',
     });
   }
+  if (backupName !== undefined) return backup;
   const clusters = new Set(backups.map(({ cluster }) => cluster));
-  if (backupName === undefined && clusters.size > 1) {
+  if (clusters.size > 1) {
     throw new CodedError('not_found', `${location} holds backups of ${clusters.size} clusters`, {
       hint: 'Specify a backup by name. List them with: stockade backups --store FILE',
     });
   }
-  return backup;
+  const [newest = backup] = await backupsOf(store, objects, backup.cluster);
+  return newest;
 };

@@ -1,7 +1,9 @@
 // Pure transformations of the cluster record, including the rules for who may become a member.
 // Error messages are shown to the operator.
 
+import { tokenTtlMsMax } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
+import { clockSkewMsMax } from '#io/clock.ts';
 import { deniedMax, grantsMax, tombstonesMax } from '#protocol/cluster-record-codec.ts';
 import type { ClusterRecord, DeniedRecord, GrantRecord, MemberRecord } from '#protocol/member.ts';
 
@@ -105,6 +107,12 @@ export const withMember = (
   if (nowMs > grant.expiresMs) {
     const elapsed = formatMinutes(nowMs - grant.expiresMs);
     throw permissionDenied(`the token for ${name} expired ${elapsed} ago`, newTokenHint);
+  }
+  if (grant.expiresMs - nowMs > tokenTtlMsMax + clockSkewMsMax) {
+    throw permissionDenied(
+      `the leader's clock was set back after the token for ${name} was created`,
+      newTokenHint,
+    );
   }
   if (member !== undefined) {
     throw new CodedError('already_exists', `${name} is already a member`, {

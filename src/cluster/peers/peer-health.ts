@@ -1,7 +1,7 @@
 // The leader polls the other voters for their clock, apply progress and disk state. Consensus does
-// not use clocks, but entries carry the leader's time, which never decreases. Clock skew therefore
-// raises an alarm, and a leader whose clock is far ahead steps down. This is a call rather than a
-// heartbeat field so that the round trip bounds the error and the Raft core needs no clock.
+// not use clocks, but 'now' in a write is the leader's time. Clock skew therefore raises an alarm,
+// and a leader whose clock is far off steps down. This is a call rather than a heartbeat field so
+// that the round trip bounds the error and the Raft core needs no clock.
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
@@ -16,8 +16,8 @@ const roundTripMsMax = 1000;
 const reportTtlMs = 5000;
 /** A clock this far from the median raises an alarm. */
 const skewMsMax = 2000;
-/** A leader this far ahead of the median steps down. */
-const aheadMsMax = 10_000;
+/** A leader this far ahead of the median, or behind a majority, steps down. */
+const leaderSkewMsMax = 10_000;
 /** A voter whose database has stalled this long is not chosen for a leadership transfer. */
 const stalledMsMax = 1000;
 
@@ -136,7 +136,10 @@ export class PeerHealth {
     );
     if (skewedClocks.length === 0) alarms.clear('clock_differs');
     else alarms.raise('clock_differs', describeSkew(skewedClocks, median));
-    if ((offsets.get(self) ?? median) - median > aheadMsMax) giveUpLeadership();
+    const isAhead = (offsets.get(self) ?? median) - median > leaderSkewMsMax;
+    // Not the median: two voters would pass the leadership back and forth.
+    const laterClocks = [...offsets.values()].filter((offsetMs) => offsetMs > leaderSkewMsMax);
+    if (isAhead || laterClocks.length * 2 > voters.length) giveUpLeadership();
   }
 }
 

@@ -3,7 +3,7 @@
 import { hashContent } from '#db/reader/content-hash.ts';
 import { findPageDamage, findPageDamageInCopy } from '#db/snapshot/find-damage.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { PositionStore } from '#db/storage/position.ts';
+import { type Position, PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 
 /** The content hash of a backup. It excludes the statistics of ANALYZE. */
@@ -17,13 +17,11 @@ export interface FileContent {
 export interface BackupState extends FileContent {
   readonly index: number;
   readonly term: number;
+  readonly clusterTimeMs: number;
 }
 
 /** The applied position in the connection's read transaction. */
-export const positionIn = (snapshot: Engine): { readonly index: number; readonly term: number } => {
-  const { index, term } = new PositionStore(snapshot).read();
-  return { index, term };
-};
+export const positionIn = (snapshot: Engine): Position => new PositionStore(snapshot).read();
 
 /**
  * The state in the connection's read transaction.
@@ -32,7 +30,8 @@ export const positionIn = (snapshot: Engine): { readonly index: number; readonly
  */
 export const backupStateOf = (snapshot: Engine): BackupState => {
   const { digest, rows } = hashContent(snapshot, false);
-  return { ...positionIn(snapshot), digest, rows };
+  const { index, term, clusterTimeMs } = positionIn(snapshot);
+  return { index, term, clusterTimeMs, digest, rows };
 };
 
 const invalidBackupError = (reason: string, cause?: unknown): CodedError =>

@@ -1,5 +1,5 @@
 // The replicated state of the load in progress: its chunks and its write lock. Both are stored in
-// the database, so they survive restarts and snapshots. Expiry uses log time and is deterministic.
+// the database, so they survive restarts and snapshots. Expiry uses cluster time.
 import { createHash } from 'node:crypto';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import type { PositionStore } from '#db/storage/position.ts';
@@ -11,8 +11,8 @@ const finishedKey = 'loaded';
 interface ActiveLoad {
   readonly id: string;
   readonly bytes: number;
-  /** Log time of its last step. */
-  readonly timeMs: number;
+  /** Cluster time of its last step. */
+  readonly clusterTimeMs: number;
   /** The index since which it has continuously held the write lock; 0 if it holds none. */
   readonly lockIndex: number;
 }
@@ -29,8 +29,8 @@ export const createLoadTable = (engine: Engine): void => {
 
 const idOf = ({ load }: LoadStep): string => Buffer.from(load).toString('hex');
 
-const lockIndexAt = (load: ActiveLoad | undefined, timeMs: number): number =>
-  load !== undefined && timeMs - load.timeMs < loadExpiryMs ? load.lockIndex : 0;
+const lockIndexAt = (load: ActiveLoad | undefined, clusterTimeMs: number): number =>
+  load !== undefined && clusterTimeMs - load.clusterTimeMs < loadExpiryMs ? load.lockIndex : 0;
 
 /** Methods that write run within a transaction of the caller. */
 export class LoadStore {
@@ -43,7 +43,11 @@ export class LoadStore {
   }
 
   /** Applies a step before the last one. Returns why it is refused, if so. Steps may repeat. */
-  applyStep(step: Exclude<LoadStep, LoadEnd>, index: number, timeMs: number): string | undefined {
+  applyStep(
+    step: Exclude<LoadStep, LoadEnd>,
+    index: number,
+    clusterTimeMs: number,
+  ): string | undefined {
     const id = idOf(step);
     let active = this.#active();
     if (step.kind === 'abandon') {
@@ -53,14 +57,14 @@ export class LoadStore {
     // A delayed repeat must not take the lock again.
     if (this.isFinished(step)) return undefined;
     if (active !== undefined && active.id !== id) {
-      if (timeMs - active.timeMs < loadExpiryMs) return 'another load is in progress';
+      if (clusterTimeMs - active.clusterTimeMs < loadExpiryMs) return 'another load is in progress';
       this.clear();
       active = undefined;
     }
     const bytes = active?.bytes ?? 0;
-    const lockIndex = lockIndexAt(active, timeMs);
+    const lockIndex = lockIndexAt(active, clusterTimeMs);
     if (step.kind === 'lock') {
-      this.#write({ id, bytes, timeMs, lockIndex: lockIndex || index });
+      this.#write({ id, bytes, clusterTimeMs, lockIndex: lockIndex || index });
       return undefined;
     }
     const end = step.bytes + step.data.length;
@@ -68,13 +72,13 @@ export class LoadStore {
     if (step.bytes !== bytes) return 'a chunk is missing; load it again';
     const insert = this.#engine.prepare('INSERT INTO _stockade_load VALUES (?, ?)');
     insert.run({ anonymous: [BigInt(step.bytes), step.data] });
-    this.#write({ id, bytes: end, timeMs, lockIndex });
+    this.#write({ id, bytes: end, clusterTimeMs, lockIndex });
     return undefined;
   }
 
-  /** Whether a load holds the write lock at this log time. */
-  blocksWrites(timeMs: number): boolean {
-    return lockIndexAt(this.#active(), timeMs) > 0;
+  /** Whether a load holds the write lock at this cluster time. */
+  blocksWrites(clusterTimeMs: number): boolean {
+    return lockIndexAt(this.#active(), clusterTimeMs) > 0;
   }
 
   /** Whether this load has taken effect already. */
@@ -83,11 +87,11 @@ export class LoadStore {
   }
 
   /** Why the chunks must not replace the database, or undefined. */
-  validate(step: LoadEnd, timeMs: number): string | undefined {
+  validate(step: LoadEnd, clusterTimeMs: number): string | undefined {
     const active = this.#active();
     if (active?.id !== idOf(step)) return 'another load replaced it; load it again';
     if (active.bytes !== step.bytes) return 'a chunk is missing; load it again';
-    const lockIndex = lockIndexAt(active, timeMs);
+    const lockIndex = lockIndexAt(active, clusterTimeMs);
     // Otherwise the file could lack a write that was acknowledged after its copy was taken.
     if (step.baseIndex > 0 && (lockIndex === 0 || lockIndex > step.baseIndex)) {
       return 'the load stalled and lost its write lock; load it again';

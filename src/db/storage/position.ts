@@ -11,15 +11,17 @@ import { invariant } from '#invariant.ts';
 import { type MaintenanceKind, maintenanceKinds } from '#protocol/maintenance-codec.ts';
 
 /** Version of the tables below and of the data directory's layout. */
-const formatVersion = 2;
+const formatVersion = 3;
 
 /** What is recorded with every applied entry. */
 export interface Position {
   /** The last applied entry. */
   readonly index: number;
   readonly term: number;
-  /** Log time of the last command, milliseconds since 1970. */
+  /** The leader's wall clock at the last command, milliseconds since 1970. */
   readonly timeMs: number;
+  /** Cluster time of the last command; see writer/cluster-clock.ts. */
+  readonly clusterTimeMs: number;
   /** Last entry that changed the schema. */
   readonly schemaIndex: number;
   /** Outcome chain after `index`: 32 bytes. */
@@ -37,6 +39,7 @@ const initialPosition: Position = {
   index: 0,
   term: 0,
   timeMs: 0,
+  clusterTimeMs: 0,
   schemaIndex: 0,
   chain: Buffer.alloc(32),
 };
@@ -49,7 +52,8 @@ const createMetaSql = `
     applied_term INTEGER NOT NULL,
     time_ms INTEGER NOT NULL,
     schema_index INTEGER NOT NULL,
-    chain BLOB NOT NULL
+    chain BLOB NOT NULL,
+    cluster_time_ms INTEGER NOT NULL
   ) STRICT;`;
 
 const createValuesSql = `
@@ -68,8 +72,8 @@ const bufferFrom = (value: SqlValue | undefined): Buffer => {
   return Buffer.from(value);
 };
 
-const selectPosition = `SELECT applied_index, applied_term, time_ms, schema_index, chain
-  FROM _stockade_meta`;
+const selectPosition = `SELECT applied_index, applied_term, time_ms, schema_index, chain,
+  cluster_time_ms FROM _stockade_meta`;
 
 const positionFrom = (row: readonly SqlValue[]): Position => ({
   index: numberFrom(row[0]),
@@ -77,6 +81,7 @@ const positionFrom = (row: readonly SqlValue[]): Position => ({
   timeMs: numberFrom(row[2]),
   schemaIndex: numberFrom(row[3]),
   chain: bufferFrom(row[4]),
+  clusterTimeMs: numberFrom(row[5]),
 });
 
 const metadataTablesSql = `SELECT count(*) FROM sqlite_schema WHERE type = 'table'
@@ -125,7 +130,7 @@ export class PositionStore {
     this.#engine = engine;
     this.#select = engine.prepare(selectPosition);
     this.#selectIndexes = engine.prepare('SELECT applied_index, schema_index FROM _stockade_meta');
-    this.#replaceRow = engine.prepare('REPLACE INTO _stockade_meta VALUES (0, ?, ?, ?, ?, ?)');
+    this.#replaceRow = engine.prepare('REPLACE INTO _stockade_meta VALUES (0, ?, ?, ?, ?, ?, ?)');
     this.#selectValue = engine.prepare('SELECT value FROM _stockade_values WHERE name = ?');
     this.#replaceValue = engine.prepare('REPLACE INTO _stockade_values VALUES (?, ?)');
     this.#selectFence = engine.prepare(
@@ -153,9 +158,9 @@ export class PositionStore {
   }
 
   /** Stores the position. Sets last_insert_rowid() to 0 and changes() to 1. */
-  write({ index, term, timeMs, schemaIndex, chain }: Position): void {
+  write({ index, term, timeMs, schemaIndex, chain, clusterTimeMs }: Position): void {
     this.#replaceRow.run({
-      anonymous: [index, term, timeMs, schemaIndex, chain],
+      anonymous: [index, term, timeMs, schemaIndex, chain, clusterTimeMs],
     });
   }
 
@@ -181,7 +186,7 @@ export class PositionStore {
   }
 }
 
-/** Metadata key of the log time (milliseconds since 1970) at which maintenance last ran. */
+/** Metadata key of the time (milliseconds since 1970) at which maintenance last ran. */
 export const maintenanceKey = (kind: MaintenanceKind): string => `maintained ${kind}`;
 
 /** When each kind of maintenance last ran, so that a new leader can keep the schedule. */

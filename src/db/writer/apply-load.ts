@@ -73,18 +73,18 @@ export class LoadApplier {
       this.#begin();
       return this.#record(
         entry,
-        this.#loads.applyStep(step, entry.entry.index, entry.proposal.timeMs),
+        this.#loads.applyStep(step, entry.entry.index, entry.proposal.clusterTimeMs),
       );
     }
     if (this.#loads.isFinished(step)) return this.#record(entry, undefined);
-    const problem = this.#loads.validate(step, entry.proposal.timeMs);
+    const problem = this.#loads.validate(step, entry.proposal.clusterTimeMs);
     if (problem !== undefined) return this.#record(entry, problem);
     return this.#replaceDatabase(entry, step);
   }
 
   /** Whether a load holds the write lock. The leader must then execute no user's request. */
-  blocksWrites(timeMs: number): boolean {
-    return withMachineErrors(() => this.#loads.blocksWrites(timeMs));
+  blocksWrites(clusterTimeMs: number): boolean {
+    return withMachineErrors(() => this.#loads.blocksWrites(clusterTimeMs));
   }
 
   #begin(): void {
@@ -98,7 +98,7 @@ export class LoadApplier {
     this.#begin();
     txState.startEntry(entry);
     txState.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
-    txState.moveTo(txState.positionAfter(entry, proposal.timeMs, false));
+    txState.moveTo(txState.positionAfter(entry, proposal, false));
     return { kind: 'recorded', outcome: outcomeOf(problem ?? '') };
   }
 
@@ -107,7 +107,7 @@ export class LoadApplier {
     const { entry, proposal } = load;
     txState.startEntry(entry);
     txState.chain.record('', 0, 0n);
-    const position = txState.positionAfter(entry, proposal.timeMs, true);
+    const position = txState.positionAfter(entry, proposal, true);
     const chunks = this.#loads.chunks();
     const problem = buildGeneration({ ...effects, engine, chunks, position, step });
     if (problem !== undefined) {

@@ -74,19 +74,7 @@ export class Commands {
 
   /** The outcome of a command that is not executed, because its key or transaction is known. */
   knownOutcome({ command, proposal }: Job): Outcome | undefined {
-    const { txState } = this.#deps;
-    const { idempotency, interactive, user } = command;
-    if (interactive !== undefined) {
-      const finished = txState.finishedTransactions.find(user, interactive.id);
-      if (finished !== undefined)
-        return repeatedOutcome(finished.entry, { error: finished.error, results: '' });
-      if (interactive.steps === undefined) return { kind: 'conflict' };
-    }
-    if (idempotency === undefined) return undefined;
-    const stored = txState.idempotency.find(user, idempotency.key, proposal.timeMs);
-    if (stored === undefined) return undefined;
-    const isSame = Buffer.compare(stored.digest, idempotency.digest) === 0;
-    return isSame ? repeatedOutcome(stored.entry, stored) : { kind: 'key-reused' };
+    return this.#deps.txState.idempotency.knownOutcome(command, proposal.clusterTimeMs);
   }
 
   /**
@@ -101,7 +89,7 @@ export class Commands {
     if (knownOutcome !== undefined) {
       txState.startEntry(position);
       txState.chain.record(knownOutcome.kind, 0, 0n);
-      txState.moveTo(txState.positionAfter(position, job.proposal.timeMs, false));
+      txState.moveTo(txState.positionAfter(position, job.proposal, false));
       return knownOutcome;
     }
     const startedMs = nowMs();
@@ -146,43 +134,36 @@ export class Commands {
     elapsedMs = 0,
   ): Outcome {
     const { txState } = this.#deps;
-    const { idempotency, interactive, user, transaction } = job.command;
-    const { timeMs } = job.proposal;
+    const { command, proposal } = job;
     const commitError = session.end();
     // As in rqlite, a failed COMMIT replaces the results.
     const results = commitError === foreignKeyError ? '' : result.texts.join(',');
     // A failure usually is why COMMIT was never reached, and some clients show only this error.
     const cause = result.failure === undefined ? '' : `${result.failure}; `;
     const error = commitError === undefined ? '' : cause + commitError.message;
-    const entry = position.index;
-    if (interactive !== undefined)
-      txState.finishedTransactions.insert({ entry, timeMs, user, id: interactive.id, error });
-    if (idempotency !== undefined) {
-      const statements = job.command.statements.length;
+    if (command.idempotency !== undefined || command.interactive !== undefined) {
       const failed = result.failure !== undefined || commitError !== undefined;
-      const stored =
-        job.stored ??
-        storedOutcomeOf({ error, results, failed, rolledBack: failed && transaction }, statements);
+      const status = !failed ? 'succeeded' : command.transaction ? 'rolled-back' : 'failed';
+      const outcome = job.stored ?? storedOutcomeOf(command, error, results);
       // Only the leader runs reads, and the limits on rows and messages may differ by node.
-      if (failed || job.plans.some(({ units }) => units.some(returnsRows))) job.stored = stored;
-      txState.idempotency.insert({ entry, timeMs, user, idempotency, statements }, stored);
+      if (failed || job.plans.some(({ units }) => units.some(returnsRows))) job.stored = outcome;
+      const { clusterTimeMs } = proposal;
+      txState.idempotency.insert({
+        entry: position.index,
+        clusterTimeMs,
+        command,
+        status,
+        outcome,
+      });
     }
     txState.startEntry(position, session.chain);
-    txState.moveTo(txState.positionAfter(position, timeMs, session.schemaChanged));
+    txState.moveTo(txState.positionAfter(position, proposal, session.schemaChanged));
     const microseconds = Math.round(elapsedMs * 1000);
     return { kind: 'results', json: Buffer.from(results), error, microseconds };
   }
 }
 
 const returnsRows = (unit: Unit): boolean => isRead(unit) || unit.parsed?.returning === true;
-
-const repeatedOutcome = (index: number, { error, results }: StoredOutcome): Outcome => ({
-  kind: 'repeated',
-  index,
-  error,
-  json: Buffer.from(results ?? ''),
-  lost: results === undefined,
-});
 
 /** A guess that saves a second execution when a request begins with PRAGMA foreign_keys. */
 const keysAtFirstWrite = (units: Plan['units'], initial: boolean): boolean => {

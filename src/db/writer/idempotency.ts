@@ -1,163 +1,244 @@
-// Stores the outcomes of requests with an Idempotency-Key, atomically with their writes. The table
-// decides what a replica applies, so eviction must depend only on the log: sizes are estimated from
-// the request, never from its results.
+// Remembers requests that have an Idempotency-Key, and committed interactive transactions, so that
+// a retry gets the first outcome from any leader. A row commits atomically with its request's
+// writes, and is evicted only by age or by newer rows of the same user.
+//
+// The rows decide what a replica applies, so eviction must depend only on the log: ages are in
+// cluster time, and sizes are estimated from the request, never from its results.
 
+import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
 import {
-  type Engine,
-  type EngineStatement,
-  noBindings,
-  type SqlValue,
-} from '#db/sqlite/connection.ts';
-import type { PositionStore } from '#db/storage/position.ts';
-import { invariant } from '#invariant.ts';
-import { idempotencyBytesMax, idempotencyRetentionMs, idempotencyRowsMax } from '#limits.ts';
-import type { Idempotency } from '#protocol/command.ts';
+  idempotencyKeysPerUserMax,
+  idempotencyResultBytesPerUserMax,
+  idempotencyRetentionMs,
+} from '#limits.ts';
+import type { Command } from '#protocol/command.ts';
+import type { Outcome } from '#protocol/outcome.ts';
 import type { StoredOutcome } from '#protocol/proposal.ts';
 
-/** Creates the table, within a transaction. */
-export const createIdempotencyTable = (engine: Engine): void => {
-  engine.execute(`CREATE TABLE IF NOT EXISTS _stockade_kept (
-    entry INTEGER PRIMARY KEY,
-    user TEXT NOT NULL,
-    key TEXT NOT NULL,
-    digest BLOB NOT NULL,
-    time_ms INTEGER NOT NULL,
-    bytes INTEGER NOT NULL,
-    error TEXT NOT NULL,
-    results TEXT,
-    UNIQUE (user, key)
-  ) STRICT`);
+/** Creates the tables, within a transaction. */
+export const createIdempotencyTables = (engine: Engine): void => {
+  engine.execute(`
+    CREATE TABLE IF NOT EXISTS _stockade_requests (
+      entry INTEGER PRIMARY KEY,
+      user TEXT NOT NULL,
+      key TEXT,
+      digest BLOB,
+      transaction_id TEXT,
+      cluster_time_ms INTEGER NOT NULL,
+      status TEXT NOT NULL,
+      result_bytes INTEGER NOT NULL,
+      error TEXT NOT NULL,
+      results TEXT,
+      UNIQUE (user, key),
+      UNIQUE (user, transaction_id),
+      UNIQUE (user, entry)
+    ) STRICT;
+    CREATE TABLE IF NOT EXISTS _stockade_request_totals (
+      user TEXT PRIMARY KEY,
+      requests INTEGER NOT NULL,
+      result_bytes INTEGER NOT NULL,
+      evicted_through INTEGER NOT NULL DEFAULT 0,
+      results_dropped_through INTEGER NOT NULL DEFAULT 0
+    ) STRICT, WITHOUT ROWID`);
 };
 
-/** The outcome of a request that has just been executed. */
-export interface RequestOutcome extends StoredOutcome {
-  /** A statement failed and the request was rolled back. */
-  readonly rolledBack: boolean;
-  /** At least one statement failed. */
-  readonly failed: boolean;
-}
+/** `failed`: a statement failed, and others may have been applied. */
+export type RequestStatus = 'succeeded' | 'failed' | 'rolled-back';
 
-/** A request that was executed earlier. */
-export interface StoredRequest extends StoredOutcome {
+/** A request that has just been executed. */
+export interface FinishedRequest {
   readonly entry: number;
-  readonly digest: Uint8Array;
+  readonly clusterTimeMs: number;
+  readonly command: Command;
+  readonly status: RequestStatus;
+  /** From {@link storedOutcomeOf}. */
+  readonly outcome: StoredOutcome;
 }
 
-/** A request to remember. */
-export interface RequestOrigin {
-  readonly entry: number;
-  readonly timeMs: number;
-  readonly user: string;
-  readonly idempotency: Idempotency;
-  readonly statements: number;
-}
+/** Expired rows evicted per insert: enough to catch up without a long pause. */
+const expirationsMax = 2;
 
-/** Rows evicted per insert: enough to converge on the limits without a long pause. */
-const evictionsMax = 2;
-
-/** The estimated overhead of a row and its index entry. */
-const rowBytes = 128;
+/** The estimated size of a row and its index entries, without results. */
+const rowBytes = 192;
 
 /** The space for results: ids, a short RETURNING or an error for each statement. */
-const resultBytesFor = (statements: number): number => 64 + 64 * statements;
+const resultBytesOf = ({ statements }: Command): number => 64 + 64 * statements.length;
 
-const rowCountKey = 'kept_rows';
-const byteCountKey = 'kept_bytes';
+/** Leaves out results that exceed the command's space. */
+export const storedOutcomeOf = (command: Command, error: string, results: string): StoredOutcome =>
+  Math.max(Buffer.byteLength(error), Buffer.byteLength(results)) <= resultBytesOf(command)
+    ? { error, results }
+    : { error: '', results: undefined };
 
-/** Reads and writes the table through one connection. */
+/** Without its results, a retry must still not mistake a failure for success. */
+const errorWithoutResults: Readonly<Record<string, string>> = {
+  succeeded: '',
+  failed: 'a statement failed when the request was first sent; others may have been applied',
+  'rolled-back': 'the request failed when it was first sent; nothing was applied',
+} satisfies Record<RequestStatus, string>;
+
+const queries = {
+  byKey: `SELECT entry, status, error, results, digest, cluster_time_ms
+    FROM _stockade_requests WHERE user = ? AND key = ?`,
+  byTransaction: `SELECT entry, status, error, results
+    FROM _stockade_requests WHERE user = ? AND transaction_id = ?`,
+  oldest: 'SELECT entry, cluster_time_ms FROM _stockade_requests ORDER BY entry LIMIT 1',
+  nextOfUser: `SELECT entry, result_bytes FROM _stockade_requests
+    WHERE user = ? AND entry > ? ORDER BY entry LIMIT 1`,
+  insert: 'INSERT INTO _stockade_requests VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)',
+  byEntry: 'SELECT user, result_bytes FROM _stockade_requests WHERE entry = ?',
+  delete: 'DELETE FROM _stockade_requests WHERE entry = ?',
+  dropResults: `UPDATE _stockade_requests SET result_bytes = 0, error = '', results = NULL
+    WHERE entry = ?`,
+  totals: `SELECT requests, result_bytes, evicted_through, results_dropped_through
+    FROM _stockade_request_totals WHERE user = ?`,
+  writeTotals: 'REPLACE INTO _stockade_request_totals VALUES (?, ?, ?, ?, ?)',
+  bytes: `SELECT total(requests * ${rowBytes} + result_bytes) FROM _stockade_request_totals`,
+};
+
+/** A user's row of `_stockade_request_totals`. */
+interface Totals {
+  requests: number;
+  resultBytes: number;
+  /** The newest entry that was evicted. */
+  evictedThrough: number;
+  /** The results of this entry and older ones are gone. */
+  resultsDroppedThrough: number;
+}
+
+/** Reads and writes the tables through one connection. */
 export class IdempotencyStore {
-  readonly #store: PositionStore;
-  readonly #find: EngineStatement;
-  readonly #oldest: EngineStatement;
-  readonly #insert: EngineStatement;
-  readonly #delete: EngineStatement;
+  readonly #statements = new Map<string, EngineStatement>();
+  readonly #engine: Engine;
 
-  constructor(engine: Engine, store: PositionStore) {
-    this.#store = store;
-    this.#find = engine.prepare(`SELECT entry, digest, time_ms, bytes, error, results
-      FROM _stockade_kept WHERE user = ? AND key = ?`);
-    this.#oldest = engine.prepare(
-      'SELECT entry, time_ms, bytes FROM _stockade_kept ORDER BY entry LIMIT 1',
-    );
-    this.#insert = engine.prepare('INSERT INTO _stockade_kept VALUES (?, ?, ?, ?, ?, ?, ?, ?)');
-    this.#delete = engine.prepare('DELETE FROM _stockade_kept WHERE entry = ?');
+  constructor(engine: Engine) {
+    this.#engine = engine;
   }
 
-  /** The request that this user sent under this key within the hour before `timeMs`. */
-  find(user: string, key: string, timeMs: number): StoredRequest | undefined {
-    const row = this.#find.all({ anonymous: [user, key] }, false)[0];
-    if (row === undefined) return undefined;
-    const [entry, digest, storedAt, , error, results] = row;
-    if (numberFrom(storedAt) + idempotencyRetentionMs < timeMs) return undefined;
-    invariant(digest instanceof Uint8Array, 'a digest is bytes');
-    return {
-      entry: numberFrom(entry),
-      digest,
-      error: String(error),
-      results: typeof results === 'string' ? results : undefined,
-    };
-  }
-
-  /** Stores an outcome under a key that is new or has expired. */
-  insert(origin: RequestOrigin, { error, results }: StoredOutcome): void {
-    const { entry, timeMs, user, idempotency, statements } = origin;
-    const { key, digest } = idempotency;
-    const resultBytes = resultBytesFor(statements);
-    const bytes = rowBytes + user.length + key.length + resultBytes;
-    let { rows: rowCount, bytes: storedBytes } = this.#totals();
-    const evict = (row: readonly SqlValue[], freedBytes: number): void => {
-      this.#delete.run({ anonymous: [numberFrom(row[0])] });
-      rowCount -= 1;
-      storedBytes -= freedBytes;
-    };
-    const expired = this.#find.all({ anonymous: [user, key] }, false)[0];
-    if (expired !== undefined) evict(expired, numberFrom(expired[3]));
-    this.#insert.run({
-      anonymous: [entry, user, key, digest, timeMs, bytes, error, results ?? null],
-    });
-    rowCount += 1;
-    storedBytes += bytes;
-    for (let evicted = 0; evicted < evictionsMax; evicted++) {
-      const oldest = this.#oldest.all(noBindings, false)[0];
-      if (oldest === undefined) break;
-      const isExpired = numberFrom(oldest[1]) + idempotencyRetentionMs < timeMs;
-      if (!isExpired && rowCount <= idempotencyRowsMax && storedBytes <= idempotencyBytesMax) break;
-      evict(oldest, numberFrom(oldest[2]));
-    }
-    this.#store.writeValue(rowCountKey, BigInt(rowCount));
-    this.#store.writeValue(byteCountKey, BigInt(storedBytes));
-  }
-
-  /** The estimated size of the table. */
+  /** The estimated size of the tables. */
   get bytes(): number {
-    return this.#totals().bytes;
+    return Number(this.#row(queries.bytes)?.[0]);
   }
 
-  #totals(): { readonly rows: number; readonly bytes: number } {
-    return {
-      rows: numberFrom(this.#store.readValue(rowCountKey) ?? 0),
-      bytes: numberFrom(this.#store.readValue(byteCountKey) ?? 0),
-    };
+  /** The outcome of a command that must not be executed, or undefined for a new one. */
+  knownOutcome(command: Command, clusterTimeMs: number): Outcome | undefined {
+    const { user, interactive, idempotency } = command;
+    if (interactive !== undefined) {
+      const row = this.#row(queries.byTransaction, user, interactive.id);
+      if (row !== undefined) return repeatedOutcome(row);
+      // The command only asks whether the transaction was committed.
+      if (interactive.steps === undefined) return { kind: 'conflict' };
+    }
+    if (idempotency === undefined) return undefined;
+    const row = this.#row(queries.byKey, user, idempotency.key);
+    if (row === undefined) return undefined;
+    const [, , , , digest, storedMs] = row;
+    if (hasExpired(storedMs, clusterTimeMs)) return undefined;
+    const isSame = digest instanceof Uint8Array && Buffer.compare(digest, idempotency.digest) === 0;
+    return isSame ? repeatedOutcome(row) : { kind: 'key-reused' };
+  }
+
+  /** Whether a request of this user that followed entry `index` has been evicted. */
+  hasEvictedAfter(user: string, index: number): boolean {
+    return this.#totalsOf(user).evictedThrough > index;
+  }
+
+  /** Remembers a request for which {@link knownOutcome} is undefined. */
+  insert({ entry, clusterTimeMs, command, status, outcome }: FinishedRequest): void {
+    const { user, idempotency, interactive } = command;
+    this.#evictExpired(command, clusterTimeMs);
+    const resultBytes = resultBytesOf(command);
+    this.#run(
+      queries.insert,
+      entry,
+      user,
+      idempotency?.key ?? null,
+      idempotency?.digest ?? null,
+      interactive?.id ?? null,
+      clusterTimeMs,
+      status,
+      resultBytes,
+      outcome.error,
+      outcome.results ?? null,
+    );
+    const totals = this.#totalsOf(user);
+    totals.requests += 1;
+    totals.resultBytes += resultBytes;
+    // A key outlives its results, so that large requests do not shorten the promise.
+    while (totals.resultBytes > idempotencyResultBytesPerUserMax) {
+      const [oldest, bytes] =
+        this.#row(queries.nextOfUser, user, totals.resultsDroppedThrough) ?? [];
+      this.#run(queries.dropResults, Number(oldest));
+      totals.resultsDroppedThrough = Number(oldest);
+      totals.resultBytes -= Number(bytes);
+    }
+    this.#writeTotals(user, totals);
+    if (totals.requests > idempotencyKeysPerUserMax) {
+      this.#evict(Number(this.#row(queries.nextOfUser, user, 0)?.[0]));
+    }
+  }
+
+  /** Evicts an earlier use of the command's key, which has expired, and the oldest expired rows. */
+  #evictExpired({ user, idempotency }: Command, clusterTimeMs: number): void {
+    const [sameKey] = (idempotency && this.#row(queries.byKey, user, idempotency.key)) ?? [];
+    if (sameKey !== undefined) this.#evict(Number(sameKey));
+    for (let count = 0; count < expirationsMax; count++) {
+      const [oldest, storedMs] = this.#row(queries.oldest) ?? [];
+      if (oldest === undefined || !hasExpired(storedMs, clusterTimeMs)) return;
+      this.#evict(Number(oldest));
+    }
+  }
+
+  #evict(entry: number): void {
+    const [user, resultBytes] = this.#row(queries.byEntry, entry) ?? [];
+    this.#run(queries.delete, entry);
+    const totals = this.#totalsOf(String(user));
+    totals.requests -= 1;
+    totals.resultBytes -= Number(resultBytes);
+    totals.evictedThrough = Math.max(totals.evictedThrough, entry);
+    this.#writeTotals(String(user), totals);
+  }
+
+  #totalsOf(user: string): Totals {
+    const [requests = 0, resultBytes = 0, evictedThrough = 0, resultsDroppedThrough = 0] =
+      this.#row(queries.totals, user)?.map(Number) ?? [];
+    return { requests, resultBytes, evictedThrough, resultsDroppedThrough };
+  }
+
+  #writeTotals(user: string, totals: Totals): void {
+    const { requests, resultBytes, evictedThrough, resultsDroppedThrough } = totals;
+    this.#run(
+      queries.writeTotals,
+      user,
+      requests,
+      resultBytes,
+      evictedThrough,
+      resultsDroppedThrough,
+    );
+  }
+
+  #row(sql: string, ...anonymous: SqlValue[]): readonly SqlValue[] | undefined {
+    return this.#prepared(sql).all({ anonymous }, false)[0];
+  }
+
+  #run(sql: string, ...anonymous: SqlValue[]): void {
+    this.#prepared(sql).run({ anonymous });
+  }
+
+  #prepared(sql: string): EngineStatement {
+    const statement = this.#statements.get(sql) ?? this.#engine.prepare(sql);
+    this.#statements.set(sql, statement);
+    return statement;
   }
 }
 
-/** Reduces an outcome to the space allowed for this number of statements. */
-export const storedOutcomeOf = (outcome: RequestOutcome, statements: number): StoredOutcome => {
-  const { error, results, rolledBack, failed } = outcome;
-  const bytesMax = resultBytesFor(statements);
-  const fits = (text: string): boolean => Buffer.byteLength(text) <= bytesMax;
-  if (results !== undefined && fits(results) && fits(error)) return { error, results };
-  // A retry must not mistake a failure for success.
-  if (rolledBack) return { error: rolledBackMessage, results: '' };
-  return failed ? { error: partialFailureMessage, results: '' } : { error: '', results: undefined };
-};
+const hasExpired = (storedMs: SqlValue | undefined, clusterTimeMs: number): boolean =>
+  Number(storedMs) + idempotencyRetentionMs < clusterTimeMs;
 
-const partialFailureMessage =
-  'a statement failed when the request was first sent; others may have been applied';
-
-const rolledBackMessage = 'the request failed when it was first sent; nothing was applied';
-
-const numberFrom = (value: SqlValue | undefined): number => {
-  invariant(typeof value === 'number', 'the column is numeric');
-  return value;
-};
+const repeatedOutcome = ([entry, status, error, results]: readonly SqlValue[]): Outcome => ({
+  kind: 'repeated',
+  index: Number(entry),
+  error: results === null ? (errorWithoutResults[String(status)] ?? '') : String(error),
+  json: Buffer.from(String(results ?? '')),
+  lost: results === null && status === 'succeeded',
+});

@@ -9,11 +9,12 @@ import { CodedError, type ErrorCode } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import { batchOutcomesBytesMax, payloadBytesMax } from '#limits.ts';
-import type { Command } from '#protocol/command.ts';
+import { type Command, transactionStartIndex } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { type Execution, encodeProposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/protobuf.ts';
+import { ClusterClock } from './cluster-clock.ts';
 import { type Job, noResults } from './commands.ts';
 import type { Marker } from './marker.ts';
 import { isRead, type Plan, planCommand } from './plan.ts';
@@ -66,6 +67,7 @@ export class Leader {
   readonly #machine: StateMachine;
   readonly #marker: Marker;
   readonly #clock: Clock;
+  readonly clusterClock: ClusterClock;
   /** The entries that await their commit. */
   #entries: CommittedEntry[] = [];
   #held: HeldTransaction | undefined;
@@ -75,6 +77,7 @@ export class Leader {
     this.#machine = machine;
     this.#marker = marker;
     this.#clock = clock;
+    this.clusterClock = new ClusterClock(() => clock.monotonicMs(), machine.position.clusterTimeMs);
   }
 
   get isIdle(): boolean {
@@ -128,7 +131,12 @@ export class Leader {
 
   beginHeld(begin: HeldBegin): void {
     invariant(this.isIdle, 'an interactive transaction has the writer to itself');
-    const proposal = { timeMs: begin.timeMs, seed: begin.seed, command: noBytes };
+    const proposal = {
+      timeMs: begin.timeMs,
+      clusterTimeMs: this.clusterClock.nowMs(),
+      seed: begin.seed,
+      command: noBytes,
+    };
     this.#held = {
       begin,
       job: this.#machine.commands.createJob(proposal, heldCommand(begin, [], '')),
@@ -186,11 +194,12 @@ export class Leader {
         ...heldCommand(held.begin, held.steps, requestId),
         ...(idempotency && { idempotency }),
       };
-      const proposal = machine.clampTime({
+      const proposal = {
         timeMs,
+        clusterTimeMs: this.clusterClock.nowMs(),
         seed: held.begin.seed,
         command: encodeCommand(command),
-      });
+      };
       const job = { ...held.job, command, proposal };
       const position = { index: machine.position.index + 1, term };
       this.#held = undefined;
@@ -217,7 +226,7 @@ export class Leader {
   ): ExecutedRequest | StaleRequest | RefusedRequest | undefined {
     const machine = this.#machine;
     const { timeMs, seed, command, render } = request;
-    const proposal = machine.clampTime({ timeMs, seed, command });
+    const proposal = { timeMs, clusterTimeMs: this.clusterClock.nowMs(), seed, command };
     const isFirst = this.#entries.length === 0;
     try {
       if (command.length === 0) {
@@ -237,8 +246,10 @@ export class Leader {
       const { schemaIndex } = machine.txState.position;
       // A load takes its lock in a batch of its own, so one check serves a whole batch.
       const isLocked =
-        this.#entries.at(-1)?.kind !== 'command' && machine.loads.blocksWrites(proposal.timeMs);
+        this.#entries.at(-1)?.kind !== 'command' &&
+        machine.loads.blocksWrites(proposal.clusterTimeMs);
       if (isLocked) throw lockedByLoadError();
+      if (this.#mayBeForgotten(job)) throw forgottenError();
       if (
         job.command.schemaIndex !== schemaIndex &&
         machine.commands.knownOutcome(job) === undefined
@@ -251,6 +262,16 @@ export class Leader {
     } catch (thrown) {
       return this.#refuse(thrown, position.index);
     }
+  }
+
+  /** Whether the job asks about a transaction whose commit may have been evicted. */
+  #mayBeForgotten(job: Job): boolean {
+    const { user, interactive } = job.command;
+    return (
+      interactive !== undefined &&
+      this.#machine.commands.knownOutcome(job)?.kind === 'conflict' &&
+      this.#machine.txState.idempotency.hasEvictedAfter(user, transactionStartIndex(interactive.id))
+    );
   }
 
   /** An entry runs with foreign keys on or off throughout. If one does not fit, tries the other. */
@@ -295,7 +316,8 @@ export class Leader {
 
   #sessionOf(held: HeldTransaction): Session {
     if (held.session === undefined) {
-      if (this.#machine.loads.blocksWrites(held.begin.timeMs)) throw lockedByLoadError();
+      if (this.#machine.loads.blocksWrites(held.job.proposal.clusterTimeMs))
+        throw lockedByLoadError();
       this.#machine.begin(held.job);
       held.session = this.#machine.commands.open(held.job);
     }
@@ -336,8 +358,7 @@ export class Leader {
       failures: Array.from(job.failures, ([statement, error]) => ({ ...error, statement })),
       stored: job.stored,
     };
-    const { timeMs, seed, command } = job.proposal;
-    const data = encodeProposal({ timeMs, seed, command, execution });
+    const data = encodeProposal({ ...job.proposal, execution });
     if (data.length > entryBytesMax) throw tooLargeError();
     this.#entries.push({
       index: position.index,
@@ -421,6 +442,15 @@ const lockedByLoadError = (): CodedError =>
     'the database is locked for writes while a SQL dump is loaded',
     {
       hint: 'Send the request again when the load has finished.',
+    },
+  );
+
+const forgottenError = (): CodedError =>
+  new CodedError(
+    'transaction_ended',
+    'the transaction is too old to tell whether it was committed',
+    {
+      hint: 'Query the data that it wrote.',
     },
   );
 

@@ -53,8 +53,7 @@ import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
-import { createTransactionsTable, FinishedTransactions } from './finished-transactions.ts';
-import { createIdempotencyTable, IdempotencyStore } from './idempotency.ts';
+import { createIdempotencyTables, IdempotencyStore } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
 import { StateMachine } from './state-machine.ts';
@@ -81,7 +80,7 @@ export interface WriterOptions {
   readonly bytesMax?: number;
   readonly files: FileSystem;
   readonly random: Random;
-  /** For durations only; the log's time comes with the entries. */
+  /** For durations and cluster time. The value of 'now' comes with each request. */
   readonly clock: Clock;
   /** Runs a full garbage collection. Does nothing by default. */
   readonly collect?: () => void;
@@ -110,8 +109,7 @@ const claimDatabase = (engine: Engine, { cluster, foreignKeys }: WriterOptions):
   engine.execute('BEGIN IMMEDIATE');
   createMetadataTables(engine);
   createLoadTable(engine);
-  createIdempotencyTable(engine);
-  createTransactionsTable(engine);
+  createIdempotencyTables(engine);
   const store = new PositionStore(engine);
   requireCluster(store, cluster);
   const settings = openSettings(store, foreignKeys === undefined ? undefined : { foreignKeys });
@@ -136,10 +134,7 @@ interface OpenGeneration {
 
 const usedBytesOf = (engine: Engine, store: PositionStore): number => {
   const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
-  const internalBytes = [LoadStore, IdempotencyStore, FinishedTransactions].reduce(
-    (sum, Table) => sum + new Table(engine, store).bytes,
-    0,
-  );
+  const internalBytes = new LoadStore(engine, store).bytes + new IdempotencyStore(engine).bytes;
   return Math.max(
     0,
     pragma('page_count') * pragma('page_size') - reusableBytesOf(engine) - internalBytes,
@@ -280,13 +275,12 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
   };
   return {
     get state() {
-      const { index, term, schemaIndex, timeMs, chain } = current.machine.position;
+      const { index, term, schemaIndex, chain } = current.machine.position;
       return {
         appliedIndex: index,
         appliedTerm: term,
         schemaIndex,
         outcomeChain: chain,
-        timeMs,
         ...storedConfiguration(current.store),
       };
     },
@@ -298,7 +292,11 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
         entries.every(({ index }, at) => index === next + at),
         'entries are applied in order',
       );
-      return apply(entries);
+      const batch = apply(entries);
+      if (entries.some(({ kind }) => kind === 'command')) {
+        current.leader.clusterClock.continueFrom(current.machine.position.clusterTimeMs);
+      }
+      return batch;
     },
     execute: (batch) => timed(() => current.leader.execute(batch)),
     commit: () => apply(current.leader.takeEntries()),

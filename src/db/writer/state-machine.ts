@@ -181,7 +181,7 @@ export class StateMachine {
     if (entry.kind === 'configuration') {
       txState.store.writeValue(configurationKey, this.#configurationFrom(entry.data));
     }
-    txState.moveTo(txState.positionAfter(entry, txState.position.timeMs, false));
+    txState.moveTo(txState.positionAfter(entry, txState.position, false));
     this.#openEntries.push({ entry });
     this.#recordMarkIfDue();
   }
@@ -202,12 +202,6 @@ export class StateMachine {
     const last = this.position.index;
     this.#outcomes = this.#outcomes.filter(({ index }) => index <= last);
     this.#mismatches = this.#mismatches.filter((index) => index <= last);
-  }
-
-  /** Log time never decreases, even if a leader's clock does. */
-  clampTime(proposal: Proposal): Proposal {
-    const { timeMs } = this.txState.position;
-    return proposal.timeMs < timeMs ? { ...proposal, timeMs } : proposal;
   }
 
   #rollBackTransaction(): void {
@@ -251,7 +245,7 @@ export class StateMachine {
   }
 
   #applyProposal(entry: CommittedEntry): Outcome | undefined {
-    const proposal = this.clampTime(decodeProposal(entry.data));
+    const proposal = decodeProposal(entry.data);
     if (!isSql(proposal.command)) {
       this.#commit();
       const outcome = isMaintenance(proposal.command)
@@ -288,12 +282,12 @@ export class StateMachine {
     return { kind: 'results', json: noBytes, error: '', microseconds: 0 };
   }
 
-  #vacuum(entry: CommittedEntry, { timeMs }: Proposal): void {
+  #vacuum(entry: CommittedEntry, proposal: Proposal): void {
     const { txState } = this;
     const { effects } = this.options;
     txState.startEntry(entry);
     txState.chain.record('', 0, 0n);
-    const position = txState.positionAfter(entry, timeMs, false);
+    const position = txState.positionAfter(entry, proposal, false);
     const paths = currentDatabaseFiles(effects.dataDirectory, effects.files);
     const generation = vacuumGeneration({ ...effects, paths, position });
     if (generation === undefined) {

@@ -10,7 +10,6 @@ import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machin
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Position, PositionStore } from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
-import { FinishedTransactions } from './finished-transactions.ts';
 import { IdempotencyStore } from './idempotency.ts';
 import type { CommittedEntry } from './writer.ts';
 
@@ -22,7 +21,6 @@ export class TransactionState {
   readonly store: PositionStore;
   readonly transactions: Transactions;
   readonly idempotency: IdempotencyStore;
-  readonly finishedTransactions: FinishedTransactions;
   /** The outcomes of the current entry. */
   chain = new OutcomeChain();
   readonly #epoch: number;
@@ -32,8 +30,7 @@ export class TransactionState {
   constructor(engine: Engine, store: PositionStore, epoch: number) {
     this.store = store;
     this.transactions = new Transactions(engine);
-    this.idempotency = new IdempotencyStore(engine, store);
-    this.finishedTransactions = new FinishedTransactions(engine, store);
+    this.idempotency = new IdempotencyStore(engine);
     this.#epoch = epoch;
     this.#committed = store.read();
     this.#position = this.#committed;
@@ -87,11 +84,16 @@ export class TransactionState {
   }
 
   /** The position after the current entry. */
-  positionAfter({ index, term }: EntryPosition, timeMs: number, schemaChanged: boolean): Position {
+  positionAfter(
+    { index, term }: EntryPosition,
+    { timeMs, clusterTimeMs }: Pick<Position, 'timeMs' | 'clusterTimeMs'>,
+    schemaChanged: boolean,
+  ): Position {
     return {
       index,
       term,
       timeMs,
+      clusterTimeMs,
       schemaIndex: schemaChanged ? index : this.#position.schemaIndex,
       chain: this.chain.link(this.#position.chain, index),
     };

@@ -137,7 +137,7 @@ export type StepResult =
 export interface HeldFinish {
   readonly ticket: number;
   readonly term: number;
-  /** Log time of the entry. */
+  /** The time of the commit, in milliseconds since 1970. */
   readonly timeMs: number;
   readonly requestId: string;
   readonly idempotency?: Idempotency | undefined;
@@ -150,8 +150,6 @@ export interface WriterState {
   readonly schemaIndex: number;
   /** The outcome chain after `appliedIndex`, see {@link AppliedBatch}. */
   readonly outcomeChain: Uint8Array;
-  /** Log time of the last applied entry. */
-  readonly timeMs: number;
   readonly membership: Membership;
   /** The encoded cluster record of the last configuration entry, base64; empty before the first. */
   readonly clusterRecord: string;
@@ -167,7 +165,7 @@ export interface ReapResult {
 
 /** The state of periodic maintenance. */
 export interface MaintenanceStatus {
-  /** When each kind last ran, in log time (milliseconds since 1970); absent if it never did. */
+  /** When each kind last ran, in milliseconds since 1970; absent if it never did. */
   readonly lastMs: Readonly<Record<string, number>>;
   /** How often this disk had no space for a VACUUM since the writer was opened. */
   readonly vacuumsSkipped: number;

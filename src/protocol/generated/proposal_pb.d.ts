@@ -26,7 +26,7 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
   format: number;
 
   /**
-   * Milliseconds since 1970 UTC. Never decreases from entry to entry.
+   * The leader's wall clock, in milliseconds since 1970 UTC.
    *
    * @generated from field: uint64 time_ms = 2;
    */
@@ -52,6 +52,13 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
    * @generated from field: bytes command = 5;
    */
   command: Uint8Array;
+
+  /**
+   * Milliseconds for which the cluster has been running. Never decreases from entry to entry.
+   *
+   * @generated from field: uint64 cluster_time_ms = 6;
+   */
+  clusterTimeMs: bigint;
 };
 
 /**

@@ -137,8 +137,11 @@ const neutralCommand = (bytes: Uint8Array): Uint8Array => {
 
 /** The replacement for a command entry. It keeps the index, term, time, seed and user. */
 export const neutralEntry = (entry: Entry): Entry => {
-  const { timeMs, seed, command } = decodeProposal(entry.data);
-  return { ...entry, data: encodeProposal({ timeMs, seed, command: neutralCommand(command) }) };
+  const { timeMs, clusterTimeMs, seed, command } = decodeProposal(entry.data);
+  return {
+    ...entry,
+    data: encodeProposal({ timeMs, clusterTimeMs, seed, command: neutralCommand(command) }),
+  };
 };
 
 export const isNeutral = (entry: Entry): boolean =>

@@ -58,7 +58,6 @@ export type WriterStarted =
       readonly schemaIndex: number;
       /** Hexadecimal. */
       readonly outcomeChain: string;
-      readonly timeMs: number;
       readonly membership: Membership;
       /** The encoded cluster record, base64; empty before the first. */
       readonly clusterRecord: string;
@@ -377,7 +376,6 @@ export const createStartReply = (
   appliedTerm: state.appliedTerm,
   schemaIndex: state.schemaIndex,
   outcomeChain: Buffer.from(state.outcomeChain).toString('hex'),
-  timeMs: state.timeMs,
   membership: state.membership,
   clusterRecord: state.clusterRecord,
 });

@@ -69,6 +69,13 @@ test('ID-05 a grant is refused for another name, when expired, when used and whe
   assert.throws(() => withMember(granted, 'another key', memberOf('n2'), at), denied(/not known/));
 });
 
+test('ID-05 a clock that was set back does not extend a grant beyond the longest lifetime', () => {
+  assert.throws(
+    () => withMember(granted, 'key of n2', memberOf('n2'), { ...at, nowMs: nowMs - 86_400_000 }),
+    denied(/clock was set back/),
+  );
+});
+
 test('a repeated join changes nothing, even after the grant has expired', () => {
   assert.equal(
     withMember(joined, 'key of n2', memberOf('n2'), { ...at, nowMs: nowMs + 3_600_000 }),

@@ -133,15 +133,24 @@ test('larger skew raises an alarm that names the node, until it is corrected', (
   assert.equal(state.alarm, '');
 });
 
-test('a leader ten seconds ahead steps down, but one that is behind does not', () => {
+test('a leader whose clock is ten seconds ahead or behind steps down', () => {
   const ahead = createLeader({ n2: { offsetMs: -10_500 }, n3: { offsetMs: -10_400 } });
   ahead.poll();
   assert.ok(ahead.state.stepDowns > 0);
   assert.match(ahead.state.alarm, /the clock of n1 is about 10 s ahead/);
   const behind = createLeader({ n2: { offsetMs: 60_000 }, n3: { offsetMs: 60_000 } });
   behind.poll();
-  assert.equal(behind.state.stepDowns, 0);
+  assert.ok(behind.state.stepDowns > 0);
   assert.match(behind.state.alarm, /the clock of n1 is about 60 s behind/);
+});
+
+test('of two voters whose clocks differ, only one steps down', () => {
+  const stepDowns = [-60_000, 60_000].map((offsetMs) => {
+    const leader = createLeader({ n2: { offsetMs } });
+    leader.poll();
+    return leader.state.stepDowns > 0;
+  });
+  assert.deepEqual(stepDowns, [true, false]);
 });
 
 test('stale readings and fewer than a quorum of readings are ignored', () => {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import type Database from 'better-sqlite3';
+import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
@@ -55,8 +56,12 @@ const allObjectKinds: readonly TestStatement[] = [
 ];
 
 /** A writer with every kind of object, and member details that must not leak. */
-export const writerWithEverything = (t: TestContext, directory: string): Writer => {
-  const writer = writerIn(t, directory);
+export const writerWithEverything = (
+  t: TestContext,
+  directory: string,
+  options: Partial<WriterOptions> = {},
+): Writer => {
+  const writer = writerIn(t, directory, options);
   const member = { name: 'a', storeId: secretStoreId, keyPin: 'k', peerAddress: 'p', apiUrl: 'u' };
   writer.apply([
     {

@@ -32,6 +32,7 @@ const vacuumEntry = (index: number): CommittedEntry => ({
   kind: 'command',
   data: encodeProposal({
     timeMs: entryTimeMs,
+    clusterTimeMs: 0,
     seed: seedOf(index),
     command: encodeMaintenance('vacuum'),
   }),

@@ -23,6 +23,7 @@ import {
   captureSettings,
   effects,
   executeJson,
+  ManualClock,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -62,14 +63,18 @@ export class Replicas {
   readonly directory: string;
   readonly reader: Reader;
   readonly #context: CleanupScope;
-  readonly #settings: { readonly cluster: string; readonly foreignKeys: boolean };
+  readonly #settings: {
+    readonly cluster: string;
+    readonly foreignKeys: boolean;
+    readonly clock: ManualClock;
+  };
   readonly #otherDirectory: string;
   readonly #writer: Writer;
   #other: Writer;
 
   constructor(context: CleanupScope, foreignKeys = false) {
     this.#context = context;
-    this.#settings = { cluster, foreignKeys };
+    this.#settings = { cluster, foreignKeys, clock: new ManualClock() };
     [this.directory, this.#otherDirectory] = [
       temporaryDirectory(context),
       temporaryDirectory(context),

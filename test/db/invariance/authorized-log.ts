@@ -11,6 +11,7 @@ import {
   effects,
   entryTimeMs,
   interactiveOf,
+  ManualClock,
   requestOf,
 } from '#test/db/support.ts';
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
@@ -93,7 +94,9 @@ export const authorizeLog = (
   { foreignKeys, commands }: DrawnLog,
   keyed = false,
 ): AuthorizedLog => {
-  const writer = openWriter({ dataDirectory: directory, foreignKeys, ...effects });
+  // Cluster time stands still, because other writers execute the same commands as leaders.
+  const clock = new ManualClock();
+  const writer = openWriter({ dataDirectory: directory, foreignKeys, ...effects, clock });
   const reader = openReader({ dataDirectory: directory, ...effects });
   const entries: CommittedEntry[] = [];
   const outcomes = new Map<number, Uint8Array>();
@@ -113,7 +116,8 @@ export const authorizeLog = (
           schemaIndex: request.schemaIndex,
           transaction: command.transaction,
           render: renderBits.wanted,
-          timeMs: entryTimeMs + index * 1234,
+          // The wall clock jumps back and forth.
+          timeMs: entryTimeMs + index * 1234 + (index % 3) * 86_400_000,
           key,
         });
         if (result === undefined) break;

@@ -121,7 +121,8 @@ export const applyRandomSchedule = (
 ): ReadonlyMap<number, Uint8Array> => {
   const changes = captured === undefined ? {} : { changes: captured };
   let remaining = drawBatches(draw, entries.length);
-  const interruptions = Array.from({ length: draw.below(3) }, () => 1 + draw.below(40));
+  // The first reading of the clock is taken while the writer opens.
+  const interruptions = Array.from({ length: draw.below(3) }, () => 2 + draw.below(40));
   const outcomes = new Map<number, Uint8Array>();
   while (remaining.length > 0) {
     const clock = interruptingClock(interruptions.shift() ?? 0);

@@ -1,6 +1,6 @@
 // A writer process for tests to kill. It applies the logs it receives and reports each completion.
 import { openWriter } from '#db/writer/open-writer.ts';
-import { captureSettings, effects } from '../support.ts';
+import { captureSettings, effects, ManualClock } from '../support.ts';
 import { applyBatches, type ScheduledBatch } from './random-schedule.ts';
 import type { VictimTask } from './victims.ts';
 
@@ -8,7 +8,13 @@ const applyTask = ({ directory, foreignKeys, captured, entries, batches }: Victi
   const changes = captured ? { changes: captureSettings } : {};
   let remaining: readonly ScheduledBatch[] = batches;
   while (remaining.length > 0) {
-    const writer = openWriter({ dataDirectory: directory, foreignKeys, ...changes, ...effects });
+    const writer = openWriter({
+      dataDirectory: directory,
+      foreignKeys,
+      ...changes,
+      ...effects,
+      clock: new ManualClock(),
+    });
     const restartAfter = applyBatches(writer, entries, remaining, () => undefined);
     remaining =
       restartAfter === undefined ? [] : remaining.slice(remaining.indexOf(restartAfter) + 1);

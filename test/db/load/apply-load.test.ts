@@ -5,14 +5,7 @@ import { test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
-import {
-  commandEntry,
-  effects,
-  entryTimeMs,
-  executeJson,
-  temporaryDirectory,
-  writerIn,
-} from '../support.ts';
+import { commandEntry, effects, executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, convertedBytes, fileOf, idOf, stepEntry, stepsOf } from './support.ts';
 
 const success = '[]';
@@ -58,7 +51,7 @@ test('a loaded file replaces the database, and later entries are applied to it',
   assert.ok(end !== undefined);
   assert.equal(applySteps(writer, steps.slice(0, -1)), success);
   assert.match(tables(writer), /"old"/);
-  const { appliedIndex, timeMs } = writer.state;
+  const { appliedIndex } = writer.state;
   const batch = writer.apply([
     stepEntry(appliedIndex + 1, end),
     commandEntry(appliedIndex + 2, ["INSERT INTO people(name) VALUES ('eve')"], {
@@ -74,7 +67,6 @@ test('a loaded file replaces the database, and later entries are applied to it',
     batch.outcomes.map(({ index }) => index - appliedIndex),
     [1, 2, 3],
   );
-  assert.equal(writer.state.timeMs, timeMs);
   assert.equal(
     executeJson(writer, ['SELECT id, name, n FROM people ORDER BY id'], { render: 17 }),
     '[{"columns":["id","name","n"],"types":["integer","text","real"],"values":[[1,"ada",1.5],[2,"bob",2],[3,"eve",0]]}]',
@@ -138,9 +130,9 @@ test('replicas agree on loads, whatever their batches and restarts are', (t) => 
     }
   };
   load(stepsOf(file, 1).slice(0, 3));
-  // The first load has expired in log time.
+  // The first load has expired in cluster time.
   for (const step of stepsOf(other, 2)) {
-    add((index) => stepEntry(index, step, entryTimeMs + 60_000));
+    add((index) => stepEntry(index, step, 60_000));
   }
   schemaIndex = entries.length;
   add((index) => commandEntry(index, ['CREATE TABLE w(x)'], { schemaIndex }));
@@ -190,7 +182,7 @@ test('invalid chunks give a deterministic error and change nothing', (t) => {
   const mixed = [...stepsOf(wrong).slice(1, -1), end];
   assert.match(applySteps(writer, mixed), /do not match the upload/);
   assert.match(tables(writer), /"old"/);
-  const later = entryTimeMs + 30_000;
+  const later = 30_000;
   const another = stepsOf(bytes, 2);
   assert.equal(applySteps(writer, another, later), success);
   assert.match(tables(writer), /people/);
@@ -207,11 +199,11 @@ test('a file that extends the database needs an unbroken write lock since its co
   const load = (locks: readonly number[], baseIndex: number, sentAt: number): string => {
     const writer = writerIn(t, temporaryDirectory(t));
     executeJson(writer, ['CREATE TABLE old(x)']);
-    for (const at of locks) applySteps(writer, [lock], entryTimeMs + at * 1000);
+    for (const at of locks) applySteps(writer, [lock], at * 1000);
     const rebasedSteps = steps.map((step) =>
       step.kind === 'database' ? { ...step, baseIndex } : step,
     );
-    applySteps(writer, rebasedSteps, entryTimeMs + sentAt * 1000);
+    applySteps(writer, rebasedSteps, sentAt * 1000);
     applySteps(writer, [{ ...lock, kind: 'abandon' }]);
     return tables(writer);
   };

@@ -70,23 +70,28 @@ export const stepsOf = (bytes: Uint8Array, id = 1, chunkBytes = 10_000): readonl
 };
 
 /** A step as a committed entry. */
-export const stepEntry = (
-  index: number,
-  step: LoadStep,
-  timeMs: number = entryTimeMs,
-): CommittedEntry => ({
+export const stepEntry = (index: number, step: LoadStep, clusterTimeMs = 0): CommittedEntry => ({
   index,
   term: 1,
   kind: 'command',
-  data: encodeProposal({ timeMs, seed: seedOf(index), command: encodeLoadStep(step) }),
+  data: encodeProposal({
+    timeMs: entryTimeMs,
+    clusterTimeMs,
+    seed: seedOf(index),
+    command: encodeLoadStep(step),
+  }),
   render: 1,
 });
 
 /** Applies steps one by one, and returns the last outcome. */
-export const applySteps = (writer: Writer, steps: readonly LoadStep[], timeMs?: number): string => {
+export const applySteps = (
+  writer: Writer,
+  steps: readonly LoadStep[],
+  clusterTimeMs = 0,
+): string => {
   let last = '';
   for (const step of steps) {
-    const entry = stepEntry(writer.state.appliedIndex + 1, step, timeMs);
+    const entry = stepEntry(writer.state.appliedIndex + 1, step, clusterTimeMs);
     const [result] = writer.apply([entry]).outcomes;
     last = result === undefined ? 'none' : resultsText(decodeOutcome(result.outcome));
   }

@@ -49,7 +49,7 @@ const largeDatabase = (t: TestContext, overrides: Partial<FileSystem> = {}) => {
     names: () => readdirSync(generationsDirectory(directory)).sort(),
     replace: () => {
       const command = encodeMaintenance('vacuum');
-      const data = encodeProposal({ timeMs: 1, seed: seedOf(2), command });
+      const data = encodeProposal({ timeMs: 1, clusterTimeMs: 0, seed: seedOf(2), command });
       writer.apply([{ index: 2, term: 1, kind: 'command', data, render: 0 }]);
       writer.removeLeftovers(false);
     },

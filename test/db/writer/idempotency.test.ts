@@ -4,18 +4,24 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import type { Writer } from '#db/writer/writer.ts';
-import { idempotencyBytesMax, idempotencyRetentionMs } from '#limits.ts';
+import {
+  idempotencyKeysPerUserMax,
+  idempotencyResultBytesPerUserMax,
+  idempotencyRetentionMs,
+} from '#limits.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import {
   type CommandOptions,
   commandEntry,
-  entryTimeMs,
   execute,
   executeJson,
+  interactiveOf,
+  ManualClock,
   type TestStatement,
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
+import { Replicas } from './support.ts';
 
 const insert: readonly TestStatement[] = [['INSERT INTO t(v) VALUES(?) RETURNING id', 'a']];
 const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)';
@@ -140,14 +146,14 @@ test('a command authorized for another schema is not recorded', (context) => {
   assert.equal(execute(writer, insert, { key: 'k', schemaIndex: 0 }).kind, 'repeated');
 });
 
-test('a key expires after an hour of log time', (context) => {
-  const writer = setUp(context);
+test('a key can be used again after an hour', (context) => {
+  const clock = new ManualClock();
+  const writer = writerIn(context, temporaryDirectory(context), { clock });
+  execute(writer, [table]);
   execute(writer, insert, { key: 'k' });
-  const late = { key: 'k', timeMs: entryTimeMs + idempotencyRetentionMs };
-  assert.equal(execute(writer, insert, late).kind, 'repeated');
-  const later = { key: 'k', timeMs: entryTimeMs + idempotencyRetentionMs + 1 };
-  assert.match(executeJson(writer, insert, later), /UNIQUE/, 'it was applied again');
-  assert.match(textOf(execute(writer, insert, later)), /^entry 4: .*UNIQUE/);
+  clock.advance(idempotencyRetentionMs + 1);
+  assert.match(executeJson(writer, insert, { key: 'k' }), /UNIQUE/, 'it was applied again');
+  assert.match(textOf(execute(writer, insert, { key: 'k' })), /^entry 3: .*UNIQUE/);
 });
 
 test('a key commits with its writes and survives a killed writer', (context) => {
@@ -162,55 +168,70 @@ test('a key commits with its writes and survives a killed writer', (context) => 
   assert.match(String(rows(writer)), /\[\[1\]\]/);
 });
 
-interface StoredTotals {
-  readonly rows: number;
-  readonly bytes: number;
-  readonly oldest: number;
-}
-
-const storedTotalsIn = (directory: string): StoredTotals => {
+/** Runs `use` on a second connection to the writer's database. */
+const withDatabase = <Result>(
+  directory: string,
+  use: (db: Database.Database) => Result,
+): Result => {
   const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
   try {
-    const totals = database
-      .prepare(
-        'SELECT count(*) AS rows, sum(bytes) AS bytes, min(entry) AS oldest FROM _stockade_kept',
-      )
-      .get() as StoredTotals;
-    const stored = database
-      .prepare("SELECT name, value FROM _stockade_values WHERE name LIKE 'kept_%' ORDER BY name")
-      .raw()
-      .all();
-    assert.deepEqual(stored, [
-      ['kept_bytes', totals.bytes],
-      ['kept_rows', totals.rows],
-    ]);
-    return totals;
+    return use(database);
   } finally {
     database.close();
   }
 };
 
-test('each insert evicts up to two of the oldest keys, by age or total size', (context) => {
+const storedKeysIn = (directory: string): unknown =>
+  withDatabase(directory, (database) =>
+    database
+      .prepare("SELECT group_concat(key, ' ' ORDER BY entry) FROM _stockade_requests")
+      .pluck()
+      .get(),
+  );
+
+test('each insert evicts up to two expired keys, of any user', (context) => {
   const directory = temporaryDirectory(context);
-  let writer = writerIn(context, directory);
-  execute(writer, [table]);
-  for (let count = 0; count < 10; count++) execute(writer, ['SELECT 1'], { key: `k${count}` });
-  const first = storedTotalsIn(directory);
-  assert.deepEqual([first.rows, first.oldest], [10, 2]);
-  execute(writer, ['SELECT 1'], { key: 'late', timeMs: entryTimeMs + idempotencyRetentionMs + 1 });
-  assert.deepEqual([storedTotalsIn(directory).rows, storedTotalsIn(directory).oldest], [9, 4]);
-  writer.close();
-  // As if the rest were much larger.
-  const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
-  database.exec(`UPDATE _stockade_kept SET bytes = ${idempotencyBytesMax} WHERE entry = 4;
-    UPDATE _stockade_kept SET time_ms = ${entryTimeMs + idempotencyRetentionMs};
-    UPDATE _stockade_values SET value = (SELECT sum(bytes) FROM _stockade_kept)
-      WHERE name = 'kept_bytes'`);
-  database.close();
-  writer = writerIn(context, directory);
-  execute(writer, ['SELECT 1'], {
-    key: 'one-more',
-    timeMs: entryTimeMs + idempotencyRetentionMs + 2,
-  });
-  assert.deepEqual([storedTotalsIn(directory).rows, storedTotalsIn(directory).oldest], [9, 5]);
+  const clock = new ManualClock();
+  const writer = writerIn(context, directory, { clock });
+  for (const key of ['a', 'b', 'c']) execute(writer, ['SELECT 1'], { key });
+  clock.advance(idempotencyRetentionMs + 1);
+  execute(writer, ['SELECT 1'], { key: 'late', user: 'bob' });
+  assert.equal(storedKeysIn(directory), 'c late');
+});
+
+test('DOS-40 a user at the limit evicts only its own oldest key, and no transaction of another', (context) => {
+  const db = new Replicas(context, table);
+  const send = (user: string, key: string) => execute(db.leader, ['SELECT 1'], { user, key });
+  db.begin(1);
+  db.finish();
+  send('ada', 'a1');
+  send('bob', 'b1');
+  withDatabase(db.directory, (database) =>
+    database.exec(`UPDATE _stockade_request_totals
+      SET requests = ${idempotencyKeysPerUserMax - 1} WHERE user = 'bob'`),
+  );
+  send('bob', 'b2');
+  assert.equal(storedKeysIn(db.directory), 'a1 b1 b2');
+  send('bob', 'b3');
+  send('bob', 'b4');
+  assert.equal(storedKeysIn(db.directory), 'a1 b3 b4');
+  assert.equal(execute(db.leader, [], { interactive: interactiveOf(1) }).kind, 'repeated');
+});
+
+test("DOS-40 large requests evict no key, and only their own user's results", (context) => {
+  const writer = setUp(context);
+  const retryBoth = () =>
+    ['ada', 'bob'].map((user) => textOf(execute(writer, insert, { key: 'k', user })));
+  retryBoth();
+  execute(writer, ['DELETE FROM t'], { key: 'delete', user: 'bob' });
+  const emptyStatements = Array.from({ length: 100_000 }, () => '');
+  const reservedBytes = 64 * emptyStatements.length;
+  for (let bytes = 0; bytes <= idempotencyResultBytesPerUserMax; bytes += reservedBytes) {
+    execute(writer, emptyStatements, { key: `large${bytes}`, user: 'bob' });
+  }
+  const [ada = '', bob = ''] = retryBoth();
+  assert.match(ada, /^entry 2: .*\[\[1\]\]/);
+  assert.match(bob, /^entry 3: a statement failed when the request was first sent/);
+  const deleted = execute(writer, ['DELETE FROM t'], { key: 'delete', user: 'bob' });
+  assert.equal(textOf(deleted), 'entry 4: lost');
 });

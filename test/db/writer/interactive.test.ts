@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { idempotencyRetentionMs, payloadBytesMax } from '#limits.ts';
 import { contentIn } from '../invariance/database-content.ts';
-import { entryTimeMs, interactiveOf } from '../support.ts';
+import { interactiveOf, ManualClock } from '../support.ts';
 import { petsSchema, Replicas, rebuildOwner } from './support.ts';
 
 const table = 'CREATE TABLE t(a UNIQUE)';
@@ -118,16 +118,20 @@ test('a commit with a used idempotency key changes nothing', (t) => {
 });
 
 test('the commit status of a transaction is available to its user for an hour', (t) => {
-  const db = new Replicas(t, table);
+  const clock = new ManualClock();
+  const db = new Replicas(t, table, true, { clock });
+  // The ID of transaction N says that it began after entry N.
   const statusOf = (number: number, user = 'ada'): string =>
     db.send([], { interactive: interactiveOf(number), user, schemaIndex: 0 });
   db.begin(1);
-  db.finish({ timeMs: entryTimeMs });
+  db.finish();
   assert.deepEqual(
     [statusOf(1), statusOf(1, 'eve'), statusOf(2), statusOf(2)],
     ['repeated', 'conflict', 'conflict', 'conflict'],
   );
+  clock.advance(idempotencyRetentionMs + 1);
   db.begin(3);
-  db.finish({ timeMs: entryTimeMs + idempotencyRetentionMs + 1 });
-  assert.deepEqual([statusOf(1), statusOf(3)], ['conflict', 'repeated']);
+  db.finish();
+  assert.throws(() => statusOf(1), /too old to tell/);
+  assert.deepEqual([statusOf(2), statusOf(3)], ['conflict', 'repeated']);
 });

@@ -28,7 +28,7 @@ const entryOf = (
   overrides: Partial<{ command: Buffer }> = {},
 ) => {
   const command = overrides.command ?? encodeMaintenance(kind);
-  const data = encodeProposal({ timeMs, seed: Buffer.alloc(16), command });
+  const data = encodeProposal({ timeMs, clusterTimeMs: 0, seed: Buffer.alloc(16), command });
   const index = writer.state.appliedIndex + 1;
   return { index, term: 1, kind: 'command', data, render: 1 } as const;
 };

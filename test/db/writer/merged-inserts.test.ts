@@ -7,7 +7,13 @@ import type { Value } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
 import { type Draw, drawFrom } from '#test/db/invariance/draw.ts';
-import { executeJson, type TestStatement, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import {
+  executeJson,
+  ManualClock,
+  type TestStatement,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 import { inspectDatabase } from './counted-log.ts';
 
 const seeds = Number(process.env['STOCKADE_MERGE_SEEDS'] ?? 1);
@@ -78,7 +84,7 @@ const drawBulk = (draw: Draw, text: string): readonly (readonly Value[])[] => {
 
 const runReplica = (t: TestContext, table: string, seed: number, merges: boolean) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { foreignKeys: seed % 2 === 1 });
+  const writer = writerIn(t, directory, { foreignKeys: seed % 2 === 1, clock: new ManualClock() });
   const draw = drawFrom(seed);
   const createResults = executeJson(writer, [`CREATE TABLE ${table}`, 'CREATE TABLE seen(a, b)']);
   assert.equal(createResults, '[{},{}]');

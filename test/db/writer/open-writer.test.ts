@@ -59,7 +59,7 @@ test('a CURRENT that names no generation and a database of another format are re
   const writer = writerIn(t, directory);
   writer.close();
   const database = new Database(databaseIn(directory));
-  database.exec("UPDATE _stockade_values SET value = 3 WHERE name = 'format'");
+  database.exec("UPDATE _stockade_values SET value = value + 1 WHERE name = 'format'");
   database.close();
   assert.throws(() => writerIn(t, directory), hasCode('data_directory_foreign'));
   writeFileSync(join(directory, 'db', 'CURRENT'), '../elsewhere\n');
@@ -97,7 +97,7 @@ test('state reports the applied position, also after a restart', (t) => {
     data: Buffer.alloc(0),
     render: 0,
   };
-  const table = commandEntry(3, ['CREATE TABLE t(a)'], { timeMs: 1234 });
+  const table = commandEntry(3, ['CREATE TABLE t(a)']);
   const batch = writer.apply([configuration, barrier, table]);
   assert.deepEqual(
     {
@@ -121,7 +121,6 @@ test('state reports the applied position, also after a restart', (t) => {
     appliedTerm: 1,
     schemaIndex: 3,
     outcomeChain: batch.outcomeChain,
-    timeMs: 1234,
     membership: {
       voters: ['a', 'b'],
       votersOutgoing: ['a'],

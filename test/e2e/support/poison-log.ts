@@ -33,7 +33,12 @@ export const poisonLogs = async (directories: readonly string[], text: string): 
       index: indexAfter(longest.lastIndex),
       term: longest.lastTerm,
       kind: 'command',
-      data: encodeProposal({ timeMs: Date.now(), seed: Buffer.alloc(16, 7), command }),
+      data: encodeProposal({
+        timeMs: Date.now(),
+        clusterTimeMs: 0,
+        seed: Buffer.alloc(16, 7),
+        command,
+      }),
     };
     for (const { stopped, lastIndex } of nodes) {
       const next = indexAfter(lastIndex);

@@ -70,7 +70,12 @@ const write = (index: number, text: string, entryTerm = 1): Entry => {
     user: 'u',
     requestId: 'r',
   });
-  const data = encodeProposal({ timeMs: 5000 + index, seed: Buffer.alloc(16, index), command });
+  const data = encodeProposal({
+    timeMs: 5000 + index,
+    clusterTimeMs: 0,
+    seed: Buffer.alloc(16, index),
+    command,
+  });
   return entry(index, 'command', data, entryTerm);
 };
 
@@ -191,7 +196,11 @@ test('the last step of a load and maintenance entries can be neutralized and hav
     encodeLoadStep({ ...common, kind: 'database', bytes: payload.length, digest, baseIndex: 0 }),
     encodeMaintenance('optimize'),
   ].map((command, at) =>
-    entry(at + 2, 'command', encodeProposal({ timeMs: 1, seed: Buffer.alloc(16), command })),
+    entry(
+      at + 2,
+      'command',
+      encodeProposal({ timeMs: 1, clusterTimeMs: 0, seed: Buffer.alloc(16), command }),
+    ),
   );
   const directory = await createDirectory(t, 'n1', [firstEntry, ...entries], 2);
   for (const index of [3, 3, 4, 4]) await neutralizeEntry([directory], index);

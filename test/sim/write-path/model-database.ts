@@ -29,6 +29,9 @@ export interface State {
 export interface Executed {
   readonly command: Command;
   readonly before: string;
+  readonly clusterTimeMs: number;
+  /** The simulation's true time, which no node knows. */
+  readonly trueTimeMs: number;
   readonly result: string;
 }
 

@@ -1,6 +1,7 @@
 // A model of the writer process, driven by the real sequencer. It has a committed state, an open
 // transaction and a marker, handles calls in order with random delays, and can die at any point.
 
+import { ClusterClock } from '#db/writer/cluster-clock.ts';
 import type { WriteRequest } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import {
@@ -38,6 +39,7 @@ interface Transaction {
 /** Everything that is lost when the process dies. */
 interface WriterProcess {
   readonly calls: (() => void)[];
+  readonly clusterClock: ClusterClock;
   busy: boolean;
   transaction?: Transaction | undefined;
   hanging?: { readonly sinceMs: number; readonly command: Command };
@@ -54,6 +56,7 @@ export class ModelWriter implements SequencedWriter {
   readonly #node: SimNode;
   readonly #incarnation: Incarnation;
   #state = emptyState;
+  #lastTimes = { clusterTimeMs: 0, trueTimeMs: 0 };
   #process: WriterProcess | undefined;
   #marker = 0;
   #extraDelayMs = 0;
@@ -197,7 +200,13 @@ export class ModelWriter implements SequencedWriter {
     const executed = this.#executeOrHang(transaction.state, command);
     if (executed === undefined) return undefined;
     const { result, state } = executed;
-    const data = encode({ command, before: describeState(transaction.state), result });
+    const data = encode({
+      command,
+      before: describeState(transaction.state),
+      result,
+      clusterTimeMs: this.#process?.clusterClock.nowMs() ?? this.#fail('executes while it is dead'),
+      trueTimeMs: Math.floor(this.#world.queue.now),
+    });
     transaction.state = state;
     transaction.entries.push({ index: batch.firstIndex + transaction.entries.length, data });
     return { kind: 'entry', data, outcome: Buffer.from(result), wallMs: 1 };
@@ -219,6 +228,8 @@ export class ModelWriter implements SequencedWriter {
       if (entries.length === 0) return;
       if (process.transaction !== undefined) this.#fail('applies the log in an open transaction');
       this.#replay(entries);
+      if (entries.some(executedIn))
+        process.clusterClock.continueFrom(this.#lastTimes.clusterTimeMs);
       this.#reply(() => this.sequencer.applied(entries, []));
     });
   }
@@ -236,6 +247,11 @@ export class ModelWriter implements SequencedWriter {
         this.#fail(`applies entry ${entry.index} to a state that its leader did not see`);
       }
       this.#state = local.state;
+      const elapsedMs = leader.clusterTimeMs - this.#lastTimes.clusterTimeMs;
+      if (elapsedMs < 0 || elapsedMs > leader.trueTimeMs - this.#lastTimes.trueTimeMs) {
+        this.#fail(`sees cluster time jump by ${elapsedMs} ms at entry ${entry.index}`);
+      }
+      this.#lastTimes = leader;
     }
   }
 
@@ -252,7 +268,9 @@ export class ModelWriter implements SequencedWriter {
   #restart(): void {
     this.#process = undefined;
     this.later(1 + this.#world.random.below(15), () => {
-      this.#process = { calls: [], busy: false };
+      const { queue } = this.#world;
+      const clusterClock = new ClusterClock(() => queue.now, this.#lastTimes.clusterTimeMs);
+      this.#process = { calls: [], clusterClock, busy: false };
       const term = this.#log[this.appliedIndex - 1]?.term ?? 0;
       this.sequencer.writerReady({ index: this.appliedIndex, term });
       this.#applyFromLog();

@@ -30,7 +30,12 @@ test('a restart counts as an installation only if the generation changed', async
     onLost: () => undefined,
     onFatal: assert.fail,
   });
-  const data = encodeProposal({ timeMs: 1, seed: seedOf(1), command: encodeMaintenance('vacuum') });
+  const data = encodeProposal({
+    timeMs: 1,
+    clusterTimeMs: 0,
+    seed: seedOf(1),
+    command: encodeMaintenance('vacuum'),
+  });
   await new Promise((resolve) => {
     writer.apply([{ index: 1, term: 1, kind: 'command', data, render: 0 }], resolve);
   });

@@ -81,7 +81,7 @@ export const checkContent = async (options: ContentCheckOptions): Promise<CheckR
       const response = isNodeName(name)
         ? await callPeer(transport, name, collectCheck, { id }, hashMsMax)
         : undefined;
-      hashes.set(name, response ?? { content: undefined, reason: 'it did not respond' });
+      hashes.set(name, response ?? { reason: 'it did not respond' });
     }),
   ]);
   const leaderHash = hashes.get(self);

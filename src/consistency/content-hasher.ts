@@ -19,7 +19,7 @@ interface Check {
   isHashing: boolean;
 }
 
-const failure = (reason: string): HashResult => ({ content: undefined, reason });
+const failure = (reason: string): HashResult => ({ reason });
 
 /** Hashes the local database for one check at a time. */
 export class ContentHasher {

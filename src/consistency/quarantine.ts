@@ -3,6 +3,7 @@
 // across restarts until a snapshot replaces it. If the mark cannot be written, the quarantine holds
 // in memory.
 import { join } from 'node:path';
+import * as Type from 'typebox';
 import {
   type QuarantineMark,
   readQuarantine,
@@ -11,9 +12,10 @@ import {
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { parseMessage } from '#json/schema.ts';
+import { count } from '#json/shapes.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { JsonFields } from './calls.ts';
 import { repairIntervalMs, snapshotRetryMs } from './limits.ts';
 
 export interface QuarantineOptions {
@@ -30,16 +32,17 @@ const fileBytesMax = 4096;
 const formatVersion = 1;
 
 /** State that outlives the database. Times are milliseconds since 1970, or 0 for never. */
-interface StoredState {
+const storedState = Type.Object({
   /** When the last repair snapshot was installed. */
-  readonly repairedMs: number;
+  repairedMs: count(),
   /** The last entry in that snapshot. */
-  readonly repairedIndex: number;
+  repairedIndex: count(),
   /** When the last content check ended. */
-  readonly checkedMs: number;
+  checkedMs: count(),
   /** Nonzero if a leader has contradicted this node's committed log; see lost-history.ts. */
-  readonly missingIndex: number;
-}
+  missingIndex: count(),
+});
+type StoredState = Readonly<Type.Static<typeof storedState>>;
 
 export class Quarantine {
   readonly #options: QuarantineOptions;
@@ -195,15 +198,7 @@ const readState = ({ directory, files }: QuarantineOptions): StoredState => {
   const file = files.open(path, 'read');
   try {
     const bytes = Buffer.alloc(fileBytesMax);
-    const content = bytes.subarray(0, file.read(bytes, 0));
-    return (
-      JsonFields.from(content, (fields) => ({
-        repairedMs: fields.count('repairedMs'),
-        repairedIndex: fields.count('repairedIndex'),
-        checkedMs: fields.count('checkedMs'),
-        missingIndex: fields.count('missingIndex'),
-      })) ?? initial
-    );
+    return parseMessage(storedState, bytes.toString('utf8', 0, file.read(bytes, 0))) ?? initial;
   } finally {
     file.close();
   }

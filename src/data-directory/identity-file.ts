@@ -2,6 +2,7 @@
 // and two member lists: `bootstrap.json`, the initial members on the node that creates a cluster,
 // and `seeds.json`, the voters that any other node trusts until its log holds the membership.
 
+import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
 import {
   type ClusterId,
@@ -11,6 +12,7 @@ import {
   type StoreId,
   storeIdFrom,
 } from '#identity/names.ts';
+import { parseJsonFile } from '#json/schema.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 
 /**
@@ -33,37 +35,46 @@ export interface DirectoryIdentity {
   readonly hasLog: boolean;
 }
 
-const invalidFileError = (path: string, reason: string): CodedError =>
-  new CodedError('data_directory_foreign', `${path} cannot be used: ${reason}`, {
-    hint: 'Point node.data to the directory that `stockade init`, `join` or `up` made for this node.',
-  });
+const versionedFile = Type.Object({ version: Type.Integer() });
 
-const parseVersionedObject = (path: string, text: string): Record<string, unknown> => {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    throw invalidFileError(path, 'it is not JSON');
-  }
-  if (typeof value !== 'object' || value === null)
-    throw invalidFileError(path, 'it is not an object');
-  const fields: Record<string, unknown> = { ...value };
-  if (fields['version'] !== formatVersion) {
-    throw new CodedError(
-      'data_directory_foreign',
-      `${path} has format version ${String(fields['version'])}, but this build of Stockade supports only version ${formatVersion}`,
-      {
-        hint: 'Nothing was modified. Take a backup with the build that created this data directory, and restore it into a new cluster.',
-      },
-    );
-  }
-  return fields;
-};
+const identityFile = Type.Object({
+  name: Type.String(),
+  cluster: Type.String(),
+  store: Type.String(),
+  hasLog: Type.Boolean({ default: false }),
+});
 
-const requireString = (path: string, fields: Record<string, unknown>, key: string): string => {
-  const value = fields[key];
-  if (typeof value !== 'string') throw invalidFileError(path, `${key} must be a string`);
-  return value;
+const memberListFile = Type.Object({
+  members: Type.Array(
+    Type.Object({
+      name: Type.String(),
+      storeId: Type.String(),
+      keyPin: Type.String(),
+      peerAddress: Type.String(),
+      apiUrl: Type.String(),
+    }),
+    { minItems: 1 },
+  ),
+});
+
+const parseVersioned = <Schema extends Type.TSchema>(
+  schema: Schema,
+  path: string,
+  text: string,
+): Type.Static<Schema> => {
+  const invalidFile = (reason: string): CodedError =>
+    new CodedError('data_directory_foreign', `${path} cannot be used: ${reason}`, {
+      hint: 'Point node.data to the directory that `stockade init`, `join` or `up` made for this node.',
+    });
+  const { version } = parseJsonFile(versionedFile, text, invalidFile).value;
+  if (version === formatVersion) return parseJsonFile(schema, text, invalidFile).value;
+  throw new CodedError(
+    'data_directory_foreign',
+    `${path} has format version ${version}, but this build of Stockade supports only version ${formatVersion}`,
+    {
+      hint: 'Nothing was modified. Take a backup with the build that created this data directory, and restore it into a new cluster.',
+    },
+  );
 };
 
 /** The text of identity.json. */
@@ -72,12 +83,12 @@ export const formatIdentity = (identity: DirectoryIdentity): string =>
 
 /** @throws CodedError `data_directory_foreign` if the file is invalid */
 export const parseIdentity = (path: string, text: string): DirectoryIdentity => {
-  const fields = parseVersionedObject(path, text);
+  const { name, cluster, store, hasLog } = parseVersioned(identityFile, path, text);
   return {
-    name: nodeNameFrom(requireString(path, fields, 'name')),
-    cluster: clusterIdFrom(requireString(path, fields, 'cluster')),
-    store: storeIdFrom(requireString(path, fields, 'store')),
-    hasLog: fields['hasLog'] === true,
+    name: nodeNameFrom(name),
+    cluster: clusterIdFrom(cluster),
+    store: storeIdFrom(store),
+    hasLog,
   };
 };
 
@@ -86,20 +97,9 @@ export const formatMemberList = (members: readonly MemberRecord[]): string =>
   `${JSON.stringify({ version: formatVersion, members }, null, 2)}\n`;
 
 /** @throws CodedError `data_directory_foreign` if the file is invalid */
-export const parseMemberList = (path: string, text: string): readonly MemberRecord[] => {
-  const { members } = parseVersionedObject(path, text);
-  if (!Array.isArray(members) || members.length === 0)
-    throw invalidFileError(path, 'it lists no members');
-  return members.map((member: unknown): MemberRecord => {
-    if (typeof member !== 'object' || member === null)
-      throw invalidFileError(path, 'a member is not an object');
-    const fields: Record<string, unknown> = { ...member };
-    return {
-      name: nodeNameFrom(requireString(path, fields, 'name')),
-      storeId: storeIdFrom(requireString(path, fields, 'storeId')),
-      keyPin: requireString(path, fields, 'keyPin'),
-      peerAddress: requireString(path, fields, 'peerAddress'),
-      apiUrl: requireString(path, fields, 'apiUrl'),
-    };
-  });
-};
+export const parseMemberList = (path: string, text: string): readonly MemberRecord[] =>
+  parseVersioned(memberListFile, path, text).members.map((member) => ({
+    ...member,
+    name: nodeNameFrom(member.name),
+    storeId: storeIdFrom(member.storeId),
+  }));

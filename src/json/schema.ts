@@ -9,16 +9,19 @@ import type { Static, TSchema } from 'typebox';
 import { invariant } from '#invariant.ts';
 import { checkStrictJson, type Outline } from './strict-json.ts';
 
-/** `verbose` adds the schema to an error, for `explainMismatch`. */
 export const ajvOptions = {
+  // Compiling the meta-schema would take longer than all of our schemas.
+  meta: false,
+  validateSchema: false,
+  // Adds the schema to an error, for `explainMismatch`.
   verbose: true,
   useDefaults: true,
   discriminator: true,
   allowUnionTypes: true,
 } satisfies Options;
 
-// Ajv compiles a schema when it is first used. Its meta-schema would take longer than all of ours.
-const ajv = new Ajv({ ...ajvOptions, meta: false, validateSchema: false });
+const ajv = new Ajv(ajvOptions);
+const messageAjv = new Ajv({ ...ajvOptions, removeAdditional: 'all' });
 
 /** Whether `value` matches. Absent fields that have a default are filled in. */
 export const matches = <Schema extends TSchema>(
@@ -38,14 +41,17 @@ export const requireMatch = <Schema extends TSchema>(
   throw refusal(explainMismatch(error), pathOf(error));
 };
 
-/** Parses a message from another program. Returns undefined if it is not JSON or does not match. */
+/**
+ * Parses a message from another program, and drops unknown keys, which a newer version may send.
+ * Returns undefined if it is not JSON or does not match.
+ */
 export const parseMessage = <Schema extends TSchema>(
   schema: Schema,
   text: string,
 ): Static<Schema> | undefined => {
   try {
     const value: unknown = JSON.parse(text);
-    return matches(schema, value) ? value : undefined;
+    return messageAjv.validate<Static<Schema>>(schema, value) ? value : undefined;
   } catch (error) {
     if (error instanceof SyntaxError) return undefined;
     throw error;

@@ -89,7 +89,7 @@ test('a report lists changed, missing and extra tables, and ignores hashes at ot
     ['n2', content('other', { same: 's', changed: 'two', more: 'm' })],
     ['n1', content('own', { same: 's', changed: 'one', missing: 'x' })],
     ['n3', content('own', {}, 8)],
-    ['n4', { reason: 'it did not respond', content: undefined }],
+    ['n4', { reason: 'it did not respond' }],
   ]);
   const { result, nodes } = compareHashes('n1', ['n1', 'n2', 'n3'], hashes, 9);
   assert.deepEqual(result, { kind: 'no-majority', nodes: ['n2'] });
@@ -117,8 +117,8 @@ test('a damaged replica differs from readable ones, but not from other damaged o
   };
   const kinds = {
     s: { content, reason: '' },
-    d: { content: undefined, reason: 'reading failed: malformed (SQLITE_CORRUPT)' },
-    u: { content: undefined, reason: 'it did not respond' },
+    d: { reason: 'reading failed: malformed (SQLITE_CORRUPT)' },
+    u: { reason: 'it did not respond' },
   };
   const resultFor = (...nodes: readonly (keyof typeof kinds)[]): string => {
     const hashes = new Map(nodes.map((kind, at) => [`n${at + 1}`, kinds[kind]]));

@@ -1,6 +1,7 @@
 // A quarantined node after a snapshot has repaired it, with real node loops.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Static, TSchema } from 'typebox';
 import {
   type ConsistencyCall,
   callPeer,
@@ -14,12 +15,12 @@ import type { Transport } from '#transport/transport.ts';
 process.umask(0o077);
 
 /** The reply of `to` to a call from `from`. */
-const callNode = <Request, Reply>(
+const callNode = <Request extends TSchema, Reply extends TSchema>(
   from: PairedNode,
   to: PairedNode,
   peerCall: ConsistencyCall<Request, Reply>,
-  request: Request,
-): Promise<Reply | undefined> => {
+  request: Static<Request>,
+): Promise<Static<Reply> | undefined> => {
   const call: Transport['call'] = (_to, method, payload, _deadlineMs, done) =>
     to.raftNode.onCall(from.name, method, Buffer.from(payload), (response) => {
       assert.ok(response !== 'declined');

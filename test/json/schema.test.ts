@@ -52,8 +52,8 @@ test('a mismatch is explained without its value', () => {
   }
 });
 
-test('a message that is not JSON or does not match is undefined', () => {
-  assert.deepEqual(parseMessage(schema, '{"name": "a"}'), { name: 'a', port: 5 });
+test('a message loses unknown keys, and is undefined if it is not JSON or does not match', () => {
+  assert.deepEqual(parseMessage(schema, '{"name": "a", "new": 1}'), { name: 'a', port: 5 });
   for (const text of ['', '{', 'null', '{"name": 1}']) {
     assert.equal(parseMessage(schema, text), undefined);
   }

@@ -2,8 +2,11 @@
 // validated strictly. The certificate authenticates the sender, but the content is unverified.
 
 import { hash, X509Certificate } from 'node:crypto';
+import * as Type from 'typebox';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { matches, parseMessage } from '#json/schema.ts';
+import { hexDigits } from '#json/shapes.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
@@ -13,48 +16,53 @@ const formatVersion = 1;
 export const introductionBytesMax = 64 * 1024;
 /** Far more nodes than ever bootstrap together. */
 export const listedNodesMax = 64;
-const textLengthMax = 400;
+
+/** Printable ASCII, so that it can be logged. */
+const printable = Type.String({ maxLength: 400, pattern: '^[ -~]*$' });
+
+const initialMember = Type.Object({
+  name: printable,
+  storeId: hexDigits(32),
+  /** SHA-256 of the certificate's public key. */
+  keyPin: printable,
+  /** host:port */
+  peerAddress: printable,
+  /** https://host:port */
+  apiUrl: printable,
+});
 
 /** A node's entry in the initial configuration. */
-export interface InitialMember {
-  readonly name: string;
-  readonly storeId: string;
-  /** SHA-256 of the certificate's public key. */
-  readonly keyPin: string;
-  /** host:port */
-  readonly peerAddress: string;
-  /** https://host:port */
-  readonly apiUrl: string;
-}
+export type InitialMember = Readonly<Type.Static<typeof initialMember>>;
 
-/**
- * `forming`: bootstrapping a cluster. `joining`: running, but without a cluster record yet.
- * `member`: has a cluster record.
- */
-export type Stage = 'forming' | 'joining' | 'member';
-
-export interface Introduction {
-  readonly storeId: string;
+const introductionMessage = Type.Object({
+  version: Type.Literal(formatVersion),
+  storeId: hexDigits(32),
   /** Random for each process start. Detects two processes with the same name. */
-  readonly run: string;
-  readonly peerAddress: string;
-  readonly apiUrl: string;
-  readonly stage: Stage;
+  run: printable,
+  peerAddress: printable,
+  apiUrl: printable,
+  /**
+   * `forming`: bootstrapping a cluster. `joining`: running, but without a cluster record yet.
+   * `member`: has a cluster record.
+   */
+  stage: Type.Enum(['forming', 'joining', 'member']),
   /** `cluster.bootstrapExpect`, or 0 if the sender is not bootstrapping. */
-  readonly expect: number;
+  expect: Type.Integer(),
   /** The nodes that the sender has contacted, including itself. */
-  readonly seen: readonly InitialMember[];
+  seen: Type.Immutable(Type.Array(initialMember, { maxItems: listedNodesMax })),
   /** Why the sender cannot bootstrap, or empty. */
-  readonly obstacle: string;
+  obstacle: printable,
   /** Digest of the configuration that the sender has committed to, or empty. */
-  readonly commitment: string;
+  commitment: printable,
   /** Digest of the configuration that the sender is proposing, or empty. */
-  readonly proposal: string;
+  proposal: printable,
   /** Digest of the configuration that the receiver should commit to, or empty. */
-  readonly commitRequest: string;
+  commitRequest: printable,
   /** Sent by members: why the receiver is not a member, or empty if it is. */
-  readonly nonMemberReason: string;
-}
+  nonMemberReason: printable,
+});
+
+export type Introduction = Readonly<Omit<Type.Static<typeof introductionMessage>, 'version'>>;
 
 /** Identifies an initial configuration, regardless of member order. */
 export const configurationDigest = (initialMembers: readonly InitialMember[]): string =>
@@ -73,74 +81,16 @@ export const encodeIntroduction = (introduction: Introduction): Buffer =>
 /** Returns undefined for a malformed message. */
 export const decodeIntroduction = (bytes: Buffer): Introduction | undefined => {
   if (bytes.length > introductionBytesMax) return undefined;
-  let value: unknown;
-  try {
-    value = JSON.parse(bytes.toString('utf8'));
-  } catch {
-    return undefined;
-  }
-  return parseIntroduction(value);
+  const message = parseMessage(introductionMessage, bytes.toString('utf8'));
+  if (message === undefined) return undefined;
+  const { version: _, ...introduction } = message;
+  return [introduction, ...introduction.seen].every(hasValidAddresses) ? introduction : undefined;
 };
 
-const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
-
-const isText = (value: unknown): value is string =>
-  typeof value === 'string' && value.length <= textLengthMax && /^[\x20-\x7e]*$/.test(value);
-
-const isStage = (value: unknown): value is Stage =>
-  value === 'forming' || value === 'joining' || value === 'member';
-
-const isStoreId = (value: unknown): value is string =>
-  typeof value === 'string' && /^[0-9a-f]{32}$/.test(value);
-
-const isAddress = (value: unknown): value is string =>
-  isText(value) && parseHostPort(value) !== undefined;
-
-const isUrl = (value: unknown): value is string =>
-  isText(value) && value.startsWith('https://') && isAddress(value.slice('https://'.length));
-
-const parseIntroduction = (value: unknown): Introduction | undefined => {
-  if (!isObject(value) || value['version'] !== formatVersion) return undefined;
-  const { storeId, run, peerAddress, apiUrl, stage, expect, seen, obstacle } = value;
-  const { commitment, proposal, commitRequest, nonMemberReason } = value;
-  const hasIdentity = isStoreId(storeId) && isText(run) && isAddress(peerAddress) && isUrl(apiUrl);
-  const hasTexts = isText(obstacle) && isText(commitment) && isText(proposal);
-  if (
-    !hasIdentity ||
-    !hasTexts ||
-    !isText(commitRequest) ||
-    !isText(nonMemberReason) ||
-    !isStage(stage)
-  )
-    return undefined;
-  if (typeof expect !== 'number' || !Number.isSafeInteger(expect)) return undefined;
-  if (!Array.isArray(seen) || seen.length > listedNodesMax) return undefined;
-  const initialMembers = seen.map(parseInitialMember);
-  if (!initialMembers.every((initialMember) => initialMember !== undefined)) return undefined;
-  return {
-    storeId,
-    run,
-    peerAddress,
-    apiUrl,
-    stage,
-    expect,
-    seen: initialMembers,
-    obstacle,
-    commitment,
-    proposal,
-    commitRequest,
-    nonMemberReason,
-  };
-};
-
-const parseInitialMember = (value: unknown): InitialMember | undefined => {
-  if (!isObject(value)) return undefined;
-  const { name, storeId, keyPin, peerAddress, apiUrl } = value;
-  const isValid =
-    isText(name) && isStoreId(storeId) && isText(keyPin) && isAddress(peerAddress) && isUrl(apiUrl);
-  return isValid ? { name, storeId, keyPin, peerAddress, apiUrl } : undefined;
-};
+const hasValidAddresses = ({ peerAddress, apiUrl }: Introduction | InitialMember): boolean =>
+  parseHostPort(peerAddress) !== undefined &&
+  apiUrl.startsWith('https://') &&
+  parseHostPort(apiUrl.slice('https://'.length)) !== undefined;
 
 /** The value of `stockade admit --node`. It holds no secret. */
 export const formatMemberArgument = ({
@@ -155,7 +105,8 @@ export const formatMemberArgument = ({
 export const parseMemberArgument = (text: string): InitialMember | undefined => {
   const [name, peerAddress, apiUrl, storeId, keyPin = '', ...rest] = text.split(',');
   if (!/^[0-9a-f]{64}$/.test(keyPin) || rest.length > 0) return undefined;
-  return parseInitialMember({ name, peerAddress, apiUrl, storeId, keyPin });
+  const member: unknown = { name, storeId, keyPin, peerAddress, apiUrl };
+  return matches(initialMember, member) && hasValidAddresses(member) ? member : undefined;
 };
 
 /** This node's entry for the initial configuration. */

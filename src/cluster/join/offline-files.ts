@@ -1,89 +1,64 @@
 // The request and response files of an offline join (docs/internals/formats/offline-join.md). They
 // may have been modified in transit. This module checks only their structure; callers verify the
 // content.
+import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
+import { parseJsonFile } from '#json/schema.ts';
+import { closedObject } from '#json/shapes.ts';
 
 const formatVersion = 1;
 
-/** The request. It contains no secrets. */
-export interface OfflineRequest {
-  readonly name: string;
-  readonly cluster: string;
-  readonly storeId: string;
+const requestSchema = Type.Object({
+  name: Type.String(),
+  cluster: Type.String(),
+  storeId: Type.String(),
   /** host:port */
-  readonly peerAddress: string;
+  peerAddress: Type.String(),
   /** https://host:port */
-  readonly apiUrl: string;
+  apiUrl: Type.String(),
   /** PKCS#10, PEM. */
-  readonly peerRequest: string;
-  readonly httpsRequest: string;
-}
+  peerRequest: Type.String(),
+  httpsRequest: Type.String(),
+});
+
+/** The request. It contains no secrets. */
+export type OfflineRequest = Readonly<Type.Static<typeof requestSchema>>;
+
+const admissionSchema = Type.Object({
+  name: Type.String(),
+  cluster: Type.String(),
+  /** The certificates are PEM. */
+  peerCertificate: Type.String(),
+  peerCa: Type.String(),
+  httpsCertificate: Type.String(),
+  clientCa: Type.String(),
+  authFile: Type.String(),
+  /** Encoded cluster record, base64. */
+  clusterRecord: Type.String(),
+});
 
 /** The response. It is secret because it contains the auth file. */
-export interface OfflineAdmission {
-  readonly name: string;
-  readonly cluster: string;
-  /** The certificates are PEM. */
-  readonly peerCertificate: string;
-  readonly peerCa: string;
-  readonly httpsCertificate: string;
-  readonly clientCa: string;
-  readonly authFile: string;
-  /** Encoded cluster record, base64. */
-  readonly clusterRecord: string;
-}
-
-const requestKeys = [
-  'name',
-  'cluster',
-  'storeId',
-  'peerAddress',
-  'apiUrl',
-  'peerRequest',
-  'httpsRequest',
-] as const satisfies readonly (keyof OfflineRequest)[];
-
-const admissionKeys = [
-  'name',
-  'cluster',
-  'peerCertificate',
-  'peerCa',
-  'httpsCertificate',
-  'clientCa',
-  'authFile',
-  'clusterRecord',
-] as const satisfies readonly (keyof OfflineAdmission)[];
+export type OfflineAdmission = Readonly<Type.Static<typeof admissionSchema>>;
 
 const formatFile = (kind: string, fields: object): string =>
   `${JSON.stringify({ stockade: kind, version: formatVersion, ...fields }, null, 2)}\n`;
 
-const parseFile = <Key extends string>(
+const parseFile = <Schema extends Type.TObject>(
   kind: string,
-  keys: readonly Key[],
+  { properties }: Schema,
   path: string,
   text: string,
-): Readonly<Record<Key, string>> => {
+): Type.Static<Schema> => {
   const invalidFile = (reason: string): CodedError =>
     new CodedError('config_invalid', `${path} is not a valid ${kind} file: ${reason}`, {
       hint: 'Copy the file again, unchanged. It is created by `stockade join --prepare` or `stockade admit --request`.',
     });
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    throw invalidFile('it is not JSON');
-  }
-  if (typeof value !== 'object' || value === null) throw invalidFile('it is not a JSON object');
-  const fields = new Map<string, unknown>(Object.entries(value));
-  if (fields.get('stockade') !== kind) throw invalidFile('it is another kind of file');
-  if (fields.get('version') !== formatVersion) throw invalidFile('unsupported version');
-  const entries = keys.map((key) => {
-    const field = fields.get(key);
-    if (typeof field !== 'string') throw invalidFile(`${key} must be a string`);
-    return [key, field] as const;
-  });
-  if (fields.size !== keys.length + 2) throw invalidFile('it has unknown fields');
-  return Object.fromEntries(entries) as Readonly<Record<Key, string>>;
+  const header = { stockade: Type.Literal(kind), version: Type.Literal(formatVersion) };
+  // The header is checked first, because another kind of file also lacks fields.
+  parseJsonFile(Type.Object(header), text, invalidFile);
+  const { value } = parseJsonFile(closedObject({ ...header, ...properties }), text, invalidFile);
+  const { stockade: _kind, version: _version, ...fields } = value;
+  return fields as Type.Static<Schema>;
 };
 
 export const formatOfflineRequest = (request: OfflineRequest): string =>
@@ -91,11 +66,11 @@ export const formatOfflineRequest = (request: OfflineRequest): string =>
 
 /** @throws CodedError `config_invalid` */
 export const parseOfflineRequest = (path: string, text: string): OfflineRequest =>
-  parseFile('join request', requestKeys, path, text);
+  parseFile('join request', requestSchema, path, text);
 
 export const formatOfflineAdmission = (admission: OfflineAdmission): string =>
   formatFile('admission', admission);
 
 /** @throws CodedError `config_invalid` */
 export const parseOfflineAdmission = (path: string, text: string): OfflineAdmission =>
-  parseFile('admission', admissionKeys, path, text);
+  parseFile('admission', admissionSchema, path, text);

@@ -174,8 +174,8 @@ test('ID-04 a modified or forged request is refused and adds no member', async (
     3,
     /the disk or the key of n4 is another/,
   );
-  assertRefused(await tryAltered({ more: '' }), 78, /unknown fields/);
-  assertRefused(await tryAltered({ version: '2' }), 78, /unsupported version/);
+  assertRefused(await tryAltered({ more: '' }), 78, /unknown key "more"/);
+  assertRefused(await tryAltered({ version: '2' }), 78, /"version" must be 1/);
   const foreignCertificates = ['--certificates', scratchPath('signed')];
   assertRefused(
     await admit(file, out, ...foreignCertificates),
@@ -218,7 +218,7 @@ test('ID-04 a modified admission file, or one for another node, is refused befor
   assertRefused(await joinN4(link), 78, /link\.admission has mode 0644/);
   chmodSync(out, 0o600);
   const requestFile = copyWithFields(requestPath(3, 'n4'), scratchPath('altered'), {});
-  assertRefused(await joinN4(requestFile), 78, /it is another kind of file/);
+  assertRefused(await joinN4(requestFile), 78, /"stockade" must be admission/);
   assert.throws(() => statSync(join(cluster.data(3), 'node.yaml')), { code: 'ENOENT' });
   const again = await admit(requestPath(3, 'n4'), scratchPath('n4.again'));
   assert.equal(again.code, 0, 'a repeated request succeeds');

@@ -35,6 +35,11 @@ export const httpThreats = [
     'data, names and files that act as web pages',
     'data is inserted only as text; a content security policy applies',
   ),
+  t(
+    'CON-04',
+    'a response that is written before routing, and so misses helmet',
+    'it has the same security headers as every other response',
+  ),
   t('BIG-01', 'a body over its limit, endless, or with a false length', '413, 408 or 400'),
   t('BIG-02', 'deeply nested JSON', '400; nesting depth is limited'),
   t('BIG-03', 'millions of statements, parameters or keys', '400 or 413 before work begins'),

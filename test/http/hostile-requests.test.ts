@@ -4,7 +4,7 @@ import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { apiServerInFlightBytesMax, headerBytesMax } from '#limits.ts';
 import { eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
-import { metricOf } from './raw-client.ts';
+import { metricOf, openTcp } from './raw-client.ts';
 import {
   basic,
   jsonOf,
@@ -437,4 +437,44 @@ test('errors before routing also have a code and a request id', async (context) 
     assert.equal(statusOf(text), status);
     assert.match(text, /X-Request-Id: (\S+)\r\n.*"code":"bad_request".*"requestId":"\1"/is);
   }
+});
+
+/** The header lines of a response that do not depend on its request, in lower case. */
+const fixedHeadersOf = (response: string): readonly string[] =>
+  response
+    .slice(0, response.indexOf('\r\n\r\n'))
+    .toLowerCase()
+    .split('\r\n')
+    .slice(1)
+    .filter((line) => !/^(?:content-length|x-request-id|date|connection|keep-alive):/.test(line))
+    .sort();
+
+test('CON-04 responses before routing have the same security headers as all others', async (context) => {
+  const apiServer = await setUp(context);
+  apiServer.apiServer.server.headersTimeout = 500;
+  const end = 'Host: a\r\nConnection: close\r\n\r\n';
+  const expected = fixedHeadersOf(await exchange(apiServer, `GET /nowhere HTTP/1.1\r\n${end}`));
+  assert.ok(expected.includes('x-content-type-options: nosniff'));
+  for (const [bytes, status] of [
+    ['garbage\r\n\r\n', 400],
+    [`GET /readyz HTTP/1.1\r\nBad Name: 1\r\n${end}`, 400],
+    [`GET /readyz HTTP/1.1\r\nExpect: more\r\n${end}`, 417],
+    [`GET /readyz HTTP/1.1\r\nX: ${'x'.repeat(headerBytesMax)}\r\n${end}`, 431],
+    ['GET /readyz HTTP/1.1\r\n', 408],
+    [`GET /%zz HTTP/1.1\r\n${end}`, 400],
+    [`GET /console/${'x'.repeat(1000)} HTTP/1.1\r\n${end}`, 400],
+    [`GET https://b/readyz HTTP/1.1\r\n${end}`, 400],
+    [`PURGE /nowhere HTTP/1.1\r\n${end}`, 404],
+  ] as const) {
+    const response = await exchange(apiServer, bytes);
+    assert.equal(statusOf(response), status, bytes.slice(0, 40));
+    assert.deepEqual(fixedHeadersOf(response), expected, bytes.slice(0, 40));
+  }
+  // RFC 6797, 7.2 forbids HSTS without TLS.
+  const plain = await openTcp(context, apiServer);
+  plain.socket.write(`GET /readyz HTTP/1.1\r\n${end}`);
+  assert.deepEqual(
+    fixedHeadersOf(await plain.closed),
+    expected.filter((line) => !line.startsWith('strict-transport-security')),
+  );
 });

@@ -1,19 +1,19 @@
 // Protections that do not depend on the user: security headers, unambiguous requests, the Host
 // check, CORS and the defence against cross-site request forgery.
-import { IncomingMessage, type OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import { Socket } from 'node:net';
 import helmet, { type FastifyHelmetOptions } from '@fastify/helmet';
-import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import { fastifyOptions } from './context.ts';
 
 /** Whether a name belongs to this server. It is given in lower case, without port or brackets. */
 export type KnownHosts = (host: string) => boolean;
 
 const twoYearsSeconds = 63_072_000;
 
-/** An API response is not a page: it may not load anything or be framed. */
-export const helmetOptions: FastifyHelmetOptions = {
+/**
+ * An API response is not a page: it may not load anything or be framed. `rejectConnection` repeats
+ * the resulting headers, and a test compares the two.
+ */
+const helmetOptions: FastifyHelmetOptions = {
   contentSecurityPolicy: {
     useDefaults: false,
     directives: { 'default-src': ["'none'"], 'frame-ancestors': ["'none'"] },
@@ -29,37 +29,21 @@ export const helmetOptions: FastifyHelmetOptions = {
   xssFilter: false,
 };
 
-/**
- * The headers that helmet gives a response. They are the same for every request, but the plugin
- * rebuilds its middleware for each one, so the API asks it once.
- */
-const helmetHeaders = async (): Promise<OutgoingHttpHeaders> => {
-  const { promise, resolve } = Promise.withResolvers<OutgoingHttpHeaders>();
-  const app = fastify(fastifyOptions);
-  await app.register(helmet, helmetOptions);
-  await app.get('/', (_request, reply) => resolve(reply.raw.getHeaders())).ready();
-  // `app.inject` would load a test library into every API server.
-  const request = Object.assign(new IncomingMessage(new Socket()), { method: 'GET', url: '/' });
-  app.routing(request, new ServerResponse(request));
-  return promise;
-};
-
 /** Adds the checks that precede authentication. Without `hosts`, any Host header is accepted. */
 export const registerSecurity = async (
   app: FastifyInstance,
   hosts: KnownHosts | undefined,
 ): Promise<void> => {
-  const headers = { ...(await helmetHeaders()), 'cache-control': 'no-store' };
-  app.addHook('onRequest', (request, reply, done) => {
-    reply.headers(headers);
+  await app.register(helmet, helmetOptions);
+  app.addHook('onRequest', async (request, reply) => {
+    reply.header('cache-control', 'no-store');
     const crossOrigin = isAllowedOrigin(request);
     if (crossOrigin) addCorsHeaders(reply);
     checkUnambiguous(request);
     if (hosts !== undefined) checkHost(request, hosts);
     const preflight = crossOrigin && request.method === 'OPTIONS';
     // Unknown routes end here, not in a not-found handler, so that their bodies are never read.
-    if (preflight || !matchesRoute(request)) respondWithoutRoute(reply, preflight);
-    else done();
+    return preflight || !matchesRoute(request) ? respondWithoutRoute(reply, preflight) : undefined;
   });
 };
 
@@ -125,7 +109,7 @@ const matchesPattern = (pattern: string, path: string): boolean => {
   );
 };
 
-const respondWithoutRoute = (reply: FastifyReply, preflight: boolean): void => {
+const respondWithoutRoute = (reply: FastifyReply, preflight: boolean): FastifyReply => {
   const methods = reply.server.routeList
     .filter(({ path }) => matchesPattern(path, reply.request.state.path))
     .flatMap((route) => route.methods)
@@ -140,7 +124,7 @@ const respondWithoutRoute = (reply: FastifyReply, preflight: boolean): void => {
     'access-control-allow-headers': 'Authorization, Content-Type, Idempotency-Key',
     'access-control-max-age': '600',
   });
-  reply.code(204).send();
+  return reply.code(204).send();
 };
 
 /**
@@ -149,7 +133,7 @@ const respondWithoutRoute = (reply: FastifyReply, preflight: boolean): void => {
  * refused too, because their timing reveals something about the data.
  */
 export const registerCsrfProtection = (app: FastifyInstance): void => {
-  app.addHook('onRequest', (request, _reply, done) => {
+  app.addHook('onRequest', async (request) => {
     const { config, path } = request.state;
     const sensitive =
       config.mutates === true || request.method === 'POST' || path.startsWith('/db/');
@@ -158,7 +142,6 @@ export const registerCsrfProtection = (app: FastifyInstance): void => {
         hint: 'To allow a site, add its origin to http.allowOrigins.',
       });
     }
-    done();
   });
 };
 

@@ -3,11 +3,10 @@
 
 import { createHash } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
-import helmet, { type FastifyHelmetOptions } from '@fastify/helmet';
+import type { FastifyHelmetOptions } from '@fastify/helmet';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import type { ConsoleFiles } from '#http/plugins/context.ts';
-import { helmetOptions } from '#http/plugins/security.ts';
 
 const consolePath = '/console/';
 const page = 'index.html';
@@ -73,8 +72,6 @@ export const readConsoleFiles = async (read: ReadConsoleFile): Promise<ConsoleFi
 };
 
 export const consoleRoutes = async (app: FastifyInstance): Promise<void> => {
-  await app.register(helmet, helmetOptions);
-
   app.route({
     method: ['GET', 'HEAD'],
     url: '/',
@@ -130,7 +127,7 @@ const redirectToConsole = (reply: FastifyReply, status: number, label: string): 
 const sendConsoleFile = ({ state, headers, server }: FastifyRequest, reply: FastifyReply): void => {
   const file = server.services.consoleFiles.get(state.path.slice(consolePath.length));
   if (file === undefined) throw new CodedError('not_found', 'There is no such file');
-  reply.removeHeader('content-security-policy').helmet(pageHeaders);
+  reply.helmet(pageHeaders);
   // Browsers must revalidate, because an upgraded node has a different console.
   reply.header('cache-control', 'no-cache').header('etag', file.etag);
   if (matchesEtag(headers['if-none-match'], file.etag)) reply.code(304).send();

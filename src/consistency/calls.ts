@@ -72,10 +72,10 @@ export const requestQuarantine = {
   reply: acknowledgement,
 };
 
-/** Follower to leader: send a snapshot even if the log would suffice. */
+/** Follower to leader: send a snapshot that includes this entry, even if the log would suffice. */
 export const requestSnapshot = {
   method: peerCalls.requestSnapshot,
-  request: Type.Object({}),
+  request: Type.Object({ index: count() }),
   reply: acknowledgement,
 };
 

@@ -17,6 +17,7 @@ import type { Consensus } from '#replication/consensus.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CallResponse, Transport } from '#transport/transport.ts';
+import { BlockedApply } from './blocked-apply.ts';
 import {
   callPeer,
   collectCheck,
@@ -85,6 +86,7 @@ export class ConsistencyChecker {
   readonly #hasher: ContentHasher;
   readonly #policy: DivergencePolicy;
   readonly #stall: StallDetector;
+  readonly #blockedApply: BlockedApply;
   readonly #timer: NodeJS.Timeout;
   #term = -1;
   /** `canServe` at the last tick. */
@@ -139,14 +141,41 @@ export class ConsistencyChecker {
       alarms,
       diskError,
     });
+    this.#blockedApply = new BlockedApply({
+      raft,
+      alarms,
+      monotonicMs: () => effects.clock.monotonicMs(),
+      appliedIndexOf: (name) => comparison.appliedIndexOf(name),
+      transferLeadership: (candidates) => this.#policy.transferLeadership(candidates),
+      requestSnapshot: (leader, index) => this.#requestSnapshot(leader, index),
+    });
     this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
   /** Whether this node may serve reads and writes. */
   get canServe(): boolean {
+    return !this.refusesReads && !this.#stall.isStalled;
+  }
+
+  /** Whether this replica's data is wrong, or will stay out of date until it is replaced. */
+  get refusesReads(): boolean {
     return (
-      this.quarantine.mark === undefined && !this.#stall.isStalled && !this.history.affectsThisNode
+      this.quarantine.mark !== undefined ||
+      this.history.affectsThisNode ||
+      this.#options.feed().blocked !== undefined
     );
+  }
+
+  /** Whether a snapshot that ends at `index` should replace the database. */
+  wantsSnapshot(index: number): boolean {
+    const { blocked } = this.#options.feed();
+    return this.quarantine.maySnapshot || (blocked !== undefined && index >= blocked.index);
+  }
+
+  /** Called when the writer has declined an entry. */
+  onBlocked(): void {
+    this.#blockedApply.tick(this.#options.feed().blocked);
+    this.#options.onReadinessChanged();
   }
 
   /** Whether this replica is known to have diverged. */
@@ -156,7 +185,7 @@ export class ConsistencyChecker {
 
   /** The reason to refuse proposals, if there is one. */
   get writeRefusal(): BackendRefusal | undefined {
-    if (this.hasDiverged) {
+    if (this.hasDiverged || this.#options.feed().blocked !== undefined) {
       return refused('not_ready', 'this replica differs from the others; try again');
     }
     if (this.#stall.isStalled) {
@@ -245,8 +274,8 @@ export class ConsistencyChecker {
         if (isFromLeader && isNew) this.#beginQuarantine(reason, index);
         return done(isFromLeader);
       }) ||
-      serveCall(requestSnapshot, method, payload, reply, () => {
-        const canSend = isLeader && this.canServe;
+      serveCall(requestSnapshot, method, payload, reply, ({ index }) => {
+        const canSend = isLeader && this.canServe && this.outcomes.index >= index;
         if (canSend) this.#options.sendSnapshot(from);
         return done(canSend);
       }) ||
@@ -332,6 +361,7 @@ export class ConsistencyChecker {
     this.#stall.tick(isLeader ? undefined : leader);
     this.quarantine.saveMark();
     this.history.tick();
+    this.#blockedApply.tick(this.#options.feed().blocked);
     if (isLeader) this.#tickAsLeader();
     else {
       this.#policy.tickAsFollower();
@@ -340,13 +370,18 @@ export class ConsistencyChecker {
         if (
           this.quarantine.shouldRequestSnapshot(effects.clock.monotonicMs(), this.outcomes.index)
         ) {
-          void callPeer(this.#options.transport, leader, requestSnapshot, {}, callTimeoutMs);
+          this.#requestSnapshot(leader, 0);
         }
       }
     }
     if (this.canServe === this.#couldServe) return;
     this.#couldServe = this.canServe;
     this.#options.onReadinessChanged();
+  }
+
+  #requestSnapshot(leader: string, index: number): void {
+    if (!isNodeName(leader)) return;
+    void callPeer(this.#options.transport, leader, requestSnapshot, { index }, callTimeoutMs);
   }
 
   #tickAsLeader(): void {
@@ -358,7 +393,7 @@ export class ConsistencyChecker {
     } else if (stuckThrough !== undefined) {
       const isPastStall = (name: string) => this.#comparison.appliedIndexOf(name) >= stuckThrough;
       this.#policy.transferLeadership(voters.filter(isPastStall));
-    } else {
+    } else if (this.#options.feed().blocked === undefined) {
       const result = this.#comparison.result(self, voters, all);
       this.#policy.tick(result, consensus.raft.commitIndex);
       this.#maybeCheck();

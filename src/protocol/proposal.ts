@@ -19,6 +19,8 @@ export interface Proposal {
   readonly clusterTimeMs: number;
   /** 16 random bytes: the source of random() and randomblob() while this entry is applied. */
   readonly seed: Uint8Array;
+  /** The ID of the leader's engine (engine-fingerprint.ts). Absent if any engine will do. */
+  readonly engine?: string;
   /** Absent if the leader did not execute it first: maintenance, and the steps of a load. */
   readonly execution?: Execution;
   /** An encoded Command. */
@@ -39,13 +41,16 @@ export interface Execution {
 }
 
 /**
- * A statement that followers do not execute: a failed read, or one that rolled a transaction back.
+ * A statement that followers do not execute: a failed read, one that rolled a transaction back, or
+ * one that could not be prepared.
  */
 export interface RecordedFailure {
   /** Its number among the SQL statements of the entry, from 0. */
   readonly statement: number;
   readonly code: string;
   readonly message: string;
+  /** The leader could not prepare it, although another engine might. Nothing was rolled back. */
+  readonly unprepared?: boolean | undefined;
 }
 
 /** The response to a repeated request. */
@@ -63,13 +68,14 @@ const limits = { failures: Number.POSITIVE_INFINITY };
 
 /** Encodes a proposal. */
 export const encodeProposal = (proposal: Proposal): Buffer => {
-  const { timeMs, clusterTimeMs, seed, execution, command } = proposal;
+  const { timeMs, clusterTimeMs, seed, engine, execution, command } = proposal;
   invariant(seed.length === seedBytes, 'a seed has 16 bytes');
   return encodeProto(ProposalSchema, {
     format: formatVersion,
     timeMs: uint64(timeMs),
     clusterTimeMs: uint64(clusterTimeMs),
     seed,
+    engine,
     execution: execution && {
       ...execution,
       cpuMs: uint64(execution.cpuMs),
@@ -84,7 +90,7 @@ export const encodeProposal = (proposal: Proposal): Buffer => {
  * @throws CodedError `bad_request` for malformed input
  */
 export const decodeProposal = (input: Uint8Array): Proposal => {
-  const { format, timeMs, clusterTimeMs, seed, execution, command } = decodeProto(
+  const { format, timeMs, clusterTimeMs, seed, engine, execution, command } = decodeProto(
     ProposalSchema,
     input,
     limits,
@@ -96,6 +102,7 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
     clusterTimeMs: Number(clusterTimeMs),
     seed,
     command,
+    ...(engine !== undefined && { engine }),
     ...(execution && { execution: executionFrom(execution) }),
   };
 };

@@ -1,7 +1,7 @@
 // Sends committed entries to the writer in order, with backpressure, and reports their outcomes.
 // Recent entries come from Raft's cache, older ones from the log on disk.
 
-import type { AppliedBatch, CommittedEntry } from '#db/writer/writer.ts';
+import type { AppliedBatch, BlockedEntry, CommittedEntry } from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
@@ -30,6 +30,8 @@ export interface ApplyFeedEvents {
   /** `renderBits` for the entry, or 0 if no local client waits for it. */
   readonly renderOf: (entry: Entry) => number;
   readonly onApplied: (batch: AppliedBatch, entries: readonly Entry[]) => void;
+  /** See `ApplyFeed.blocked`. */
+  readonly onBlocked: () => void;
   /** Whether to pause after this entry until `resume` is called. */
   readonly pausesAfter: (entry: Entry) => boolean;
   /** The database contains exactly the entries up to `index`. */
@@ -68,6 +70,7 @@ export class ApplyFeed {
   #sentToWriter = 0;
   /** No entry after this one is sent. */
   #pausedAfter: LogIndex | undefined;
+  #blocked: BlockedEntry | undefined;
   readonly #nowMs: () => number;
   /** When an entry was last applied, or the backlog began. */
   #progressMs: number;
@@ -98,6 +101,11 @@ export class ApplyFeed {
   /** The last applied entry that is durable in the log. A snapshot may include later ones. */
   get settledIndex(): number {
     return Math.min(this.#appliedIndex, this.#commitIndex);
+  }
+
+  /** The next entry, if the writer has declined it. Nothing is sent until the next `attach`. */
+  get blocked(): BlockedEntry | undefined {
+    return this.#blocked;
   }
 
   /** Entries that are committed and not applied. */
@@ -150,9 +158,9 @@ export class ApplyFeed {
     }
   }
 
-  /** The frame that the writer is applying. Undefined if everything is applied. */
+  /** The frame that the writer is applying. Undefined if it has nothing to do. */
   get stuckAt(): StuckEntries | undefined {
-    if (this.lagEntries === 0) return undefined;
+    if (this.lagEntries === 0 || this.#blocked !== undefined) return undefined;
     const from = indexAfter(this.#appliedIndex);
     const frame = this.#frames[0] ?? [];
     const suspects = frame.flatMap(({ index, kind }) => (kind === 'command' ? [index] : []));
@@ -183,6 +191,7 @@ export class ApplyFeed {
     this.#sentToWriter = 0;
     this.#bytesInFlight = 0;
     this.#pausedAfter = undefined;
+    this.#blocked = undefined;
     this.#appliedIndex = appliedIndex;
     this.#sentIndex = appliedIndex;
     this.pump();
@@ -234,6 +243,10 @@ export class ApplyFeed {
       this.#bytesInFlight -= bytes;
       this.#appliedIndex = logIndex(batch.appliedIndex);
       this.#progressMs = this.#nowMs();
+      if (batch.blocked !== undefined) {
+        this.#block(batch.blocked, batch, entries);
+        return;
+      }
       this.#events.onApplied(batch, entries);
       if (this.#appliedIndex === this.#pausedAfter) this.#reportPause(this.#pausedAfter);
       this.pump();
@@ -248,6 +261,16 @@ export class ApplyFeed {
       return { index, term, kind, data, render: this.#events.renderOf(entry) };
     });
     writer.apply(frame, done);
+  }
+
+  #block(blocked: BlockedEntry, batch: AppliedBatch, frame: readonly Entry[]): void {
+    this.#blocked = blocked;
+    // The writer ignores the frames that are still in flight.
+    this.#writerNumber += 1;
+    this.detach();
+    const applied = frame.filter(({ index }) => index < blocked.index);
+    if (applied.length > 0) this.#events.onApplied(batch, applied);
+    this.#events.onBlocked();
   }
 
   get #sendsSingly(): boolean {

@@ -247,7 +247,7 @@ export class RaftNode {
         !removal.removed &&
         !tasks.isRestoring &&
         !contact.isCatchingUp,
-      quarantined: checker.quarantine.mark !== undefined || checker.history.affectsThisNode,
+      quarantined: checker.refusesReads,
       catchingUp: this.catchUp.isBehind,
       generation: this.supervisor.installCount,
     };
@@ -488,6 +488,7 @@ export class RaftNode {
         this.checker.applied(batch);
         this.#onApplied(batch, entries);
       },
+      onBlocked: () => this.checker.onBlocked(),
       pausesAfter: (entry) => this.checker.pausesAfter(entry),
       onPaused: (index, resume) => this.checker.onApplyPaused(index, resume),
       databaseBytes: () => this.#databaseBytes(),
@@ -530,7 +531,7 @@ export class RaftNode {
       alarms: this.alarms,
       onDamaged: (follower) => this.checker.onDatabaseDamaged(follower),
       repairs: {
-        isWanted: () => this.checker.quarantine.maySnapshot,
+        isWanted: (index) => this.checker.wantsSnapshot(index),
         compactedIndex: () => this.compactor.compactedIndex,
         onInstalled: (index) => {
           this.checker.quarantine.onSnapshotAccepted(index);

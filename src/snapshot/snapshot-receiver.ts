@@ -25,8 +25,8 @@ import {
 
 /** Lets a snapshot replace diverged data without changing the log. */
 export interface SnapshotRepairs {
-  /** The local data has diverged and may be replaced now. */
-  readonly isWanted: () => boolean;
+  /** The local data should be replaced now by a snapshot that ends at this index. */
+  readonly isWanted: (index: number) => boolean;
   /** Entries up to here are no longer in the log. */
   readonly compactedIndex: () => number;
   readonly onInstalled: (index: number) => void;
@@ -74,7 +74,7 @@ export class SnapshotReceiver {
       incoming.refuse(refusal);
       return;
     }
-    if (offer.index <= raft.commitIndex && !this.#options.repairs.isWanted()) {
+    if (offer.index <= raft.commitIndex && !this.#options.repairs.isWanted(offer.index)) {
       // The sender's view of this node is stale. Raft's response corrects it.
       this.#step(from, offer, raft.membership);
       incoming.complete();
@@ -189,7 +189,9 @@ export class SnapshotReceiver {
   /** The log holds all that follows the snapshot, so only the database changes. */
   #mayRepair({ index }: ReceivedSnapshot): boolean {
     const { raft, repairs } = this.#options;
-    return repairs.isWanted() && index <= raft.commitIndex && index >= repairs.compactedIndex();
+    return (
+      repairs.isWanted(index) && index <= raft.commitIndex && index >= repairs.compactedIndex()
+    );
   }
 
   #repair(received: ReceivedSnapshot): void {
@@ -199,7 +201,7 @@ export class SnapshotReceiver {
     supervisor.retire();
     supervisor.install(received.generation).then(
       () => {
-        log.info({ index: received.index }, 'snapshot replaced diverged data');
+        log.info({ index: received.index }, 'a snapshot replaced the database');
         this.#installing = undefined;
       },
       (error: unknown) => onFailed(error instanceof Error ? error : new Error(String(error))),

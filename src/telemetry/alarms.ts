@@ -4,6 +4,7 @@ import type { Logger } from './logger.ts';
 
 export const alarmNames = [
   'apply_stalled',
+  'apply_blocked',
   'log_stalled',
   'disk_full',
   'snapshot_failed',

@@ -26,6 +26,7 @@ const createNode = (data: Uint8Array, nowMs = () => 0) => {
     databaseBytes: () => 1000 * mib,
     renderOf: () => 0,
     onApplied: () => undefined,
+    onBlocked: () => undefined,
     pausesAfter: () => false,
     onPaused: () => undefined,
     onFailed: assert.ifError,

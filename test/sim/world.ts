@@ -52,6 +52,12 @@ export interface Counts {
   transactions: number;
   limitsExceeded: number;
   writerCrashes: number;
+  /** Entries that a node could not apply, because another engine had executed them. */
+  entriesBlocked: number;
+  /** Snapshots that took a node past such an entry. */
+  snapshotsPastBlocks: number;
+  /** Times that no voter had applied such an entry, so that the operator changed an engine. */
+  enginesRestored: number;
 }
 
 export const createCounts = (): Counts => ({
@@ -92,6 +98,9 @@ export const createCounts = (): Counts => ({
   transactions: 0,
   limitsExceeded: 0,
   writerCrashes: 0,
+  entriesBlocked: 0,
+  snapshotsPastBlocks: 0,
+  enginesRestored: 0,
 });
 
 /** One simulated world. */

@@ -1,10 +1,14 @@
-// Identifies the SQLite build and its floating-point behaviour. Peers compare fingerprints, because
-// replicas must compute the same results from the same statements.
+// Identifies the engine: the SQLite build, its functions and its floating-point behaviour. Peers
+// compare fingerprints, and each log entry names the engine that executed it.
 import { createHash } from 'node:crypto';
-import { type Engine, noBindings } from '#db/sqlite/connection.ts';
+import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { version } from '#version.ts';
+import { defineDeterministicFunctions } from './deterministic-functions.ts';
 
 /** Hexadecimal digits kept of each digest. */
 const digestDigits = 16;
+/** Fewer in an ID, which is part of every entry. */
+const idDigits = 8;
 
 /** Arguments per expression; with the expressions below this makes 5,000 results. */
 const argumentCount = 250;
@@ -56,23 +60,52 @@ const floatDigest = (engine: Engine): string => {
   return hash.digest('hex').slice(0, digestDigits);
 };
 
-/**
- * Returns space-separated `name=value` pairs, under 200 printable ASCII characters. `floats` and
- * `arch` decide whether two nodes are compatible; the others identify the build. The deterministic
- * functions must be defined on the connection.
- */
-export const engineFingerprint = (engine: Engine): string => {
-  const options = engine
-    .prepare('SELECT compile_options FROM temp.pragma_compile_options ORDER BY 1')
-    .all(noBindings, false)
-    // The compiler's name does not affect results.
-    .map(([option]) => String(option))
-    .filter((option) => !option.startsWith('COMPILER='));
-  return [
+/** The compiler's name does not affect results. */
+const optionsSql = `SELECT compile_options FROM pragma_compile_options
+  WHERE compile_options NOT LIKE 'COMPILER=%' ORDER BY 1`;
+
+const functionsSql = `SELECT name || '/' || narg FROM pragma_function_list
+  UNION SELECT name FROM pragma_module_list ORDER BY 1`;
+
+/** What identifies an engine. */
+export interface EngineIdentity {
+  /**
+   * Space-separated `name=value` pairs, under 200 printable ASCII characters. `floats` and `arch`
+   * decide whether two nodes are compatible; the others identify the build.
+   */
+  readonly fingerprint: string;
+  /** `VERSION/BUILD/ARITHMETIC`: Stockade's version, and two short digests of the fingerprint. */
+  readonly id: string;
+}
+
+const identify = (engine: Engine): EngineIdentity => {
+  const digestOf = (sql: string): string =>
+    sha256(engine.prepare(sql).all(noBindings, false).join('\n'));
+  const build = [
     `sqlite=${String(engine.value('SELECT sqlite_version()'))}`,
-    `source=${sha256(String(engine.value('SELECT sqlite_source_id()')))}`,
-    `options=${sha256(options.join('\n'))}`,
-    `arch=${process.arch}`,
-    `floats=${floatDigest(engine)}`,
+    `source=${digestOf('SELECT sqlite_source_id()')}`,
+    `options=${digestOf(optionsSql)}`,
+    `functions=${digestOf(functionsSql)}`,
   ].join(' ');
+  const arithmetic = `arch=${process.arch} floats=${floatDigest(engine)}`;
+  const digests = [build, arithmetic].map((part) => sha256(part).slice(0, idDigits));
+  return { fingerprint: `${build} ${arithmetic}`, id: [version, ...digests].join('/') };
 };
+
+let identity: EngineIdentity | undefined;
+
+/** The engine of this process. The first call takes about 30 ms. */
+export const ownEngine = (): EngineIdentity => {
+  if (identity !== undefined) return identity;
+  // A new connection, because SQLite registers some modules only when a statement uses them.
+  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  const functions = defineDeterministicFunctions(engine);
+  identity = identify(engine);
+  functions.close();
+  engine.close();
+  return identity;
+};
+
+/** Whether the engines with these IDs compute the same floating-point results. */
+export const haveSameArithmetic = (id: string, otherId: string): boolean =>
+  id.slice(-idDigits) === otherId.slice(-idDigits);

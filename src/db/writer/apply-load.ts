@@ -38,6 +38,8 @@ export interface LoadEntry {
 export type LoadStepResult =
   /** The step is recorded in the open transaction. */
   | { readonly kind: 'recorded'; readonly outcome: Outcome | undefined }
+  /** Likewise, but the file failed this engine's checks. It had passed those of its leader. */
+  | { readonly kind: 'file-refused'; readonly outcome: Outcome | undefined }
   /** A new generation is now current. */
   | { readonly kind: 'replaced'; readonly outcome: Outcome; readonly position: Position };
 
@@ -113,7 +115,7 @@ export class LoadApplier {
     if (problem !== undefined) {
       this.#begin();
       this.#loads.clear();
-      return this.#record(load, problem);
+      return { kind: 'file-refused', outcome: this.#record(load, problem).outcome };
     }
     switchGeneration(loadGenerationName(position), effects);
     return { kind: 'replaced', outcome: outcomeOf(''), position };

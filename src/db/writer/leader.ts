@@ -237,7 +237,7 @@ export class Leader {
       }
       if (!isSql(command)) {
         if (!isFirst) return undefined;
-        const data = encodeProposal(proposal);
+        const data = encodeProposal({ ...proposal, engine: machine.options.engineId });
         this.#entries.push({ ...position, kind: 'command', data, render });
         return { kind: 'executed', data, outcome: noBytes };
       }
@@ -358,7 +358,8 @@ export class Leader {
       failures: Array.from(job.failures, ([statement, error]) => ({ ...error, statement })),
       stored: job.stored,
     };
-    const data = encodeProposal({ ...job.proposal, execution });
+    const engine = this.#machine.options.engineId;
+    const data = encodeProposal({ ...job.proposal, engine, execution });
     if (data.length > entryBytesMax) throw tooLargeError();
     this.#entries.push({
       index: position.index,

@@ -5,7 +5,7 @@ import { basename, dirname } from 'node:path';
 import { clearChanges } from '#db/changes/change-store.ts';
 import { type CaptureSettings, type OpenCapture, openCapture } from '#db/changes/open-capture.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
-import { engineFingerprint } from '#db/determinism/engine-fingerprint.ts';
+import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import { createLoadTable, LoadStore } from '#db/load/load-store.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
@@ -119,8 +119,6 @@ const claimDatabase = (engine: Engine, { cluster, foreignKeys }: WriterOptions):
 };
 
 interface OpenGeneration {
-  /** Identifies the SQL engine's behaviour. */
-  readonly fingerprint: () => string;
   readonly usedBytes: () => number;
   readonly reusableBytes: () => number;
   readonly machine: StateMachine;
@@ -160,6 +158,7 @@ const openGeneration = (
   };
   const machine = new StateMachine({
     engine,
+    engineId: ownEngine().id,
     store,
     functions,
     epoch,
@@ -175,7 +174,6 @@ const openGeneration = (
   const marker = new Marker(options.dataDirectory);
   marker.write(0);
   return {
-    fingerprint: () => engineFingerprint(engine),
     usedBytes: () => usedBytesOf(engine, store),
     reusableBytes: () => reusableBytesOf(engine),
     machine,
@@ -284,12 +282,13 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
         ...storedConfiguration(current.store),
       };
     },
-    engine: () => current.fingerprint(),
+    engine: () => ownEngine().fingerprint,
     apply: (entries) => {
       current.leader.rollback();
       const next = current.machine.position.index + 1;
       invariant(
-        entries.every(({ index }, at) => index === next + at),
+        current.machine.blocked !== undefined ||
+          entries.every(({ index }, at) => index === next + at),
         'entries are applied in order',
       );
       const batch = apply(entries);

@@ -4,6 +4,7 @@
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
+import type { RecordedFailure } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { affectsAuthorization, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
@@ -21,7 +22,7 @@ export interface SessionOptions {
   /** The leader has executed the entry, so reads and checks that only it makes are skipped. */
   readonly isReplay: boolean;
   /** Recorded failures by statement number. The session adds those that it finds. */
-  readonly failures: Map<number, SqlError>;
+  readonly failures: Map<number, Omit<RecordedFailure, 'statement'>>;
 }
 
 /** What the statements of a plan did. */
@@ -158,8 +159,9 @@ export class Session {
       if (outcome.code === '') continue;
       failure = truncateMessage(outcome.message ?? '', 1);
       const transactionAborted = !this.#transactions.open;
-      if (transactionAborted || isRead(unit))
-        failures.set(unit.number, { code: outcome.code, message: failure });
+      const { code, unprepared } = outcome;
+      if (transactionAborted || isRead(unit)) failures.set(unit.number, { code, message: failure });
+      else if (unprepared) failures.set(unit.number, { code, message: failure, unprepared });
       if (transactionAborted) return { texts, failure };
       if (this.#restorePoint !== undefined) {
         this.#undoPlan(this.#restorePoint);
@@ -239,6 +241,9 @@ export class Session {
       outcome = isSkipped
         ? this.#runner.report(render, recorded, true)
         : this.#runRead(unit, render);
+    } else if (recorded?.unprepared === true) {
+      this.#schemaTouched ||= touchesSchema(parsed);
+      outcome = this.#runner.report(render, recorded);
     } else if (recorded !== undefined && !this.#isOrphanFailure(recorded)) {
       this.#rollBackTransaction();
       this.#runner.counters.set({ ...this.#runner.counters.read(), changes: 0n });

@@ -1,7 +1,11 @@
 // Applies log entries to one database file, several in one SQLite transaction. The same log gives
 // the same database, wherever transactions end and restarts happen (docs/internals/write-path.md).
+//
+// The outcome on the engine that executed an entry is the one that its client was told. If this
+// engine is another one and gets another outcome, it undoes the entry and stops before it.
 
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { haveSameArithmetic } from '#db/determinism/engine-fingerprint.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import type { ResultLimits } from '#db/sqlite/results.ts';
@@ -32,10 +36,12 @@ import { Commands, type Job } from './commands.ts';
 import { StatementRunner } from './statement-runner.ts';
 import { type EntryPosition, TransactionState } from './transaction-state.ts';
 import { vacuumGeneration } from './vacuum.ts';
-import type { AppliedBatch, CommittedEntry } from './writer.ts';
+import type { AppliedBatch, BlockedEntry, CommittedEntry } from './writer.ts';
 
 export interface StateMachineOptions {
   readonly engine: Engine;
+  /** See `EngineIdentity.id`. */
+  readonly engineId: string;
   readonly store: PositionStore;
   readonly functions: DeterministicFunctions;
   readonly epoch: number;
@@ -68,6 +74,8 @@ export class StateMachine {
   readonly options: StateMachineOptions;
   /** How often there was no disk space for a VACUUM. */
   vacuumsSkipped = 0;
+  /** Once it is set, `apply` ignores its entries. */
+  blocked: BlockedEntry | undefined;
   #openEntries: OpenEntry[] = [];
   #replacedAt: Position | undefined;
   #marks: OutcomeMark[] = [];
@@ -93,7 +101,7 @@ export class StateMachine {
 
   /**
    * Applies entries and commits them, together with those that are open. It stops after an entry
-   * that replaces the database file.
+   * that replaces the database file, and before one that is blocked.
    *
    * @throws CodedError `storage_failed` or `disk_full` if the machine failed twice;
    *   `config_invalid` if the cluster's settings differ from this database's
@@ -120,6 +128,7 @@ export class StateMachine {
       outcomes: this.#outcomes.splice(0),
       replaced: this.#replacedAt !== undefined,
       mismatches: this.#mismatches.splice(0),
+      blocked: this.blocked,
     };
   }
 
@@ -234,6 +243,7 @@ export class StateMachine {
   #applyMissing(entries: readonly CommittedEntry[], oneByOne: boolean): void {
     withMachineErrors(() => {
       for (const entry of entries) {
+        if (this.blocked !== undefined) break;
         if (entry.index <= this.txState.position.index) continue;
         if (entry.kind === 'command') this.#collectOutcome(entry, this.#applyProposal(entry));
         else this.record(entry);
@@ -246,6 +256,11 @@ export class StateMachine {
 
   #applyProposal(entry: CommittedEntry): Outcome | undefined {
     const proposal = decodeProposal(entry.data);
+    const { engineId } = this.options;
+    // The digest does not cover stored values, so it would not show that they differ.
+    if (!haveSameArithmetic(proposal.engine ?? engineId, engineId)) {
+      return this.#block(entry, proposal, 'computes other floating-point results');
+    }
     if (!isSql(proposal.command)) {
       this.#commit();
       const outcome = isMaintenance(proposal.command)
@@ -259,14 +274,29 @@ export class StateMachine {
     if (!this.canJoin(job)) this.#commit();
     const outcome = this.execute(job, entry, entry.render);
     const expected = proposal.execution?.digest;
-    if (expected !== undefined && !this.txState.chain.digest().equals(expected)) {
-      this.#mismatches.push(entry.index);
-    }
+    if (expected === undefined || this.txState.chain.digest().equals(expected)) return outcome;
+    if (this.#isFromOtherEngine(proposal))
+      return this.#block(entry, proposal, 'gets another outcome');
+    // One of the two databases has diverged, and the majority decides which.
+    this.#mismatches.push(entry.index);
     return outcome;
+  }
+
+  #isFromOtherEngine({ engine }: Proposal): boolean {
+    return engine !== undefined && engine !== this.options.engineId;
+  }
+
+  #block({ index }: CommittedEntry, { engine }: Proposal, difference: string): undefined {
+    this.discardFrom(index);
+    const reason = `was executed by engine ${engine}, and this node's engine ${this.options.engineId} ${difference}`;
+    this.blocked = { index, reason };
   }
 
   #load(entry: CommittedEntry, proposal: Proposal): Outcome | undefined {
     const applied = this.loads.apply({ entry, proposal });
+    if (applied.kind === 'file-refused' && this.#isFromOtherEngine(proposal)) {
+      return this.#block(entry, proposal, 'refuses the file that it loads');
+    }
     if (applied.kind === 'replaced') this.#replacedAt = applied.position;
     return applied.outcome;
   }

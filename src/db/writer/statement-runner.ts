@@ -64,6 +64,8 @@ export interface StatementOutcome {
   readonly code: string;
   /** Set if it failed. */
   readonly message?: string;
+  /** It failed because SQLite could not prepare it. */
+  readonly unprepared?: boolean;
   readonly rowsAffected: number;
   readonly lastInsertId: bigint;
   /** Element of `results`; '' if no client waits for it. */
@@ -265,7 +267,7 @@ export class StatementRunner {
       }
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
-      return this.#failureOutcome(render, code, message);
+      return { ...this.#failureOutcome(render, code, message), unprepared: true };
     }
     if (parsed.access === 'unknown')
       return this.#failureOutcome(render, 'REFUSED', 'unknown kind of statement');

@@ -36,8 +36,17 @@ export interface AppliedBatch {
   readonly outcomes: readonly { readonly index: number; readonly outcome: Uint8Array }[];
   /** Another file has replaced the database, so readers must reopen it. */
   readonly replaced: boolean;
-  /** Indexes of the entries whose outcomes differ from their leader's. */
+  /** Indexes of the entries whose outcomes differ from their leader's, on the same engine. */
   readonly mismatches: readonly number[];
+  /** The entry after `appliedIndex`, if it is blocked. This writer then applies nothing more. */
+  readonly blocked?: BlockedEntry | undefined;
+}
+
+/** A committed entry that this writer cannot apply with the outcome that it had on its leader. */
+export interface BlockedEntry {
+  readonly index: number;
+  /** Completes the sentence "The entry ...", for the operator. */
+  readonly reason: string;
 }
 
 /** A request that is not in the log yet. */
@@ -174,7 +183,7 @@ export interface MaintenanceStatus {
 /** An open writer. Every method is synchronous. Only `apply` and `commit` commit entries. */
 export interface Writer {
   readonly state: WriterState;
-  /** The fingerprint of the engine, see engine-fingerprint.ts. Takes about 50 ms. */
+  /** The fingerprint of the engine, see engine-fingerprint.ts. */
   engine(): string;
   /**
    * Rolls back any open transaction, then applies and commits the entries.

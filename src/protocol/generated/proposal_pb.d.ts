@@ -59,6 +59,13 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
    * @generated from field: uint64 cluster_time_ms = 6;
    */
   clusterTimeMs: bigint;
+
+  /**
+   * The ID of the leader's engine, such as "0.1.0/5d41402a/bc4b2a76".
+   *
+   * @generated from field: optional string engine = 7;
+   */
+  engine?: string | undefined;
 };
 
 /**
@@ -112,7 +119,8 @@ export declare type Execution = Message<"stockade.v1.Execution"> & {
 export declare const ExecutionSchema: GenMessage<Execution>;
 
 /**
- * A statement that followers do not execute: a failed read, or one that rolled a transaction back.
+ * A statement that followers do not execute: a failed read, one that rolled a transaction back, or
+ * one that could not be prepared.
  *
  * @generated from message stockade.v1.RecordedFailure
  */
@@ -133,6 +141,13 @@ export declare type RecordedFailure = Message<"stockade.v1.RecordedFailure"> & {
    * @generated from field: string message = 3;
    */
   message: string;
+
+  /**
+   * The leader could not prepare it, although another engine might. Nothing was rolled back.
+   *
+   * @generated from field: optional bool unprepared = 4;
+   */
+  unprepared?: boolean | undefined;
 };
 
 /**

@@ -122,6 +122,7 @@ const appliedCodec: ChannelCodec<AppliedBatch> = {
     out.varintField(10, batch.replaced ? 1 : 0);
     out.varintField(11, batch.mismatches.length);
     for (const index of batch.mismatches) out.varintField(12, index);
+    out.stringField(13, batch.blocked?.reason ?? '');
     for (const { index, outcome } of batch.outcomes) {
       out.varintField(5, index);
       out.bytesField(6, outcome);
@@ -142,6 +143,8 @@ const appliedCodec: ChannelCodec<AppliedBatch> = {
     });
     const replaced = readNumber(input, 10) === 1;
     const mismatches = Array.from({ length: readNumber(input, 11) }, () => readNumber(input, 12));
+    expectTag(input, 13, wireType.bytes);
+    const reason = input.string();
     const outcomes: { index: number; outcome: Buffer }[] = [];
     while (!input.done) {
       const index = readNumber(input, 5);
@@ -157,6 +160,7 @@ const appliedCodec: ChannelCodec<AppliedBatch> = {
       outcomes,
       replaced,
       mismatches,
+      ...(reason !== '' && { blocked: { index: appliedIndex + 1, reason } }),
     };
   },
 };

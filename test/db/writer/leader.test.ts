@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { Marker } from '#db/writer/marker.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
-import { decodeProposal } from '#protocol/proposal.ts';
+import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
   effects,
@@ -113,6 +113,34 @@ test("a follower whose outcome differs from the leader's reports the index and c
   const { appliedIndex, mismatches } = db.follower.apply(entries);
   assert.deepEqual([appliedIndex, mismatches], [3, [2]]);
 });
+
+for (const [difference, engine, blockedIndex] of [
+  ['another build', (own: string) => own.replace(/\/\w+\//, '/00000000/'), 3],
+  ['other arithmetic', (own: string) => own.replace(/\w+$/, '00000000'), 2],
+] as const) {
+  test(`a follower stops before an entry of ${difference} that it cannot reproduce`, (t) => {
+    const db = new Replicas(t, table);
+    new Database(databaseIn(db.directory)).exec('INSERT INTO t VALUES (5)').close();
+    const batch = [['SELECT 1'], [insert(1), 'DELETE FROM t WHERE rowid = 5'], [insert(2)]];
+    const entries = db.execute(batch).map((result, at) => {
+      assert.ok(result.kind === 'executed');
+      const proposal = decodeProposal(result.data);
+      const data = encodeProposal({ ...proposal, engine: engine(proposal.engine ?? '') });
+      return { index: 2 + at, term: 1, kind: 'command' as const, data, render: 0 };
+    });
+    // The second call stands for a frame that was already in flight.
+    for (const frame of [entries.slice(0, 2), entries.slice(2)]) {
+      const { appliedIndex, blocked, mismatches } = db.follower.apply(frame);
+      assert.deepEqual(
+        [appliedIndex, blocked?.index, mismatches],
+        [blockedIndex - 1, blockedIndex, []],
+      );
+    }
+    const follower = new Database(databaseIn(db.followerDirectory));
+    t.after(() => follower.close());
+    assert.deepEqual(follower.prepare('SELECT * FROM t').all(), []);
+  });
+}
 
 test('the marker names each request while it executes, and a slow one ends the batch', (t) => {
   const directory = temporaryDirectory(t);

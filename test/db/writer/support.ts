@@ -29,7 +29,7 @@ export class Replicas {
   readonly directory: string;
   readonly leader: Writer;
   readonly follower: Writer;
-  readonly #followerDirectory: string;
+  readonly followerDirectory: string;
 
   constructor(
     t: CleanupScope,
@@ -38,9 +38,9 @@ export class Replicas {
     leader: Partial<WriterOptions> = {},
   ) {
     this.directory = temporaryDirectory(t);
-    this.#followerDirectory = temporaryDirectory(t);
+    this.followerDirectory = temporaryDirectory(t);
     this.leader = writerIn(t, this.directory, { foreignKeys, clock, ...leader });
-    this.follower = writerIn(t, this.#followerDirectory, { foreignKeys });
+    this.follower = writerIn(t, this.followerDirectory, { foreignKeys });
     assert.doesNotMatch(this.send([schema]), /error/);
   }
 
@@ -83,7 +83,7 @@ export class Replicas {
 
   /** The rows of a query, after checking that both databases are equal. */
   rows(query: string): unknown {
-    assert.equal(contentIn(this.directory), contentIn(this.#followerDirectory));
+    assert.equal(contentIn(this.directory), contentIn(this.followerDirectory));
     const [{ values = [], error }] = JSON.parse(this.send([query]));
     assert.equal(error, undefined);
     return values;

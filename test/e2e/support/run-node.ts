@@ -9,10 +9,11 @@ export const startNode = (
   t: Pick<TestContext, 'after'>,
   config: string,
   stderr: 'ignore' | 'pipe' = 'ignore',
+  program = stockadeProgram,
 ): ChildProcess => {
   const child = spawn(
     process.execPath,
-    ['--disable-warning=ExperimentalWarning', stockadeProgram, 'run', '--config', config],
+    ['--disable-warning=ExperimentalWarning', program, 'run', '--config', config],
     { stdio: ['ignore', 'ignore', stderr], env: { PATH: '/usr/bin:/bin' } },
   );
   t.after(() => child.kill('SIGKILL'));

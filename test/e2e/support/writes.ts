@@ -44,7 +44,7 @@ export const assertReplicasMatch = async (cluster: Cluster): Promise<void> => {
     return content?.nodes.every(({ agrees }) => agrees !== null) === true && content.result;
   });
   assert.equal(verification, 'agree');
-  for (const nodeIndex of cluster.file.nodes.keys()) {
+  for (let nodeIndex = 0; nodeIndex < cluster.nodeCount; nodeIndex++) {
     assert.match(
       (await cluster.request(nodeIndex, '/metrics')).text,
       /^stockade_digest_mismatches_total 0$/m,

@@ -15,6 +15,7 @@ import { noFaults } from '#test/sim/fault-profile.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';
 import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
+import { MixedEngines } from './mixed-engines.ts';
 import {
   type Command,
   type Executed,
@@ -50,6 +51,7 @@ export class WritePathClients implements Workload {
   completed = 0;
   readonly #worldOf: () => World;
   readonly #writers = new Map<Incarnation, ModelWriter>();
+  readonly #engines: MixedEngines;
   readonly #logged = new Map<string, Executed & { readonly index: number }>();
   readonly #notApplied = new Set<string>();
   readonly #awaitingResponse = new Map<Respond, ModelWriter>();
@@ -65,6 +67,7 @@ export class WritePathClients implements Workload {
 
   constructor(worldOf: () => World) {
     this.#worldOf = worldOf;
+    this.#engines = new MixedEngines(worldOf, this.#writers);
   }
 
   get #world(): World {
@@ -75,6 +78,7 @@ export class WritePathClients implements Workload {
     const running = this.#world.nodes.map(
       ({ incarnation }) => incarnation && this.#writers.get(incarnation),
     );
+    if (this.#engines.isMemberBlocked) return false;
     return ![...this.#awaitingResponse.values()].some((writer) => running.includes(writer));
   }
 
@@ -130,6 +134,7 @@ export class WritePathClients implements Workload {
       user === attacker
         ? ['hang', 'hang-if-odd', 'hang-if-odd', 'exhaust-memory']
         : ['increment', 'increment-if-even'];
+    if (random.chance(0.3)) kinds.push('increment-if-newer');
     return { id, user, idempotencyKey, statements: [random.pick(kinds)] };
   }
 
@@ -251,9 +256,11 @@ export class WritePathClients implements Workload {
   }
 
   #writerOf(incarnation: Incarnation): ModelWriter {
+    const known = this.#writers.get(incarnation);
+    if (known !== undefined) return known;
     const node = this.#world.nodeOf(incarnation.node.id) ?? this.#world.fail('unknown node');
-    const writer =
-      this.#writers.get(incarnation) ?? new ModelWriter(this.#world, node, incarnation);
+    const writer = new ModelWriter(this.#world, node, incarnation, this.#engines.install(node));
+    this.#engines.watch(node, incarnation, writer);
     this.#writers.set(incarnation, writer);
     return writer;
   }

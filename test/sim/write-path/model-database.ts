@@ -1,8 +1,12 @@
 // The database of the write-path simulation: one counter, and commands that may fail or never end.
 import type { Entry } from '#raft/types.ts';
 
+export type Engine = 'older' | 'newer';
+
 export type Statement =
   | 'increment'
+  /** Fails on the older engine. */
+  | 'increment-if-newer'
   /** Fails like a constraint if the counter is odd. */
   | 'increment-if-even'
   /** Never ends if the counter is odd, so it must run on exactly the state that its leader saw. */
@@ -28,6 +32,7 @@ export interface State {
 /** The data of an entry: a command, and what its leader saw. */
 export interface Executed {
   readonly command: Command;
+  readonly engine: Engine;
   readonly before: string;
   readonly clusterTimeMs: number;
   /** The simulation's true time, which no node knows. */
@@ -51,6 +56,7 @@ export const executedIn = (entry: Entry): Executed | undefined =>
 export const execute = (
   state: State,
   { id, user, idempotencyKey: key, statements }: Command,
+  engine: Engine,
 ): { readonly state: State; readonly result: string } | undefined => {
   const previous = state.results[user];
   if (previous?.key === key) return { state: { ...state, lastId: id }, result: previous.result };
@@ -62,6 +68,7 @@ export const execute = (
       return undefined;
     }
     if (kind === 'increment-if-even' && odd) result += '!';
+    else if (kind === 'increment-if-newer' && engine === 'older') result += '!';
     else counter += 1;
     result += `${counter};`;
   }

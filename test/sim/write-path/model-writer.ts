@@ -2,6 +2,7 @@
 // transaction and a marker, handles calls in order with random delays, and can die at any point.
 
 import { ClusterClock } from '#db/writer/cluster-clock.ts';
+import type { BlockedEntry } from '#db/writer/writer.ts';
 import type { WriteRequest } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import {
@@ -18,6 +19,7 @@ import {
   type Command,
   decodeCommand,
   describeState,
+  type Engine,
   emptyState,
   encode,
   execute,
@@ -45,6 +47,13 @@ interface WriterProcess {
   hanging?: { readonly sinceMs: number; readonly command: Command };
 }
 
+/** What outlasts a restart of the node. */
+export interface Installation {
+  engine: Engine;
+  /** The last entry in the database, unless a power cut or a disk fault has lost it. */
+  appliedIndex: number;
+}
+
 /** The write path of one running node. */
 export class ModelWriter implements SequencedWriter {
   readonly sequencer: Sequencer;
@@ -52,6 +61,9 @@ export class ModelWriter implements SequencedWriter {
   appliedIndex = 0;
   /** Ids of the commands that did not end. Only these may be blamed for exceeding a limit. */
   readonly hung = new Set<string>();
+  /** The next entry, if another engine executed it with another result. */
+  blocked: (BlockedEntry & { readonly engine: Engine }) | undefined;
+  readonly #installation: Installation;
   readonly #world: World;
   readonly #node: SimNode;
   readonly #incarnation: Incarnation;
@@ -66,7 +78,8 @@ export class ModelWriter implements SequencedWriter {
   /** The entries that Raft has committed on this node. A snapshot replaces the array. */
   #log: readonly Entry[];
 
-  constructor(world: World, node: SimNode, incarnation: Incarnation) {
+  constructor(world: World, node: SimNode, incarnation: Incarnation, installation: Installation) {
+    this.#installation = installation;
     this.#world = world;
     this.#node = node;
     this.#incarnation = incarnation;
@@ -80,7 +93,7 @@ export class ModelWriter implements SequencedWriter {
       residentBytesMax,
       blockMsMax: 30,
     });
-    this.#replay(this.#log);
+    this.#restore(Math.min(installation.appliedIndex, this.#log.length));
     this.#restart();
   }
 
@@ -89,11 +102,16 @@ export class ModelWriter implements SequencedWriter {
     const { applied, appliedIndex } = this.#incarnation.node.database;
     if (applied !== this.#log) {
       this.#log = applied;
-      this.crash();
-      this.sequencer.outcomesUnknown(appliedIndex);
-      this.#replay(applied.slice(this.appliedIndex));
+      this.installSnapshot(appliedIndex);
     }
     this.sequencer.committed(appliedIndex);
+  }
+
+  /** Replaces the database with that of a node which has applied the entries up to `index`. */
+  installSnapshot(index: number): void {
+    this.crash();
+    this.sequencer.outcomesUnknown(index);
+    this.#restore(index);
   }
 
   /** The process dies without the sequencer having asked for it. */
@@ -202,6 +220,7 @@ export class ModelWriter implements SequencedWriter {
     const { result, state } = executed;
     const data = encode({
       command,
+      engine: this.#installation.engine,
       before: describeState(transaction.state),
       result,
       clusterTimeMs: this.#process?.clusterClock.nowMs() ?? this.#fail('executes while it is dead'),
@@ -213,7 +232,7 @@ export class ModelWriter implements SequencedWriter {
   }
 
   #executeOrHang(state: State, command: Command): ReturnType<typeof execute> {
-    const executed = execute(state, command);
+    const executed = execute(state, command, this.#installation.engine);
     if (executed === undefined && this.#process !== undefined) {
       this.#process.hanging = { sinceMs: this.#world.queue.now, command };
       this.hung.add(command.id);
@@ -225,33 +244,49 @@ export class ModelWriter implements SequencedWriter {
     const index = this.#targetIndex;
     this.#call((process) => {
       const entries = this.#log.slice(this.appliedIndex, index);
-      if (entries.length === 0) return;
+      if (entries.length === 0 || this.blocked !== undefined) return;
       if (process.transaction !== undefined) this.#fail('applies the log in an open transaction');
       this.#replay(entries);
-      if (entries.some(executedIn))
+      const applied = entries.filter((entry) => entry.index <= this.appliedIndex);
+      if (applied.some(executedIn))
         process.clusterClock.continueFrom(this.#lastTimes.clusterTimeMs);
-      this.#reply(() => this.sequencer.applied(entries, []));
+      if (applied.length > 0) this.#reply(() => this.sequencer.applied(applied, []));
     });
   }
 
+  /** Builds the database as the engines that executed its entries did. */
+  #restore(index: number): void {
+    for (const entry of this.#log.slice(this.appliedIndex, index)) {
+      this.#replay([entry], executedIn(entry)?.engine);
+    }
+  }
+
   /** Applies entries as a follower does, and checks each against what its leader saw. */
-  #replay(entries: readonly Entry[]): void {
+  #replay(entries: readonly Entry[], engine = this.#installation.engine): void {
     for (const entry of entries) {
-      if (entry.index !== this.appliedIndex + 1) this.#fail(`skips to entry ${entry.index}`);
-      this.appliedIndex = entry.index;
+      const { index } = entry;
+      if (index !== this.appliedIndex + 1) this.#fail(`skips to entry ${index}`);
       const leader = executedIn(entry);
-      if (leader === undefined) continue;
-      const local = execute(this.#state, leader.command);
-      if (local === undefined) this.#fail(`never finishes entry ${entry.index}`);
-      if (describeState(this.#state) !== leader.before || local.result !== leader.result) {
-        this.#fail(`applies entry ${entry.index} to a state that its leader did not see`);
+      if (leader !== undefined) {
+        const local = execute(this.#state, leader.command, engine);
+        if (local === undefined) this.#fail(`never finishes entry ${index}`);
+        if (local.result !== leader.result && engine !== leader.engine) {
+          this.blocked = { index, engine: leader.engine, reason: 'has another result' };
+          this.#world.counts.entriesBlocked += 1;
+          return;
+        }
+        if (describeState(this.#state) !== leader.before || local.result !== leader.result) {
+          this.#fail(`applies entry ${index} to a state that its leader did not see`);
+        }
+        this.#state = local.state;
+        const elapsedMs = leader.clusterTimeMs - this.#lastTimes.clusterTimeMs;
+        if (elapsedMs < 0 || elapsedMs > leader.trueTimeMs - this.#lastTimes.trueTimeMs) {
+          this.#fail(`sees cluster time jump by ${elapsedMs} ms at entry ${index}`);
+        }
+        this.#lastTimes = leader;
       }
-      this.#state = local.state;
-      const elapsedMs = leader.clusterTimeMs - this.#lastTimes.clusterTimeMs;
-      if (elapsedMs < 0 || elapsedMs > leader.trueTimeMs - this.#lastTimes.trueTimeMs) {
-        this.#fail(`sees cluster time jump by ${elapsedMs} ms at entry ${entry.index}`);
-      }
-      this.#lastTimes = leader;
+      this.appliedIndex = index;
+      this.#installation.appliedIndex = index;
     }
   }
 
@@ -267,6 +302,7 @@ export class ModelWriter implements SequencedWriter {
 
   #restart(): void {
     this.#process = undefined;
+    this.blocked = undefined;
     this.later(1 + this.#world.random.below(15), () => {
       const { queue } = this.#world;
       const clusterClock = new ClusterClock(() => queue.now, this.#lastTimes.clusterTimeMs);

@@ -1,0 +1,74 @@
+// Gets a node past a committed entry that its writer cannot apply as the entry's leader did,
+// because their engines differ (db/writer/state-machine.ts). The database is correct but ends
+// before that entry, so nothing is stored: a restart with a matching engine simply applies it.
+//
+// Until then the node serves nothing, but it votes, appends and enforces the committed users and
+// deny list. As a follower it takes a snapshot from the leader. It may still win an election,
+// because it may have the longest log; it then passes leadership to a voter that has the entry.
+//
+// This module has no I/O and no clock of its own, so the simulator runs it.
+import type { BlockedEntry } from '#db/writer/writer.ts';
+import type { Raft } from '#raft/raft.ts';
+import type { NodeId } from '#raft/types.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
+
+export interface BlockedApplyOptions {
+  readonly raft: Pick<Raft, 'softState' | 'membership'>;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
+  readonly monotonicMs: () => number;
+  /** The applied index that a follower has reported to this leader, or 0. */
+  readonly appliedIndexOf: (name: NodeId) => number;
+  /** Does nothing if none of the candidates can lead. */
+  readonly transferLeadership: (candidates: readonly NodeId[]) => void;
+  /** Asks for a snapshot that includes the entry at `index`. The leader may decline. */
+  readonly requestSnapshot: (leader: NodeId, index: number) => void;
+}
+
+/**
+ * Each snapshot copies the whole database, and clients may keep sending statements that block this
+ * node again. The pause between requests therefore doubles, until the leader changes.
+ */
+const pauseMsMin = 500;
+const pauseMsMax = 5 * 60_000;
+
+const advice = 'if every node has this alarm, see "An entry is blocked" in docs/guides/recovery.md';
+
+/** Maintains the alarm `apply_blocked`. */
+export class BlockedApply {
+  readonly #options: BlockedApplyOptions;
+  #lastRequest:
+    | { readonly term: number; readonly atMs: number; readonly pauseMs: number }
+    | undefined;
+
+  constructor(options: BlockedApplyOptions) {
+    this.#options = options;
+  }
+
+  /** Call it once a second, and as soon as an entry is blocked. */
+  tick(blocked: BlockedEntry | undefined): void {
+    const { raft, alarms, appliedIndexOf, transferLeadership } = this.#options;
+    if (blocked === undefined) {
+      alarms.clear('apply_blocked');
+      return;
+    }
+    const { index, reason } = blocked;
+    alarms.raise(
+      'apply_blocked',
+      `entry ${index} ${reason}; this node serves no requests until it is upgraded or has a snapshot from a node that applied the entry; ${advice}`,
+    );
+    const { role, leader, term } = raft.softState;
+    if (role === 'leader') {
+      transferLeadership(raft.membership.voters.filter((name) => appliedIndexOf(name) >= index));
+    } else if (leader !== undefined) this.#maybeRequestSnapshot(leader, term, index);
+  }
+
+  #maybeRequestSnapshot(leader: NodeId, term: number, index: number): void {
+    const atMs = this.#options.monotonicMs();
+    const last = this.#lastRequest?.term === term ? this.#lastRequest : undefined;
+    if (last !== undefined && atMs - last.atMs < last.pauseMs) return;
+    const isRepeat = last !== undefined && atMs - last.atMs < 2 * pauseMsMax;
+    const pauseMs = isRepeat ? Math.min(2 * last.pauseMs, pauseMsMax) : pauseMsMin;
+    this.#lastRequest = { term, atMs, pauseMs };
+    this.#options.requestSnapshot(leader, index);
+  }
+}

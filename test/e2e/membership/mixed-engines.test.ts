@@ -1,0 +1,205 @@
+// An upgrade of three nodes under load, from a SQLite that lacks concat_ws(). Whatever a client was
+// told must stay true. The steps build on each other.
+import assert from 'node:assert/strict';
+import type { ChildProcess } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
+import { programWithEngine } from '#test/e2e/support/other-engine.ts';
+import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { stockadeProgram } from '#test/programs.ts';
+
+const everyNode = [0, 1, 2];
+
+/** Two clients on every node. One inserts its IDs as they are, the other with the new function. */
+class Clients {
+  readonly acknowledged: string[] = [];
+  /** Refused, or reported as an SQL error. */
+  readonly failed: string[] = [];
+  readonly #cluster: Cluster;
+  readonly #running: Promise<void>[];
+  #waiting: { readonly response: RegExp; readonly done: () => void } | undefined;
+  #writes = 0;
+  #stopped = false;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#running = everyNode.flatMap((at) => [
+      this.#run(at, 'plain', '?'),
+      this.#run(at, 'new', "concat_ws('', ?)"),
+    ]);
+  }
+
+  /** Resolves as soon as a write with the new function gets such a response. */
+  async next(response: RegExp): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#waiting = { response, done: resolve };
+    await promise;
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    await Promise.all(this.#running);
+  }
+
+  async #run(at: number, kind: string, value: string): Promise<void> {
+    while (!this.#stopped) {
+      const id = `${kind} ${++this.#writes}`;
+      const body = JSON.stringify([[`INSERT INTO t VALUES (${value})`, id]]);
+      const response = await this.#cluster.request(at, '/db/execute', { body }).catch(() => null);
+      const text = response?.text ?? '';
+      if (text.includes('"rows_affected":1')) this.acknowledged.push(id);
+      else if (response?.status === 200 || text.includes('"applied":"no"')) this.failed.push(id);
+      if (kind === 'new' && this.#waiting?.response.test(text)) this.#waiting.done();
+      await delay(20);
+    }
+  }
+}
+
+test('an upgrade between SQLite versions', { timeout: 600_000 }, async (t) => {
+  const cluster = await Cluster.start(3);
+  t.after(() => cluster.remove());
+  const { nodes, admin } = cluster.file;
+  const scratch = join(cluster.directory, '..');
+  const older = programWithEngine(join(scratch, 'older'), { concat_ws: 'concat_xx' });
+  const newer = stockadeProgram;
+  const otherFloats = programWithEngine(join(scratch, 'floats'), { sqrt: 'ceil', ceil: 'sqrt' });
+
+  const processes: ChildProcess[] = [];
+  const stop = async (at: number, signal: NodeJS.Signals): Promise<void> => {
+    if (processes[at] !== undefined) await killAndWait(processes[at], signal);
+  };
+  const restart = async (at: number, program: string): Promise<void> => {
+    await stop(at, 'SIGTERM');
+    processes[at] = startNode(t, nodes[at]?.config ?? '', 'ignore', program);
+  };
+  const run = (at: number, ...args: string[]) =>
+    stockade([...args, '--data', nodes[at]?.data ?? '']);
+  const get = (at: number, path: string) => cluster.request(at, path).catch(() => undefined);
+  const waitUntilReady = (at: number) =>
+    eventually(`node ${at} is ready`, async () => (await get(at, '/readyz'))?.status === 200);
+  const waitUntilBlocked = (at: number) =>
+    eventually(`node ${at} raises the alarm`, async () => {
+      const status = await get(at, '/status');
+      return /"apply_blocked","message":"(.*?)","since"/.exec(status?.text ?? '')?.[1];
+    });
+  const makeLeader = (at: number) =>
+    eventually(
+      `node ${at} leads`,
+      async () => (await run(at, 'transfer', `n${at + 1}`)).code === 0,
+    );
+  /** The rows of this node's own database, once it has applied everything. */
+  const rowsOn = async (at: number, sql: string): Promise<unknown[]> => {
+    await waitUntilReady(at);
+    await cluster.query(at, 'SELECT 1', 'linearizable');
+    return (await cluster.query(at, sql, 'none')).flat();
+  };
+
+  await cluster.stop();
+  await Promise.all([restart(0, newer), restart(1, older), restart(2, older)]);
+  await Promise.all(everyNode.map(waitUntilReady));
+
+  await t.test('a loaded file that the older followers refuse reaches them anyway', async () => {
+    const path = join(scratch, 'load.sqlite');
+    const file = new DatabaseSync(path);
+    file.exec("CREATE TABLE t (id TEXT); INSERT INTO t VALUES ('loaded')");
+    file.close();
+    await makeLeader(0);
+    // Stockade's own check of the file uses concat_ws().
+    const headers = { 'content-type': 'application/octet-stream' };
+    const body = readFileSync(path);
+    const loaded = await retryUntilReady(() => cluster.request(0, '/db/load', { headers, body }));
+    assert.equal(loaded.status, 200, loaded.text);
+    for (const at of everyNode) assert.deepEqual(await rowsOn(at, 'SELECT * FROM t'), ['loaded']);
+  });
+
+  await t.test('a row that only the leader can compute reaches the older followers', async () => {
+    await makeLeader(0);
+    await cluster.execute(0, ["INSERT INTO t VALUES (concat_ws('-', 'a', 'b'))"]);
+    for (const at of everyNode) {
+      assert.deepEqual(await rowsOn(at, 'SELECT * FROM t'), ['loaded', 'a-b']);
+    }
+  });
+
+  await makeLeader(1);
+  const clients = new Clients(cluster);
+  t.after(() => clients.stop());
+
+  await t.test('an older leader reports the function as unknown, and is killed', async () => {
+    for (let count = 0; count < 10; count++) await clients.next(/no such function/);
+    await stop(1, 'SIGKILL');
+    assert.doesNotMatch((await cluster.request(0, '/status')).text, /apply_blocked/);
+    await restart(1, older);
+  });
+
+  await t.test('the only newer node leads and is killed: the others serve nothing', async () => {
+    await makeLeader(0);
+    for (let count = 0; count < 50; count++) await clients.next(/"rows_affected":1/);
+    await stop(0, 'SIGKILL');
+    await eventually('a survivor leads', async () => ((await cluster.leader(1)) ?? 0) > 0);
+    for (const at of [1, 2]) {
+      const alarm = await waitUntilBlocked(at);
+      assert.match(alarm, /^entry \d+ was executed by engine .*An entry is blocked/);
+      assert.equal((await get(at, '/readyz'))?.status, 503);
+      for (const level of ['none', 'weak']) {
+        const read = await get(at, `/db/query?level=${level}&q=SELECT+count(*)+FROM+t`);
+        assert.equal(read?.status, 503, read?.text);
+      }
+    }
+  });
+
+  await t.test('blocked nodes still apply a revocation', async () => {
+    const { at: leader } = await cluster.waitForLeader(1);
+    const denied = await run(
+      leader,
+      'deny',
+      '--certificate',
+      admin.certificate,
+      '--reason',
+      'stolen',
+    );
+    assert.equal(denied.code, 0, denied.stderr);
+    await eventually('the other node has it', async () =>
+      (await get(2, '/status'))?.text.includes('"reason":"stolen"'),
+    );
+    await waitUntilBlocked(2);
+  });
+
+  await t.test('the way out: one survivor is upgraded, and takes over', async () => {
+    await restart(1, newer);
+    await clients.next(/"rows_affected":1/);
+    assert.equal(await cluster.leader(1), 1);
+  });
+
+  await t.test('after the upgrade, every node has what the clients were told', async () => {
+    await restart(0, newer);
+    await restart(2, newer);
+    await clients.next(/"rows_affected":1/);
+    await clients.stop();
+    t.diagnostic(`${clients.acknowledged.length} acknowledged, ${clients.failed.length} failed`);
+    for (const at of everyNode) {
+      const ids = new Set(await rowsOn(at, 'SELECT * FROM t'));
+      const lost = clients.acknowledged.filter((id) => !ids.has(id));
+      const appeared = clients.failed.filter((id) => ids.has(id));
+      assert.deepEqual({ lost, appeared }, { lost: [], appeared: [] });
+    }
+    await assertReplicasMatch(cluster);
+  });
+
+  await t.test(
+    'across other floats, a node that missed a write does not recompute it',
+    async () => {
+      await stop(2, 'SIGTERM');
+      await cluster.execute(0, ['CREATE TABLE root (x)', 'INSERT INTO root VALUES (sqrt(6.25))']);
+      await Promise.all([stop(0, 'SIGTERM'), stop(1, 'SIGTERM')]);
+      for (const at of everyNode) await restart(at, otherFloats);
+      for (const at of everyNode) {
+        assert.deepEqual(await rowsOn(at, 'SELECT x, sqrt(6.25) FROM root'), [2.5, 7]);
+      }
+    },
+  );
+});

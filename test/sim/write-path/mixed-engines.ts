@@ -1,0 +1,98 @@
+// Nodes with two engines, which are upgraded as they restart. The real BlockedApply gets a node
+// past an entry that it cannot reproduce. The operator steps in only if no voter has applied it.
+
+import { BlockedApply } from '#consistency/blocked-apply.ts';
+import { membersOf } from '#raft/configuration.ts';
+import type { NodeId } from '#raft/types.ts';
+import { leadersOf } from '#test/sim/disk-faults.ts';
+import { type Incarnation, isIntact, type SimNode } from '#test/sim/sim-node.ts';
+import type { World } from '#test/sim/world.ts';
+import type { Installation, ModelWriter } from './model-writer.ts';
+
+/** The simulated timeouts are this much shorter than the real ones. */
+const timeScale = 50;
+const tickMs = 1000 / timeScale;
+
+const ignoredAlarms = { raise: (): void => undefined, clear: (): void => undefined };
+
+export class MixedEngines {
+  readonly #worldOf: () => World;
+  readonly #writers: ReadonlyMap<Incarnation, ModelWriter>;
+  readonly #installations = new Map<NodeId, Installation>();
+  #olderChance: number | undefined;
+
+  constructor(worldOf: () => World, writers: ReadonlyMap<Incarnation, ModelWriter>) {
+    this.#worldOf = worldOf;
+    this.#writers = writers;
+  }
+
+  /** The cluster has not recovered while this is true. */
+  get isMemberBlocked(): boolean {
+    const raft = leadersOf(this.#worldOf())[0]?.incarnation?.node.raft;
+    const members = raft === undefined ? [] : membersOf(raft.membership);
+    return members.some((id) => this.#writerOf(id)?.blocked !== undefined);
+  }
+
+  /** Called at each start of a node, which may be an upgrade. */
+  install({ id }: SimNode): Installation {
+    const { random } = this.#worldOf();
+    this.#olderChance ??= random.pick([0, 0.6]);
+    const engine = random.chance(this.#olderChance) ? 'older' : 'newer';
+    const installation = this.#installations.get(id) ?? { engine, appliedIndex: 0 };
+    if (engine === 'newer') installation.engine = engine;
+    this.#installations.set(id, installation);
+    return installation;
+  }
+
+  /** Runs the node's BlockedApply until the node stops. */
+  watch({ id }: SimNode, { node }: Incarnation, writer: ModelWriter): void {
+    const world = this.#worldOf();
+    if (this.#olderChance === 0) return;
+    const { raft } = node;
+    const appliedIndexOf = (name: NodeId): number =>
+      world.isConnected(name, id) ? (this.#writerOf(name)?.appliedIndex ?? 0) : 0;
+    const blockedApply = new BlockedApply({
+      raft,
+      alarms: ignoredAlarms,
+      monotonicMs: () => world.queue.now * timeScale,
+      appliedIndexOf,
+      transferLeadership: (candidates) => {
+        if (candidates.length > 0) raft.transferLeadership(world.random.pick(candidates));
+      },
+      requestSnapshot: (leader) => {
+        const index = appliedIndexOf(leader);
+        writer.later(5 + world.random.below(60), () => {
+          const isWanted = index >= (writer.blocked?.index ?? Number.POSITIVE_INFINITY);
+          if (!isWanted || index > node.database.appliedIndex) return;
+          world.counts.snapshotsPastBlocks += 1;
+          writer.installSnapshot(index);
+        });
+      },
+    });
+    const tick = (): void => {
+      writer.later(tickMs, tick);
+      blockedApply.tick(writer.blocked);
+      if (raft.softState.role === 'leader') this.#maybeRestoreEngine(id, raft.membership.voters);
+    };
+    writer.later(tickMs, tick);
+  }
+
+  /** The way out that docs/guides/recovery.md describes. */
+  #maybeRestoreEngine(leader: NodeId, voters: readonly NodeId[]): void {
+    const writer = this.#writerOf(leader);
+    const installation = this.#installations.get(leader);
+    if (writer?.blocked === undefined || installation === undefined) return;
+    const { index, engine } = writer.blocked;
+    if (voters.some((id) => (this.#writerOf(id)?.appliedIndex ?? 0) >= index)) return;
+    this.#worldOf().counts.enginesRestored += 1;
+    installation.engine = engine;
+    writer.crash();
+  }
+
+  /** Undefined unless the node runs, on its own disk. */
+  #writerOf(id: NodeId): ModelWriter | undefined {
+    const node = this.#worldOf().nodeOf(id);
+    if (node?.incarnation === undefined || !isIntact(node)) return undefined;
+    return this.#writers.get(node.incarnation);
+  }
+}

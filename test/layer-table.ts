@@ -88,7 +88,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['certs-tool/'] },
-  { module: 'node:timers/promises', only: ['server/'] },
+  { module: 'node:timers/promises', only: ['http/', 'server/'] },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'lru-cache', only: impureLayers },

@@ -28,7 +28,7 @@ import {
 } from './credentials.ts';
 import { Hasher, type HashResult } from './hasher.ts';
 import { type Attempt, type Connection, LoginLimiter } from './login-limiter.ts';
-import { type Login, Principal } from './principal.ts';
+import { type Login, loginOf, Principal } from './principal.ts';
 
 export interface AuthOptions extends AuthFileRules {
   /** Returns the current users in the format of the auth file. */
@@ -105,14 +105,22 @@ export class Auth {
     this.#hasher = new Hasher((source) => this.#limiter.failuresFrom(source) > 0);
   }
 
-  /** The user `*`, which applies to requests without credentials. */
-  get anonymous(): Principal | undefined {
-    return this.#principals.get(anonymousName);
+  /** Logs in the user `*`, which applies to requests without credentials. */
+  anonymousLogin(address: string): Login | undefined {
+    const current = (): Principal | undefined =>
+      allowedFrom(address, this.#principals.get(anonymousName));
+    return loginOf('nothing', '', current);
   }
 
-  /** Looks up a user that a client certificate or another node has authenticated. */
-  principal(name: string): Principal | undefined {
-    return name === anonymousName ? undefined : this.#principals.get(name);
+  /**
+   * The rights of a user that a client certificate or another node has authenticated, narrowed to
+   * its token unless `tokenId` is empty. Undefined if it may not log in from `address` now.
+   */
+  currentPrincipal(user: string, tokenId: string, address: string): Principal | undefined {
+    if (tokenId === '') return allowedFrom(address, this.#principal(user));
+    const entry = this.#tokens.get(tokenId);
+    const isValid = entry?.principal.name === user && !this.#hasExpired(entry.token);
+    return isValid ? allowedFrom(address, entry.principal) : undefined;
   }
 
   /**
@@ -186,14 +194,25 @@ export class Auth {
       return this.#reject('', 'no such token');
     }
     const { token, principal } = entry;
-    const hasExpired = (): boolean => this.#options.wallMs() >= token.expiresMs;
-    if (hasExpired()) return this.#reject(principal.name, 'the token has expired');
-    if (!principal.allowsAddress(address))
-      return this.#reject(principal.name, 'not from this address');
-    return {
-      kind: 'authenticated',
-      login: { principal, by: 'token', tokenId: token.id, hasExpired },
-    };
+    const { name } = principal;
+    const login = loginOf('token', token.id, () =>
+      this.#tokens.get(token.id)?.token.digest === token.digest
+        ? this.currentPrincipal(name, token.id, address)
+        : undefined,
+    );
+    if (login !== undefined) return { kind: 'authenticated', login };
+    return this.#reject(
+      name,
+      this.#hasExpired(token) ? 'the token has expired' : 'not from this address',
+    );
+  }
+
+  #hasExpired(token: FileToken): boolean {
+    return this.#options.wallMs() >= token.expiresMs;
+  }
+
+  #principal(name: string): Principal | undefined {
+    return name === anonymousName ? undefined : this.#principals.get(name);
   }
 
   #parseAttempt(
@@ -314,25 +333,30 @@ export class Auth {
   }
 
   #loginWithProof(proof: Proof, address: string): Login | undefined {
-    if (storedPassword(this.#users.get(proof.user)?.credential) !== proof.stored) return undefined;
-    const principal = this.principal(proof.user);
-    if (principal?.allowsAddress(address) !== true) return undefined;
-    proof.usedMs = this.#options.nowMs();
-    return { principal, by: 'password', tokenId: '' };
+    const login = loginOf('password', '', () =>
+      storedPassword(this.#users.get(proof.user)?.credential) === proof.stored
+        ? this.currentPrincipal(proof.user, '', address)
+        : undefined,
+    );
+    if (login !== undefined) proof.usedMs = this.#options.nowMs();
+    return login;
   }
 
   #reject(name: string, reason: string): AuthDecision {
-    return { kind: 'rejected', reason, user: this.principal(name)?.name ?? '' };
+    return { kind: 'rejected', reason, user: this.#principal(name)?.name ?? '' };
   }
 
   #defer(name: string, seconds: number): AuthDecision {
-    return { kind: 'wait', seconds, user: this.principal(name)?.name ?? '' };
+    return { kind: 'wait', seconds, user: this.#principal(name)?.name ?? '' };
   }
 
   #digest(text: string): string {
     return hash('sha256', this.#options.processKey + text, 'base64');
   }
 }
+
+const allowedFrom = (address: string, principal: Principal | undefined): Principal | undefined =>
+  principal?.allowsAddress(address) === true ? principal : undefined;
 
 const addressKey = ({ digest, address }: PasswordAttempt): string => `${digest} ${address}`;
 

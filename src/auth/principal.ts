@@ -22,6 +22,7 @@ export const permissionNames = [
   'transaction',
   'changes',
   'kill',
+  'vacuum',
   'admin',
 ] as const;
 
@@ -81,13 +82,6 @@ export class Principal {
     return new Principal(name, { permissions: new Set(intersection), ...rules });
   }
 
-  /** The smaller of the requested and the user's read limit, or undefined if neither is set. */
-  readTimeoutMs(requestedMs: number | undefined): number | undefined {
-    const deadlineMs = this.limits.statement_deadline_ms;
-    if (deadlineMs === undefined || requestedMs === undefined) return requestedMs ?? deadlineMs;
-    return Math.min(requestedMs, deadlineMs);
-  }
-
   /** Whether this user holds every one of the permissions; true for an empty list. */
   mayAll(permissions: readonly Permission[]): boolean {
     return permissions.every((permission) => this.may(permission));
@@ -103,9 +97,19 @@ export interface Login {
   readonly tokenId: string;
   /** Serial number of the client certificate. */
   readonly serial?: string;
-  /** Set for tokens, which can expire while a response is streaming. */
-  readonly hasExpired?: () => boolean;
+  /** The user's rights now, or undefined if the credential would no longer be accepted. */
+  readonly current: () => Principal | undefined;
 }
+
+/** Undefined if `current` does not accept the credential. */
+export const loginOf = (
+  by: Login['by'],
+  tokenId: string,
+  current: Login['current'],
+): Login | undefined => {
+  const principal = current();
+  return principal && { principal, by, tokenId, current };
+};
 
 /** The tables a statement accesses, including through views and triggers. */
 export interface AccessedTables {
@@ -148,6 +152,11 @@ export class TableRules {
       (name) => !harmlessTableFunctions.has(name) && !this.#has(this.#read, name),
     );
     return read === undefined ? undefined : `read the table ${read}`;
+  }
+
+  /** Without foreign keys, a write could break the constraints of tables that the rules protect. */
+  get mayDisableForeignKeys(): boolean {
+    return this.#write.has(everyTable);
   }
 
   /** Canonical form, for comparing rules. */

@@ -22,11 +22,12 @@ import { UnsentResponses } from './plugins/responses.ts';
 import type { KnownHosts } from './plugins/security.ts';
 import { type QueueFailure, WriteQueue } from './queue/write-queue.ts';
 import { type ReadConsoleFile, readConsoleFiles } from './routes/console.ts';
+import { RequestAuthorizer } from './service/authorize.ts';
 import { ChangeStreams } from './service/change-streams.ts';
 import { DataService } from './service/data-service.ts';
-import type { ReadLimits } from './service/read-runner.ts';
+import { serveForwarded } from './service/forwarding.ts';
+import type { ReadLimits } from './service/reads.ts';
 import { type KillResult, RunningRequests, type SlowRequest } from './service/running-requests.ts';
-import { serveForwarded } from './service/serve-forwarded.ts';
 
 export interface ApiServerOptions {
   readonly tls: ServerOptions;
@@ -82,8 +83,8 @@ export interface ApiServer {
   readonly server: Server;
   /** Starts listening and returns the port. */
   listen(target: ListenTarget): Promise<number>;
-  /** Serves an encoded ForwardRequest from another node, and yields an encoded ForwardReply. */
-  serveForwarded(bytes: Buffer, done: (reply: Uint8Array) => void): void;
+  /** Serves an encoded ForwardRequest from another node, and returns an encoded ForwardReply. */
+  readonly serveForwarded: (bytes: Uint8Array) => Promise<Uint8Array>;
   /** Ends work that uses revoked credentials or permissions. Returns the connections closed. */
   revokeAccess(reload: AuthReload): number;
   /**
@@ -91,8 +92,6 @@ export interface ApiServer {
    * every connection that has a certificate, as needed when the trusted authorities change.
    */
   sweepCertificates(all?: boolean): void;
-  /** Cancels reads whose clients have disconnected. */
-  cancelAbandonedReads(): void;
   queries(): readonly RunningQuery[];
   /** Cancels a request of this API server, unless it was already proposed or forwarded. */
   kill(id: string): KillResult;
@@ -103,27 +102,20 @@ export interface ApiServer {
 
 /** Creates an API server that is not listening yet. */
 export const createApiServer = async (options: ApiServerOptions): Promise<ApiServer> => {
-  const { auth, backend, nowMs } = options;
+  const { auth, backend, reads, nowMs, onFault, peerAddress } = options;
   const running = new RunningRequests({
+    backend,
     nowMs,
     slowMs: options.slowMs ?? 0,
     doubleQuotedStrings: options.doubleQuotedStrings ?? false,
-    cancel: (requestId) => backend.cancel(requestId),
-    abandon: (requestId) => backend.abandon(requestId),
     onSlow: options.onSlow ?? (() => {}),
   });
-  const services = await createServices(options, running);
-  const { listener, connections, bodies, changes, counters, data, queue } = services;
-  const certificates =
-    options.certificates === undefined
-      ? undefined
-      : new ClientCertificates({
-          ...options.certificates,
-          onRefused: () => counters.countRefusedConnection('certificate'),
-        });
+  const authorizer = new RequestAuthorizer(backend, options.doubleQuotedStrings);
+  const data = new DataService({ backend, authorizer, running, reads, nowMs, onFault });
+  const services = await createServices(options, data);
+  const { listener, connections, certificates, bodies, changes, counters, queue } = services;
   await startApp(services, {
     auth,
-    certificates,
     alwaysUnauthorized: options.alwaysUnauthorized ?? false,
     onDenied: options.onDenied,
     hosts: options.hosts,
@@ -132,21 +124,18 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
   return {
     server: listener.server,
     listen: (target) => listener.listen(target),
-    serveForwarded: (bytes, done) => {
-      serveForwarded({ auth, data, nowMs, peerAddress: options.peerAddress }, bytes, done);
-    },
+    serveForwarded: (bytes) => serveForwarded({ auth, data, nowMs, peerAddress }, bytes),
     revokeAccess: (reload) => {
       bodies.abortUploadsOf(reload.changed);
-      changes.endStreamsOf(reload.changed);
+      running.check();
       return connections.closeRevoked(reload);
     },
     sweepCertificates: (all = false) => certificates?.sweep(all),
-    cancelAbandonedReads: () => running.cancelAbandonedReads(),
     queries: () => running.list(),
     kill: (id) => running.kill(id),
     samples: () => [
       ...counters.samples(),
-      ...serviceSamples(data, queue, running, backend),
+      ...serviceSamples(authorizer, queue, running, backend),
       ...changes.samples(),
     ],
     close: async (graceMs) => {
@@ -160,10 +149,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
   };
 };
 
-const createServices = async (
-  options: ApiServerOptions,
-  running: RunningRequests,
-): Promise<Services> => {
+const createServices = async (options: ApiServerOptions, data: DataService): Promise<Services> => {
   const { backend, nowMs, onFault } = options;
   const counters = new ApiServerCounters(nowMs);
   const connections = new ConnectionTable(
@@ -180,19 +166,23 @@ const createServices = async (
     responseWaitMs: options.reads.deadlineMs,
     onRefused: (reason) => counters.countRefusedConnection(reason),
   });
-  const data = new DataService(options, running, onFault);
   const queue = new WriteQueue({
     ...options.queue,
     firstSequence: options.firstSequence,
     nowMs,
-    run: (request, done) => data.run(request, done),
-    onFailure: (failure, { user, requestId, clientAddress: address }) => {
+    data,
+    onFailure: (failure, { caller: { user, requestId, address } }) => {
       options.onQueueFailure({ ...failure, user, requestId, address });
     },
   });
   return {
     backend,
-    auth: options.auth,
+    certificates:
+      options.certificates &&
+      new ClientCertificates({
+        ...options.certificates,
+        onRefused: () => counters.countRefusedConnection('certificate'),
+      }),
     data,
     queue,
     changes: new ChangeStreams(backend, nowMs),
@@ -215,14 +205,14 @@ const createServices = async (
 };
 
 const serviceSamples = (
-  data: DataService,
+  authorizer: RequestAuthorizer,
   queue: WriteQueue,
   running: RunningRequests,
   backend: Backend,
 ): readonly Sample[] =>
   Object.entries({
-    stockade_authorization_cache_hits_total: data.authorizations.hits,
-    stockade_authorization_cache_misses_total: data.authorizations.misses,
+    stockade_authorization_cache_hits_total: authorizer.hits,
+    stockade_authorization_cache_misses_total: authorizer.misses,
     stockade_readers_killed_total: backend.readersKilled,
     stockade_readers: backend.readers,
     stockade_slow_requests_total: running.slowTotal,

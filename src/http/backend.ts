@@ -1,5 +1,4 @@
-// What the API server needs from the rest of the node; server/api implements it. Calls on the
-// request path take callbacks instead of promises, because their replies arrive in batches.
+// What the API server needs from the rest of the node; server/api implements it.
 
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type {
@@ -21,32 +20,29 @@ import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 
-/** The API server's interface to its node. `done` is called exactly once, asynchronously. */
+/** The API server's interface to its node. An expected failure is a `BackendRefusal`. */
 export interface Backend {
   readonly view: NodeView;
   /** Milliseconds since `view` was published. Add it to the ages in the view. */
   viewAgeMs(): number;
   /** `raft.electionMs`. */
   readonly electionMs: number;
-  propose(proposal: BackendProposal, done: (reply: ProposeReply) => void): void;
+  propose(proposal: BackendProposal): Promise<ProposeReply>;
   /** A step of an interactive transaction, at the leader. */
-  transact(step: TransactionStep, done: (reply: TransactionReply) => void): void;
+  transact(step: TransactionStep): Promise<TransactionReply>;
   /** `linearizable`: a quorum confirmed the leader. `strong`: a barrier entry was committed. */
-  readIndex(
-    kind: 'linearizable' | 'strong',
-    deadlineMs: number,
-    done: (reply: ReadIndexReply) => void,
-  ): void;
+  readIndex(kind: 'linearizable' | 'strong', deadlineMs: number): Promise<ReadIndexReply>;
   /** Waits until this node has applied `index`. Yields false on timeout. */
-  whenApplied(index: number, deadlineMs: number, done: (applied: boolean) => void): void;
+  whenApplied(index: number, deadlineMs: number): Promise<boolean>;
+  /** `signal` cancels the job, here and in `read`, and kills a reader that runs it. */
   authorize(
     request: BackendAuthorizeRequest,
-    done: (reply: BackendAuthorizations | BackendRefusal) => void,
-  ): void;
-  read(request: BackendRead, done: (reply: ReadReply) => void): void;
+    signal: AbortSignal,
+  ): Promise<BackendAuthorizations | BackendRefusal>;
+  read(request: BackendRead, signal: AbortSignal): Promise<ReadReply>;
   /** Reads captured changes. Fails with `changes_off` if capture is disabled. */
-  changes(request: BackendChanges, done: (reply: ChangesReply) => void): void;
-  forward(request: ForwardRequest, done: (reply: ForwardedReply) => void): void;
+  changes(request: BackendChanges): Promise<ChangesReply>;
+  forward(request: ForwardRequest): Promise<ForwardedReply>;
   /** Probes every member; `replicas` includes learners. */
   nodes(replicas: boolean, timeoutMs: number): Promise<readonly ClusterNode[]>;
   /**
@@ -81,11 +77,9 @@ export interface Backend {
   snapshot(trailing: number): Promise<SnapshotReply>;
   /** Lists the running requests of all API servers of this node. */
   queries(): Promise<readonly RunningQuery[]>;
-  /** Kills a request in any API server of this node. */
+  /** Kills a request in any API server of this node, or in its writer. */
   kill(id: string): Promise<DoneReply>;
-  /** Cancels a request's jobs in this API server's readers. Returns whether there were any. */
-  cancel(requestId: string): boolean;
-  /** Asks the leader to cancel a forwarded query. There is no reply. */
+  /** Asks the leader to cancel a forwarded request. There is no reply. */
   abandon(requestId: string): void;
   /** Readers killed because a read passed its deadline. */
   readonly readersKilled: number;

@@ -57,6 +57,8 @@ export class ClientCertificates {
   /** Closes connections with an expired or denied certificate or, with `all`, with any. */
   sweep(all: boolean): void {
     for (const socket of this.#socketsWithCertificate) {
+      // Requests that are still running must lose their access too.
+      if (all) this.#identities.set(socket, { kind: 'refused', reason: 'its CA has changed' });
       if (all || this.identityOf(socket).kind === 'refused') socket.destroy();
     }
   }

@@ -15,10 +15,11 @@ export const leaderContactTimeoutMsMin = 5000;
 export const leaderRetryMs = 40;
 /** During shutdown, idle connections stay open this long for requests that are in transit. */
 export const idleConnectionMs = 250;
-/** Requests that may wait for a leader. Further ones fail immediately. */
-export const leaderWaitersMax = 1024;
 /** Matches the interval at which the node pushes its view. */
 export const leaderPollMs = 20;
+
+/** How often running requests are checked for an expired credential or a client that has left. */
+export const accessCheckMs = 200;
 
 /** The most requests that one API server lists in `/queries`. */
 export const listedRequestsMax = 500;

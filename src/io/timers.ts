@@ -1,5 +1,4 @@
-// Injectable timers, pause-tolerant timeouts and batched deadlines.
-import { Slab } from './slab.ts';
+// Injectable timers, and timeouts.
 
 /** Schedules callbacks. They never run synchronously. */
 export interface Timers {
@@ -20,6 +19,17 @@ export const systemTimers: Timers = {
   },
 };
 
+/** Resolves as `promise` does, or with `fallback` after `ms`. */
+export const withTimeout = <Value, Fallback>(
+  promise: Promise<Value>,
+  ms: number,
+  fallback: Fallback,
+): Promise<Value | Fallback> =>
+  new Promise((resolve, reject) => {
+    const timer = setTimeout(resolve, ms, fallback);
+    promise.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+
 /** A timeout is counted in this many intervals. A pause of any length consumes only one. */
 const intervalCount = 10;
 
@@ -37,64 +47,3 @@ export const pauseTolerantTimeout = (ms: number, onTimeout: () => void): (() => 
   }, ms / intervalCount);
   return () => clearInterval(timer);
 };
-
-/** The resolution of deadlines. */
-const resolutionMs = 10;
-
-/** A cancellable deadline. */
-export interface Deadline {
-  cancel(): void;
-}
-
-interface Slot {
-  readonly at: number;
-  readonly onExpired: () => void;
-}
-
-/** Deadlines that share one timer. A timer per request would cost more than the request. */
-export class Deadlines {
-  readonly #now: () => number;
-  readonly #slots = new Slab<Slot>();
-  #timer: NodeJS.Timeout | undefined;
-
-  /** @param now a monotonic clock in milliseconds */
-  constructor(now: () => number) {
-    this.#now = now;
-  }
-
-  /** Calls `onExpired` once, after `ms` or a little later, unless it is cancelled before. */
-  after(ms: number, onExpired: () => void): Deadline {
-    const slot = { at: this.#now() + ms, onExpired };
-    const index = this.#slots.put(slot);
-    if (this.#timer === undefined) {
-      this.#timer = setInterval(() => this.#expire(), resolutionMs);
-      this.#timer.unref();
-    }
-    return {
-      cancel: () => {
-        if (this.#slots.at(index) === slot) this.#slots.take(index);
-      },
-    };
-  }
-
-  /** Cancels all deadlines. */
-  close(): void {
-    this.#slots.forEach((_slot, index) => {
-      this.#slots.take(index);
-    });
-    clearInterval(this.#timer);
-  }
-
-  #expire(): void {
-    const now = this.#now();
-    this.#slots.forEach((slot, index) => {
-      if (slot.at > now) return;
-      this.#slots.take(index);
-      slot.onExpired();
-    });
-    if (this.#slots.size === 0) {
-      clearInterval(this.#timer);
-      this.#timer = undefined;
-    }
-  }
-}

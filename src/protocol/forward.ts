@@ -45,6 +45,8 @@ export interface SqlOverrides {
 export interface ForwardRequest extends SqlOverrides {
   readonly kind: ForwardKind;
   readonly user: string;
+  /** Empty unless the user presented a token. */
+  readonly tokenId: string;
   readonly requestId: string;
   readonly clientAddress: string;
   readonly level: Level;

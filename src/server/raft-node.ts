@@ -712,7 +712,7 @@ export class RaftNode {
       restoreContext: {
         isLeader: () => this.isLeader,
         schemaIndex: () => this.#schemaIndex,
-        propose: (proposal, done) => this.writes.submit(proposal, done),
+        propose: (proposal) => new Promise((resolve) => this.writes.submit(proposal, resolve)),
         done: () => {
           this.#maybeReady();
           this.#pushView();

@@ -61,7 +61,12 @@ export type TransactionReply =
       readonly totalMs: number;
     }
   /** `prefix` is the SQL that the authorizer has to replay on the committed schema. */
-  | { readonly kind: 'state'; readonly revision: number; readonly prefix: readonly string[] }
+  | {
+      readonly kind: 'state';
+      readonly revision: number;
+      readonly prefix: readonly string[];
+      readonly foreignKeys: boolean | undefined;
+    }
   /** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
   | { readonly kind: 'ran'; readonly json: Uint8Array; readonly open: boolean }
   | { readonly kind: 'committed'; readonly index: number }
@@ -79,6 +84,7 @@ type ReplyCallback = (reply: TransactionReply) => void;
 interface OpenTransaction {
   readonly id: string;
   readonly user: string;
+  readonly foreignKeys: boolean | undefined;
   readonly openedMs: number;
   /** Runs between steps. */
   timer: NodeJS.Timeout | undefined;
@@ -157,7 +163,10 @@ export class Transactions {
     } else if (transaction.busy) done(stepInProgress);
     else if (step.kind === 'run') this.#run(transaction, step, done);
     else if (step.kind === 'commit') this.#commit(step, done);
-    else done({ kind: 'state', revision: transaction.revision, prefix: transaction.prefix });
+    else {
+      const { revision, prefix, foreignKeys } = transaction;
+      done({ kind: 'state', revision, prefix, foreignKeys });
+    }
   }
 
   /** Rolls back the open transaction if it belongs to one of these users. */
@@ -180,6 +189,7 @@ export class Transactions {
       this.#open = {
         id,
         user,
+        foreignKeys,
         openedMs,
         timer: undefined,
         busy: false,

@@ -136,8 +136,8 @@ test('AUTH-07 passwords match across Unicode normalization forms', async (contex
 test('no password logs in as the user *', async (context) => {
   const { auth } = await setUp(context, fileOf(root, { username: '*', perms: ['ready'] }));
   assert.equal(await kindOf(auth, basic('*', 'x')), 'rejected');
-  assert.equal(auth.principal('*'), undefined);
-  assert.equal(auth.anonymous?.may('ready'), true);
+  assert.equal(auth.currentPrincipal('*', '', '127.0.0.1'), undefined);
+  assert.equal(auth.anonymousLogin('127.0.0.1')?.principal.may('ready'), true);
 });
 
 test('BF-01 after five failures the source is throttled, but other addresses are not', async (context) => {
@@ -228,8 +228,8 @@ test('AUTH-10 an invalid file leaves the previous users in force', async (contex
   const { auth, write } = await setUp(context);
   write('[{"username":"eve"}]');
   assert.throws(() => auth.reload(), /"perms" is missing/);
-  assert.equal(auth.principal('ada')?.name, 'ada');
-  assert.equal(auth.principal('eve'), undefined);
+  assert.equal(auth.currentPrincipal('ada', '', '127.0.0.1')?.name, 'ada');
+  assert.equal(auth.currentPrincipal('eve', '', '127.0.0.1'), undefined);
   assert.equal(await kindOf(auth, basic('ada', password)), 'authenticated');
 });
 

@@ -66,7 +66,7 @@ const refuse = ({ backend }: TestApiServer, code: ErrorCode): void => {
   backend.refusal = { kind: 'refused', code, message: 'refused by the test', applied: 'no' };
   backend.backup = () => Promise.reject(new CodedError(code, 'refused by the test'));
   const { refusal } = backend;
-  backend.changes = (_request, done) => setImmediate(() => done(refusal));
+  backend.changes = () => Promise.resolve(refusal);
   backend.snapshot = () => Promise.resolve(refusal);
   backend.consistency = () => Promise.resolve(refusal);
   backend.kill = () => Promise.resolve(refusal);
@@ -84,7 +84,7 @@ const openServer = async (context: TestContext, apiServer = {}): Promise<TestApi
   open.backend.kill = () => Promise.resolve({ kind: 'done' });
   // A stream that ends at its next poll.
   let polls = 0;
-  open.backend.changes = (_request, done) => {
+  open.backend.changes = async () => {
     polls += 1;
     const noChanges = { entries: [], through: 0, storedIndex: 0, droppedIndex: 0 };
     const shutdown = {
@@ -92,9 +92,8 @@ const openServer = async (context: TestContext, apiServer = {}): Promise<TestApi
       message: 'refused by the test',
       applied: 'no',
     } as const;
-    const reply =
-      polls % 2 === 1 ? { kind: 'changes', ...noChanges } : { kind: 'refused', ...shutdown };
-    setImmediate(() => done(reply as Parameters<typeof done>[0]));
+    await new Promise(setImmediate);
+    return polls % 2 === 1 ? { kind: 'changes', ...noChanges } : { kind: 'refused', ...shutdown };
   };
   return open;
 };

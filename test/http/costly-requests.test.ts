@@ -2,11 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { errorResponse } from '#http/error-response.ts';
+import { CodedError } from '#errors.ts';
 import { prettyJson } from '#http/go-json.ts';
 import { firstPlaceholder, withPlaceholders } from '#http/json-scan.ts';
 import { WriteQueue } from '#http/queue/write-queue.ts';
 import { queueDefaults } from '#test/config/support.ts';
+import { testCaller } from './service/support.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 test('pretty output matches JSON.stringify, and a large result stays compact', async (t) => {
@@ -51,7 +52,7 @@ test('number placeholders preserve the validity and meaning of JSON', () => {
   );
 });
 
-test('a full queue of synchronously refused writes drains', async () => {
+test('a full queue of refused writes drains', async () => {
   const depth = 10_000;
   const queue = new WriteQueue({
     ...queueDefaults,
@@ -60,17 +61,10 @@ test('a full queue of synchronously refused writes drains', async () => {
     firstSequence: 1n,
     nowMs: () => 0,
     onFailure: () => undefined,
-    run: (_request, done) =>
-      done({ kind: 'error', response: errorResponse('permission_denied', 'no', 'no') }),
+    data: { run: () => Promise.reject(new CodedError('permission_denied', 'no')) },
   });
-  const origin = { user: 'eve', requestId: '', clientAddress: '', tables: undefined };
-  const write = { ...origin, texts: [], statements: [], atomic: true, bytes: 1 };
-  await Promise.all(
-    Array.from(
-      { length: depth },
-      () => new Promise((done) => queue.push({ ...write, done }, () => undefined)),
-    ),
-  );
+  const write = { caller: testCaller(), texts: [], statements: [], atomic: true, bytes: 1 };
+  await Promise.all(Array.from({ length: depth }, async () => (await queue.push(write)).written));
   assert.equal(queue.failuresTotal, depth);
 });
 

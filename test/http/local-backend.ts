@@ -1,6 +1,7 @@
 // A single-node backend in one process, with the real writer, reader and sequencer but no Raft.
 // Tests set its fields to simulate a follower, a missing leader or a refusal.
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
@@ -14,9 +15,10 @@ import type { KillResult } from '#http/service/running-requests.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import type { BackendRefusal, ClusterNode } from '#protocol/backend.ts';
+import type { BackendRefusal, ClusterNode, ProposeReply } from '#protocol/backend.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
+import { refused } from '#protocol/write-request.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Transactions } from '#transactions/transactions.ts';
 import { captureSettings } from '../db/support.ts';
@@ -48,7 +50,7 @@ export class LocalBackend implements Backend {
   /** Maps the real schema index of a read to the reported one. */
   mapReadSchemaIndex: ((schemaIndex: number) => number) | undefined;
   /** The leader's side of forwarding: another API server's `serveForwarded`. */
-  leaderApiServer: ((bytes: Buffer, done: (reply: Uint8Array) => void) => void) | undefined;
+  leaderApiServer: ((bytes: Uint8Array) => Promise<Uint8Array>) | undefined;
   cluster: readonly ClusterNode[] = [];
   nodeStatus: Record<string, unknown> = {};
   /** The metrics of this node's API servers. */
@@ -120,14 +122,10 @@ export class LocalBackend implements Backend {
     return this.leaderSilenceMs;
   }
 
-  propose: Backend['propose'] = (proposal, done) => {
+  propose: Backend['propose'] = async (proposal) => {
     this.calls.propose += 1;
-    if (this.#refuse(done)) return;
-    const { refuseProposals } = this;
-    if (refuseProposals !== undefined) {
-      setImmediate(() => done(refuseProposals));
-      return;
-    }
+    if (this.refusal !== undefined) return this.#refuse(this.refusal);
+    if (this.refuseProposals !== undefined) return nextTurn(this.refuseProposals);
     if (this.changesSchemaBeforeWrites) {
       this.#schemaChanges += 1;
       const { schemaIndex } = this.view;
@@ -137,69 +135,68 @@ export class LocalBackend implements Backend {
       const command = encodeCommand({ texts, statements, schemaIndex, ...common });
       this.#local.writes.submit({ ...proposal, command }, () => {});
     }
-    this.#local.writes.submit(proposal, (reply) => done(this.lostOutcomes.shift() ?? reply));
+    const reply = await new Promise<ProposeReply>((resolve) =>
+      this.#local.writes.submit(proposal, resolve),
+    );
+    return this.lostOutcomes.shift() ?? reply;
   };
 
-  transact: Backend['transact'] = (step, done) => {
+  transact: Backend['transact'] = (step) => {
     this.calls.transact += 1;
-    if (this.#refuse(done)) return;
-    this.#transactions.transact(step, done);
+    if (this.refusal !== undefined) return this.#refuse(this.refusal);
+    return new Promise((resolve) => this.#transactions.transact(step, resolve));
   };
 
-  changes: Backend['changes'] = ({ after, bytesMax }, done) => {
+  changes: Backend['changes'] = ({ after, bytesMax }) => {
     if (this.#captures) this.#changes ??= ChangeReader.open(this.directory, systemFiles);
     const found = this.#changes?.read({ after, bytesMax });
-    const off = { kind: 'refused', code: 'changes_off', message: 'off', applied: 'no' } as const;
-    setImmediate(() => done(found === undefined ? off : { kind: 'changes', ...found }));
+    return nextTurn(
+      found === undefined ? refused('changes_off', 'off') : { kind: 'changes', ...found },
+    );
   };
 
   reloadUsers: Backend['reloadUsers'] = () => Promise.resolve(this.onReloadUsers());
 
-  readIndex: Backend['readIndex'] = (_kind, _deadlineMs, done) => {
+  readIndex: Backend['readIndex'] = async () => {
     this.calls.readIndex += 1;
-    if (this.#refuse(done)) return;
-    setImmediate(() => done({ kind: 'index', index: this.#applied.appliedIndex }));
+    if (this.refusal !== undefined) return this.#refuse(this.refusal);
+    await nextTurn();
+    return { kind: 'index', index: this.#applied.appliedIndex };
   };
 
-  whenApplied: Backend['whenApplied'] = (index, _deadlineMs, done) => {
-    setImmediate(() => done(this.view.appliedIndex >= index));
+  whenApplied: Backend['whenApplied'] = async (index) => {
+    await nextTurn();
+    return this.view.appliedIndex >= index;
   };
 
-  authorize: Backend['authorize'] = (request, done) => {
+  authorize: Backend['authorize'] = async (request) => {
     this.calls.authorize += 1;
-    if (this.#refuse(done)) return;
-    setImmediate(() =>
-      done({
-        kind: 'authorizations',
-        ...this.#reader.authorize({
-          ...request,
-          doubleQuotedStrings: request.doubleQuotedStrings ?? true,
-        }),
-      }),
-    );
+    if (this.refusal !== undefined) return this.#refuse(this.refusal);
+    await nextTurn();
+    const { doubleQuotedStrings = true } = request;
+    return {
+      kind: 'authorizations',
+      ...this.#reader.authorize({ ...request, doubleQuotedStrings }),
+    };
   };
 
-  read: Backend['read'] = (request, done) => {
+  read: Backend['read'] = async (request) => {
     this.calls.read += 1;
-    if (this.#refuse(done)) return;
-    if (this.readsTimeOut) {
-      const message = 'The read took too long';
-      setImmediate(() => done({ kind: 'refused', code: 'timeout', message, applied: 'no' }));
-      return;
-    }
-    setImmediate(() => {
-      const rows = this.#readNow(request);
-      const schemaIndex = this.mapReadSchemaIndex?.(rows.schemaIndex) ?? rows.schemaIndex;
-      done({ kind: 'rows', ...rows, schemaIndex });
-    });
+    if (this.refusal !== undefined) return this.#refuse(this.refusal);
+    await nextTurn();
+    if (this.readsTimeOut) return refused('timeout', 'The read took too long');
+    const rows = this.#readNow(request);
+    const schemaIndex = this.mapReadSchemaIndex?.(rows.schemaIndex) ?? rows.schemaIndex;
+    return { kind: 'rows', ...rows, schemaIndex };
   };
 
-  forward: Backend['forward'] = (request, done) => {
+  forward: Backend['forward'] = async (request) => {
     this.calls.forward += 1;
-    if (this.#refuse(done)) return;
-    this.leaderApiServer?.(encodeForwardRequest(request), (reply) => {
-      done({ kind: 'reply', ...decodeForwardReply(reply) });
-    });
+    if (this.refusal !== undefined) return this.#refuse(this.refusal);
+    const reply = await this.leaderApiServer?.(encodeForwardRequest(request));
+    return reply === undefined
+      ? new Promise(() => {})
+      : { kind: 'reply', ...decodeForwardReply(reply) };
   };
 
   stepDown: Backend['stepDown'] = (to, waitMs) => {
@@ -248,16 +245,11 @@ export class LocalBackend implements Backend {
   kill: Backend['kill'] = (id) => {
     if (this.refusal !== undefined) return Promise.resolve(this.refusal);
     const result = this.onKill(id);
-    if (result === 'killed') return Promise.resolve({ kind: 'done' });
+    const { sequencer } = this.#local.writes;
+    const isCancelled = result === 'proposed' && sequencer.cancel(id, refused('killed', 'killed'));
+    if (result === 'killed' || isCancelled) return Promise.resolve({ kind: 'done' });
     const code = result === 'unknown' ? 'not_found' : 'not_killable';
     return Promise.resolve({ kind: 'refused', code, message: result, applied: 'no' });
-  };
-
-  /** The ids of cancelled requests. */
-  readonly cancelled: string[] = [];
-  cancel: Backend['cancel'] = (requestId) => {
-    this.cancelled.push(requestId);
-    return false;
   };
 
   abandon: Backend['abandon'] = () => undefined;
@@ -270,14 +262,10 @@ export class LocalBackend implements Backend {
     return this.#reader.read({ texts, statements, transaction, render, rowsMax, bytesMax });
   }
 
-  #refuse(done: (reply: BackendRefusal) => void): boolean {
-    const { refusal } = this;
-    if (refusal === undefined) return false;
-    setImmediate(() => {
-      this.onRefusal?.();
-      done(refusal);
-    });
-    return true;
+  async #refuse(refusal: BackendRefusal): Promise<BackendRefusal> {
+    await nextTurn();
+    this.onRefusal?.();
+    return refusal;
   }
 
   #onApplied(applied: AppliedBatch): void {

@@ -54,7 +54,7 @@ const operations = routes.flatMap((route) => route.methods.map((method) => ({ ro
 const setUp = async (context: Parameters<typeof openTestApiServer>[0]): Promise<TestApiServer> => {
   const apiServer = await openTestApiServer(context);
   const gone = { kind: 'refused', code: 'changes_off', message: 'off', applied: 'no' } as const;
-  apiServer.backend.changes = (_request, done) => setImmediate(() => done(gone));
+  apiServer.backend.changes = () => Promise.resolve(gone);
   // An open transaction holds the writer, and would make the next request wait for its eviction.
   const send: TestApiServer['send'] = async (method, path, options) => {
     const response = await apiServer.send(method, path, options);

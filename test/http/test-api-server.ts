@@ -249,9 +249,9 @@ export const jsonOf = (response: TestResponse): unknown => JSON.parse(response.t
 export const recordProposals = (backend: LocalBackend): Command[] => {
   const commands: Command[] = [];
   const { propose } = backend;
-  backend.propose = (proposal, done) => {
+  backend.propose = (proposal) => {
     commands.push(decodeCommand(proposal.command));
-    propose(proposal, done);
+    return propose(proposal);
   };
   return commands;
 };

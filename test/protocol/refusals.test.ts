@@ -257,6 +257,7 @@ test('a forwarded request has the same limits as a command', () => {
     user: '',
     requestId: '',
     clientAddress: '',
+    tokenId: '',
     render: 0,
     transaction: false,
     timeoutMs: 0,

@@ -169,6 +169,7 @@ test('a forwarded request round-trips for every kind and level', () => {
         user: 'ada',
         requestId: 'r-2',
         clientAddress: '192.0.2.1:5000',
+        tokenId: '192.0.2.1:5000',
         render: 255,
         transaction: level === 'strong',
         texts: command.texts,

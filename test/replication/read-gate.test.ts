@@ -1,31 +1,29 @@
 // Reads wait while the database catches up after a start.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { visibleWaitMs } from '#limits.ts';
 import { logIndex } from '#raft/types.ts';
 import { CatchUp } from '#replication/catch-up.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 
-test('when catch-up is overdue only stale reads proceed, and a waiting read can be cancelled', (t) => {
+/** What happens to a read without further time passing. */
+const resultOf = (read: ReturnType<ReadGate['pass']>): Promise<string> =>
+  Promise.race([read.then((refusal) => refusal?.code ?? 'reads'), nextTurn('waits')]);
+
+test('when catch-up is overdue only stale reads proceed', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const gate = new ReadGate();
-  const events: string[] = [];
-  const read = (requestId: string): void =>
-    gate.pass({ requestId, mayBeStale: requestId === 'none' }, (refusal) => {
-      events.push(`${requestId} ${refusal?.code ?? 'reads'}`);
-    });
-  for (const id of ['none', 'weak', 'ended']) read(id);
-  assert.deepEqual([gate.cancel('other'), gate.cancel('ended')], [false, true]);
-  assert.deepEqual(events.splice(0), ['ended killed']);
+  const reads = [gate.pass(true), gate.pass(false)];
+  assert.deepEqual(await Promise.all(reads.map(resultOf)), ['waits', 'waits']);
   t.mock.timers.tick(visibleWaitMs);
-  read('later');
-  assert.deepEqual(events.splice(0), ['none reads', 'weak not_ready', 'later not_ready']);
+  reads.push(gate.pass(false));
+  assert.deepEqual(await Promise.all(reads.map(resultOf)), ['reads', 'not_ready', 'not_ready']);
   gate.update(false);
-  read('weak');
-  assert.deepEqual(events, ['weak reads']);
+  assert.equal(await resultOf(gate.pass(false)), 'reads');
 });
 
-test('a restarted leader keeps refusing reads if its disk fails, but not if an entry never finishes', (t) => {
+test('a restarted leader keeps refusing reads if its disk fails, but not if an entry never finishes', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const feed = { appliedIndex: logIndex(7), overdueMs: 10 * visibleWaitMs };
   let isHealthy = false;
@@ -36,21 +34,17 @@ test('a restarted leader keeps refusing reads if its disk fails, but not if an e
     isWriterHealthy: () => isHealthy,
   });
   const gate = new ReadGate();
-  const read = (): string => {
-    let result = 'waits';
+  const read = (): Promise<string> => {
     gate.update(catchUp.isBehind);
-    gate.pass({ requestId: 'r', mayBeStale: false }, (refusal) => {
-      result = refusal?.code ?? 'reads';
-    });
-    return result;
+    return resultOf(gate.pass(false));
   };
-  assert.equal(read(), 'waits');
+  assert.equal(await read(), 'waits');
   t.mock.timers.tick(10 * visibleWaitMs);
-  assert.equal(read(), 'not_ready');
+  assert.equal(await read(), 'not_ready');
   isHealthy = true;
-  assert.equal(read(), 'reads');
+  assert.equal(await read(), 'reads');
   feed.overdueMs = 0;
-  assert.equal(read(), 'waits');
+  assert.equal(await read(), 'waits');
   feed.appliedIndex = logIndex(9);
-  assert.equal(read(), 'reads');
+  assert.equal(await read(), 'reads');
 });

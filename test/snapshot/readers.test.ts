@@ -13,7 +13,6 @@ import {
 } from '#test/db/snapshot/support.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import type { ReaderRows } from '#workers/reader/reader-rpc.ts';
 
 const openPool = (t: TestContext, directory: string): ReaderPool => {
   const pool = new ReaderPool({
@@ -31,24 +30,21 @@ const openPool = (t: TestContext, directory: string): ReaderPool => {
 const tables =
   "SELECT group_concat(name) FROM sqlite_schema WHERE name NOT LIKE '\\_%' ESCAPE '\\'";
 
-const runQuery = (pool: ReaderPool): Promise<string> =>
-  new Promise((resolve) => {
-    const command = encodeCommand({
-      texts: [tables],
-      statements: [{ text: 0, positional: [], named: [] }],
-      transaction: false,
-      schemaIndex: 0,
-      changesSchema: false,
-      user: 'ada',
-      requestId: 'r',
-    });
-    const render = renderBits.wanted | renderBits.rows;
-    const read = { render, rowsMax: 10, bytesMax: 10_000, command };
-    const onReply = (reply: ReaderRows | { readonly code: string }): void => {
-      resolve('json' in reply ? reply.json.toString() : reply.code);
-    };
-    pool.read({ user: 'ada', requestId: 'r' }, read, 600_000, onReply);
+const runQuery = async (pool: ReaderPool): Promise<string> => {
+  const command = encodeCommand({
+    texts: [tables],
+    statements: [{ text: 0, positional: [], named: [] }],
+    transaction: false,
+    schemaIndex: 0,
+    changesSchema: false,
+    user: 'ada',
+    requestId: 'r',
   });
+  const render = renderBits.wanted | renderBits.rows;
+  const read = { render, rowsMax: 10, bytesMax: 10_000, command };
+  const reply = await pool.read({ user: 'ada', requestId: 'r' }, read, 600_000);
+  return 'json' in reply ? reply.json.toString() : reply.code;
+};
 
 test('renewed readers use the installed snapshot, also for pending queries', async (t) => {
   const [origin, directory] = [temporaryDirectory(t), temporaryDirectory(t)];

@@ -1,12 +1,12 @@
-// Sends the statements of one Hrana request to the data service, under its user's name. From there
-// on they take the same path as those of /db/request, including forwarding to the leader.
+// Sends the statements of one Hrana request to the data service, which applies the same controls
+// as to /db/request, and forwards them to the leader.
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyRequest } from 'fastify';
-import type { Permission, Principal } from '#auth/principal.ts';
-import type { Applied, ErrorCode } from '#errors.ts';
+import type { ErrorCode } from '#errors.ts';
+import { errorResponseFrom } from '#http/error-response.ts';
 import type { MemoryBudget } from '#http/memory-budget.ts';
-import { principalOf } from '#http/plugins/auth.ts';
-import type { DataReply } from '#http/service/data-request.ts';
-import { invariant } from '#invariant.ts';
+import { callerOf } from '#http/plugins/auth.ts';
+import type { Caller } from '#http/service/caller.ts';
 import type { Value } from '#protocol/command.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -27,6 +27,7 @@ export type CallReply =
   | WriteRefusal;
 
 const libsqlCodes: Partial<Record<ErrorCode, string>> = {
+  unauthenticated: 'UNAUTHORIZED',
   statement_refused: 'SQLITE_AUTH',
   permission_denied: 'SQLITE_AUTH',
   queue_full: 'SQLITE_BUSY',
@@ -49,16 +50,27 @@ const render = renderBits.wanted | renderBits.rows | renderBits.hrana;
 /** A result without rows is shorter. It is never withheld, because it may acknowledge a write. */
 const smallResultLength = 256;
 
+/** Steps that need no I/O run for this long before other requests get a turn. */
+const turnMsMax = 5;
+
 /** Lives as long as one HTTP request. */
 export class DataClient {
   readonly #request: FastifyRequest;
+  readonly #caller: Caller;
   readonly #budget: MemoryBudget;
   #reservedBytes = 0;
+  #turnStartMs = performance.now();
 
   /** `budget` is shared by all requests, for the results that they have collected so far. */
   constructor(request: FastifyRequest, budget: MemoryBudget) {
     this.#request = request;
+    this.#caller = callerOf(request);
     this.#budget = budget;
+  }
+
+  /** A stored text counts against the size limit of the request each time that it is used. */
+  get sqlCharactersMax(): number {
+    return this.#request.server.services.bodies.bytesMax;
   }
 
   /** The client has disconnected, or its credentials were revoked. */
@@ -71,18 +83,19 @@ export class DataClient {
     return !this.#request.socket.readable;
   }
 
-  /** Returns the error if the user, or its token, lacks one of the permissions. */
-  check(...permissions: readonly Permission[]): Failure | undefined {
-    const login = principalOf(this.#request);
-    const missing = permissions.find((name) => !login.may(name) || !this.#user.may(name));
-    if (missing === undefined) return undefined;
-    return this.#deny(`This user lacks the permission ${missing}; an administrator can grant it`);
+  /** The service refuses each statement that runs without them. This tells the client at once. */
+  checkForeignKeysOff(): Failure | undefined {
+    if (this.#caller.principal()?.tables?.mayDisableForeignKeys !== false) return undefined;
+    this.#caller.recordDenial('permission_denied');
+    const message = 'The table rules of this user do not let it turn foreign keys off';
+    return failureOf(refused('permission_denied', message));
   }
 
-  /** Without foreign keys, a write could break the constraints of tables that the rules protect. */
-  checkForeignKeysOff(): Failure | undefined {
-    if (this.#user.tables === undefined) return undefined;
-    return this.#deny('A user with table rules may not turn foreign keys off');
+  /** Call it between steps, so that a long request does not stall the others. */
+  async yieldTurn(): Promise<void> {
+    if (performance.now() - this.#turnStartMs < turnMsMax) return;
+    await nextTurn();
+    this.#turnStartMs = performance.now();
   }
 
   /** Reserves memory for a result until `close`. False if there is not enough. */
@@ -102,89 +115,41 @@ export class DataClient {
     this.#reservedBytes = 0;
   }
 
-  /** The caller has checked the permissions that the call needs. */
-  send(call: Call): Promise<CallReply> {
-    const { id, state, server, socket } = this.#request;
-    const { parameters } = state;
+  async send({
+    kind,
+    atomic = false,
+    transactionId = '',
+    foreignKeys,
+    ...call
+  }: Call): Promise<CallReply> {
+    const { state, server } = this.#request;
+    const { timeoutMs, forwardedWriteMs } = state.parameters;
     const texts = new Map<string, number>();
     const statements = (call.statements ?? []).map(({ text, args }) => {
       const textIndex = texts.get(text) ?? texts.size;
       texts.set(text, textIndex);
       return { text: textIndex, positional: args, named: [] };
     });
-    return new Promise((resolve) => {
-      server.services.data.run(
-        {
-          kind: call.kind,
-          user: state.user,
-          requestId: id,
-          clientAddress: state.connection.address,
-          texts: [...texts.keys()],
-          statements,
-          idempotencyKey: '',
-          tables: this.#user.tables,
-          transaction: call.atomic ?? false,
-          render,
-          level: 'weak',
-          freshnessMs: 0,
-          freshnessStrict: false,
-          linearizableTimeoutMs: parameters.linearizableTimeoutMs,
-          timeoutMs: parameters.timeoutMs,
-          forwardedWriteMs: parameters.forwardedWriteMs,
-          dbTimeoutMs: undefined,
-          redirect: false,
-          forwarded: false,
-          client: socket,
-          transactionId: call.transactionId ?? '',
-          foreignKeys: call.foreignKeys,
-          doubleQuotedStrings: false,
-        },
-        (dataReply) => {
-          const reply = callReplyFrom(dataReply);
-          if (reply.kind === 'refused' && reply.code === 'permission_denied') this.#auditDenial();
-          resolve(reply);
-        },
-      );
-    });
-  }
-
-  /** A pipeline can run for hours, so each statement gets the user's current rules. */
-  get #user(): Principal {
-    const { server, state } = this.#request;
-    return server.services.auth.principal(state.user) ?? principalOf(this.#request);
-  }
-
-  #deny(message: string): Failure {
-    this.#auditDenial();
-    return failureOf(refused('permission_denied', message));
-  }
-
-  /** The response has status 200, so the audit plugin would not notice. */
-  #auditDenial(): void {
-    const { server, state } = this.#request;
-    if (state.audited === 'denial') return;
-    server.services.audit.recordDenial(this.#request, 'permission_denied', state.user);
+    try {
+      const { json, error } = await server.services.data.run(this.#caller, {
+        kind,
+        texts: [...texts.keys()],
+        statements,
+        transaction: atomic,
+        transactionId,
+        render,
+        timeoutMs,
+        forwardedWriteMs,
+        foreignKeys,
+        doubleQuotedStrings: false,
+      });
+      const text = Buffer.from(json.buffer, json.byteOffset, json.length).toString();
+      return { kind: 'results', json: text, error };
+    } catch (error) {
+      const { code, message, applied = 'no' } = errorResponseFrom(error);
+      // A message can quote long names, and is kept until the response like any result.
+      const kept = this.reserve(message) ? message : message.slice(0, smallResultLength);
+      return { kind: 'refused', code, message: kept, applied };
+    }
   }
 }
-
-interface ErrorBody {
-  readonly code: ErrorCode;
-  readonly error: string;
-  readonly applied?: Applied;
-}
-
-const callReplyFrom = (reply: DataReply): CallReply => {
-  invariant(reply.kind !== 'redirect', 'Hrana requests are forwarded, not redirected');
-  if (reply.kind === 'error') {
-    const { code, message, applied = 'no' } = reply.response;
-    return { kind: 'refused', code, message, applied };
-  }
-  const json = Buffer.from(reply.json.buffer, reply.json.byteOffset, reply.json.length).toString();
-  if (reply.kind === 'results') return { kind: 'results', json, error: reply.error };
-  try {
-    const { code, error: message, applied = 'no' } = JSON.parse(json) as ErrorBody;
-    return { kind: 'refused', code, message, applied };
-  } catch {
-    return { ...refused('internal', "The leader's response is malformed"), applied: 'unknown' };
-  }
-};

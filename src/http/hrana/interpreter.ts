@@ -33,6 +33,11 @@ const tooManyStatements = new Failure(
   'BODY_TOO_LARGE',
   `One HTTP request may run at most ${statementsMax} statements; split it`,
 );
+const tooMuchSql = (charactersMax: number): Failure =>
+  new Failure(
+    'BODY_TOO_LARGE',
+    `One HTTP request may run at most ${charactersMax} characters of SQL, counting a stored text each time it is used; split it`,
+  );
 /** `drizzle-kit push` would go on to rebuild a table on other streams, and lose its child rows. */
 const foreignKeysOffIneffective = new Failure(
   'SQLITE_AUTH',
@@ -46,6 +51,9 @@ export class Interpreter {
   readonly #parsed = new Map<string, readonly Sql[]>();
   readonly #parameters = new Map<Sql, readonly (string | null)[]>();
   #statementCount = 0;
+  #sqlCharacters = 0;
+  /** Set once the request has exceeded a limit on its size. */
+  #tooLarge: Failure | undefined;
 
   constructor(stream: Stream, client: DataClient) {
     this.#stream = stream;
@@ -57,6 +65,7 @@ export class Interpreter {
     const results: string[] = [];
     const lastBeforeClose = lastSqlBeforeClose(requests);
     for (const [at, request] of requests.entries()) {
+      await this.#client.yieldTurn();
       const closed = request.type === 'close' ? undefined : this.#stream.closedError;
       const closesNext = at === lastBeforeClose || requests[at + 1]?.type === 'close';
       const fields = closed ?? (await this.#run(request, closesNext));
@@ -119,10 +128,12 @@ export class Interpreter {
     closesNext: boolean,
   ): Promise<StepResults | Failure> {
     const stream = this.#stream;
-    const steps = batchSteps.map(({ condition, statement }) => ({
-      condition,
-      statement: this.#bind(statement),
-    }));
+    const steps: BoundStep[] = [];
+    for (const { condition, statement } of batchSteps) {
+      await this.#client.yieldTurn();
+      steps.push({ condition, statement: this.#bind(statement) });
+      if (this.#tooLarge !== undefined) return this.#tooLarge;
+    }
     // If only this step failed, a migration would continue with foreign keys on.
     const needsForeignKeysOff = steps.some((step) => disablesForeignKeys(sqlOf(step)));
     const denial = needsForeignKeysOff ? this.#client.checkForeignKeysOff() : undefined;
@@ -130,6 +141,7 @@ export class Interpreter {
     if (closesNext && disablesForeignKeys(sqlOf(steps.at(-1)))) return foreignKeysOffIneffective;
     const results: (Result | undefined)[] = [];
     for (let step = steps[0]; step !== undefined; step = steps[results.length]) {
+      await this.#client.yieldTurn();
       const { condition, statement } = step;
       if (condition !== undefined && !this.#evaluate(condition, results)) results.push(undefined);
       else if (statement instanceof Failure) results.push(statement);
@@ -189,6 +201,7 @@ export class Interpreter {
     const isSelfContained = closesNext && this.#stream.isAutocommit;
     const script = isSelfContained ? withScriptJoined(statements) : undefined;
     for (const sql of script ?? withWritesJoined(statements)) {
+      await this.#client.yieldTurn();
       const result = await this.#stream.execute({ sql, args: [] });
       if (result instanceof Failure) return result;
     }
@@ -196,13 +209,19 @@ export class Interpreter {
   }
 
   #parse(source: SqlSource): readonly Sql[] | Failure {
-    if (this.#statementCount > statementsMax) return tooManyStatements;
+    if (this.#tooLarge !== undefined) return this.#tooLarge;
     const text = typeof source === 'string' ? source : this.#stream.storedSql(source);
     if (text instanceof Failure) return text;
+    this.#sqlCharacters += text.length;
+    if (this.#sqlCharacters > this.#client.sqlCharactersMax) {
+      this.#tooLarge = tooMuchSql(this.#client.sqlCharactersMax);
+      return this.#tooLarge;
+    }
     const statements = this.#parsed.get(text) ?? splitSql(text);
     this.#parsed.set(text, statements);
     this.#statementCount += statements.length;
-    return this.#statementCount > statementsMax ? tooManyStatements : statements;
+    if (this.#statementCount > statementsMax) this.#tooLarge = tooManyStatements;
+    return this.#tooLarge ?? statements;
   }
 
   #parseOne(source: SqlSource): Sql | Failure {

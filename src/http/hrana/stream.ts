@@ -2,7 +2,8 @@
 // pragmas and at most one transaction. Between HTTP requests the leader keeps that state, under a
 // random baton that serves one user once. See docs/guides/orms.md.
 import { randomUUID } from 'node:crypto';
-import { CodedError } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { isDenial } from '#http/service/caller.ts';
 import { unreachable } from '#invariant.ts';
 import type { Value } from '#protocol/command.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
@@ -55,6 +56,7 @@ const initialState: SavedStream = {
 /** `@libsql/client` stores at most 30 texts of 5,000 characters. */
 const storedTextsMax = 150;
 const storedCharactersMax = 1024 * 1024;
+const smallStateLength = 32 * 1024;
 
 /** A COMMIT whose response was lost is repeated until the next leader knows its outcome. */
 const commitRetryMs = 200;
@@ -117,6 +119,11 @@ export class Stream {
     }
     if (reply.json === '') return undefined;
     const stream = new Stream(client, JSON.parse(reply.json) as SavedStream);
+    // A few bytes of baton can bring a megabyte of stored SQL into memory.
+    if (reply.json.length > smallStateLength && !client.reserve(reply.json)) {
+      await stream.close();
+      throw new CodedError('queue_full', 'Too many large streams are in use; open a new one');
+    }
     // The user may have been given table rules since it turned foreign keys off.
     return stream.#foreignKeys || client.checkForeignKeysOff() === undefined ? stream : undefined;
   }
@@ -272,8 +279,7 @@ export class Stream {
       const result = await this.execute({ sql, args: [] });
       return result instanceof Failure ? result : (JSON.parse(result) as { cols: unknown[] }).cols;
     }
-    const failure = this.#abortReason ?? (reads ? undefined : this.#client.check('execute'));
-    if (failure !== undefined) return failure;
+    if (this.#abortReason !== undefined) return this.#abortReason;
     const reply = await this.#send('describe', [{ text: sql.text, args: [] }]);
     if (reply.kind === 'refused')
       return this.isAutocommit ? failureOf(reply) : this.#handleStepRefusal(reply);
@@ -323,8 +329,6 @@ export class Stream {
     atomic: boolean,
   ): Promise<readonly Result[] | Failure> {
     const writes = statements.some(({ sql }) => sql.kind === 'write');
-    const denial = writes ? this.#client.check('query', 'execute') : this.#client.check('query');
-    if (denial !== undefined) return denial;
     const pragmas = writes ? this.#pragmaStatements() : [];
     // A batch can name one large stored text many times.
     const texts = new Map<Sql, string>();
@@ -351,8 +355,6 @@ export class Stream {
   }
 
   async #runStep({ sql, args }: BoundSql): Promise<readonly Result[] | Failure> {
-    const denial = this.#checkTransaction();
-    if (denial !== undefined) return denial;
     const reply = await this.#send('transaction-run', [
       { text: this.#translate(sql, false), args },
     ]);
@@ -388,15 +390,8 @@ export class Stream {
       });
   }
 
-  /** Each step is checked, because the user may resume the stream with a narrower token. */
-  #checkTransaction(): Failure | undefined {
-    return this.#client.check('transaction', 'query', 'execute');
-  }
-
   async #begin(isReadOnly: boolean): Promise<Result> {
     if (!this.isAutocommit) return sqlError('cannot start a transaction within a transaction');
-    const denial = this.#checkTransaction();
-    if (denial !== undefined) return this.#abort(denial);
     const reply = await this.#send('transaction-open');
     if (reply.kind === 'refused') {
       const isBusy = reply.code === 'timeout';
@@ -406,15 +401,16 @@ export class Stream {
     }
     const { id } = JSON.parse(reply.json) as { readonly id: string };
     this.#transaction = { id, readOnly: isReadOnly };
-    const pragmaReply = await this.#send('transaction-run', this.#pragmaStatements());
+    const pragmas = this.#pragmaStatements();
+    if (pragmas.length === 0) return emptyResult;
+    const pragmaReply = await this.#send('transaction-run', pragmas);
     return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyResult;
   }
 
   async #commit(): Promise<Result> {
     if (this.isAutocommit) return sqlError('cannot commit - no transaction is active');
-    const denial = this.#checkTransaction();
-    if (denial !== undefined) return denial;
     let reply = await this.#send('transaction-commit');
+    if (reply.kind === 'refused' && reply.code === 'permission_denied') return failureOf(reply);
     if (reply.kind === 'refused' && reply.applied !== 'no') {
       const outcome = await this.#retryCommit();
       if (outcome === undefined) return this.#outcomeUnknown(reply);
@@ -436,6 +432,7 @@ export class Stream {
       const reply = await this.#send('transaction-commit');
       if (reply.kind === 'results') return reply;
       if (reply.code === 'transaction_ended' && reply.applied === 'no') return reply;
+      if (isDenial(reply.code) || reply.code === 'killed') break;
     }
     return undefined;
   }
@@ -495,8 +492,13 @@ export class Stream {
   }
 }
 
+const lossCodes: Partial<Record<ErrorCode, string>> = {
+  timeout: 'TRANSACTION_TIMEOUT',
+  unauthenticated: 'UNAUTHORIZED',
+};
+
 const transactionLost = ({ code, message }: WriteRefusal): Failure =>
   new Failure(
-    code === 'timeout' ? 'TRANSACTION_TIMEOUT' : 'TRANSACTION_CLOSED',
+    lossCodes[code] ?? 'TRANSACTION_CLOSED',
     `Nothing of this transaction was committed; roll back and start again (${message})`,
   );

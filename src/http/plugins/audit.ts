@@ -53,7 +53,7 @@ export class RequestAudit {
   /** Records a denial. Repeated denials are summarized. */
   recordDenial(request: FastifyRequest, code: ErrorCode, user: string): void {
     const { login, route, connection } = request.state;
-    request.state.audited = 'denial';
+    if (request.state.audited === 'nothing') request.state.audited = 'denial';
     // A rate-limited client tries other names, so only its address identifies it.
     const userKey = code === 'too_many_attempts' ? '' : user;
     // A denied query must not hide a denied backup.

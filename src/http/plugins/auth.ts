@@ -3,10 +3,10 @@
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { Auth, AuthDecision } from '#auth/auth.ts';
-import type { Login, Principal } from '#auth/principal.ts';
-import type { ErrorCode } from '#errors.ts';
-import type { ClientCertificates } from '#http/client-certificates.ts';
+import { type Login, loginOf, type Principal } from '#auth/principal.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
+import { type Caller, requireAccess } from '#http/service/caller.ts';
 import { invariant } from '#invariant.ts';
 import { loggedPath } from './audit.ts';
 import { HttpError } from './errors.ts';
@@ -24,8 +24,6 @@ export interface Denial {
 
 export interface AuthOptions {
   readonly auth: Auth;
-  /** Undefined: client certificates are ignored. */
-  readonly certificates: ClientCertificates | undefined;
   /** `compat.statusCodes`: every denial has status 401, as in rqlite. */
   readonly alwaysUnauthorized: boolean;
   readonly onDenied: (denial: Denial) => void;
@@ -37,12 +35,49 @@ type Done = (error?: Error) => void;
 export const registerAuth = (app: FastifyInstance, options: AuthOptions): void => {
   const authenticator = new Authenticator(options);
   app.addHook('onRequest', (request, _reply, done) => authenticator.check(request, done));
+  // The body, or the audit log, may have taken long.
+  app.addHook('preHandler', (request, _reply, done) => {
+    if (request.state.login !== undefined) checkAccess(request);
+    done();
+  });
 };
 
 /** The user of a request to a route that is not `anonymous`. */
 export const principalOf = ({ state }: FastifyRequest): Principal => {
   invariant(state.login !== undefined, 'handlers must run after authentication');
   return state.login.principal;
+};
+
+/** Who sent a request, for the data service. */
+export const callerOf = (request: FastifyRequest): Caller => {
+  const { id, state, server, socket } = request;
+  invariant(state.login !== undefined, 'handlers must run after authentication');
+  const { tokenId, current } = state.login;
+  const { certificates, audit } = server.services;
+  let isDenialRecorded = false;
+  return {
+    user: state.user,
+    tokenId,
+    address: state.connection.address,
+    requestId: id,
+    connection: socket,
+    principal: () => (certificates?.identityOf(socket).kind === 'refused' ? undefined : current()),
+    recordDenial: (code) => {
+      if (!isDenialRecorded) audit.recordDenial(request, code, state.user);
+      isDenialRecorded = true;
+    },
+  };
+};
+
+/** Checks the login and the route's permissions again, for work that lasts. @throws CodedError */
+export const checkAccess = (request: FastifyRequest): void => {
+  const caller = callerOf(request);
+  try {
+    requireAccess(caller, permissionsOf(request));
+  } catch (error) {
+    if (error instanceof CodedError) caller.recordDenial(error.code);
+    throw error;
+  }
 };
 
 const unauthenticated = errorResponse(
@@ -67,7 +102,7 @@ class Authenticator {
 
   check(request: FastifyRequest, done: Done): void {
     const header = request.headers.authorization;
-    const certificate = this.#options.certificates?.identityOf(request.socket);
+    const certificate = request.server.services.certificates?.identityOf(request.socket);
     // An invalid certificate is never treated as absent, whatever else the request carries.
     if (certificate?.kind === 'refused') done(this.#deny(request, '', unauthenticated));
     else if (header !== undefined) this.#checkHeader(request, header, done);
@@ -105,19 +140,19 @@ class Authenticator {
     { name, serial }: { readonly name: string; readonly serial: string },
     done: Done,
   ): void {
-    const principal = this.#options.auth.principal(name);
-    if (principal?.allowsAddress(request.state.connection.address) === true) {
-      this.#authorize(request, { principal, by: 'certificate', tokenId: '', serial }, done);
-    } else done(this.#deny(request, name, unauthenticated));
+    const { address } = request.state.connection;
+    const current = () => this.#options.auth.currentPrincipal(name, '', address);
+    const login = loginOf('certificate', '', current);
+    if (login === undefined) done(this.#deny(request, name, unauthenticated));
+    else this.#authorize(request, { ...login, serial }, done);
   }
 
   #checkAnonymous(request: FastifyRequest, done: Done): void {
-    const principal = this.#options.auth.anonymous;
+    const login = this.#options.auth.anonymousLogin(request.state.connection.address);
     const permissions = permissionsOf(request);
     // An empty list means "any named user", which excludes the anonymous one.
-    const permitted = permissions.length > 0 && principal?.mayAll(permissions) === true;
-    if (permitted && principal.allowsAddress(request.state.connection.address)) {
-      this.#authorize(request, { principal, by: 'nothing', tokenId: '' }, done);
+    if (permissions.length > 0 && login?.principal.mayAll(permissions) === true) {
+      this.#authorize(request, login, done);
     } else if (request.state.config.anonymous === true) done();
     else done(this.#deny(request, '', unauthenticated));
   }

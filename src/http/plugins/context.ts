@@ -2,10 +2,10 @@
 // route declares, and the state of one request.
 
 import type { FastifyContextConfig, FastifyInstance, FastifyServerOptions } from 'fastify';
-import type { Auth } from '#auth/auth.ts';
 import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
+import type { ClientCertificates } from '#http/client-certificates.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
 import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
@@ -52,7 +52,8 @@ export type ConsoleFiles = ReadonlyMap<string, ConsoleFile>;
 /** The long-lived parts of one API server. */
 export interface Services {
   readonly backend: Backend;
-  readonly auth: Pick<Auth, 'principal'>;
+  /** Undefined: client certificates are ignored. */
+  readonly certificates: ClientCertificates | undefined;
   readonly data: DataService;
   readonly queue: WriteQueue;
   readonly changes: ChangeStreams;

@@ -34,7 +34,9 @@ export const registerErrorHandler = (app: FastifyInstance): void => {
 export const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse => {
   const { id, state } = reply.request;
   const response = responseFor(error);
-  const unexpected = response.code === 'internal' && !(error instanceof HttpError);
+  // The data service has logged the errors whose outcome it reports.
+  const unexpected =
+    response.code === 'internal' && response.applied === undefined && !(error instanceof HttpError);
   if (unexpected) reply.server.services.onFault(id, error);
   state.errorCode = response.code;
   reply.code(response.status);
@@ -42,7 +44,7 @@ export const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse
   if (response.retryAfterSeconds !== undefined) {
     reply.header('retry-after', response.retryAfterSeconds);
   }
-  if (state.config.mutates !== true) return response;
+  if (state.config.mutates !== true) return { ...response, applied: undefined };
   return { ...response, applied: response.applied ?? (unexpected ? 'unknown' : 'no') };
 };
 

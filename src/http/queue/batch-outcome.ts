@@ -1,7 +1,8 @@
 // Interprets the reply to a batch of queued writes and decides whether to retry it.
-import { type Applied, type ErrorCode, errorDescriptions } from '#errors.ts';
+import type { Applied, ErrorCode } from '#errors.ts';
+import { errorResponseFrom } from '#http/error-response.ts';
 import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
-import type { DataReply } from '#http/service/data-request.ts';
+import type { DataResult } from '#http/service/data-request.ts';
 import type { QueueFault } from './queued-write.ts';
 
 /** How a batch ended. */
@@ -29,11 +30,12 @@ const transientErrors: ReadonlySet<string> = new Set<ErrorCode>([
   'disk_full',
 ]);
 
-/** Errors that a single statement can cause. */
+/** Errors that a single write can cause. */
 const statementErrors: ReadonlySet<string> = new Set<ErrorCode>([
   'statement_refused',
   'statement_too_expensive',
   'permission_denied',
+  'unauthenticated',
   'bad_request',
   'body_too_large',
 ]);
@@ -62,34 +64,30 @@ const resultTooLargePattern = /^result too large: /;
 
 const nothingAppliedPattern = /; nothing (?:of the request )?was applied$/;
 
-/** Interprets a reply. In a transaction, any failure means that nothing was applied. */
-export const batchOutcomeFrom = (reply: DataReply, transaction: boolean): BatchOutcome => {
-  switch (reply.kind) {
-    case 'results': {
-      const faults = parseStatementErrors(reply.json);
-      const firstError = [...faults.values()].find((fault) => !resultTooLargePattern.test(fault));
-      if (reply.error !== '') {
-        // A batch without a log entry had no effect. Outside a transaction it may be partly
-        // applied.
-        if (reply.raftIndex === 0) return failedOutcome('statement_failed', reply.error, 'no');
-        if (!transaction && !nothingAppliedPattern.test(reply.error))
-          return failedOutcome('statement_failed', reply.error, 'unknown');
-        return { ...failedOutcome('statement_failed', reply.error, 'no'), rolledBack: true };
-      }
-      if (transaction && firstError !== undefined) {
-        return { ...failedOutcome('statement_failed', firstError, 'no'), rolledBack: true };
-      }
-      return { kind: 'written', faults };
-    }
-    case 'error': {
-      const { code, message, applied } = reply.response;
-      return failedOutcome(code, message, applied ?? 'no');
-    }
-    case 'relayed':
-      return forwardedOutcome(reply.json);
-    case 'redirect':
-      return failedOutcome('not_leader', 'This node is not the leader', 'no');
+/** Interprets a result. In a transaction, any failure means that nothing was applied. */
+export const batchOutcomeFrom = (
+  { json, error, raftIndex }: DataResult,
+  transaction: boolean,
+): BatchOutcome => {
+  const faults = parseStatementErrors(json);
+  const firstError = [...faults.values()].find((fault) => !resultTooLargePattern.test(fault));
+  if (error !== '') {
+    // A batch without a log entry had no effect. Outside a transaction it may be partly applied.
+    if (raftIndex === 0) return failedOutcome('statement_failed', error, 'no');
+    if (!transaction && !nothingAppliedPattern.test(error))
+      return failedOutcome('statement_failed', error, 'unknown');
+    return { ...failedOutcome('statement_failed', error, 'no'), rolledBack: true };
   }
+  if (transaction && firstError !== undefined) {
+    return { ...failedOutcome('statement_failed', firstError, 'no'), rolledBack: true };
+  }
+  return { kind: 'written', faults };
+};
+
+/** Interprets an error of the data service. */
+export const batchOutcomeFromError = (error: unknown): BatchOutcome => {
+  const { code, message, applied = 'no' } = errorResponseFrom(error);
+  return failedOutcome(code, message, applied);
 };
 
 const failedOutcome = (
@@ -103,20 +101,6 @@ const failedOutcome = (
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null;
-
-const isErrorCode = (code: unknown): code is ErrorCode =>
-  typeof code === 'string' && Object.hasOwn(errorDescriptions, code);
-
-/** Parses another node's error body. Anything unclear counts as an unknown outcome. */
-const forwardedOutcome = (json: Uint8Array): BatchOutcome => {
-  const body = tryParseJson(Buffer.from(json).toString('utf8'));
-  const { code, error, applied } = isObject(body) ? body : {};
-  return failedOutcome(
-    isErrorCode(code) ? code : 'internal',
-    typeof error === 'string' ? error : 'The response from the leader is malformed',
-    applied === 'no' || applied === 'yes' ? applied : 'unknown',
-  );
-};
 
 const errorKey = Buffer.from('"error":');
 

@@ -1,12 +1,12 @@
 // Queued writes, and how those of one user are merged into a single data request.
-import type { TableRules } from '#auth/principal.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import { queueRunTimeoutMs } from '#http/limits.ts';
 import type { Statements } from '#http/parse-request.ts';
-import type { DataRequest } from '#http/service/data-request.ts';
+import type { Caller } from '#http/service/caller.ts';
+import type { DataRequestOptions } from '#http/service/data-request.ts';
+import { invariant } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import type { Statement } from '#protocol/command.ts';
-import { renderBits } from '#protocol/outcome.ts';
 
 /** Why a queued write failed, wholly or in part. */
 export interface QueueFault {
@@ -17,23 +17,19 @@ export interface QueueFault {
 
 /** A request that waits to be written. */
 export interface QueuedWrite extends Statements {
-  readonly user: string;
-  readonly requestId: string;
-  readonly clientAddress: string;
-  /** The user's table rules; undefined if unrestricted. */
-  readonly tables: TableRules | undefined;
+  readonly caller: Caller;
   /** The write is atomic: it runs alone, in a transaction. */
   readonly atomic: boolean;
   /** Size of its body. */
   readonly bytes: number;
-  /** Called once, with undefined if every statement succeeded. */
-  readonly done: (fault: QueueFault | undefined) => void;
 }
 
 /** A write with its sequence number. */
 export interface NumberedWrite {
   readonly sequence: bigint;
   readonly write: QueuedWrite;
+  /** Called once, with undefined if every statement succeeded. */
+  readonly done: (fault: QueueFault | undefined) => void;
 }
 
 /** The maximum size of a batch. */
@@ -42,9 +38,9 @@ export interface BatchLimits {
   readonly bytes: number;
 }
 
-/** Its transaction or pragma would otherwise extend to other requests. */
+/** Its transaction or pragma would extend to other requests, and its VACUUM use their token. */
 const needsOwnRequest = ({ atomic, texts }: QueuedWrite): boolean =>
-  atomic || texts.some((text) => /\b(?:begin|savepoint|pragma)\b/i.test(text));
+  atomic || texts.some((text) => /\b(?:begin|savepoint|pragma|vacuum)\b/i.test(text));
 
 const mayChangeSchema = /\b(?:create|drop|alter)\b/i;
 
@@ -63,9 +59,7 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
     const exceedsLimits = bytes > limits.bytes || statements > statementsMax;
     if (length > 0 && (exceedsLimits || length === limits.writes)) break;
     if (needsOwnRequest(write)) return Math.max(length, 1);
-    if (write.user !== first?.user) break;
-    // The user's rules were reloaded between the two writes.
-    if (write.tables !== first.tables) break;
+    if (write.caller.user !== first?.caller.user) break;
     length += 1;
     // A failed schema change would stop the statements after it.
     if (write.texts.some((text) => mayChangeSchema.test(text))) break;
@@ -77,8 +71,8 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
 export const createBatchRequest = (
   batch: readonly NumberedWrite[],
   transaction: boolean,
-): DataRequest => {
-  const first = batch[0]?.write;
+): DataRequestOptions => {
+  const [first] = batch;
   const textIndexes = new Map<string, number>();
   const statements: Statement[] = [];
   for (const { write } of batch) {
@@ -91,31 +85,38 @@ export const createBatchRequest = (
   }
   return {
     kind: 'execute',
-    user: first?.user ?? '',
-    requestId: first?.requestId ?? '',
-    clientAddress: first?.clientAddress ?? '',
     texts: [...textIndexes.keys()],
     statements,
     // Allows a safe retry after a leader change.
-    idempotencyKey: `queue-${batch[0]?.sequence ?? 0}-${batch.length}-${first?.requestId ?? ''}`,
-    tables: first?.tables,
+    idempotencyKey: `queue-${first?.sequence}-${batch.length}-${first?.write.caller.requestId}`,
     transaction,
-    render: renderBits.wanted,
-    level: 'weak',
-    freshnessMs: 0,
-    freshnessStrict: false,
-    linearizableTimeoutMs: 0,
     timeoutMs: queueRunTimeoutMs,
-    dbTimeoutMs: undefined,
-    redirect: false,
-    forwarded: false,
+  };
+};
+
+/**
+ * A batch may run only while each of its writes may. If it is denied, they are tried one by one,
+ * and only then is a denial recorded. No client waits on a connection.
+ */
+export const callerOfBatch = (batch: readonly NumberedWrite[]): Caller => {
+  const [first, ...others] = batch.map(({ write }) => write.caller);
+  invariant(first !== undefined, 'a batch must not be empty');
+  const { user, tokenId, address, requestId } = first;
+  const mayWrite = (caller: Caller): boolean => caller.principal()?.may('execute') === true;
+  return {
+    user,
+    tokenId,
+    address,
+    requestId,
+    principal: () => (others.every(mayWrite) ? first.principal() : undefined),
+    recordDenial: others.length === 0 ? first.recordDenial : () => undefined,
   };
 };
 
 /**
  * A no-op under the batch's idempotency key. If it is applied, the batch was not and never will be.
  */
-export const createProbeRequest = (batch: DataRequest): DataRequest => ({
+export const createProbeRequest = (batch: DataRequestOptions): DataRequestOptions => ({
   ...batch,
   texts: ['SELECT 1'],
   statements: [{ text: 0, positional: [], named: [] }],

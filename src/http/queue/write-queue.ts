@@ -3,6 +3,7 @@
 // queue is in memory only and is lost if the process dies.
 
 import type { QueueSettings } from '#config/settings.ts';
+import { CodedError } from '#errors.ts';
 import {
   queueBatchBytesMax,
   queueBytesMax,
@@ -12,15 +13,18 @@ import {
   queueRetryMs,
   queueWaitersMax,
 } from '#http/limits.ts';
-import type { DataDone, DataRequest } from '#http/service/data-request.ts';
+import type { DataService } from '#http/service/data-service.ts';
+import { withTimeout } from '#io/timers.ts';
 import {
   type BatchOutcome,
   BatchRetryState,
   batchOutcomeFrom,
+  batchOutcomeFromError,
   isStatementError,
 } from './batch-outcome.ts';
 import {
   batchLength,
+  callerOfBatch,
   createBatchRequest,
   createProbeRequest,
   type NumberedWrite,
@@ -37,20 +41,22 @@ export interface WriteQueueOptions extends QueueSettings {
   /** A time in nanoseconds, so that sequence numbers increase across restarts. */
   readonly firstSequence: bigint;
   readonly nowMs: () => number;
-  readonly run: (request: DataRequest, done: DataDone) => void;
+  readonly data: Pick<DataService, 'run'>;
   /** Logs a failed write. */
   readonly onFailure: (failure: QueueFailure, write: QueuedWrite) => void;
 }
 
-/** The result of `WriteQueue.push`. */
-export type EnqueueResult =
-  | { readonly kind: 'queued'; readonly sequence: bigint }
-  | { readonly kind: 'full' }
-  | { readonly kind: 'closed' };
+/** A write that the queue has accepted. */
+export interface Enqueued {
+  readonly sequence: bigint;
+  /** Undefined if every statement succeeded. Never rejects. */
+  readonly written: Promise<QueueFault | undefined>;
+}
 
 interface Waiter {
   readonly write: QueuedWrite;
-  readonly onQueued: (queued: EnqueueResult) => void;
+  readonly resolve: (enqueued: Enqueued) => void;
+  readonly reject: (error: CodedError) => void;
   readonly untilMs: number;
 }
 
@@ -60,20 +66,23 @@ export class WriteQueue {
   #pendingWrites: NumberedWrite[] = [];
   /** Writes that wait for space in the queue, in order. */
   #waiters: Waiter[] = [];
-  #runningCount = 0;
+  /** The rest of the batch that is being written. */
+  #running: readonly NumberedWrite[] = [];
   #bytes = 0;
   #nextSequence: bigint;
   #writtenSequence = 0n;
   #failures: QueueFailure[] = [];
   #flushTimer: NodeJS.Timeout | undefined;
   #fullTimer: NodeJS.Timeout | undefined;
+  #isDraining = false;
   #closing = false;
   /** The grace period of `close` is over, so transient errors are no longer retried. */
   #isGraceExpired = false;
-  failuresTotal = 0;
-  /** Runs the pending retry immediately. */
+  /** Ends the wait before a retry. */
   #retryNow: (() => void) | undefined;
-  #onEmpty: () => void = () => undefined;
+  /** Resolves when the queue is empty again. */
+  #draining: Promise<void> = Promise.resolve();
+  failuresTotal = 0;
 
   constructor(options: WriteQueueOptions) {
     this.settings = options;
@@ -88,7 +97,7 @@ export class WriteQueue {
 
   /** Requests that are queued or being written. */
   get size(): number {
-    return this.#pendingWrites.length + this.#runningCount;
+    return this.#pendingWrites.length + this.#running.length;
   }
 
   /** The latest failures, oldest first. */
@@ -96,45 +105,39 @@ export class WriteQueue {
     return this.#failures;
   }
 
-  /** Queues a write. `onQueued` is called once, immediately unless the queue is full. */
-  push(write: QueuedWrite, onQueued: (queued: EnqueueResult) => void): void {
-    if (this.#closing) {
-      onQueued({ kind: 'closed' });
-      return;
-    }
-    if (this.#waiters.length === 0 && this.#fits(write)) {
-      onQueued({ kind: 'queued', sequence: this.#enqueue(write) });
-      this.#maybeFlush();
-      return;
-    }
-    if (this.#waiters.length >= queueWaitersMax) {
-      onQueued({ kind: 'full' });
-      return;
-    }
-    this.#waiters.push({ write, onQueued, untilMs: this.#options.nowMs() + queueFullWaitMs });
+  /** Queues a write, waiting briefly for space. @throws CodedError `queue_full`, `shutting_down` */
+  async push(write: QueuedWrite): Promise<Enqueued> {
+    if (this.#closing) throw stopping();
+    const hasSpace = this.#waiters.length === 0 && this.#fits(write);
+    if (hasSpace || this.#isFirstOfUser(write)) return this.#enqueue(write);
+    if (this.#waiters.length >= queueWaitersMax) throw full();
     this.#fullTimer ??= setTimeout(() => this.#expireWaiters(), queueFullWaitMs);
+    const untilMs = this.#options.nowMs() + queueFullWaitMs;
+    return new Promise((resolve, reject) =>
+      this.#waiters.push({ write, resolve, reject, untilMs }),
+    );
   }
 
   /** Stops accepting writes and drains the queue. Writes that remain after `graceMs` fail. */
-  close(graceMs: number): Promise<void> {
+  async close(graceMs: number): Promise<void> {
     this.#closing = true;
-    for (const { onQueued } of this.#waiters.splice(0)) onQueued({ kind: 'closed' });
+    for (const { reject } of this.#waiters.splice(0)) reject(stopping());
     clearTimeout(this.#fullTimer);
-    if (this.size === 0) return Promise.resolve();
-    return new Promise((resolve) => {
-      const graceTimer = setTimeout(() => {
-        this.#isGraceExpired = true;
-        for (const write of this.#pendingWrites.splice(0))
-          this.#completeWrite(write, shutdownFault);
-        this.#retryNow?.();
-        setTimeout(resolve, this.size === 0 ? 0 : queueLastTryMs);
-      }, graceMs);
-      this.#onEmpty = () => {
-        clearTimeout(graceTimer);
-        resolve();
-      };
-      this.#maybeFlush();
-    });
+    this.#maybeFlush();
+    await withTimeout(this.#draining, graceMs, undefined);
+    this.#isGraceExpired = true;
+    for (const write of this.#pendingWrites.splice(0)) this.#completeWrite(write, shutdownFault);
+    this.#retryNow?.();
+    await withTimeout(this.#draining, queueLastTryMs, undefined);
+  }
+
+  /** Other users cannot fill the queue against a user who has nothing in it. */
+  #isFirstOfUser({ caller: { user }, bytes }: QueuedWrite): boolean {
+    const isOwn = ({ write }: { readonly write: QueuedWrite }) => write.caller.user === user;
+    return (
+      bytes <= queueBatchBytesMax &&
+      ![this.#running, this.#pendingWrites, this.#waiters].some((writes) => writes.some(isOwn))
+    );
   }
 
   #fits({ bytes }: QueuedWrite): boolean {
@@ -142,19 +145,21 @@ export class WriteQueue {
     return this.size < this.settings.depth && this.#bytes + bytes <= queueBytesMax;
   }
 
-  #enqueue(write: QueuedWrite): bigint {
+  #enqueue(write: QueuedWrite): Enqueued {
     const sequence = this.#nextSequence;
+    const { promise: written, resolve: done } = Promise.withResolvers<QueueFault | undefined>();
     this.#nextSequence += 1n;
     this.#bytes += write.bytes;
-    this.#pendingWrites.push({ sequence, write });
-    return sequence;
+    this.#pendingWrites.push({ sequence, write, done });
+    this.#maybeFlush();
+    return { sequence, written };
   }
 
   #expireWaiters(): void {
     this.#fullTimer = undefined;
     const now = this.#options.nowMs();
     while ((this.#waiters[0]?.untilMs ?? Infinity) <= now) {
-      this.#waiters.shift()?.onQueued({ kind: 'full' });
+      this.#waiters.shift()?.reject(full());
     }
     const first = this.#waiters[0];
     if (first === undefined) return;
@@ -165,90 +170,42 @@ export class WriteQueue {
     for (let first = this.#waiters[0]; first !== undefined; first = this.#waiters[0]) {
       if (!this.#fits(first.write)) return;
       this.#waiters.shift();
-      first.onQueued({ kind: 'queued', sequence: this.#enqueue(first.write) });
+      first.resolve(this.#enqueue(first.write));
     }
   }
 
   #maybeFlush(): void {
-    if (this.#runningCount > 0 || this.#pendingWrites.length === 0) return;
-    if (this.#closing || this.#pendingWrites.length >= this.settings.batch) this.#flush();
-    else this.#flushTimer ??= setTimeout(() => this.#flush(), this.settings.timeoutMs);
-  }
-
-  #flush(): void {
-    clearTimeout(this.#flushTimer);
-    this.#flushTimer = undefined;
-    const length = batchLength(this.#pendingWrites, {
-      writes: this.settings.batch,
-      bytes: queueBatchBytesMax,
-    });
-    const batch = this.#pendingWrites.splice(0, length);
-    if (batch.length === 0) return;
-    this.#runningCount = batch.length;
-    this.#write(batch, new BatchRetryState(), () => {
-      this.#admitWaiters();
-      if (this.size === 0) this.#onEmpty();
-      // Writes that arrived during the batch have waited long enough.
-      else this.#flush();
-    });
-  }
-
-  /** Writes a batch, and calls `done` when all its writes have ended. */
-  #write(batch: readonly NumberedWrite[], retryState: BatchRetryState, done: () => void): void {
-    const transaction = this.settings.transaction || batch[0]?.write.atomic === true;
-    const request = createBatchRequest(batch, transaction);
-    const sentMs = this.#options.nowMs();
-    let isAwaitingReply = true;
-    this.#run(retryState.needsProbe ? createProbeRequest(request) : request, (reply) => {
-      // An exception while handling the first reply causes a second one.
-      if (!isAwaitingReply) return;
-      isAwaitingReply = false;
-      const result = batchOutcomeFrom(reply, transaction);
-      const outcome = this.#isGraceExpired
-        ? retryState.finalOutcome(result)
-        : retryState.record(result, sentMs, this.#options.nowMs());
-      if (outcome === undefined) this.#scheduleRetry(batch, retryState, done);
-      else if (outcome.kind === 'failed' && isStatementError(outcome.fault) && batch.length > 1) {
-        this.#writeSeparately(batch, done);
-      } else this.#completeBatch(batch, outcome, done);
-    });
-  }
-
-  /** Defers synchronous replies. A long series of cached refusals would overflow the stack. */
-  #run(request: DataRequest, done: DataDone): void {
-    let isSynchronous = true;
-    this.#options.run(request, (reply) => {
-      if (isSynchronous) setImmediate(done, reply);
-      else done(reply);
-    });
-    isSynchronous = false;
-  }
-
-  #scheduleRetry(
-    batch: readonly NumberedWrite[],
-    retryState: BatchRetryState,
-    done: () => void,
-  ): void {
-    const retry = (): void => {
-      clearTimeout(timer);
-      this.#retryNow = undefined;
-      const outcome = retryState.outcomeIfOverdue(this.#options.nowMs());
-      if (outcome === undefined) this.#write(batch, retryState, done);
-      else this.#completeBatch(batch, outcome, done);
+    if (this.#isDraining || this.#pendingWrites.length === 0) return;
+    const flush = (): void => {
+      clearTimeout(this.#flushTimer);
+      this.#flushTimer = undefined;
+      this.#draining = this.#drain();
     };
-    const timer = setTimeout(retry, queueRetryMs);
-    this.#retryNow = retry;
+    if (this.#closing || this.#pendingWrites.length >= this.settings.batch) flush();
+    else this.#flushTimer ??= setTimeout(flush, this.settings.timeoutMs);
   }
 
-  /** Retries each write separately, so that one bad statement does not fail the others. */
-  #writeSeparately(batch: readonly NumberedWrite[], done: () => void): void {
-    const [first, ...rest] = batch;
-    if (first === undefined) done();
-    else this.#write([first], new BatchRetryState(), () => this.#writeSeparately(rest, done));
+  /** Writes that arrive during a batch have waited long enough when it ends. */
+  async #drain(): Promise<void> {
+    this.#isDraining = true;
+    const limits = { writes: this.settings.batch, bytes: queueBatchBytesMax };
+    while (this.#pendingWrites.length > 0) {
+      const batch = this.#pendingWrites.splice(0, batchLength(this.#pendingWrites, limits));
+      this.#running = batch;
+      await this.#write(batch);
+      this.#admitWaiters();
+    }
+    this.#isDraining = false;
   }
 
-  #completeBatch(batch: readonly NumberedWrite[], outcome: BatchOutcome, done: () => void): void {
-    this.#runningCount -= batch.length;
+  async #write(batch: readonly NumberedWrite[]): Promise<void> {
+    const outcome = await this.#runWithRetries(batch);
+    if (outcome.kind === 'failed' && isStatementError(outcome.fault) && batch.length > 1) {
+      // One bad write must not fail the others.
+      for (const write of batch) await this.#write([write]);
+      return;
+    }
+    this.#running = this.#running.slice(batch.length);
     let from = 0;
     for (const entry of batch) {
       const to = from + entry.write.statements.length;
@@ -258,10 +215,31 @@ export class WriteQueue {
       );
       from = to;
     }
-    done();
   }
 
-  #completeWrite({ sequence, write }: NumberedWrite, fault: QueueFault | undefined): void {
+  async #runWithRetries(batch: readonly NumberedWrite[]): Promise<BatchOutcome> {
+    const { data, nowMs } = this.#options;
+    const transaction = this.settings.transaction || batch[0]?.write.atomic === true;
+    const request = createBatchRequest(batch, transaction);
+    const retries = new BatchRetryState();
+    for (;;) {
+      const sentMs = nowMs();
+      const attempt = await data
+        .run(callerOfBatch(batch), retries.needsProbe ? createProbeRequest(request) : request)
+        .then((result) => batchOutcomeFrom(result, transaction), batchOutcomeFromError);
+      if (this.#isGraceExpired) return retries.finalOutcome(attempt);
+      const outcome = retries.record(attempt, sentMs, nowMs());
+      if (outcome !== undefined) return outcome;
+      const woken = new Promise<void>((resolve) => {
+        this.#retryNow = resolve;
+      });
+      await withTimeout(woken, queueRetryMs, undefined);
+      const overdue = retries.outcomeIfOverdue(nowMs());
+      if (overdue !== undefined) return overdue;
+    }
+  }
+
+  #completeWrite({ sequence, write, done }: NumberedWrite, fault: QueueFault | undefined): void {
     this.#bytes -= write.bytes;
     if (sequence > this.#writtenSequence) this.#writtenSequence = sequence;
     if (fault !== undefined) {
@@ -270,9 +248,14 @@ export class WriteQueue {
       this.#failures = [...this.#failures, failure].slice(-queueFailuresMax);
       this.#options.onFailure(failure, write);
     }
-    write.done(fault);
+    done(fault);
   }
 }
+
+const full = (): CodedError => new CodedError('queue_full', 'The write queue is full; try again');
+
+const stopping = (): CodedError =>
+  new CodedError('shutting_down', 'This node is stopping and takes no new requests');
 
 /** The first fault among the statements of one write, if there is one. */
 const faultBetween = (

@@ -2,6 +2,7 @@
 // with the leader, so a follower's backup is as recent as the leader's.
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
+import { checkAccess } from '#http/plugins/auth.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { catchUp, redirectTo, remoteLeaderUrl, waitForLeader } from './replies.ts';
 
@@ -54,5 +55,22 @@ const sendBackup = async (request: FastifyRequest, reply: FastifyReply): Promise
     { format: format === 'sql' ? 'sql' : 'file', vacuum, tables, compress },
     noLeader,
   );
-  return sendStream(reply, source);
+  const chunks = whileAllowed(reply, source.chunks);
+  return sendStream(reply, { bytes: source.bytes, chunks, release: () => source.release() });
 };
+
+/** A download can take hours. It is cut off when its user loses access. */
+async function* whileAllowed(
+  reply: FastifyReply,
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  for await (const chunk of chunks) {
+    try {
+      checkAccess(reply.request);
+    } catch {
+      reply.raw.destroy();
+      return;
+    }
+    yield chunk;
+  }
+}

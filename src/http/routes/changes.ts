@@ -1,7 +1,7 @@
 // GET /db/changes: captured changes as server-sent events, from any node that captures them.
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import { principalOf } from '#http/plugins/auth.ts';
+import { callerOf } from '#http/plugins/auth.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 
 export const changesRoutes = async (app: FastifyInstance): Promise<void> => {
@@ -31,9 +31,7 @@ export const changesRoutes = async (app: FastifyInstance): Promise<void> => {
 const streamChanges = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
   const { socket, state } = request;
   const source = await request.server.services.changes.open({
-    principal: principalOf(request),
-    hasExpired: state.login?.hasExpired,
-    requestId: request.id,
+    caller: callerOf(request),
     after: lastSeenIndex(request),
     tables: state.parameters.tables,
   });

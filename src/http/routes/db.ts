@@ -1,14 +1,11 @@
 // /db/execute, /db/query and /db/request run SQL. /db/sql only checks it.
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { CodedError } from '#errors.ts';
-import type { BackendAuthorizations } from '#http/backend.ts';
 import { goJsonString } from '#http/go-json.ts';
-import { authorizeDeadlineMs } from '#http/limits.ts';
 import { readParameters, resultParameters } from '#http/openapi/parameters.ts';
 import { dataErrors, writeErrors } from '#http/openapi/route-schema.ts';
 import { type BodyFault, type Statements, statementsFromText } from '#http/parse-request.ts';
+import { callerOf } from '#http/plugins/auth.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import type { BackendRefusal } from '#protocol/backend.ts';
 import {
   parseBody,
   parseJsonBody,
@@ -66,7 +63,7 @@ export const dbRoutes = async (app: FastifyInstance): Promise<void> => {
     handler: (request, reply) => {
       const { q = '' } = request.state.parameters;
       const parsed = request.method === 'GET' ? statementsFromText(q) : parseBody(request);
-      runStatements(reply, 'query', parsed);
+      return runStatements(reply, 'query', parsed);
     },
   });
 
@@ -113,21 +110,11 @@ const checkStatements = async (
   reply: FastifyReply,
 ): Promise<FastifyReply> => {
   const { texts, statements } = requireValid(statementsToCheck(request));
-  const result = await new Promise<BackendAuthorizations | BackendRefusal>((resolve) => {
-    request.server.services.backend.authorize(
-      {
-        user: request.state.user,
-        requestId: request.id,
-        texts,
-        deadlineMs: authorizeDeadlineMs,
-      },
-      resolve,
-    );
+  const results = await request.server.services.data.check(callerOf(request), {
+    texts,
+    statements,
   });
-  if (result.kind === 'refused') throw new CodedError(result.code, result.message);
-  const entries = statements.map(({ text }) =>
-    renderCheckResult(texts[text] ?? '', result.authorizations[text]),
-  );
+  const entries = statements.map(({ text }) => renderCheckResult(texts[text] ?? '', results[text]));
   return sendResults(reply, { json: Buffer.from(entries.join(',')), error: '', raftIndex: 0 });
 };
 

@@ -2,7 +2,10 @@
 // database file or SQL text.
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import { type LoadResults, load } from '#http/service/load.ts';
+import { socketIdleMsMin } from '#http/limits.ts';
+import { callerOf, checkAccess } from '#http/plugins/auth.ts';
+import type { DataResult } from '#http/service/data-request.ts';
+import { load } from '#http/service/load.ts';
 import { redirectTo, remoteLeaderUrl, setServedBy, waitForLeader } from './replies.ts';
 import { idempotencyKeyOf, sendResults } from './statements.ts';
 
@@ -87,11 +90,29 @@ const cannotBoot = (message: string): CodedError =>
     hint: 'Only a single node can be booted. Load a cluster with /db/load.',
   });
 
-const loadBody = (
-  { id, raw, state, server }: FastifyRequest,
-  replace: boolean,
-): Promise<LoadResults> => {
-  const client = { user: state.user, requestId: id, clientAddress: state.connection.address };
-  const { timings, timeoutMs } = state.parameters;
-  return load(server.services, raw, { client, replace, timings, timeoutMs });
+const loadBody = async (request: FastifyRequest, replace: boolean): Promise<DataResult> => {
+  const { timings, timeoutMs } = request.state.parameters;
+  try {
+    const options = { replace, timings, timeoutMs };
+    return await load(request.server.services, callerOf(request), readBody(request), options);
+  } finally {
+    request.socket.setTimeout(socketIdleMsMin);
+  }
 };
+
+async function* readBody(request: FastifyRequest): AsyncGenerator<Buffer> {
+  const truncated = (cause?: unknown): CodedError =>
+    new CodedError('bad_request', 'The request body is incomplete', { applied: 'no', cause });
+  try {
+    // The connection must outlive an error, so that the response can be sent.
+    for await (const chunk of request.raw.iterator({ destroyOnReturn: false })) {
+      checkAccess(request);
+      yield chunk as Buffer;
+    }
+  } catch (error) {
+    throw error instanceof CodedError ? error : truncated(error);
+  }
+  if (!request.raw.complete) throw truncated();
+  // The connection is silent from here on. Each remaining phase has its own deadline.
+  request.socket.setTimeout(0);
+}

@@ -48,13 +48,10 @@ export const elapsedSeconds = ({ state, server }: FastifyRequest): number | unde
     : undefined;
 
 /** Waits briefly for an election to finish. @throws CodedError `no_leader` */
-export const waitForLeader = ({ state, server }: FastifyRequest): Promise<void> =>
-  new Promise((resolve, reject) => {
-    server.services.data.waitForLeader(state.parameters.timeoutMs, (found) => {
-      if (found) resolve();
-      else reject(noLeaderError());
-    });
-  });
+export const waitForLeader = async ({ state, server }: FastifyRequest): Promise<void> => {
+  if (!(await server.services.data.waitForLeader(state.parameters.timeoutMs)))
+    throw noLeaderError();
+};
 
 /** The leader's API URL, or undefined on the leader itself. @throws CodedError `no_leader` */
 export const remoteLeaderUrl = ({ server }: FastifyRequest): string | undefined => {
@@ -65,19 +62,11 @@ export const remoteLeaderUrl = ({ server }: FastifyRequest): string | undefined 
 };
 
 /** Waits until this node has applied all that the leader has committed. @throws CodedError */
-export const catchUp = ({ state, server }: FastifyRequest): Promise<void> =>
-  new Promise((resolve, reject) => {
-    const { backend } = server.services;
-    const { timeoutMs } = state.parameters;
-    backend.readIndex('linearizable', timeoutMs, (result) => {
-      if (result.kind === 'refused') {
-        reject(new CodedError(result.code, result.message));
-        return;
-      }
-      backend.whenApplied(result.index, timeoutMs, (applied) => {
-        if (applied) resolve();
-        else
-          reject(new CodedError('timeout', 'This node did not catch up with the leader in time'));
-      });
-    });
-  });
+export const catchUp = async ({ state, server }: FastifyRequest): Promise<void> => {
+  const { backend } = server.services;
+  const { timeoutMs } = state.parameters;
+  const reply = await backend.readIndex('linearizable', timeoutMs);
+  if (reply.kind === 'refused') throw new CodedError(reply.code, reply.message);
+  if (!(await backend.whenApplied(reply.index, timeoutMs)))
+    throw new CodedError('timeout', 'This node did not catch up with the leader in time');
+};

@@ -1,11 +1,12 @@
 // Carries statements from an HTTP request to the data service or the write queue, and the result
-// back. This is the hot path, so results come through callbacks, a batch at a time.
+// back.
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import {
   type ErrorResponse,
   errorResponse,
+  errorResponseFrom,
   renderErrorBody,
   withApplied,
 } from '#http/error-response.ts';
@@ -17,13 +18,12 @@ import {
   statementsFromJson,
   statementsFromTextBody,
 } from '#http/parse-request.ts';
-import { principalOf } from '#http/plugins/auth.ts';
+import { callerOf } from '#http/plugins/auth.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
 import { HttpError } from '#http/plugins/errors.ts';
 import type { QueryParameters } from '#http/query-parameters.ts';
-import type { QueueFault } from '#http/queue/queued-write.ts';
-import { type DataReply, type DataRequest, withRetryHint } from '#http/service/data-request.ts';
-import { unreachable } from '#invariant.ts';
+import { type DataRequest, Redirect } from '#http/service/data-request.ts';
+import { withTimeout } from '#io/timers.ts';
 import { isIdempotencyKey } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { elapsedSeconds, redirectTo, sendJsonText, setServedBy, waitForLeader } from './replies.ts';
@@ -59,58 +59,71 @@ export const idempotencyKeyOf = ({ headers }: FastifyRequest): string => {
 };
 
 /** Runs statements and sends the response. @throws CodedError `bad_request` */
-export const runStatements = (
+export const runStatements = async (
   reply: FastifyReply,
   kind: DataRequest['kind'],
   parsed: Statements | BodyFault,
   transactionId = '',
-): void => {
+): Promise<FastifyReply> => {
   const { request } = reply;
-  const { parameters, connection } = request.state;
+  const { parameters } = request.state;
   const { texts, statements } = requireValid(parsed);
-  const principal = principalOf(request);
-  const dataRequest: DataRequest = {
-    kind,
-    user: principal.name,
-    requestId: request.id,
-    clientAddress: connection.address,
-    texts,
-    statements,
-    idempotencyKey: kind === 'query' ? '' : idempotencyKeyOf(request),
-    tables: principal.tables,
-    transaction: parameters.transaction,
-    render: renderBitsOf(kind, parameters),
-    level: parameters.level,
-    freshnessMs: parameters.freshnessMs,
-    freshnessStrict: parameters.freshnessStrict,
-    linearizableTimeoutMs: parameters.linearizableTimeoutMs,
-    timeoutMs: parameters.timeoutMs,
-    forwardedWriteMs: parameters.forwardedWriteMs,
-    dbTimeoutMs: parameters.dbTimeoutMs,
-    redirect: parameters.redirect,
-    forwarded: false,
-    client: request.socket,
-    transactionId,
-  };
-  reply.server.services.data.run(dataRequest, (result) => {
-    if (kind === 'transaction-open' && result.kind === 'results' && !request.socket.readable) {
-      rollBackAbandoned(reply, dataRequest, result.json);
-    } else {
-      sendDataReply(reply, kind, withRetryHint(result, dataRequest));
-    }
-  });
+  const idempotencyKey = kind === 'query' ? '' : idempotencyKeyOf(request);
+  try {
+    const result = await reply.server.services.data.run(callerOf(request), {
+      kind,
+      texts,
+      statements,
+      idempotencyKey,
+      transactionId,
+      transaction: parameters.transaction,
+      render: renderBitsOf(kind, parameters),
+      level: parameters.level,
+      freshnessMs: parameters.freshnessMs,
+      freshnessStrict: parameters.freshnessStrict,
+      linearizableTimeoutMs: parameters.linearizableTimeoutMs,
+      timeoutMs: parameters.timeoutMs,
+      forwardedWriteMs: parameters.forwardedWriteMs,
+      dbTimeoutMs: parameters.dbTimeoutMs,
+      redirect: parameters.redirect,
+    });
+    if (kind === 'transaction-open' && !request.socket.readable)
+      await rollBackAbandoned(request, result.json);
+    // rqlite names no node when the request failed as a whole.
+    if (result.error === '') setServedBy(reply, result.servedBy);
+    if (result.warning !== '') reply.header('x-stockade-warning', result.warning);
+    return kindsWithOwnBody.has(kind)
+      ? sendJsonText(reply, Buffer.from(result.json).toString())
+      : sendResults(reply, result);
+  } catch (error) {
+    if (error instanceof Redirect) return redirectTo(reply.type(jsonType), error.apiUrl);
+    if (!(error instanceof CodedError)) throw error;
+    return sendError(reply, withRetryHint(errorResponseFrom(error), kind, idempotencyKey));
+  }
 };
 
 /** Otherwise each transaction that a crashed client left waiting would block writes in turn. */
-const rollBackAbandoned = (reply: FastifyReply, open: DataRequest, json: Uint8Array): void => {
+const rollBackAbandoned = async (request: FastifyRequest, json: Uint8Array): Promise<never> => {
   const { id } = JSON.parse(Buffer.from(json).toString()) as { readonly id: string };
+  await request.server.services.data
+    .run(callerOf(request), { kind: 'transaction-rollback', transactionId: id })
+    .catch(() => undefined);
   const message = 'The connection was closed; keep it open until the response arrives';
-  reply.server.services.data.run(
-    { ...open, kind: 'transaction-rollback', transactionId: id },
-    () => {
-      sendError(reply, errorResponse('transaction_ended', message, 'no'));
-    },
-  );
+  throw new CodedError('transaction_ended', message);
+};
+
+/** Tells the client how to retry safely if the outcome of a keyed write or a commit is unknown. */
+const withRetryHint = (
+  response: ErrorResponse,
+  kind: DataRequest['kind'],
+  idempotencyKey: string,
+): ErrorResponse => {
+  const isCommit = kind === 'transaction-commit';
+  if (response.applied !== 'unknown' || (idempotencyKey === '' && !isCommit)) return response;
+  const hint = isCommit
+    ? 'commit again, at any node'
+    : 'send it again with the same Idempotency-Key';
+  return { ...response, message: `${response.message}; ${hint}: it is applied once` };
 };
 
 const renderBitsOf = (kind: DataRequest['kind'], parameters: QueryParameters): number =>
@@ -128,32 +141,6 @@ const kindsWithOwnBody: ReadonlySet<DataRequest['kind']> = new Set([
   'transaction-commit',
   'transaction-rollback',
 ]);
-
-const sendDataReply = (reply: FastifyReply, kind: DataRequest['kind'], result: DataReply): void => {
-  switch (result.kind) {
-    case 'results':
-      // rqlite names no node when the request failed as a whole.
-      if (result.error === '') setServedBy(reply, result.servedBy);
-      if (result.warning !== '') reply.header('x-stockade-warning', result.warning);
-      if (kindsWithOwnBody.has(kind)) sendJsonText(reply, Buffer.from(result.json).toString());
-      else sendResults(reply, result);
-      return;
-    case 'redirect':
-      redirectTo(reply.type(jsonType), result.apiUrl);
-      return;
-    case 'error':
-      sendError(reply, result.response);
-      return;
-    case 'relayed': {
-      const body = Buffer.from(result.json);
-      if (body.toString('latin1').endsWith('"applied":"yes"}')) sendAppliedError(reply, body);
-      else reply.code(result.status).type(jsonType).send(body);
-      return;
-    }
-    default:
-      unreachable(result);
-  }
-};
 
 interface Results {
   /** The elements of `results`, without the brackets. */
@@ -182,16 +169,13 @@ export const sendResults = (
   return sendError(reply, errorResponse('result_too_large', message, raftIndex > 0 ? 'yes' : 'no'));
 };
 
+/** An error after the write was applied has status 200, because clients retry on a 5xx. */
 const sendError = (reply: FastifyReply, error: ErrorResponse): FastifyReply => {
   const response = withApplied(error, reply.request.state.config.mutates === true);
-  return response.applied === 'yes'
-    ? sendAppliedError(reply, renderErrorBody(response, reply.request.id))
-    : reply.send(new HttpError(response));
+  if (response.applied !== 'yes') return reply.send(new HttpError(response));
+  const body = renderErrorBody(response, reply.request.id);
+  return reply.type(jsonType).send(`{"results":[],${body.toString('utf8', 1)}`);
 };
-
-/** An error after the write was applied has status 200, because clients retry on a 5xx. */
-const sendAppliedError = (reply: FastifyReply, errorBody: Buffer): FastifyReply =>
-  reply.type(jsonType).send(`{"results":[],${errorBody.toString('utf8', 1)}`);
 
 /** Queues a write. Responds at once, or with `?wait` when the write is done. */
 export const queueStatements = async (
@@ -199,7 +183,7 @@ export const queueStatements = async (
   parsed: Statements | BodyFault,
 ): Promise<FastifyReply> => {
   const { request } = reply;
-  const { wait, noLeader } = request.state.parameters;
+  const { wait, noLeader, timeoutMs, transaction } = request.state.parameters;
   // An empty request with ?wait asks when everything before it has been written.
   const isFlush = wait && 'fault' in parsed && parsed.fault === noStatements;
   const statements = isFlush ? emptyRequest : requireValid(parsed);
@@ -213,7 +197,14 @@ export const queueStatements = async (
     );
   }
   if (!noLeader) await waitForLeader(request);
-  const { sequence, fault } = await enqueue(request, statements);
+  const { sequence, written } = await request.server.services.queue.push({
+    ...statements,
+    caller: callerOf(request),
+    atomic: transaction && mayApplyPartially(statements),
+    bytes: bodyOf(request).length,
+  });
+  const fault = wait ? await withTimeout(written, timeoutMs, 'timeout' as const) : undefined;
+  if (fault === 'timeout') throw new HttpError({ ...waitTimeout, sequence });
   // A SQL error has status 200, as it does without the queue.
   if (fault !== undefined && fault.code !== 'statement_failed' && fault.applied !== 'yes') {
     throw new HttpError(errorResponse(fault.code, fault.message, fault.applied));
@@ -228,51 +219,8 @@ export const queueStatements = async (
   return reply.type(jsonType).send(Buffer.concat(body));
 };
 
-interface QueueResult {
-  readonly sequence: bigint;
-  readonly fault: QueueFault | undefined;
-}
-
 /** Status 408 as in rqlite. The write stays in the queue. */
 const waitTimeout = { ...errorResponse('timeout', 'queue wait timeout', 'unknown'), status: 408 };
-
-const enqueue = (request: FastifyRequest, statements: Statements): Promise<QueueResult> =>
-  new Promise((resolve, reject) => {
-    const { queue, audit } = request.server.services;
-    const { wait, timeoutMs, transaction } = request.state.parameters;
-    const principal = principalOf(request);
-    let sequence = 0n;
-    let timer: NodeJS.Timeout | undefined;
-    const write = {
-      ...statements,
-      user: principal.name,
-      tables: principal.tables,
-      atomic: transaction && mayApplyPartially(statements),
-      requestId: request.id,
-      clientAddress: request.state.connection.address,
-      bytes: bodyOf(request).length,
-      done: (fault: QueueFault | undefined) => {
-        clearTimeout(timer);
-        // The response no longer shows this denial, so it would not be audited otherwise.
-        if (fault?.code === 'permission_denied' && (!wait || request.state.responded)) {
-          audit.recordDenial(request, fault.code, principal.name);
-        }
-        resolve({ sequence, fault });
-      },
-    };
-    queue.push(write, (queued) => {
-      if (queued.kind === 'queued') {
-        sequence = queued.sequence;
-        if (wait)
-          timer = setTimeout(() => reject(new HttpError({ ...waitTimeout, sequence })), timeoutMs);
-        else resolve({ sequence, fault: undefined });
-      } else if (queued.kind === 'full') {
-        reject(new CodedError('queue_full', 'The write queue is full; try again'));
-      } else {
-        reject(new CodedError('shutting_down', 'This node is stopping and takes no new requests'));
-      }
-    });
-  });
 
 /** Some clients always ask for a transaction. One statement needs none, unless it has OR FAIL. */
 const mayApplyPartially = ({ texts, statements }: Statements): boolean =>

@@ -20,7 +20,7 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
       errors: stepErrors,
     },
     handler: (_request, reply) => {
-      runStatements(reply, 'transaction-open', emptyRequest);
+      return runStatements(reply, 'transaction-open', emptyRequest);
     },
   });
 
@@ -37,7 +37,7 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
     },
     handler: (request, reply) => {
       const id = requireTransactionId(request.params.id);
-      runStatements(reply, 'transaction-run', parseJsonBody(request), id);
+      return runStatements(reply, 'transaction-run', parseJsonBody(request), id);
     },
   });
 
@@ -52,7 +52,7 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
       errors: stepErrors,
     },
     handler: (request, reply) => {
-      runStatements(
+      return runStatements(
         reply,
         'transaction-rollback',
         emptyRequest,
@@ -73,7 +73,7 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
       errors: [...stepErrors, 'statement_too_expensive', 'key_reused', 'disk_full'],
     },
     handler: (request, reply) => {
-      runStatements(
+      return runStatements(
         reply,
         'transaction-commit',
         emptyRequest,

@@ -4,10 +4,9 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
-import type { TableRules } from '#auth/principal.ts';
-import type { ErrorCode } from '#errors.ts';
+import type { Principal } from '#auth/principal.ts';
+import { CodedError } from '#errors.ts';
 import type { Backend, BackendAuthorizations } from '#http/backend.ts';
-import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import {
   authorizationCacheCharactersMax,
   authorizationCacheEntriesMax,
@@ -20,56 +19,44 @@ import type {
   AuthorizationOptions,
   AuthorizationResult,
   ResultColumn,
-  SeenSchema,
 } from '#protocol/authorization.ts';
-import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
-import type { ForwardKind } from '#protocol/forward.ts';
 import { parameterize } from '#sql/parameterize.ts';
-import { guardCallback, type OnFault } from './data-request.ts';
-
-/** The authorization result for a whole request. */
-export type RequestAuthorization =
-  | {
-      readonly kind: 'authorized';
-      /** See SeenSchema. */
-      readonly schemaIndex: number;
-      /** The widest access of any statement. */
-      readonly access: 'read' | 'write' | 'schema';
-      /** Every statement only removes data. */
-      readonly frees: boolean;
-      /** Some statement selects rows by LIMIT in no fixed order. */
-      readonly unordered: boolean;
-      /** Some statement is a VACUUM. */
-      readonly vacuum: boolean;
-      /** Some text cannot be prepared; its result is an error. */
-      readonly hasPrepareError: boolean;
-      /** Some text was replaced by one that is right only for this schema. */
-      readonly rewritten: boolean;
-      /** With `describe`: the result columns of the first text, or its error. */
-      readonly description: readonly ResultColumn[] | string | undefined;
-      /** What to run. `texts` is the request's own array unless a text was replaced or repeated. */
-      readonly texts: readonly string[];
-      readonly statements: readonly Statement[];
-    }
-  | { readonly kind: 'refused'; readonly response: ErrorResponse };
+import { denied, requirePermission } from './caller.ts';
+import { accepted, type DataRequest } from './data-request.ts';
+import type { RunningRequest } from './running-requests.ts';
 
 /** The distinct texts of a request and the statements that use them. */
-export interface RequestToAuthorize extends AuthorizationOptions {
-  readonly kind?: ForwardKind;
-  readonly user: string;
-  /** The tables that the user may access; undefined for all. */
-  readonly tables: TableRules | undefined;
-  readonly requestId: string;
-  readonly texts: readonly string[];
-  readonly statements: readonly Statement[];
+type Sql = Pick<DataRequest, 'texts' | 'statements'>;
+
+/** What to run, which may differ from what was sent, and what it does. */
+export interface AuthorizedSql extends Sql {
+  /** See SeenSchema. */
+  readonly schemaIndex: number;
+  /** The widest access of any statement. */
+  readonly access: 'read' | 'write' | 'schema';
+  /** Every statement only removes data. */
+  readonly frees: boolean;
+  /** Some statement selects rows by LIMIT in no fixed order. */
+  readonly unordered: boolean;
+  /** Some statement is a VACUUM. */
+  readonly vacuum: boolean;
+  /** Some text cannot be prepared; its result is an error. */
+  readonly hasPrepareError: boolean;
+  /** Some text was replaced by one that is right only for this schema. */
+  readonly rewritten: boolean;
+  /** With `describe`: the result columns of the first text, or its error. */
+  readonly description: readonly ResultColumn[] | string | undefined;
 }
 
-type Done = (decision: RequestAuthorization) => void;
+/** SQL with one result for each of its texts. They are the same for all users. */
+interface Analysis extends Sql {
+  readonly schemaIndex: number;
+  readonly results: readonly AuthorizationResult[];
+}
 
 export class RequestAuthorizer {
   readonly #backend: Backend;
-  readonly #onFault: OnFault;
   readonly #doubleQuotedStrings: boolean;
   /** Results under `#schemaIndex` in `#generation` of the database, shared by all users. */
   readonly #cache = new LRUCache<string, AuthorizationResult>({
@@ -87,9 +74,8 @@ export class RequestAuthorizer {
   misses = 0;
 
   /** @param doubleQuotedStrings the setting `compat.doubleQuotedStrings` */
-  constructor(backend: Backend, onFault: OnFault, doubleQuotedStrings = false) {
+  constructor(backend: Backend, doubleQuotedStrings = false) {
     this.#backend = backend;
-    this.#onFault = onFault;
     this.#doubleQuotedStrings = doubleQuotedStrings;
   }
 
@@ -100,62 +86,106 @@ export class RequestAuthorizer {
     this.#cache.clear();
   }
 
-  /** Calls `done` once: before returning, if every text is cached. */
-  authorize(request: RequestToAuthorize, done: Done): void {
-    const indexLiterals = this.#indexLiterals;
-    const { doubleQuotedStrings = this.#doubleQuotedStrings } = request;
-    const parameterized = withParameters(request, indexLiterals, doubleQuotedStrings);
-    if (parameterized === undefined) {
-      this.#authorizeTexts(request, done);
-      return;
+  /**
+   * @param connection the state of the transaction in which the statements will run
+   * @throws CodedError `statement_refused`, `permission_denied`, or a refusal of the reader pool
+   */
+  async authorize(
+    running: RunningRequest,
+    connection: AuthorizationOptions = {},
+  ): Promise<AuthorizedSql> {
+    const { foreignKeys, doubleQuotedStrings, kind } = running.request;
+    const options = { foreignKeys, doubleQuotedStrings, ...connection };
+    running.enter('authorizing');
+    const analysis = await this.#analyzeWithParameters(running, options);
+    const sql = combineResults(analysis);
+    if (sql.vacuum && options.prefix !== undefined) {
+      const message = 'cannot VACUUM from within a transaction; commit first';
+      throw new CodedError('statement_refused', message);
     }
-    this.#authorizeTexts(parameterized, (decision) => {
-      // Errors and refusals must be those of the text that was sent.
-      if (isTextRejected(decision)) this.#authorizeTexts(request, done);
-      else if (decision.kind === 'refused' || indexLiterals === this.#indexLiterals) done(decision);
-      else this.authorize(request, done);
-    });
+    running.restrict((principal) => checkRights(principal, kind, analysis, options));
+    return sql;
   }
 
-  #authorizeTexts(request: RequestToAuthorize, done: Done): void {
-    const { generation, schemaIndex } = this.#backend.view;
+  /** The result for each text as it was sent, whoever sent it. @throws CodedError */
+  async check(running: RunningRequest): Promise<readonly AuthorizationResult[]> {
+    running.enter('authorizing');
+    return (await this.#askReader(running, running.request, {})).authorizations;
+  }
+
+  async #analyzeWithParameters(
+    running: RunningRequest,
+    options: AuthorizationOptions,
+  ): Promise<Analysis> {
+    const { doubleQuotedStrings = this.#doubleQuotedStrings } = options;
+    while (!skipsCache(options)) {
+      const indexLiterals = this.#indexLiterals;
+      const sql = withParameters(running.request, indexLiterals, doubleQuotedStrings);
+      if (sql === undefined) break;
+      const analysis = await this.#analyze(running, sql, options);
+      // Errors and refusals must be those of the text that was sent.
+      if (analysis.results.some(({ kind }) => kind !== 'allowed')) break;
+      if (indexLiterals === this.#indexLiterals) return analysis;
+    }
+    return this.#analyze(running, running.request, options);
+  }
+
+  async #analyze(
+    running: RunningRequest,
+    { texts, statements }: Sql,
+    options: AuthorizationOptions,
+  ): Promise<Analysis> {
+    const { generation } = this.#backend.view;
     if (generation !== this.#generation) {
       this.#generation = generation;
       this.#schemaIndex = 0;
       this.#cache.clear();
     }
-    this.advance(schemaIndex);
-    const cachedResults = skipsCache(request) ? undefined : this.#lookUp(request);
-    if (cachedResults !== undefined) {
+    this.advance(this.#backend.view.schemaIndex);
+    const cached = skipsCache(options) ? undefined : this.#lookUp(texts, options);
+    if (cached !== undefined) {
       this.hits += 1;
-      done(combineResults({ schemaIndex: this.#schemaIndex }, cachedResults, request));
-      return;
+      return { texts, statements, schemaIndex: this.#schemaIndex, results: cached };
     }
     this.misses += 1;
-    if (skipsCache(request)) {
-      this.#authorizeInOrder(request, done);
-      return;
+    if (!skipsCache(options)) {
+      const reply = await this.#askReader(running, { texts, statements }, options);
+      const { schemaIndex, authorizations: results } = reply;
+      if (generation === this.#generation) this.#cacheResults(texts, options, reply);
+      if (!results.some(dependsOnOrder) || isInOrder({ texts, statements }))
+        return { texts, statements, schemaIndex, results };
     }
-    this.#requestFromReader(request, done, (reply) => {
-      if (generation === this.#generation) this.#cacheResults(request, reply);
-      if (reply.authorizations.some(dependsOnOrder) && !isInOrder(request))
-        this.#authorizeInOrder(request, done);
-      else done(combineResults(reply, reply.authorizations, request));
-    });
+    // A text that is repeated after DDL may mean something else there, for example because of a new
+    // trigger. So it is authorized at each occurrence.
+    const inOrder = {
+      texts: statements.map(({ text }) => texts[text] ?? ''),
+      statements: statements.map((statement, text) => ({ ...statement, text })),
+    };
+    const { schemaIndex, authorizations } = await this.#askReader(running, inOrder, options);
+    return { ...inOrder, schemaIndex, results: authorizations };
   }
 
-  #lookUp(request: RequestToAuthorize): readonly AuthorizationResult[] | undefined {
-    const authorizations: AuthorizationResult[] = [];
-    for (const text of request.texts) {
-      const authorization = this.#cache.get(keyOf(request, text));
-      if (authorization === undefined) return undefined;
-      authorizations.push(authorization);
-    }
-    return authorizations;
+  async #askReader(
+    { caller: { user, requestId }, request, signal }: RunningRequest,
+    { texts }: Sql,
+    options: AuthorizationOptions,
+  ): Promise<BackendAuthorizations> {
+    const deadlineMs = request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
+    const job = { ...options, user, requestId, texts, deadlineMs };
+    return accepted(await this.#backend.authorize(job, signal));
+  }
+
+  #lookUp(
+    texts: readonly string[],
+    options: AuthorizationOptions,
+  ): readonly AuthorizationResult[] | undefined {
+    const results = texts.map((text) => this.#cache.get(keyOf(options, text)));
+    return results.every((result) => result !== undefined) ? results : undefined;
   }
 
   #cacheResults(
-    request: RequestToAuthorize,
+    texts: readonly string[],
+    options: AuthorizationOptions,
     { schemaIndex, authorizations, indexLiterals }: BackendAuthorizations,
   ): void {
     this.advance(schemaIndex);
@@ -165,58 +195,33 @@ export class RequestAuthorizer {
     }
     for (const [at, authorization] of authorizations.entries()) {
       if (dependsOnOrder(authorization)) return;
-      this.#cache.set(keyOf(request, request.texts[at] ?? ''), authorization);
+      this.#cache.set(keyOf(options, texts[at] ?? ''), authorization);
     }
-  }
-
-  /**
-   * A text that is repeated after DDL may mean something else there, for example because of a new
-   * trigger. So it is authorized at each occurrence.
-   */
-  #authorizeInOrder(request: RequestToAuthorize, done: Done): void {
-    const texts = request.statements.map((statement) => request.texts[statement.text] ?? '');
-    const statements = request.statements.map((statement, text) => ({ ...statement, text }));
-    const inOrder = { ...request, texts, statements };
-    this.#requestFromReader(inOrder, done, (reply) =>
-      done(combineResults(reply, reply.authorizations, inOrder)),
-    );
-  }
-
-  #requestFromReader(
-    request: RequestToAuthorize,
-    done: Done,
-    onAuthorized: (reply: BackendAuthorizations) => void,
-  ): void {
-    const { user, requestId, texts, prefix, foreignKeys, doubleQuotedStrings } = request;
-    const deadlineMs = request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
-    const fail = (response: ErrorResponse): void => {
-      done({ kind: 'refused', response: { ...response, applied: 'no' } });
-    };
-    this.#backend.authorize(
-      {
-        user,
-        requestId,
-        texts,
-        prefix,
-        foreignKeys,
-        doubleQuotedStrings,
-        describe: request.describe,
-        deadlineMs,
-      },
-      guardCallback(
-        this.#onFault,
-        requestId,
-        fail,
-        (reply: BackendAuthorizations | BackendRefusal) => {
-          if (reply.kind === 'refused') done(refusal(reply.code, reply.message));
-          else onAuthorized(reply);
-        },
-      ),
-    );
   }
 }
 
-const skipsCache = ({ prefix, describe }: RequestToAuthorize): boolean =>
+/** The rules that depend on what the statements do. @throws CodedError `permission_denied` */
+const checkRights = (
+  principal: Principal,
+  kind: DataRequest['kind'],
+  { results }: Analysis,
+  { foreignKeys }: AuthorizationOptions,
+): void => {
+  const { tables } = principal;
+  if (foreignKeys === false && tables?.mayDisableForeignKeys === false)
+    throw denied('The table rules of this user do not let it turn foreign keys off');
+  for (const result of results) {
+    if (result.kind !== 'allowed') continue;
+    const action = tables?.deniedAction(result);
+    if (action !== undefined) throw denied(`The table rules of this user do not let it ${action}`);
+    if (kind === 'describe' && result.access !== 'read') requirePermission(principal, 'execute');
+    // It stops all writes and cannot be killed. A load does as much anyway, and a query cannot.
+    if (result.vacuum && kind !== 'load' && kind !== 'query')
+      requirePermission(principal, 'vacuum');
+  }
+};
+
+const skipsCache = ({ prefix, describe }: AuthorizationOptions): boolean =>
   (prefix?.length ?? 0) > 0 || describe === true;
 
 const hasValues = ({ positional, named }: Statement): boolean =>
@@ -224,11 +229,11 @@ const hasValues = ({ positional, named }: Statement): boolean =>
 
 /** The request with parameters in place of literals; undefined if it should run as it is. */
 const withParameters = (
-  request: RequestToAuthorize,
+  request: Sql,
   indexLiterals: ReadonlySet<string>,
   doubleQuotedStrings: boolean,
-): RequestToAuthorize | undefined => {
-  if (request.statements.some(hasValues) || skipsCache(request)) return undefined;
+): Sql | undefined => {
+  if (request.statements.some(hasValues)) return undefined;
   const originalTexts = request.statements.map(({ text }) => request.texts[text] ?? '');
   if (originalTexts.reduce((sum, text) => sum + text.length, 0) > parameterizedCharactersMax)
     return undefined;
@@ -244,82 +249,37 @@ const withParameters = (
     statements.push({ text: textIndex, positional: values, named: [] });
   }
   if (!statements.some(hasValues)) return undefined;
-  return { ...request, texts: [...textIndexes.keys()], statements };
+  return { texts: [...textIndexes.keys()], statements };
 };
 
-const isTextRejected = (decision: RequestAuthorization): boolean =>
-  decision.kind === 'authorized'
-    ? decision.hasPrepareError
-    : ['statement_refused', 'permission_denied'].includes(decision.response.code);
-
-const keyOf = ({ foreignKeys, doubleQuotedStrings }: RequestToAuthorize, text: string): string =>
+const keyOf = ({ foreignKeys, doubleQuotedStrings }: AuthorizationOptions, text: string): string =>
   `${foreignKeys ?? ''},${doubleQuotedStrings ?? ''},${text}`;
 
 const dependsOnOrder = (authorization: AuthorizationResult): boolean =>
   authorization.kind !== 'error' && authorization.ofRequest === true;
 
-const isInOrder = ({ texts, statements }: RequestToAuthorize): boolean =>
+const isInOrder = ({ texts, statements }: Sql): boolean =>
   statements.length === texts.length && statements.every(({ text }, at) => text === at);
 
-const refusal = (code: ErrorCode, message: string): RequestAuthorization => ({
-  kind: 'refused',
-  response: errorResponse(code, message, 'no'),
-});
-
-const combineResults = (
-  { schemaIndex }: SeenSchema,
-  authorizations: readonly AuthorizationResult[],
-  request: RequestToAuthorize,
-): RequestAuthorization => {
-  let access: 'read' | 'write' | 'schema' = 'read';
-  let texts: string[] | undefined;
-  let hasPrepareError = false;
-  let frees = true;
-  let unordered = false;
-  let vacuum = false;
-  let description: readonly ResultColumn[] | string | undefined;
-  if (request.foreignKeys === false && request.tables !== undefined) {
-    return refusal('permission_denied', 'A user with table rules may not turn foreign keys off');
-  }
-  for (const [at, authorization] of authorizations.entries()) {
-    if (authorization.kind === 'refused') {
-      return refusal('statement_refused', `${authorization.reason}; ${authorization.hint}`);
-    }
-    if (authorization.instead !== undefined) {
-      texts ??= [...request.texts];
-      texts[at] = authorization.instead;
-    }
-    description ??= authorization.kind === 'error' ? authorization.message : authorization.columns;
-    if (authorization.kind === 'error') {
-      hasPrepareError = true;
-      continue;
-    }
-    const deniedAction = request.tables?.deniedAction(authorization);
-    if (deniedAction !== undefined) {
-      return refusal(
-        'permission_denied',
-        `The table rules of this user do not let it ${deniedAction}`,
-      );
-    }
-    if (access === 'read' || authorization.access === 'schema') access = authorization.access;
-    frees &&= authorization.frees;
-    unordered ||= authorization.unordered;
-    vacuum ||= authorization.vacuum;
-  }
-  if (vacuum && request.prefix !== undefined) {
-    return refusal('statement_refused', 'cannot VACUUM from within a transaction; commit first');
-  }
+/** @throws CodedError `statement_refused` */
+const combineResults = ({ texts, statements, schemaIndex, results }: Analysis): AuthorizedSql => {
+  const replacements = results.map((result) => {
+    if (result.kind !== 'refused') return result.instead;
+    throw new CodedError('statement_refused', `${result.reason}; ${result.hint}`);
+  });
+  const allowed = results.filter((result) => result.kind === 'allowed');
+  const has = (access: string): boolean => allowed.some((result) => result.access === access);
+  const [first] = results;
   return {
-    kind: 'authorized',
+    texts: texts.map((text, at) => replacements[at] ?? text),
+    statements,
     schemaIndex,
-    access,
-    frees,
-    unordered,
-    vacuum,
-    hasPrepareError,
-    rewritten: texts !== undefined,
-    description,
-    texts: texts ?? request.texts,
-    statements: request.statements,
+    access: (['schema', 'write'] as const).find(has) ?? 'read',
+    frees: allowed.every(({ frees }) => frees),
+    unordered: allowed.some(({ unordered }) => unordered),
+    vacuum: allowed.some(({ vacuum }) => vacuum),
+    hasPrepareError: allowed.length < results.length,
+    rewritten: replacements.some((text) => text !== undefined),
+    description: first?.kind === 'error' ? first.message : allowed[0]?.columns,
   };
 };

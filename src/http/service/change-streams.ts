@@ -11,12 +11,11 @@ import {
   changesPollMs,
 } from '#http/limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
+import type { Caller } from './caller.ts';
+import { accepted } from './data-request.ts';
 
 export interface ChangeStreamRequest {
-  readonly principal: Principal;
-  /** Whether the client's token has expired. */
-  readonly hasExpired: (() => boolean) | undefined;
-  readonly requestId: string;
+  readonly caller: Caller;
   /** Send changes after this log index. Undefined starts at the end of the log. */
   readonly after: number | undefined;
   /** The tables to include; empty for all. */
@@ -41,8 +40,7 @@ const changesGone = (through: number): CodedError =>
 export class ChangeStreams {
   readonly #backend: Backend;
   readonly #nowMs: () => number;
-  readonly #openStreams = new Map<ChangeStreamRequest, string>();
-  readonly #outdated = new WeakSet<ChangeStreamRequest>();
+  readonly #openStreams = new Set<ChangeStreamRequest>();
   #closed = false;
   #eventsSent = 0;
 
@@ -54,15 +52,17 @@ export class ChangeStreams {
 
   /** @throws CodedError `changes_off`, `changes_gone`, `queue_full`, `replica_differs` */
   async open(request: ChangeStreamRequest): Promise<ByteSource> {
-    const { name } = request.principal;
-    const userStreams = [...this.#openStreams.values()].filter((user) => user === name).length;
-    if (this.#openStreams.size >= changeStreamsMax || userStreams >= changeStreamsPerUserMax) {
+    const { user } = request.caller;
+    const userStreams = [...this.#openStreams].filter(({ caller }) => caller.user === user).length;
+    // Other users cannot keep a user from its first stream.
+    const isFull = userStreams > 0 && this.#openStreams.size >= changeStreamsMax;
+    if (isFull || userStreams >= changeStreamsPerUserMax) {
       throw new CodedError('queue_full', 'too many change streams are open', {
         hint: 'Close one, or ask another node.',
         applied: 'no',
       });
     }
-    this.#openStreams.set(request, name);
+    this.#openStreams.add(request);
     const release = (): void => {
       this.#openStreams.delete(request);
     };
@@ -77,12 +77,6 @@ export class ChangeStreams {
       release();
       throw error;
     }
-  }
-
-  /** Ends these users' streams before their next event, because their permissions changed. */
-  endStreamsOf(users: readonly string[]): void {
-    for (const [request, user] of this.#openStreams)
-      if (users.includes(user)) this.#outdated.add(request);
   }
 
   /** Ends every stream at its next poll. */
@@ -109,12 +103,14 @@ export class ChangeStreams {
       for (let sentMs = this.#nowMs(); isOpen(); ) {
         const { appliedIndex } = this.#backend.view;
         const batch = await this.#poll(request, after);
-        if (this.#outdated.has(request) || request.hasExpired?.() === true) {
+        const principal = request.caller.principal();
+        if (principal?.may('changes') !== true) {
+          request.caller.recordDenial('unauthenticated');
           throw new CodedError('unauthenticated', 'the login has changed or expired; reconnect');
         }
         if (after < batch.droppedIndex) throw changesGone(batch.droppedIndex);
         const text = batch.entries
-          .map((entry) => this.#visibleEvents(request.principal, tableFilter, entry))
+          .map((entry) => this.#visibleEvents(principal, tableFilter, entry))
           .join('');
         const hasAdvanced = batch.through > after;
         after = batch.through;
@@ -124,7 +120,8 @@ export class ChangeStreams {
           sentMs = this.#nowMs();
         }
         // Capture can lag behind the applied index, permanently if it has failed.
-        if (!hasAdvanced) await this.#waitForApplied(Math.max(after, appliedIndex) + 1);
+        if (!hasAdvanced)
+          await this.#backend.whenApplied(Math.max(after, appliedIndex) + 1, changesPollMs);
       }
       yield formatErrorEvent('shutting_down', 'this node is stopping');
     } catch (error) {
@@ -156,24 +153,15 @@ export class ChangeStreams {
     return events.length === 0 ? '' : formatEvent(entry, events);
   }
 
-  #poll({ principal, requestId }: ChangeStreamRequest, after: number): Promise<ChangeBatch> {
+  async #poll(
+    { caller: { user, requestId } }: ChangeStreamRequest,
+    after: number,
+  ): Promise<ChangeBatch> {
     if (this.#backend.view.quarantined) {
       throw new CodedError('replica_differs', 'This replica differs from the others');
     }
-    const request = { user: principal.name, requestId, after, bytesMax: changesBytesPerPoll };
-    return new Promise((resolve, reject) => {
-      this.#backend.changes({ ...request, deadlineMs: changesKeepAliveMs }, (reply) => {
-        if (reply.kind === 'changes') resolve(reply);
-        else reject(new CodedError(reply.code, reply.message, { applied: 'no' }));
-      });
-    });
-  }
-
-  /** Waits for an entry to be applied, for at most one polling interval. */
-  #waitForApplied(index: number): Promise<boolean> {
-    return new Promise((resolve) => {
-      this.#backend.whenApplied(index, changesPollMs, resolve);
-    });
+    const limits = { bytesMax: changesBytesPerPoll, deadlineMs: changesKeepAliveMs };
+    return accepted(await this.#backend.changes({ user, requestId, after, ...limits }));
   }
 }
 

@@ -1,11 +1,11 @@
-// Data requests and their replies, independent of HTTP. Requests from clients and requests
-// forwarded by other nodes have the same shape.
-import type { TableRules } from '#auth/principal.ts';
-import type { RunningQuery } from '#http/backend.ts';
-import { type ErrorResponse, errorResponse, errorResponseFrom } from '#http/error-response.ts';
-import { InvariantError } from '#invariant.ts';
+// Data requests and their results, independent of the protocol that brought them.
+import type { Permission } from '#auth/principal.ts';
+import { CodedError } from '#errors.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind, Level, SqlOverrides } from '#protocol/forward.ts';
+import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
+import { renderBits } from '#protocol/outcome.ts';
 
 /** A read, a write, or a step of a load or transaction. */
 export interface DataRequest extends Readonly<SqlOverrides> {
@@ -14,16 +14,13 @@ export interface DataRequest extends Readonly<SqlOverrides> {
    * only parameter is the encoded step.
    */
   readonly kind: ForwardKind;
-  readonly user: string;
-  readonly requestId: string;
-  readonly clientAddress: string;
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
   /** Writes with the same key are applied once. Empty for none. */
   readonly idempotencyKey: string;
-  /** The user's table rules; undefined if unrestricted. */
-  readonly tables: TableRules | undefined;
   readonly transaction: boolean;
+  /** The interactive transaction that the request continues, or empty. */
+  readonly transactionId: string;
   /** `renderBits`. */
   readonly render: number;
   readonly level: Level | 'auto';
@@ -36,70 +33,74 @@ export interface DataRequest extends Readonly<SqlOverrides> {
   /** Replaces `timeoutMs` while the leader has a request that may write. */
   readonly forwardedWriteMs?: number;
   /** `db_timeout`: lowers the deadline of a read, or the CPU time limit of a write. */
-  readonly dbTimeoutMs: number | undefined;
-  /** On a follower, redirect to the leader instead of forwarding. */
+  readonly dbTimeoutMs?: number | undefined;
+  /** On a follower, throw {@link Redirect} instead of forwarding. */
   readonly redirect: boolean;
-  /** Another node forwarded the request, so it must not be forwarded again. */
-  readonly forwarded: boolean;
-  /** The interactive transaction that the request continues, if any. */
-  readonly transactionId?: string;
-  /** The client's connection; absent for a forwarded request. */
-  readonly client?: {
-    readonly readable: boolean;
-    readonly timeout?: number | undefined;
-    setTimeout?(ms: number): unknown;
-  };
-  /** Set by `RunningRequests.begin`. */
-  running?: RunningRequest;
 }
 
-/** A `proposed` request is with the node process, a `forwarded` one with the leader. */
-export type RunningState = RunningQuery['state'];
+/** A request whose missing fields come from {@link requestDefaults}. */
+export type DataRequestOptions = Pick<DataRequest, 'kind'> & Partial<DataRequest>;
 
-/** The tracking record of one request. */
-export interface RunningRequest {
-  readonly request: DataRequest;
-  readonly startedMs: number;
-  readonly done: DataDone;
-  state: RunningState;
-  /** How often the schema has changed after it was authorized. */
-  schemaRetries: number;
-  /** The slot in the table, or -1 once the request has ended. */
-  slot: number;
-  /** The redacted SQL, computed on first use. */
-  redacted?: string;
-}
+export const requestDefaults: Omit<DataRequest, 'kind'> = {
+  texts: [],
+  statements: [],
+  idempotencyKey: '',
+  transaction: false,
+  transactionId: '',
+  render: renderBits.wanted,
+  level: 'weak',
+  freshnessMs: 0,
+  freshnessStrict: false,
+  linearizableTimeoutMs: 10_000,
+  timeoutMs: 30_000,
+  redirect: false,
+};
+
+const transactionPermissions: readonly Permission[] = ['transaction', 'query', 'execute'];
+
+/** What the caller must hold for as long as a request runs. */
+export const requiredPermissions: Readonly<Record<ForwardKind, readonly Permission[]>> = {
+  execute: ['execute'],
+  query: ['query'],
+  request: ['query', 'execute'],
+  load: ['load'],
+  'load-step': ['load'],
+  'transaction-open': transactionPermissions,
+  'transaction-run': transactionPermissions,
+  'transaction-commit': transactionPermissions,
+  'transaction-rollback': transactionPermissions,
+  describe: ['query'],
+  'stream-save': ['query'],
+  'stream-resume': ['query'],
+};
+
+/** The step in a request of kind `load-step`; undefined if it is malformed. */
+export const loadStepOf = ({ statements }: DataRequest): LoadStep | undefined => {
+  const bytes = statements[0]?.positional[0];
+  try {
+    return bytes instanceof Uint8Array ? decodeLoadStep(bytes) : undefined;
+  } catch (error) {
+    if (error instanceof CodedError) return undefined;
+    throw error;
+  }
+};
 
 /** The result of a `DataRequest`. */
-export type DataReply =
-  | {
-      readonly kind: 'results';
-      /** The elements of `results` without brackets, or a whole body when a transaction ends. */
-      readonly json: Uint8Array;
-      /** Top-level `error`, empty when there is none. */
-      readonly error: string;
-      /** 0 when no log entry was made. */
-      readonly raftIndex: number;
-      /** The leader's peer address if the request was forwarded, otherwise empty. */
-      readonly servedBy: string;
-      /** A one-line warning for the client, or empty. */
-      readonly warning: string;
-    }
-  | { readonly kind: 'redirect'; readonly apiUrl: string }
-  | { readonly kind: 'error'; readonly response: ErrorResponse }
-  /** An error body that another node wrote. */
-  | { readonly kind: 'relayed'; readonly status: number; readonly json: Uint8Array };
+export interface DataResult {
+  /** The elements of `results` without brackets, or a whole body when a transaction ends. */
+  readonly json: Uint8Array;
+  /** rqlite's top-level `error`, empty when there is none. */
+  readonly error: string;
+  /** 0 when no log entry was made. */
+  readonly raftIndex: number;
+  /** The leader's peer address if the request was forwarded, otherwise empty. */
+  readonly servedBy: string;
+  /** A one-line warning for the client, or empty. */
+  readonly warning: string;
+}
 
-/** Receives the reply exactly once. */
-export type DataDone = (reply: DataReply) => void;
-
-const noResults = new Uint8Array(0);
-
-/**
- * A successful reply. `json` holds the elements of `results`; `error` is rqlite's top-level field.
- */
-export const resultsReply = (json: Uint8Array, raftIndex: number, error = ''): DataReply => ({
-  kind: 'results',
+/** A result that this node produced. */
+export const resultOf = (json: Uint8Array, raftIndex = 0, error = ''): DataResult => ({
   json,
   error,
   raftIndex,
@@ -107,70 +108,39 @@ export const resultsReply = (json: Uint8Array, raftIndex: number, error = ''): D
   warning: '',
 });
 
-/** A failure of the whole request in rqlite's form: status 200 with `error`. */
-export const failedReply = (error: string): DataReply => resultsReply(noResults, 0, error);
+/** A result without elements. With `error`, it is a failure in rqlite's form: status 200. */
+export const emptyResult = (error = ''): DataResult => resultOf(new Uint8Array(0), 0, error);
 
-/** The reply once a request has used up its retries after schema changes. */
-export const schemaChangedReply = (): DataReply => ({
-  kind: 'error',
-  response: errorResponse(
-    'schema_changed',
-    'The schema changed repeatedly after the statements were authorized; send the request again',
-    'no',
-  ),
-});
+/** The request needs the leader, and asked not to be forwarded. */
+export class Redirect extends CodedError {
+  readonly apiUrl: string;
 
-/** Tells the client how to retry safely if the outcome of a keyed write or a commit is unknown. */
-export const withRetryHint = (
-  reply: DataReply,
-  { kind, idempotencyKey }: Pick<DataRequest, 'kind' | 'idempotencyKey'>,
-): DataReply => {
-  if (reply.kind !== 'error' || reply.response.applied !== 'unknown') return reply;
-  const isCommit = kind === 'transaction-commit';
-  if (idempotencyKey === '' && !isCommit) return reply;
-  const message = `${reply.response.message}; ${isCommit ? commitRetryHint : writeRetryHint}`;
-  return { kind: 'error', response: { ...reply.response, message } };
+  constructor(apiUrl: string) {
+    super('not_leader', 'Another node is the leader');
+    this.apiUrl = apiUrl;
+  }
+}
+
+/** Nothing was done, because the statements were authorized for a schema older than this one. */
+export class SchemaChanged extends CodedError {
+  readonly schemaIndex: number;
+
+  constructor(schemaIndex: number) {
+    super(
+      'schema_changed',
+      'The schema changed repeatedly after the statements were authorized; send the request again',
+    );
+    this.schemaIndex = schemaIndex;
+  }
+}
+
+/** Returns a reply of the backend. @throws CodedError if it is a refusal */
+export const accepted = <Reply extends { readonly kind: string }>(
+  reply: Reply | BackendRefusal,
+): Reply => {
+  if (!isRefusal(reply)) return reply;
+  throw new CodedError(reply.code, reply.message, { applied: reply.applied });
 };
 
-const commitRetryHint = 'commit again, at any node: it is applied once';
-
-const writeRetryHint = 'send it again with the same Idempotency-Key: it is applied once';
-
-/** Logs an internal error. */
-export type OnFault = (requestId: string, error: unknown) => void;
-
-/**
- * Wraps a backend callback so that an exception is logged and passed to `fail`. Uncaught, it would
- * crash the API server with all its requests, which only a broken invariant may do.
- */
-export const guardCallback =
-  <Reply>(
-    onFault: OnFault,
-    requestId: string,
-    fail: (response: ErrorResponse) => void,
-    callback: (reply: Reply) => void,
-  ): ((reply: Reply) => void) =>
-  (reply) => {
-    try {
-      callback(reply);
-    } catch (error) {
-      if (error instanceof InvariantError) throw error;
-      onFault(requestId, error);
-      fail(internalFault);
-    }
-  };
-
-const internalFault = errorResponseFrom(undefined);
-
-/** {@link guardCallback} for a data request. The outcome of a write is reported as unknown. */
-export const guardRequestCallback = <Reply>(
-  onFault: OnFault,
-  request: DataRequest,
-  done: DataDone,
-  callback: (reply: Reply) => void,
-): ((reply: Reply) => void) => {
-  const applied = request.kind === 'query' ? undefined : 'unknown';
-  const fail = (response: ErrorResponse): void =>
-    done({ kind: 'error', response: { ...response, applied } });
-  return guardCallback(onFault, request.requestId, fail, callback);
-};
+const isRefusal = (reply: { readonly kind: string }): reply is BackendRefusal =>
+  reply.kind === 'refused';

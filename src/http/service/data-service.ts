@@ -1,362 +1,212 @@
-// Routes data requests: reads to `ReadRunner`, writes to `WriteRunner`, transaction steps to
-// `TransactionRunner`. A follower forwards whatever needs the leader.
-import type { Auth } from '#auth/auth.ts';
-import type { Backend, ForwardedReply } from '#http/backend.ts';
-import { errorResponse } from '#http/error-response.ts';
-import { leaderWaitMs, lockedRetryMs } from '#http/limits.ts';
-import { type RequestAuthorization, RequestAuthorizer } from './authorize.ts';
+// The only way to run SQL. A protocol parses its messages, names a `Caller` and calls `run`. Every
+// control is applied here, so none depends on the protocol or on the node that has the client:
+//
+//   credential, address, permissions   `RunningRequest.enter`, before each step and during it
+//   size and memory                    `RunningRequests.run`
+//   SQL sandbox and table rules        `RequestAuthorizer.authorize`
+//   time limits                        reads.ts and writes.ts, from the caller's current rules
+//   audit                              `DataService.run`
+//
+// test/security/controls.test.ts runs each control against each protocol.
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import type { Backend } from '#http/backend.ts';
+import { errorResponseFrom } from '#http/error-response.ts';
 import {
-  type DataDone,
-  type DataReply,
+  leaderPollMs,
+  leaderRetryMs,
+  leaderWaitMs,
+  lockedRetryMs,
+  schemaAttemptsMin,
+  schemaRetryMs,
+} from '#http/limits.ts';
+import { InvariantError } from '#invariant.ts';
+import type { AuthorizationResult } from '#protocol/authorization.ts';
+import type { RequestAuthorizer } from './authorize.ts';
+import { type Caller, isDenial } from './caller.ts';
+import {
   type DataRequest,
-  failedReply,
-  guardRequestCallback,
-  type OnFault,
-  resultsReply,
-  schemaChangedReply,
+  type DataRequestOptions,
+  type DataResult,
+  emptyResult,
+  loadStepOf,
+  Redirect,
+  requestDefaults,
+  SchemaChanged,
 } from './data-request.ts';
-import { LeaderWait } from './leader-wait.ts';
-import { proposeLoadStep } from './load.ts';
-import { type ReadDone, type ReadLimits, ReadRunner } from './read-runner.ts';
-import type { RunningRequests } from './running-requests.ts';
-import { isTransactionStep, TransactionRunner } from './transaction-runner.ts';
-import { WriteRunner } from './write-runner.ts';
+import { forward } from './forwarding.ts';
+import { type ReadLimits, read } from './reads.ts';
+import type { RunningRequest, RunningRequests } from './running-requests.ts';
+import { isTransactionStep, runTransactionStep } from './transaction-steps.ts';
+import { proposeLoadStep, write } from './writes.ts';
 
-/** The timing of one request's attempts to reach the leader. */
-interface Timing {
-  readonly startedMs: number;
-  /** When it first found no leader. Detecting a silent leader can itself take seconds. */
-  leaderSearchStartMs: number | undefined;
-}
-
-const noResults = new Uint8Array(0);
-
-/** Whether the request needs the leader at every consistency level. */
-const requiresLeader = ({ kind }: DataRequest): boolean =>
-  kind === 'load' || kind === 'load-step' || isTransactionStep(kind);
-
-interface DataServiceOptions {
+export interface DataServiceOptions {
   readonly backend: Backend;
-  readonly auth: Pick<Auth, 'principal'>;
+  readonly authorizer: RequestAuthorizer;
+  readonly running: RunningRequests;
   readonly reads: ReadLimits;
   /** A monotonic clock, in milliseconds. */
   readonly nowMs: () => number;
-  /** `compat.doubleQuotedStrings`. */
-  readonly doubleQuotedStrings?: boolean;
+  /** Logs an unexpected error. */
+  readonly onFault: (requestId: string, error: unknown) => void;
 }
 
-export class DataService {
-  readonly #backend: Backend;
-  readonly #authorizer: RequestAuthorizer;
-  readonly #leaderWait: LeaderWait;
-  readonly #nowMs: () => number;
-  readonly #reads: ReadRunner;
-  readonly #writes: WriteRunner;
-  readonly #transactions: TransactionRunner;
-  readonly #onFault: OnFault;
-  readonly #running: RunningRequests;
-
-  constructor(options: DataServiceOptions, running: RunningRequests, onFault: OnFault) {
-    const { backend, reads, nowMs, auth, doubleQuotedStrings } = options;
-    this.#onFault = onFault;
-    this.#running = running;
-    this.#backend = backend;
-    this.#leaderWait = new LeaderWait(backend, nowMs);
-    this.#nowMs = nowMs;
-    this.#reads = new ReadRunner(backend, reads, running, onFault, auth);
-    this.#authorizer = new RequestAuthorizer(backend, onFault, doubleQuotedStrings);
-    this.#transactions = new TransactionRunner(backend, this.#authorizer, running, auth);
-    this.#writes = new WriteRunner(backend, this.#authorizer, running, onFault, auth);
-  }
-
-  /** Serves a request. `done` is called once, possibly synchronously. */
-  run(request: DataRequest, onReply: DataDone): void {
-    const leaderOnly = requiresLeader(request);
-    if (request.statements.length === 0 && (!leaderOnly || request.kind === 'transaction-run')) {
-      onReply(resultsReply(noResults, 0));
-      return;
-    }
-    const expired = expiredTimeoutReply(request);
-    if (expired !== undefined) {
-      onReply(expired);
-      return;
-    }
-    const done = this.#running.begin(request, onReply);
-    const level = request.level === 'auto' ? this.#autoLevel() : request.level;
-    if (leaderOnly) {
-      this.#routeToLeader(request, this.#startTiming(), done);
-      return;
-    }
-    if (request.kind !== 'execute' && level === 'none') this.#readLocally(request, done);
-    else this.#routeToLeader(request, this.#startTiming(), done);
-  }
-
-  /** Statistics of the authorization cache. */
-  get authorizations(): { readonly hits: number; readonly misses: number } {
-    return { hits: this.#authorizer.hits, misses: this.#authorizer.misses };
-  }
-
-  /** Waits briefly for a leader. `done` receives whether one is known. */
-  waitForLeader(timeoutMs: number, done: (found: boolean) => void): void {
-    this.#leaderWait.wait(timeoutMs, done);
-  }
-
-  /** Fails the requests that are waiting for a leader. */
-  close(): void {
-    this.#leaderWait.close();
-  }
-
-  #autoLevel(): 'none' | 'weak' {
-    return this.#backend.view.voter ? 'weak' : 'none';
-  }
-
-  /** Serves level `none` locally. A `/db/request` that may write goes to the leader instead. */
-  #readLocally(request: DataRequest, done: DataDone): void {
-    const onAuthorized = (decision: RequestAuthorization): void => {
-      if (decision.kind === 'refused') {
-        done({ kind: 'error', response: decision.response });
-        return;
-      }
-      const onlyReads = decision.access === 'read' && !decision.hasPrepareError;
-      const rerun = (): void => this.#readLocally(request, done);
-      if (request.kind === 'query' || onlyReads) {
-        this.#reads.runLocally(
-          withAuthorizedStatements(request, decision),
-          this.#withSchemaCheck(request, decision, done, rerun),
-        );
-      } else this.#routeToLeader(request, this.#startTiming(), done);
-    };
-    this.#authorize(request, guardRequestCallback(this.#onFault, request, done, onAuthorized));
-  }
-
-  #authorize(request: DataRequest, onAuthorized: (decision: RequestAuthorization) => void): void {
-    if (this.#running.enter(request, 'authorizing'))
-      this.#authorizer.authorize(request, onAuthorized);
-  }
-
-  /**
-   * Repeats a read if the schema changed after it was authorized. Otherwise its rows could come
-   * from tables that were not checked against the user's rules, or a cached error could be out of
-   * date.
-   */
-  #withSchemaCheck(
-    request: DataRequest,
-    decision: Extract<RequestAuthorization, { kind: 'authorized' }>,
-    done: DataDone,
-    rerun: () => void,
-  ): ReadDone {
-    if (request.tables === undefined && !decision.rewritten) return done;
-    return (reply, { schemaIndex } = decision) => {
-      if (schemaIndex === decision.schemaIndex) {
-        done(reply);
-        return;
-      }
-      this.#authorizer.advance(schemaIndex);
-      if (this.#running.retryAfterSchemaChange(request)) rerun();
-      else done(schemaChangedReply());
-    };
-  }
-
-  #startTiming(): Timing {
-    return { startedMs: this.#nowMs(), leaderSearchStartMs: undefined };
-  }
-
-  #routeToLeader(request: DataRequest, timing: Timing, done: DataDone): void {
-    const { view } = this.#backend;
-    if (view.role === 'leader') {
-      this.#runAsLeader(request, done, this.#withRetries(request, timing, done));
-      return;
-    }
-    if (request.forwarded) {
-      done({
-        kind: 'error',
-        response: errorResponse('not_leader', 'This node is not the leader', 'no'),
-      });
-      return;
-    }
-    if (view.leader !== undefined) {
-      if (request.redirect) done({ kind: 'redirect', apiUrl: view.leader.apiUrl });
-      else this.#forward(request, timing, this.#withRetries(request, timing, done));
-      return;
-    }
-    const onLeaderWait = (found: boolean): void => {
-      if (found) this.#routeToLeader(request, timing, done);
-      else done({ kind: 'error', response: errorResponse('no_leader', 'leader not found', 'no') });
-    };
-    const remainingMs = this.#remainingSearchMs(request, timing);
-    this.#leaderWait.wait(
-      remainingMs,
-      guardRequestCallback(this.#onFault, request, done, onLeaderWait),
-    );
-  }
-
-  /** How long the request may still look for a leader. */
-  #remainingSearchMs({ timeoutMs }: DataRequest, timing: Timing): number {
-    const nowMs = this.#nowMs();
-    timing.leaderSearchStartMs ??= nowMs;
-    const untilMs = Math.min(
-      timing.startedMs + timeoutMs,
-      timing.leaderSearchStartMs + leaderWaitMs,
-    );
-    return Math.max(0, untilMs - nowMs);
-  }
-
-  /**
-   * Wraps `done` to retry during a leader change or a load. A forwarded request is not retried
-   * here, because the forwarding node does that.
-   */
-  #withRetries(request: DataRequest, timing: Timing, done: DataDone): DataDone {
-    if (request.forwarded) return done;
-    return (reply) => {
-      if (isLockedOut(reply) && this.#mayWaitForLoad(request, timing)) {
-        this.#running.enter(request, 'waiting');
-        const retry = (): void => this.#routeToLeader(request, timing, done);
-        setTimeout(guardRequestCallback(this.#onFault, request, done, retry), lockedRetryMs);
-        return;
-      }
-      if (!isRetryable(reply, request.kind === 'query')) {
-        done(reply);
-        return;
-      }
-      this.#running.enter(request, 'waiting');
-      const onLeaderWait = (found: boolean): void => {
-        if (found) this.#routeToLeader(request, timing, done);
-        else done(reply);
-      };
-      const remainingMs = this.#remainingSearchMs(request, timing);
-      this.#leaderWait.waitAgain(
-        remainingMs,
-        guardRequestCallback(this.#onFault, request, done, onLeaderWait),
-      );
-    };
-  }
-
-  /** The last attempt needs time of its own, or its outcome would be unknown. */
-  #mayWaitForLoad({ kind, timeoutMs, client }: DataRequest, { startedMs }: Timing): boolean {
-    const hasTime = this.#nowMs() + lockedRetryMs < startedMs + 0.8 * timeoutMs;
-    return hasTime && !isTransactionStep(kind) && client?.readable !== false;
-  }
-
-  /** `retry` receives the replies that allow the request to be retried. */
-  #runAsLeader(request: DataRequest, done: DataDone, retry: DataDone): void {
-    if (request.kind === 'execute' || request.kind === 'load') {
-      this.#writes.run(request, retry);
-      return;
-    }
-    if (isTransactionStep(request.kind)) {
-      const onError = guardRequestCallback(this.#onFault, request, done, (error: unknown) => {
-        throw error;
-      });
-      this.#transactions.run(request).then(retry).catch(onError);
-      return;
-    }
-    if (request.kind === 'load-step') {
-      if (!this.#running.enter(request, 'proposed')) return;
-      void proposeLoadStep(this.#backend, request).then((reply) => retry(reply));
-      return;
-    }
-    const onAuthorized = (decision: RequestAuthorization): void => {
-      if (decision.kind === 'refused') {
-        done({ kind: 'error', response: decision.response });
-        return;
-      }
-      const rerun = (): void => this.#runAsLeader(request, done, retry);
-      const onlyReads = decision.access === 'read' && !decision.hasPrepareError;
-      if (request.kind === 'query' || onlyReads) {
-        const onRead = this.#withSchemaCheck(request, decision, retry, rerun);
-        this.#reads.runAsLeader(withAuthorizedStatements(request, decision), onRead);
-      } else this.#writes.run(request, retry);
-    };
-    this.#authorize(request, guardRequestCallback(this.#onFault, request, done, onAuthorized));
-  }
-
-  #forward(request: DataRequest, timing: Timing, done: DataDone): void {
-    if (!this.#running.enter(request, 'forwarded')) return;
-    const { kind, user, requestId, clientAddress, render, transaction, texts, statements } =
-      request;
-    const level = request.level === 'auto' ? this.#autoLevel() : request.level;
-    const waitMs = (kind === 'query' ? undefined : request.forwardedWriteMs) ?? request.timeoutMs;
-    const timeoutMs = Math.max(1, Math.ceil(waitMs - (this.#nowMs() - timing.startedMs)));
-    const fields = { kind, user, requestId, clientAddress, level, render, transaction, texts };
-    const timeouts = {
-      timeoutMs,
-      linearizableTimeoutMs: Math.ceil(request.linearizableTimeoutMs),
-      dbTimeoutMs: Math.ceil(request.dbTimeoutMs ?? 0),
-    };
-    const { idempotencyKey, transactionId = '' } = request;
-    const onReply = (reply: ForwardedReply): void => {
-      if (reply.kind === 'refused') {
-        done({ kind: 'error', response: errorResponse(reply.code, reply.message, reply.applied) });
-        return;
-      }
-      const { status, json, error, raftIndex, servedBy, warning } = reply;
-      if (status === 200) done({ kind: 'results', json, error, raftIndex, servedBy, warning });
-      else done({ kind: 'relayed', status, json });
-    };
-    this.#backend.forward(
-      {
-        ...fields,
-        ...timeouts,
-        foreignKeys: request.foreignKeys,
-        doubleQuotedStrings: request.doubleQuotedStrings,
-        statements,
-        idempotencyKey,
-        transactionId,
-      },
-      guardRequestCallback(this.#onFault, request, done, onReply),
-    );
-  }
+/** What a request has spent on retries. */
+interface Retries {
+  schemaChanges: number;
+  /** When it first found no leader. Detecting a silent leader can itself take seconds. */
+  leaderLostMs: number | undefined;
 }
 
-/** Only what was authorized may run: the authorizer may have replaced a text. */
-const withAuthorizedStatements = (
-  request: DataRequest,
-  { texts, statements }: Extract<RequestAuthorization, { kind: 'authorized' }>,
-): DataRequest => (texts !== request.texts ? { ...request, texts, statements } : request);
-
-const leadershipErrors: ReadonlySet<string> = new Set([
+const leadershipErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'no_leader',
   'not_leader',
   'leadership_lost',
   'unreachable',
 ]);
 
-/** The HTTP status of every retried error. */
-const serviceUnavailable = 503;
-
-interface ErrorSummary {
-  readonly code: string;
-  readonly applied: string | undefined;
-}
-
-const errorIn = (reply: DataReply): ErrorSummary | undefined => {
-  if (reply.kind === 'error') return reply.response;
-  if (reply.kind !== 'relayed' || reply.status !== serviceUnavailable) return undefined;
-  try {
-    return JSON.parse(Buffer.from(reply.json).toString('utf8')) as ErrorSummary;
-  } catch {
-    return undefined;
-  }
-};
-
-/** Whether to retry after a leader change: always for a read, for a write only if not applied. */
-const isRetryable = (reply: DataReply, isRead: boolean): boolean => {
-  const error = errorIn(reply);
-  if (error === undefined || !leadershipErrors.has(error.code)) return false;
-  return isRead || error.applied === 'no';
-};
-
-/** Whether a write was refused because a load holds the write lock. */
-const isLockedOut = (reply: DataReply): boolean => errorIn(reply)?.code === 'database_locked';
-
 /** No statement can start within this time. */
 const expiredTimeoutMs = 0.001;
 
-/**
- * Like rqlite, fails a request with an impossibly short `db_timeout` before looking for a leader.
- */
-const expiredTimeoutReply = ({ kind, dbTimeoutMs }: DataRequest): DataReply | undefined => {
-  if (kind !== 'execute' && kind !== 'query' && kind !== 'request') return undefined;
-  if (dbTimeoutMs === undefined || dbTimeoutMs > expiredTimeoutMs) return undefined;
-  return failedReply('context deadline exceeded');
-};
+export class DataService {
+  readonly #options: DataServiceOptions;
+  /** Shared by all requests that wait for a leader. */
+  #leaderPoll: Promise<void> | undefined;
+  #isClosed = false;
+
+  constructor(options: DataServiceOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Serves a request, here or at the leader.
+   *
+   * @throws CodedError; nothing was changed unless its `applied` says otherwise
+   */
+  run(caller: Caller, options: DataRequestOptions): Promise<DataResult> {
+    return this.#control(caller, options, (running) => this.#serve(running));
+  }
+
+  /** Authorizes texts without running them, and returns a result for each. @throws CodedError */
+  check(
+    caller: Caller,
+    sql: Pick<DataRequest, 'texts' | 'statements'>,
+  ): Promise<readonly AuthorizationResult[]> {
+    const { authorizer } = this.#options;
+    return this.#control(caller, { kind: 'query', ...sql }, (running) => authorizer.check(running));
+  }
+
+  /** Waits briefly for an election, which takes about a second. Returns whether one is known. */
+  async waitForLeader(timeoutMs: number): Promise<boolean> {
+    const { backend, nowMs } = this.#options;
+    const untilMs = nowMs() + Math.min(timeoutMs, leaderWaitMs);
+    while (backend.view.role !== 'leader' && backend.view.leader === undefined) {
+      if (this.#isClosed || nowMs() >= untilMs) return false;
+      this.#leaderPoll ??= sleep(leaderPollMs).then(() => {
+        this.#leaderPoll = undefined;
+      });
+      await this.#leaderPoll;
+    }
+    return true;
+  }
+
+  /** Fails the requests that are waiting for a leader. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  async #control<Result>(
+    caller: Caller,
+    options: DataRequestOptions,
+    work: (running: RunningRequest) => Promise<Result>,
+  ): Promise<Result> {
+    try {
+      return await this.#options.running.run(caller, { ...requestDefaults, ...options }, work);
+    } catch (thrown) {
+      const error = thrown instanceof CodedError ? thrown : this.#internalError(caller, thrown);
+      if (isDenial(error.code)) caller.recordDenial(error.code);
+      if (error.code === 'killed') caller.killedBy = error;
+      // A refusal may need no I/O, and a long series of them must not stall other requests.
+      await nextTurn();
+      throw error;
+    }
+  }
+
+  async #serve(running: RunningRequest): Promise<DataResult> {
+    const { kind, statements, dbTimeoutMs = Infinity } = running.request;
+    const isPlain = kind === 'execute' || kind === 'query' || kind === 'request';
+    if (statements.length === 0 && isPlain) return emptyResult();
+    // As in rqlite, this fails even without a leader.
+    if (isPlain && dbTimeoutMs <= expiredTimeoutMs) return emptyResult('context deadline exceeded');
+    const retries: Retries = { schemaChanges: 0, leaderLostMs: undefined };
+    for (;;) {
+      try {
+        return await this.#attempt(running);
+      } catch (error) {
+        if (!(await this.#waitToRetry(running, error, retries))) throw error;
+      }
+    }
+  }
+
+  async #attempt(running: RunningRequest): Promise<DataResult> {
+    const { backend, authorizer, reads } = this.#options;
+    const { request, caller } = running;
+    const { role, voter } = backend.view;
+    const autoLevel = voter ? 'weak' : 'none';
+    const level = request.level === 'auto' ? autoLevel : request.level;
+    const mayOnlyRead = request.kind === 'query' || request.kind === 'request';
+    if (role !== 'leader' && !(mayOnlyRead && level === 'none'))
+      return forward(backend, running, level);
+    if (isTransactionStep(request.kind)) return runTransactionStep(backend, authorizer, running);
+    if (request.kind === 'load-step') {
+      running.enter('proposed');
+      return proposeLoadStep(backend, caller, loadStepOf(request));
+    }
+    const sql = await authorizer.authorize(running);
+    const onlyReads = sql.access === 'read' && !sql.hasPrepareError;
+    if (request.kind === 'query' || (mayOnlyRead && onlyReads))
+      return read(backend, running, sql, level, reads);
+    return role === 'leader' ? write(backend, running, sql) : forward(backend, running, level);
+  }
+
+  /** Returns whether another attempt is safe and may succeed, after waiting for that. */
+  async #waitToRetry(running: RunningRequest, error: unknown, retries: Retries): Promise<boolean> {
+    const { request, caller, elapsedMs } = running;
+    if (error instanceof SchemaChanged) {
+      this.#options.authorizer.advance(error.schemaIndex);
+      retries.schemaChanges += 1;
+      const hasTime = elapsedMs < Math.min(request.timeoutMs, schemaRetryMs);
+      return hasTime || retries.schemaChanges < schemaAttemptsMin;
+    }
+    if (!(error instanceof CodedError) || error instanceof Redirect || caller.isForwarded === true)
+      return false;
+    if (error.code === 'database_locked') {
+      // A load holds the write lock. The last attempt needs time of its own, or its outcome would
+      // be unknown.
+      const hasTime = elapsedMs + lockedRetryMs < 0.8 * request.timeoutMs;
+      if (!hasTime || isTransactionStep(request.kind) || caller.connection?.readable === false)
+        return false;
+      running.enter('waiting');
+      return sleep(lockedRetryMs, true);
+    }
+    const isSafe = request.kind === 'query' || (error.details.applied ?? 'no') === 'no';
+    if (!leadershipErrors.has(error.code) || !isSafe) return false;
+    retries.leaderLostMs ??= elapsedMs;
+    const leftMs = Math.min(request.timeoutMs, retries.leaderLostMs + leaderWaitMs) - elapsedMs;
+    if (leftMs <= leaderRetryMs) return false;
+    running.enter('waiting');
+    await sleep(leaderRetryMs);
+    return this.waitForLeader(leftMs - leaderRetryMs);
+  }
+
+  /** A bug fails only its own request. A broken invariant stops the process. */
+  #internalError({ requestId }: Caller, cause: unknown): CodedError {
+    if (cause instanceof InvariantError) {
+      queueMicrotask(() => {
+        throw cause;
+      });
+    }
+    this.#options.onFault(requestId, cause);
+    return new CodedError('internal', errorResponseFrom(cause).message, { applied: 'unknown' });
+  }
+}

@@ -3,15 +3,13 @@
 // the database. See docs/internals/formats/load.md.
 
 import { randomBytes } from 'node:crypto';
-import type { IncomingMessage } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
-import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
-import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs, socketIdleMsMin } from '#http/limits.ts';
+import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
 import { loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
-import type { LoadableFile, LoadJob, ProposeReply } from '#protocol/backend.ts';
+import type { LoadableFile, LoadJob } from '#protocol/backend.ts';
 import {
-  decodeLoadStep,
   encodeLoadStep,
   type LoadStep,
   loadChunkBytesMax,
@@ -19,14 +17,11 @@ import {
   loadIdBytes,
 } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { type DataDone, type DataReply, type DataRequest, resultsReply } from './data-request.ts';
-import { tryDecodeOutcome } from './write-runner.ts';
-
-/** The client of a load, for the leader's permission check and the audit log. */
-export type LoadClient = Pick<DataRequest, 'user' | 'requestId' | 'clientAddress'>;
+import type { Caller } from './caller.ts';
+import type { DataResult } from './data-request.ts';
+import type { DataService } from './data-service.ts';
 
 export interface LoadOptions {
-  readonly client: LoadClient;
   /** SQL text replaces the database, as a file does, instead of adding to it. */
   readonly replace: boolean;
   readonly timings: boolean;
@@ -34,53 +29,49 @@ export interface LoadOptions {
   readonly timeoutMs: number;
 }
 
-interface ReplicationServices {
-  readonly data: { run(request: DataRequest, done: DataDone): void };
+interface LoadServices {
+  readonly backend: Pick<Backend, 'openLoad' | 'whenApplied'>;
+  readonly data: DataService;
   readonly nowMs: () => number;
 }
 
-interface LoadServices extends ReplicationServices {
-  readonly backend: Pick<Backend, 'openLoad' | 'whenApplied'>;
-}
-
-export type LoadResults = Extract<DataReply, { kind: 'results' }>;
-
-/**
- * Loads the body of a request.
- *
- * @throws CodedError; nothing was changed unless its `applied` says otherwise
- */
+/** @throws CodedError; nothing was changed unless its `applied` says otherwise */
 export const load = async (
   services: LoadServices,
-  message: IncomingMessage,
+  caller: Caller,
+  body: AsyncIterable<Buffer>,
   options: LoadOptions,
-): Promise<LoadResults> => {
-  const { socket } = message;
+): Promise<DataResult> => {
+  const { backend, data, nowMs } = services;
   const job = await openJob(services, options.timeoutMs);
   try {
-    const plan = await job.receive(readBody(message), options.replace);
+    const plan = await job.receive(body, options.replace);
     if (plan.kind === 'request') {
       await job.release();
-      return await runText(services, plan.text, options);
+      return await runText(data, caller, plan.text, options.timings);
     }
-    const replication = new LoadReplication(services, options.client);
+    const replication = new LoadReplication(caller, nowMs, (step) =>
+      data.run(caller, {
+        kind: 'load-step',
+        texts: [''],
+        statements: [{ text: 0, positional: [encodeLoadStep(step)], named: [] }],
+        timeoutMs: loadStepDeadlineMs,
+      }),
+    );
     const file =
       plan.kind === 'extend'
         ? await replication.withWriteLock(async (index) => {
-            await waitForApplied(services, index);
-            return job.build();
+            if (await backend.whenApplied(index, loadStepDeadlineMs)) return job.build();
+            const message = 'This node is behind the leader; send the load to the leader';
+            throw new CodedError('not_ready', message, { applied: 'no' });
           })
         : await job.build();
     return { ...(await replication.send(file)), json: Buffer.from(file.result) };
   } finally {
     // A client that has read the response can start the next load at once.
     await job.release();
-    socket.setTimeout(socketIdleMsMin);
   }
 };
-
-const waitBeforeRetry = (): Promise<void> =>
-  new Promise((resolve) => setTimeout(resolve, loadRetryMs));
 
 const openJob = async ({ backend, nowMs }: LoadServices, waitMs: number): Promise<LoadJob> => {
   const untilMs = nowMs() + Math.min(waitMs, requestTimeoutMs / 2);
@@ -90,100 +81,34 @@ const openJob = async ({ backend, nowMs }: LoadServices, waitMs: number): Promis
     } catch (error) {
       const isBusy = error instanceof CodedError && error.code === 'queue_full';
       if (!isBusy || nowMs() >= untilMs) throw error;
-      await waitBeforeRetry();
+      await sleep(loadRetryMs);
     }
   }
 };
-
-async function* readBody(message: IncomingMessage): AsyncGenerator<Buffer> {
-  const { socket } = message;
-  const truncated = (cause?: unknown): CodedError =>
-    new CodedError('bad_request', 'The request body is incomplete', { applied: 'no', cause });
-  try {
-    // The connection must outlive an error, so that the response can be sent.
-    for await (const chunk of message.iterator({ destroyOnReturn: false })) yield chunk as Buffer;
-  } catch (error) {
-    throw truncated(error);
-  }
-  if (!message.complete) throw truncated();
-  // The connection is silent from here on. Each remaining phase has its own deadline.
-  socket.setTimeout(0);
-}
-
-const waitForApplied = ({ backend }: LoadServices, index: number): Promise<void> =>
-  new Promise((resolve, reject) => {
-    backend.whenApplied(index, loadStepDeadlineMs, (applied) => {
-      const message = 'This node is behind the leader; send the load to the leader';
-      if (applied) resolve();
-      else reject(new CodedError('not_ready', message, { applied: 'no' }));
-    });
-  });
 
 const runText = async (
-  services: LoadServices,
+  data: DataService,
+  caller: Caller,
   text: string,
-  { client, timings }: LoadOptions,
-): Promise<LoadResults> => {
-  const reply = await sendToLeader(services, client, {
-    kind: 'load',
-    texts: [text],
-    statements: [{ text: 0, positional: [], named: [] }],
-    render: renderBits.wanted | (timings ? renderBits.timings : 0),
-  });
-  if (!(reply instanceof CodedError)) {
+  timings: boolean,
+): Promise<DataResult> => {
+  try {
+    const result = await data.run(caller, {
+      kind: 'load',
+      texts: [text],
+      statements: [{ text: 0, positional: [], named: [] }],
+      render: renderBits.wanted | (timings ? renderBits.timings : 0),
+      timeoutMs: loadStepDeadlineMs,
+    });
     // The text is known to be complete. If a statement failed, that says why COMMIT was not
     // reached.
-    const hasFailed = Buffer.from(reply.json.subarray(0, 9)).toString() === '{"error":';
-    return hasFailed ? { ...reply, error: '' } : reply;
-  }
-  if (reply.code !== 'result_lost') throw reply;
-  throw new CodedError(
-    'result_lost',
-    'The text was run, but whether a statement failed is not known',
-    {
-      hint: 'Check the data before you load it again.',
-      applied: 'unknown',
-    },
-  );
-};
-
-const sendToLeader = async (
-  { data }: ReplicationServices,
-  client: LoadClient,
-  content: Pick<DataRequest, 'kind' | 'texts' | 'statements' | 'render'>,
-): Promise<LoadResults | CodedError> => {
-  const request: DataRequest = {
-    ...client,
-    ...content,
-    // The auth file allows no table rules together with the permission `load`.
-    tables: undefined,
-    idempotencyKey: '',
-    transaction: false,
-    level: 'weak',
-    freshnessMs: 0,
-    freshnessStrict: false,
-    linearizableTimeoutMs: loadStepDeadlineMs,
-    timeoutMs: loadStepDeadlineMs,
-    dbTimeoutMs: undefined,
-    redirect: false,
-    forwarded: false,
-  };
-  const reply = await new Promise<DataReply>((resolve) => data.run(request, resolve));
-  switch (reply.kind) {
-    case 'results':
-      return reply;
-    case 'error': {
-      const { code, message, applied = 'no' } = reply.response;
-      return new CodedError(code, message, { applied });
-    }
-    case 'relayed': {
-      const body = JSON.parse(Buffer.from(reply.json).toString()) as ErrorResponse & {
-        error: string;
-      };
-      return new CodedError(body.code, body.error, { applied: body.applied ?? 'unknown' });
-    }
-    case 'redirect':
-      return new CodedError('not_leader', 'Another node is the leader', { applied: 'no' });
+    const hasFailed = Buffer.from(result.json.subarray(0, 9)).toString() === '{"error":';
+    return hasFailed ? { ...result, error: '' } : result;
+  } catch (error) {
+    if (!(error instanceof CodedError) || error.code !== 'result_lost') throw error;
+    const message = 'The text was run, but whether a statement failed is not known';
+    const hint = 'Check the data before you load it again.';
+    throw new CodedError('result_lost', message, { hint, applied: 'unknown' });
   }
 };
 
@@ -202,18 +127,19 @@ const transientErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 
 /** Puts the steps of one load into the log. */
 export class LoadReplication {
-  readonly #services: ReplicationServices;
-  readonly #client: LoadClient;
   readonly #header: Pick<LoadStep, 'load' | 'user' | 'requestId'>;
+  readonly #nowMs: () => number;
+  readonly #propose: (step: LoadStep) => Promise<DataResult>;
 
-  constructor(services: ReplicationServices, client: LoadClient) {
-    this.#services = services;
-    this.#client = client;
-    this.#header = {
-      load: randomBytes(loadIdBytes),
-      user: client.user,
-      requestId: client.requestId,
-    };
+  /** @param propose makes one attempt to commit a step, and throws CodedError if that fails */
+  constructor(
+    { user, requestId }: Pick<Caller, 'user' | 'requestId'>,
+    nowMs: () => number,
+    propose: (step: LoadStep) => Promise<DataResult>,
+  ) {
+    this.#header = { load: randomBytes(loadIdBytes), user, requestId };
+    this.#nowMs = nowMs;
+    this.#propose = propose;
   }
 
   /**
@@ -243,7 +169,7 @@ export class LoadReplication {
    *
    * @throws CodedError; nothing was changed unless its `applied` says otherwise
    */
-  send(file: LoadableFile): Promise<LoadResults> {
+  send(file: LoadableFile): Promise<DataResult> {
     const { bytes, digest, baseIndex } = file;
     return this.#abandoningOnError(async () => {
       for (let at = 0; at < bytes; at += loadChunkBytesMax) {
@@ -260,36 +186,26 @@ export class LoadReplication {
     } catch (error) {
       // If this is lost too, the lock expires and the next load removes the chunks.
       const abandon: LoadStep = { ...this.#header, kind: 'abandon' };
-      const reply = await this.#propose(abandon);
-      if (reply instanceof CodedError) void this.#commitStep(abandon).catch(() => undefined);
+      await this.#propose(abandon).catch(() => {
+        this.#commitStep(abandon).catch(() => undefined);
+      });
       throw error;
     }
   }
 
-  async #commitStep(step: LoadStep): Promise<LoadResults> {
-    const { nowMs } = this.#services;
+  async #commitStep(step: LoadStep): Promise<DataResult> {
     const isLast = step.kind === 'database';
-    const untilMs = nowMs() + loadRetryMsMax + (isLast ? step.bytes / loadBytesPerMsMin : 0);
+    const untilMs = this.#nowMs() + loadRetryMsMax + (isLast ? step.bytes / loadBytesPerMsMin : 0);
     for (let isRetry = false; ; isRetry = true) {
-      const reply = await this.#propose(step);
-      if (!(reply instanceof CodedError)) {
-        if (reply.error === '') return reply;
-        throw refusalOf(reply.error, isLast && isRetry);
-      }
-      if (!transientErrors.has(reply.code) || nowMs() >= untilMs) {
-        throw new CodedError(reply.code, reply.message, { applied: isLast ? 'unknown' : 'no' });
-      }
-      await waitBeforeRetry();
+      const result = await this.#propose(step).catch((error: unknown) => {
+        if (!(error instanceof CodedError)) throw error;
+        if (transientErrors.has(error.code) && this.#nowMs() < untilMs) return undefined;
+        throw new CodedError(error.code, error.message, { applied: isLast ? 'unknown' : 'no' });
+      });
+      if (result?.error === '') return result;
+      if (result !== undefined) throw refusalOf(result.error, isLast && isRetry);
+      await sleep(loadRetryMs);
     }
-  }
-
-  #propose(step: LoadStep): Promise<LoadResults | CodedError> {
-    return sendToLeader(this.#services, this.#client, {
-      kind: 'load-step',
-      texts: [''],
-      statements: [{ text: 0, positional: [encodeLoadStep(step)], named: [] }],
-      render: 0,
-    });
   }
 }
 
@@ -302,54 +218,4 @@ const refusalOf = (reason: string, mayHaveFinished: boolean): CodedError => {
   // Replicas remember only the latest load, and this one may have been the one before.
   const message = 'The response to the last step of the load was lost; check the database';
   return new CodedError('result_lost', message, { applied: 'unknown' });
-};
-
-const dataReplyOf = (reply: ProposeReply): DataReply => {
-  if (reply.kind === 'refused') {
-    return { kind: 'error', response: errorResponse(reply.code, reply.message, reply.applied) };
-  }
-  const outcome = tryDecodeOutcome(reply.outcome);
-  if (outcome?.kind !== 'results') {
-    const message = 'The load step was applied, but its result cannot be read';
-    return { kind: 'error', response: errorResponse('result_lost', message, 'yes') };
-  }
-  const { json, error } = outcome;
-  return resultsReply(json, reply.index, error);
-};
-
-/** Proposes one step of a load on the leader, for this node or for the one that forwarded it. */
-export const proposeLoadStep = (
-  backend: Pick<Backend, 'propose'>,
-  request: DataRequest,
-): Promise<DataReply> => {
-  const step = decodeStep(request);
-  if (step === undefined) {
-    const message = 'this step of a load cannot be read';
-    const response = errorResponse('bad_request', message, 'no');
-    return Promise.resolve({ kind: 'error', response });
-  }
-  const proposal = {
-    command: encodeLoadStep(step),
-    render: renderBits.wanted,
-    user: request.user,
-    requestId: request.requestId,
-    long: true,
-    frees: false,
-    deadlineMs: loadStepDeadlineMs,
-  };
-  return new Promise((resolve) =>
-    backend.propose(proposal, (reply) => resolve(dataReplyOf(reply))),
-  );
-};
-
-const decodeStep = (request: DataRequest): LoadStep | undefined => {
-  const bytes = request.statements[0]?.positional[0];
-  if (!(bytes instanceof Uint8Array)) return undefined;
-  try {
-    const step = decodeLoadStep(bytes);
-    return step.user !== request.user ? undefined : step;
-  } catch (error) {
-    if (error instanceof CodedError) return undefined;
-    throw error;
-  }
 };

@@ -1,17 +1,15 @@
-// Tracks the data requests that run in this API server, for `/queries`, for killing them and for
-// the slow request log.
+// The data requests that run in this API server. They are bounded in size, listed in `/queries`,
+// and stopped by an operator, by the loss of access or when their client has left.
 
-import type { RunningQuery } from '#http/backend.ts';
-import { errorResponse } from '#http/error-response.ts';
-import { listedRequestsMax, schemaAttemptsMin, schemaRetryMs } from '#http/limits.ts';
+import { Principal } from '#auth/principal.ts';
+import { CodedError } from '#errors.ts';
+import type { Backend, RunningQuery } from '#http/backend.ts';
+import { accessCheckMs, listedRequestsMax } from '#http/limits.ts';
+import { MemoryBudget } from '#http/memory-budget.ts';
 import { Slab } from '#io/slab.ts';
-import type {
-  DataDone,
-  DataReply,
-  DataRequest,
-  RunningRequest,
-  RunningState,
-} from './data-request.ts';
+import { apiServerInFlightBytesMax, payloadBytesMax } from '#limits.ts';
+import { type Caller, requireAccess } from './caller.ts';
+import { type DataRequest, loadStepOf, requiredPermissions } from './data-request.ts';
 
 /** The result of an attempt to kill a request. */
 export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
@@ -19,24 +17,102 @@ export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
 /** An entry of the slow request log. */
 export type SlowRequest = Omit<RunningQuery, 'state'>;
 
-/** See {@link RunningRequests}. */
+export class RunningRequest {
+  readonly caller: Caller;
+  readonly request: DataRequest;
+  /** A `proposed` request is with the node process, a `forwarded` one with the leader. */
+  state: RunningQuery['state'] = 'waiting';
+  /** Why the request was stopped, if it was. */
+  stoppedBy: CodedError | undefined;
+  readonly #abort = new AbortController();
+  readonly #aborted = Promise.withResolvers<never>();
+  readonly #nowMs: () => number;
+  readonly #startedMs: number;
+  /** Throws unless these rights allow the statements, once they are known. */
+  #checkStatements: ((principal: Principal) => void) | undefined;
+
+  constructor(caller: Caller, request: DataRequest, nowMs: () => number) {
+    this.caller = caller;
+    this.request = request;
+    this.#nowMs = nowMs;
+    this.#startedMs = nowMs();
+  }
+
+  get elapsedMs(): number {
+    return this.#nowMs() - this.#startedMs;
+  }
+
+  /** Cancels the request's jobs in readers. */
+  get signal(): AbortSignal {
+    return this.#abort.signal;
+  }
+
+  /** Rejects when the request is aborted. */
+  get aborted(): Promise<never> {
+    return this.#aborted.promise;
+  }
+
+  /** Whether another process may be applying the request, so that only its reply can end it. */
+  get mayBeApplied(): boolean {
+    const isForwardedWrite = this.state === 'forwarded' && this.request.kind !== 'query';
+    return this.state === 'proposed' || isForwardedWrite;
+  }
+
+  /** Begins the next step, and returns the rights for it. @throws CodedError if there are none */
+  enter(state: RunningQuery['state']): Principal {
+    const principal = this.checkAccess();
+    this.state = state;
+    return principal;
+  }
+
+  /** Adds a condition on the caller's rights, which must hold from now on. @throws CodedError */
+  restrict(checkStatements: (principal: Principal) => void): void {
+    this.#checkStatements = checkStatements;
+    this.checkAccess();
+  }
+
+  /** @throws CodedError if the request may not continue */
+  checkAccess(): Principal {
+    if (releasesWriter(this.request)) return nobody;
+    const reason = this.stoppedBy ?? this.caller.killedBy;
+    if (reason !== undefined) throw reason;
+    const principal = requireAccess(this.caller, requiredPermissions[this.request.kind]);
+    this.#checkStatements?.(principal);
+    return principal;
+  }
+
+  /** Ends the request now. Its work stops at the next `enter`. */
+  abort(reason: CodedError): void {
+    this.stoppedBy = reason;
+    this.#aborted.reject(reason);
+    this.#abort.abort(reason);
+  }
+}
+
+/** A caller who has lost access must still give up its transaction, or its load's write lock. */
+const releasesWriter = (request: DataRequest): boolean =>
+  request.kind === 'transaction-rollback' ||
+  (request.kind === 'load-step' && loadStepOf(request)?.kind === 'abandon');
+
+const nobody = new Principal('', { permissions: new Set() });
+
 export interface RunningRequestsOptions {
+  readonly backend: Pick<Backend, 'kill' | 'abandon'>;
   /** A monotonic clock, milliseconds. */
   readonly nowMs: () => number;
   /** The threshold of the slow request log; 0 disables it. */
   readonly slowMs: number;
   /** Whether `"text"` may be a string literal. */
   readonly doubleQuotedStrings: boolean;
-  /** Cancels a request's reader jobs. Returns whether there were any. */
-  readonly cancel: (requestId: string) => boolean;
-  /** Asks the leader to cancel a forwarded query. */
-  readonly abandon: (requestId: string) => void;
   readonly onSlow: (slow: SlowRequest) => void;
 }
 
 export class RunningRequests {
   readonly #options: RunningRequestsOptions;
   readonly #running = new Slab<RunningRequest>();
+  readonly #sqlBudget = new MemoryBudget(apiServerInFlightBytesMax);
+  /** Runs while there are requests. */
+  #timer: NodeJS.Timeout | undefined;
   /** Counts of slow and of killed requests. */
   slowTotal = 0;
   killedTotal = 0;
@@ -45,80 +121,101 @@ export class RunningRequests {
     this.#options = options;
   }
 
-  /** Registers a request. The returned function ends it and passes on only the first reply. */
-  begin(request: DataRequest, done: DataDone): DataDone {
-    const startedMs = this.#options.nowMs();
-    const running: RunningRequest = {
-      request,
-      startedMs,
-      done,
-      state: 'waiting',
-      schemaRetries: 0,
-      slot: -1,
-    };
-    running.slot = this.#running.put(running);
-    request.running = running;
-    return (reply) => this.#end(running, reply);
-  }
-
-  /** Records a new state. Returns false if the request has ended; the caller must then stop. */
-  enter(request: DataRequest, state: RunningState): boolean {
-    const { running } = request;
-    if (running === undefined || running.slot < 0) return false;
-    running.state = state;
-    return true;
-  }
-
-  /** Counts an attempt that met a changed schema. Returns whether to make another. */
-  retryAfterSchemaChange({ running, timeoutMs }: DataRequest): boolean {
-    if (running === undefined) return false;
-    running.schemaRetries += 1;
-    const elapsedMs = this.#options.nowMs() - running.startedMs;
-    return (
-      running.schemaRetries < schemaAttemptsMin || elapsedMs < Math.min(timeoutMs, schemaRetryMs)
-    );
+  /** Admits a request, and tracks it until `work` ends or is stopped. @throws CodedError */
+  async run<Result>(
+    caller: Caller,
+    request: DataRequest,
+    work: (running: RunningRequest) => Promise<Result>,
+  ): Promise<Result> {
+    const running = new RunningRequest(caller, request, this.#options.nowMs);
+    running.checkAccess();
+    const size = this.#reserveSql(caller, request);
+    const slot = this.#running.put(running);
+    this.#timer ??= setInterval(() => this.check(), accessCheckMs).unref();
+    try {
+      return await Promise.race([running.aborted, work(running)]);
+    } catch (error) {
+      // The node and the leader know only that they were told to cancel it.
+      const wasCancelled = error instanceof CodedError && error.code === 'killed';
+      throw wasCancelled ? (running.stoppedBy ?? error) : error;
+    } finally {
+      this.#running.take(slot);
+      this.#sqlBudget.release(caller.user, size);
+      this.#logIfSlow(running);
+    }
   }
 
   /** Lists the oldest running requests. */
   list(): readonly RunningQuery[] {
     return this.#all()
-      .sort((left, right) => left.startedMs - right.startedMs)
+      .map((running) => ({ running, elapsedMs: running.elapsedMs }))
+      .sort((left, right) => right.elapsedMs - left.elapsedMs)
       .slice(0, listedRequestsMax)
-      .map((running) => ({ ...this.#describe(running), state: running.state }));
+      .map(({ running }) => ({ ...this.#describe(running), state: running.state }));
   }
 
   /** Kills the requests with this id. Proposed and forwarded requests are only reported. */
   kill(id: string): KillResult {
     let result: KillResult = 'unknown';
-    for (const running of this.#all()) {
-      if (running.request.requestId !== id) continue;
-      if (running.state === 'proposed' || running.state === 'forwarded') {
-        // The steps of a load share one id, so another match may have been killed.
-        if (result === 'unknown') result = running.state;
-        continue;
-      }
-      result = 'killed';
-      this.#end(running, killedReply(running.request));
+    // The steps of a load share one id.
+    for (const running of this.#all().filter(({ caller }) => caller.requestId === id)) {
+      if (running.state !== 'proposed' && running.state !== 'forwarded') {
+        running.abort(new CodedError('killed', killedMessage));
+        result = 'killed';
+      } else if (result === 'unknown') result = running.state;
     }
-    if (this.#options.cancel(id)) result = 'killed';
     if (result === 'killed') this.killedTotal += 1;
     return result;
   }
 
-  /** Cancels reads whose client has disconnected. Writes continue, and stay connected. */
-  cancelAbandonedReads(): void {
-    for (const running of this.#all()) {
-      const { request, state, startedMs } = running;
-      // Restarts the idle timer: a write, or a pipeline of reads, may take longer than that.
-      if (request.kind !== 'query' || request.client?.readable === true)
-        request.client?.setTimeout?.(request.client.timeout ?? 0);
-      const isAtLeader = state === 'forwarded' && request.kind === 'query';
-      if (!(state === 'reading' || isAtLeader) || request.client?.readable !== false) continue;
-      if (this.#options.nowMs() - startedMs < halfCloseGraceMs) continue;
-      this.#end(running, killedReply(request, abandonedMessage));
-      if (isAtLeader) this.#options.abandon(request.requestId);
-      else this.#options.cancel(request.requestId);
+  /** Stops requests whose caller has lost access, and reads whose client has disconnected. */
+  check(): void {
+    if (this.#running.size === 0) {
+      clearInterval(this.#timer);
+      this.#timer = undefined;
     }
+    for (const running of this.#all()) {
+      if (running.stoppedBy !== undefined) continue;
+      try {
+        running.checkAccess();
+        checkConnection(running);
+      } catch (error) {
+        if (!(error instanceof CodedError)) throw error;
+        this.#stop(running, error);
+      }
+    }
+  }
+
+  /** A write is cancelled where it waits or runs, unless it is already in the log. */
+  #stop(running: RunningRequest, reason: CodedError): void {
+    const { backend } = this.#options;
+    const { requestId } = running.caller;
+    if (running.state === 'forwarded') backend.abandon(requestId);
+    if (running.state === 'proposed') backend.kill(requestId).catch(() => undefined);
+    if (running.mayBeApplied) running.stoppedBy = reason;
+    else running.abort(reason);
+  }
+
+  /** A text counts each time that it is used, because it may be authorized and run each time. */
+  #reserveSql({ user }: Caller, { texts, statements }: DataRequest): number {
+    const size = statements.reduce((sum, { text }) => sum + (texts[text]?.length ?? 0), 0);
+    if (size > payloadBytesMax) {
+      const message = `The statements have more than ${payloadBytesMax} characters of SQL; split them`;
+      throw new CodedError('body_too_large', message);
+    }
+    if (!this.#sqlBudget.fits(user, size))
+      throw new CodedError('queue_full', 'Too many large requests are in progress; try again');
+    this.#sqlBudget.reserve(user, size);
+    return size;
+  }
+
+  #logIfSlow(running: RunningRequest): void {
+    const { slowMs, onSlow } = this.#options;
+    if (slowMs === 0 || running.elapsedMs < slowMs) return;
+    // The leader logs forwarded requests.
+    if (running.state === 'forwarded' || running.request.kind === 'load-step') return;
+    this.slowTotal += 1;
+    onSlow(this.#describe(running));
   }
 
   #all(): RunningRequest[] {
@@ -129,32 +226,15 @@ export class RunningRequests {
     return all;
   }
 
-  #end(running: RunningRequest, reply: DataReply): void {
-    if (running.slot < 0) return;
-    this.#running.take(running.slot);
-    running.slot = -1;
-    const { slowMs, nowMs, onSlow } = this.#options;
-    const isSlow = slowMs > 0 && nowMs() - running.startedMs >= slowMs;
-    // The leader logs forwarded requests.
-    if (isSlow && running.state !== 'forwarded' && running.request.kind !== 'load-step') {
-      this.slowTotal += 1;
-      onSlow(this.#describe(running));
-    }
-    running.done(reply);
-  }
-
-  #describe(running: RunningRequest): SlowRequest {
-    const { request, startedMs } = running;
-    const { doubleQuotedStrings, nowMs } = this.#options;
-    running.redacted ??= redactSql(request.texts[0] ?? '', doubleQuotedStrings);
+  #describe({ caller, request, elapsedMs }: RunningRequest): SlowRequest {
     return {
-      id: request.requestId,
-      user: request.user,
-      address: request.clientAddress,
+      id: caller.requestId,
+      user: caller.user,
+      address: caller.address,
       kind: request.kind,
-      text: running.redacted,
+      text: redactSql(request.texts[0] ?? '', this.#options.doubleQuotedStrings),
       statements: request.statements.length,
-      ms: Math.round(nowMs() - startedMs),
+      ms: Math.round(elapsedMs),
     };
   }
 }
@@ -162,16 +242,23 @@ export class RunningRequests {
 /** A half-closed client looks disconnected but may still be reading, so it gets this long. */
 const halfCloseGraceMs = 1000;
 
-const abandonedMessage =
-  'The connection was closed during the read; keep it open until the response arrives';
+/** @throws CodedError `killed` for a read whose client has left. Writes continue. */
+const checkConnection = ({ caller, request, state, elapsedMs }: RunningRequest): void => {
+  const { connection } = caller;
+  if (connection === undefined) return;
+  const isQuery = request.kind === 'query';
+  // Restarts the idle timer: a write, or a pipeline of reads, may take longer than that.
+  if (!isQuery || connection.readable) connection.setTimeout(connection.timeout ?? 0);
+  const isReading = state === 'reading' || (state === 'forwarded' && isQuery);
+  if (isReading && !connection.readable && elapsedMs >= halfCloseGraceMs) {
+    throw new CodedError(
+      'killed',
+      'The connection was closed during the read; keep it open until the response arrives',
+    );
+  }
+};
 
-const killedReply = ({ kind }: DataRequest, message = killedMessage): DataReply => ({
-  kind: 'error',
-  response: errorResponse('killed', message, kind === 'query' ? undefined : 'no'),
-});
-
-/** The error message of a killed request. */
-export const killedMessage =
+const killedMessage =
   'A user with the permission kill ended this request; check with them before you send it again';
 
 /** Longer texts are truncated. */

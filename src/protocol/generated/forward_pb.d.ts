@@ -110,6 +110,13 @@ export declare type ForwardRequest = Message<"stockade.v1.ForwardRequest"> & {
    * @generated from field: optional bool double_quoted_strings = 18;
    */
   doubleQuotedStrings?: boolean | undefined;
+
+  /**
+   * The token that the user presented, if any. The leader checks it against its own users.
+   *
+   * @generated from field: string token_id = 19;
+   */
+  tokenId: string;
 };
 
 /**

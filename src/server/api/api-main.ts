@@ -54,7 +54,7 @@ import {
   startApiServer,
 } from './node-rpc.ts';
 
-/** Interval for closing connections with expired certificates and cancelling abandoned reads. */
+/** Interval for closing connections with expired certificates. */
 const sweepIntervalMs = 1000;
 
 /** With this few cores, a node's processes do not run in parallel, so larger batches are better. */
@@ -160,7 +160,6 @@ const openApiServer = async (
     if (connections % connectionsPerCollection === 0) collectYoung();
   });
   setInterval(() => apiServer.sweepCertificates(), sweepIntervalMs).unref();
-  setInterval(() => apiServer.cancelAbandonedReads(), sweepIntervalMs).unref();
   const watch = new MaterialWatch({
     material,
     what: 'https',
@@ -176,7 +175,7 @@ const openApiServer = async (
   setInterval(() => expiryMonitor.poll(), expiryCheckIntervalMs).unref();
   expiryMonitor.poll();
   channel.serve(serveForwarded, (request, reply) => {
-    apiServer.serveForwarded(Buffer.from(request), reply);
+    void apiServer.serveForwarded(request).then(reply);
   });
   channel.serve(apiServerQueries, (_request, reply) => reply(apiServer.queries()));
   channel.serve(killInApiServer, ({ id }, reply) => reply(apiServer.kill(id)));

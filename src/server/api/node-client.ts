@@ -2,21 +2,16 @@
 
 import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
-import { CodedError } from '#errors.ts';
+import { type Applied, CodedError } from '#errors.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { singleFlight } from '#io/single-flight.ts';
-import { Deadlines } from '#io/timers.ts';
-import type { CallResult, Channel } from '#ipc/channel.ts';
+import { withTimeout } from '#io/timers.ts';
+import type { Channel } from '#ipc/channel.ts';
 import { payloadBytesMax } from '#limits.ts';
-import type { BackendRefusal, ProposeReply, ReadIndexReply } from '#protocol/backend.ts';
-import {
-  decodeForwardReply,
-  encodeForwardRequest,
-  type ForwardRequest,
-} from '#protocol/forward.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
+import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
-import type { TransactionReply } from '#transactions/transactions.ts';
 import type { ReaderPool } from '#workers/reader/reader-pool.ts';
 import {
   type ApiServerStart,
@@ -45,12 +40,12 @@ import {
 /** A running node pushes its view every 20 ms. */
 const nodeSilenceMs = 30_000;
 
-const nodeLost: BackendRefusal = {
+const nodeLost = (): BackendRefusal => ({
   kind: 'refused',
   code: 'not_ready',
   message: 'this API server has lost its node process',
   applied: 'unknown',
-};
+});
 
 const timedOut = (applied: BackendRefusal['applied']): BackendRefusal => ({
   kind: 'refused',
@@ -71,7 +66,7 @@ const captureDisabled: BackendRefusal = {
 
 interface IndexWaiter {
   readonly index: number;
-  readonly done: (applied: boolean) => void;
+  readonly resolve: (applied: boolean) => void;
 }
 
 export class ApiServerBackend implements Backend {
@@ -80,7 +75,6 @@ export class ApiServerBackend implements Backend {
   readonly #channel: Channel;
   readonly #readers: ReaderPool;
   readonly #gate = new ReadGate();
-  readonly #deadlines: Deadlines;
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
   /** When the view was produced, by this process's clock. */
@@ -106,7 +100,6 @@ export class ApiServerBackend implements Backend {
     this.#readers = readers;
     this.#nowMs = nowMs;
     this.#viewAtMs = nowMs();
-    this.#deadlines = new Deadlines(nowMs);
     this.view = {
       name,
       role: 'follower',
@@ -133,108 +126,74 @@ export class ApiServerBackend implements Backend {
     this.view = { name: this.view.name, ...view };
     this.#viewAtMs = this.#nowMs() - (machineNowMs - atMs);
     this.#gate.update(catchingUp);
-    for (const { index, done } of this.#indexWaiters) if (index <= push.appliedIndex) done(true);
+    for (const { index, resolve } of this.#indexWaiters)
+      if (index <= push.appliedIndex) resolve(true);
   }
 
   viewAgeMs(): number {
     return this.#nowMs() - this.#viewAtMs;
   }
 
-  propose: Backend['propose'] = (proposal, done) => {
-    if (proposal.command.length > payloadBytesMax) {
-      done(tooLarge);
-      return;
-    }
-    this.#callWhileNodeResponds<ProposeReply>(timedOut('unknown'), done, (onReply) => {
-      this.#channel.call(propose, proposal, (response) => onReply(replyOf(response)));
-    });
+  propose: Backend['propose'] = async (proposal) => {
+    if (proposal.command.length > payloadBytesMax) return tooLarge;
+    return this.#whileNodeResponds(this.#channel.request(propose, proposal), 'unknown');
   };
 
-  transact: Backend['transact'] = (step, done) => {
-    if (step.kind === 'run' && step.command.length > payloadBytesMax) {
-      done(tooLarge);
-      return;
-    }
+  transact: Backend['transact'] = async (step) => {
+    if (step.kind === 'run' && step.command.length > payloadBytesMax) return tooLarge;
     // Only a commit step can have changed data.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
-    this.#callWhileNodeResponds<TransactionReply>(timedOut(applied), done, (onReply) => {
-      this.#channel.call(transact, step, (response) => onReply(replyOf(response)));
-    });
+    return this.#whileNodeResponds(this.#channel.request(transact, step), applied);
   };
 
-  readIndex: Backend['readIndex'] = (kind, deadlineMs, done) => {
-    this.#callWithTimeout<ReadIndexReply>(deadlineMs, timedOut('no'), done, (onReply) => {
-      this.#channel.call(readIndex, { kind }, (response) => onReply(replyOf(response)));
-    });
+  readIndex: Backend['readIndex'] = (kind, deadlineMs) =>
+    withTimeout(
+      this.#channel.request(readIndex, { kind }).catch(nodeLost),
+      deadlineMs,
+      timedOut('no'),
+    );
+
+  whenApplied: Backend['whenApplied'] = async (index, deadlineMs) => {
+    if (this.view.appliedIndex >= index) return true;
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    const waiter = { index, resolve };
+    this.#indexWaiters.add(waiter);
+    const isApplied = await withTimeout(promise, deadlineMs, false);
+    this.#indexWaiters.delete(waiter);
+    return isApplied;
   };
 
-  whenApplied: Backend['whenApplied'] = (index, deadlineMs, done) => {
-    if (this.view.appliedIndex >= index) {
-      done(true);
-      return;
-    }
-    let waiter: IndexWaiter;
-    const finish = (applied: boolean): void => {
-      this.#indexWaiters.delete(waiter);
-      done(applied);
-    };
-    this.#callWithTimeout<boolean>(deadlineMs, false, finish, (onReply) => {
-      waiter = { index, done: onReply };
-      this.#indexWaiters.add(waiter);
-    });
+  authorize: Backend['authorize'] = async ({ user, requestId, deadlineMs, ...request }, signal) => {
+    const reply = await this.#readers.authorize({ user, requestId, signal }, request, deadlineMs);
+    return 'kind' in reply ? reply : { kind: 'authorizations', ...reply };
   };
 
-  authorize: Backend['authorize'] = (request, done) => {
-    const { user, requestId, deadlineMs, ...pending } = request;
-    this.#readers.authorize({ user, requestId }, pending, deadlineMs, (reply) => {
-      done('kind' in reply ? reply : { kind: 'authorizations', ...reply });
-    });
+  read: Backend['read'] = async (
+    { user, requestId, texts, mayBeStale, deadlineMs, ...read },
+    signal,
+  ) => {
+    const reply =
+      (await this.#gate.pass(mayBeStale)) ??
+      (await this.#readers.read({ user, requestId, texts, signal }, read, deadlineMs));
+    return 'kind' in reply ? reply : { kind: 'rows', ...reply };
   };
 
-  read: Backend['read'] = (request, done) => {
-    this.#gate.pass(request, (refusal) => {
-      if (refusal !== undefined) {
-        done(refusal);
-        return;
-      }
-      this.#readers.read(request, request, request.deadlineMs, (reply) => {
-        if ('kind' in reply) done(reply);
-        else {
-          const { json, error, schemaIndex, microseconds } = reply;
-          done({ kind: 'rows', json, error, schemaIndex, microseconds });
-        }
-      });
-    });
+  changes: Backend['changes'] = async ({ user, requestId, deadlineMs, ...range }) => {
+    if (!this.#capturesChanges) return captureDisabled;
+    const reply = await this.#readers.changes({ user, requestId }, range, deadlineMs);
+    if (reply === null) return captureDisabled;
+    return 'kind' in reply ? reply : { kind: 'changes', ...reply };
   };
 
-  changes: Backend['changes'] = (request, done) => {
-    if (!this.#capturesChanges) {
-      done(captureDisabled);
-      return;
-    }
-    const { user, requestId, after, bytesMax, deadlineMs } = request;
-    this.#readers.changes({ user, requestId }, { after, bytesMax }, deadlineMs, (reply) => {
-      if ('kind' in reply) done(reply);
-      else done(reply.found === null ? captureDisabled : { kind: 'changes', ...reply.found });
-    });
-  };
-
-  forward: Backend['forward'] = (request, done) => {
+  forward: Backend['forward'] = async (request) => {
     const { timeoutMs } = request;
-    const encoded = encodeForLeader(request);
-    if ('kind' in encoded) {
-      done(encoded);
-      return;
-    }
+    const encoded = encodeForwardRequest(request);
+    if (encoded.length > payloadBytesMax) return tooLarge;
+    const call = this.#channel.request(forward, { deadlineMs: timeoutMs, request: encoded });
     // Only the leader determines whether a `request` is read-only.
     const applied = request.kind === 'query' ? 'no' : 'unknown';
-    this.#callWithTimeout<ForwardedReply>(timeoutMs, timedOut(applied), done, (onReply) => {
-      this.#channel.call(forward, { deadlineMs: timeoutMs, request: encoded }, (response) => {
-        const reply = replyOf(response);
-        if (reply.kind === 'refused') onReply(reply);
-        else onReply(decodeLeaderReply(reply.bytes));
-      });
-    });
+    const reply = await withTimeout(call.catch(nodeLost), timeoutMs, timedOut(applied));
+    return reply.kind === 'refused' ? reply : decodeLeaderReply(reply.bytes);
   };
 
   backup: Backend['backup'] = (request, mayBeStale) =>
@@ -242,9 +201,7 @@ export class ApiServerBackend implements Backend {
       'backup',
       'This node is running the maximum number of backups; try again later',
       async () => {
-        const refusal = await new Promise<BackendRefusal | undefined>((resolve) => {
-          this.#gate.pass({ requestId: '', mayBeStale }, resolve);
-        });
+        const refusal = await this.#gate.pass(mayBeStale);
         if (refusal !== undefined) throw new CodedError(refusal.code, refusal.message);
         return openBackup({ directory: this.#directory, ...request });
       },
@@ -274,8 +231,6 @@ export class ApiServerBackend implements Backend {
   queries: Backend['queries'] = singleFlight(() => this.#channel.request(listQueries, undefined));
   kill: Backend['kill'] = (id) => this.#channel.request(killQuery, { id });
   abandon: Backend['abandon'] = (id) => this.#channel.notify(abandonQuery, { id });
-  cancel: Backend['cancel'] = (requestId) =>
-    this.#gate.cancel(requestId) || this.#readers.cancel(requestId);
 
   get readers(): number {
     return this.#readers.pids().length;
@@ -307,46 +262,15 @@ export class ApiServerBackend implements Backend {
   }
 
   /** For calls whose deadline the node enforces. Times out only if the node hangs. */
-  #callWhileNodeResponds<Reply>(
-    timeoutReply: Reply,
-    done: (reply: Reply) => void,
-    start: (onReply: (reply: Reply) => void) => void,
-  ): void {
-    let isPending = true;
-    const finish = (reply: Reply): void => {
-      if (isPending) done(reply);
-      isPending = false;
-    };
-    const check = (): void => {
-      if (this.viewAgeMs() > nodeSilenceMs / 2) finish(timeoutReply);
-      else deadline = this.#deadlines.after(nodeSilenceMs, check);
-    };
-    let deadline = this.#deadlines.after(nodeSilenceMs, check);
-    start((reply) => {
-      if (isPending) deadline.cancel();
-      finish(reply);
-    });
-  }
-
-  /** Calls `done` with the reply from `start`, or with `timeoutReply` after `ms`. */
-  #callWithTimeout<Reply>(
-    ms: number,
-    timeoutReply: Reply,
-    done: (reply: Reply) => void,
-    start: (onReply: (reply: Reply) => void) => void,
-  ): void {
-    let isPending = true;
-    const deadline = this.#deadlines.after(ms, () => {
-      if (!isPending) return;
-      isPending = false;
-      done(timeoutReply);
-    });
-    start((reply) => {
-      if (!isPending) return;
-      isPending = false;
-      deadline.cancel();
-      done(reply);
-    });
+  async #whileNodeResponds<Reply>(
+    call: Promise<Reply>,
+    applied: Applied,
+  ): Promise<Reply | BackendRefusal> {
+    for (;;) {
+      const reply = await withTimeout(call.catch(nodeLost), nodeSilenceMs, undefined);
+      if (reply !== undefined) return reply;
+      if (this.viewAgeMs() > nodeSilenceMs / 2) return timedOut(applied);
+    }
   }
 }
 
@@ -360,21 +284,7 @@ const decodeLeaderReply = (bytes: Buffer): ForwardedReply => {
   }
 };
 
-const replyOf = <Reply>(response: CallResult<Reply>): Reply | BackendRefusal =>
-  response.kind === 'reply' ? response.reply : nodeLost;
-
 const tooLarge = refused(
   'body_too_large',
   `The encoded request exceeds ${payloadBytesMax} bytes; split it`,
 );
-
-const encodeForLeader = (request: ForwardRequest): Uint8Array | BackendRefusal => {
-  try {
-    const encoded = encodeForwardRequest(request);
-    return encoded.length > payloadBytesMax ? tooLarge : encoded;
-  } catch (error) {
-    // Encoding fails for a lone surrogate, or if a limit of the codec is exceeded.
-    if (error instanceof CodedError) return refused(error.code, error.message);
-    throw error;
-  }
-};

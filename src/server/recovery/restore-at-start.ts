@@ -9,8 +9,8 @@ import { readStoreSettings } from '#backup/store/open-store.ts';
 import type { Settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
-import type { DataReply, DataRequest } from '#http/service/data-request.ts';
-import { LoadReplication, proposeLoadStep } from '#http/service/load.ts';
+import { LoadReplication } from '#http/service/load.ts';
+import { proposeLoadStep } from '#http/service/writes.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type AtomicWriteEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
@@ -83,12 +83,11 @@ export class RestoreAtStart {
     const { info, file } = this.#source;
     const startMs = performance.now();
     try {
+      const client = { user: '', requestId: 'restore' };
       await new LoadReplication(
-        {
-          data: { run: (request, done) => void runStep(context, request, done) },
-          nowMs: () => performance.now(),
-        },
-        { user: '', requestId: 'restore', clientAddress: '' },
+        client,
+        () => performance.now(),
+        (step) => proposeLoadStep(context, client, step),
       ).send(file);
     } catch (error) {
       if (this.#stopped) return;
@@ -112,15 +111,6 @@ export class RestoreAtStart {
     done();
   }
 }
-
-/** Never rejects; errors become replies. */
-const runStep = async (
-  context: RestoreContext,
-  request: DataRequest,
-  done: (reply: DataReply) => void,
-): Promise<void> => {
-  done(await proposeLoadStep(context, request));
-};
 
 /**
  * Fetches and verifies the configured backup. Returns undefined if there is nothing to restore.

@@ -24,10 +24,6 @@ export class HeldReads {
   readonly #held = new Map<Job, number>();
   #policy: HoldPolicy = 'none';
 
-  get jobs(): Iterable<Job> {
-    return this.#held.keys();
-  }
-
   /** Records the duration of a job. */
   recordRun(job: Job, ms: number): void {
     for (const text of job.texts) {

@@ -11,6 +11,8 @@ export interface Requester {
   readonly requestId: string;
   /** The SQL texts, if the job is a read. */
   readonly texts?: readonly string[];
+  /** Cancels the job. */
+  readonly signal?: AbortSignal;
 }
 
 /** Metadata that accompanies a result. */

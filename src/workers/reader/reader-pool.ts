@@ -51,6 +51,8 @@ const readerStartMs = 100;
 /** After a slow job, more are expected for this long. */
 const slowPeriodMs = 10_000;
 
+const cancelled = refused('killed', 'the request was cancelled before its read completed');
+
 export interface ReaderPoolOptions {
   readonly directory: string;
   /** `compat.doubleQuotedStrings`; off unless given. */
@@ -92,42 +94,32 @@ export class ReaderPool {
     this.#scheduler = new ReaderScheduler(this.#readers, options.readersMax);
   }
 
-  /** Authorizes SQL texts; `done` is called once. */
   authorize(
     requester: Requester,
     request: AuthorizeRequest,
     deadlineMs: number,
-    done: (reply: AuthorizeReply | BackendRefusal) => void,
-  ): void {
-    const limits = {
-      deadlineMs,
-      runMs: authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]),
-    };
-    this.#submit(requester, limits, { method: authorizeTexts, request }, done);
+  ): Promise<AuthorizeReply | BackendRefusal> {
+    const runMs = authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]);
+    return this.#submit(requester, { deadlineMs, runMs }, { method: authorizeTexts, request });
   }
 
-  /** Reads captured changes, null when there are none; `done` is called once. */
+  /** Reads captured changes; null when there are none. */
   changes(
     requester: Requester,
     range: ChangesRange,
     deadlineMs: number,
-    done: (reply: { readonly found: ChangesPage | null } | BackendRefusal) => void,
-  ): void {
+  ): Promise<ChangesPage | null | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    const onReply = (reply: ChangesPage | null | BackendRefusal): void =>
-      done(reply !== null && 'kind' in reply ? reply : { found: reply });
-    this.#submit(requester, limits, { method: readChanges, request: range }, onReply);
+    return this.#submit(requester, limits, { method: readChanges, request: range });
   }
 
-  /** Runs a read; `done` is called once. */
   read(
     requester: Requester,
     request: ReaderRead,
     deadlineMs: number,
-    done: (reply: ReaderRows | BackendRefusal) => void,
-  ): void {
+  ): Promise<ReaderRows | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    this.#submit(requester, limits, { method: runRead, request, reportOf: (rows) => rows }, done);
+    return this.#submit(requester, limits, { method: runRead, request, reportOf: (rows) => rows });
   }
 
   /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
@@ -171,33 +163,6 @@ export class ReaderPool {
     return true;
   }
 
-  /** Cancels a request's jobs and kills any reader that runs one. Returns whether any existed. */
-  cancel(requestId: string): boolean {
-    let found = false;
-    const cancelJob = (job: Job): boolean => {
-      if (job.isDone || job.requestId !== requestId) return false;
-      job.fail(refused('killed', 'the request was cancelled before its read completed'));
-      found = true;
-      return true;
-    };
-    // Cancelled jobs stay queued, and #dispatch skips them.
-    for (const queue of [...this.#queues.values(), this.#held.jobs]) {
-      for (const job of queue) cancelJob(job);
-    }
-    for (const reader of [...this.#readers]) {
-      const cancelled = reader.inFlight.filter(({ job }) => cancelJob(job));
-      // A pipelined job has not started. If it turns out to be slow, #tick kills its reader.
-      if (cancelled.length === 0 || cancelled[0] !== reader.inFlight[0]) continue;
-      this.killed += 1;
-      this.#options.log.warn(
-        { pid: reader.process.pid, requestId },
-        'a read was cancelled; killed',
-      );
-      this.#replace(reader, cancelled[0]?.job.user);
-    }
-    return found;
-  }
-
   /** Kills all readers; waiting requests are refused. */
   close(): void {
     this.#closed = true;
@@ -206,27 +171,44 @@ export class ReaderPool {
     this.#failWaiting(refused('shutting_down', 'this node is stopping'));
   }
 
-  #submit<Request, Reply>(
+  async #submit<Request, Reply>(
     requester: Requester,
     limits: Pick<Job, 'deadlineMs' | 'runMs'>,
     call: ReaderCall<Request, Reply>,
-    done: (reply: Reply | BackendRefusal) => void,
-  ): void {
-    const { user } = requester;
+  ): Promise<Reply | BackendRefusal> {
+    const { user, signal } = requester;
+    if (signal?.aborted === true) return cancelled;
     const isFull = this.#waiting >= waitingMax;
-    if (this.#closed || (isFull && !evictFromLongestQueue(this.#queues, user))) {
-      done(queueFull);
-      return;
-    }
+    if (this.#closed || (isFull && !evictFromLongestQueue(this.#queues, user))) return queueFull;
     if (isFull) this.#waiting -= 1;
-    const job = createJob(requester, limits, this.#options.now(), call, done);
+    const { promise, resolve } = Promise.withResolvers<Reply | BackendRefusal>();
+    const job = createJob(requester, limits, this.#options.now(), call, resolve);
+    const cancel = (): void => this.#cancel(job);
+    signal?.addEventListener('abort', cancel);
     const reader = this.#waiting === 0 ? this.#scheduler.readerFor(user, job.sinceMs) : undefined;
-    if (reader !== undefined) {
-      this.#send(reader, job, job.sinceMs);
-      return;
+    if (reader === undefined) {
+      this.#enqueue(job);
+      this.#dispatch();
+    } else this.#send(reader, job, job.sinceMs);
+    return promise.finally(() => signal?.removeEventListener('abort', cancel));
+  }
+
+  /**
+   * Kills a reader that is running the job. A queued job is skipped by #dispatch. A pipelined one
+   * has not started; if it turns out to be slow, #tick kills its reader.
+   */
+  #cancel(job: Job): void {
+    if (job.isDone) return;
+    job.fail(cancelled);
+    for (const reader of [...this.#readers].filter(({ inFlight }) => inFlight[0]?.job === job)) {
+      this.killed += 1;
+      const { requestId } = job;
+      this.#options.log.warn(
+        { pid: reader.process.pid, requestId },
+        'a read was cancelled; killed',
+      );
+      this.#replace(reader, job.user);
     }
-    this.#enqueue(job);
-    this.#dispatch();
   }
 
   #enqueue(job: Job): void {
@@ -329,9 +311,7 @@ export class ReaderPool {
       this.#shrink(now);
       return;
     }
-    // A failed job's callback may submit again, which changes #waiting.
-    const removed = this.#isCold ? 0 : failOverdue(this.#queues, now);
-    this.#waiting -= removed;
+    if (!this.#isCold) this.#waiting -= failOverdue(this.#queues, now);
     this.#dispatch(true);
   };
 

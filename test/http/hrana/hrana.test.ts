@@ -31,7 +31,7 @@ const open = async (context: TestContext, sql = schema) => {
   const leader = await openTestApiServer(context, { authFile });
   const follower = await openTestApiServer(context, { authFile });
   follower.backend.viewOverrides = { role: 'follower' };
-  follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = leader.apiServer.serveForwarded;
   const connect = (user = 'admin'): HranaClient => new HranaClient([follower, leader], user);
   const db = connect();
   assert.deepEqual(codesOf(await db.send({ type: 'sequence', sql })), ['ok']);
@@ -173,14 +173,12 @@ test('a lost response aborts a step, is looked up for COMMIT, and is reported fo
   const db = new HranaClient([follower]);
   const { forward } = follower.backend;
   const toLose = new Set(['transaction-run', 'transaction-commit', 'request']);
-  follower.backend.forward = (request, done) =>
-    forward(request, (reply) =>
-      done(
-        toLose.delete(request.kind)
-          ? { ...refused('unreachable', 'lost'), applied: 'unknown' }
-          : reply,
-      ),
-    );
+  follower.backend.forward = async (request) => {
+    const reply = await forward(request);
+    return toLose.delete(request.kind)
+      ? { ...refused('unreachable', 'lost'), applied: 'unknown' }
+      : reply;
+  };
   assert.equal(
     await db.run('BEGIN', insert(2), 'COMMIT', 'ROLLBACK'),
     'ok TRANSACTION_CLOSED TRANSACTION_CLOSED ok',
@@ -214,10 +212,10 @@ test('a user who is restricted during a pipeline or a stream is restricted for t
     user.username === 'admin' ? { ...user, ...restricted } : user,
   );
   const { transact } = leader.backend;
-  leader.backend.transact = (step, done) => {
+  leader.backend.transact = (step) => {
     leader.writeAuthFile(JSON.stringify(users));
     leader.auth.reload();
-    transact.call(leader.backend, step, done);
+    return transact(step);
   };
   const texts = ['BEGIN', 'ROLLBACK', 'DELETE FROM child', ids, 'SELECT * FROM child'];
   const results = await new HranaClient([leader]).send(...texts.map((sql) => execute(sql)));

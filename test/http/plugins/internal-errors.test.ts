@@ -1,7 +1,6 @@
 // An internal error fails only its own request.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { guardCallback } from '#http/service/data-request.ts';
 import { InvariantError } from '#invariant.ts';
 import type { LocalBackend } from '#test/http/local-backend.ts';
 import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
@@ -16,15 +15,11 @@ type Method = 'propose' | 'read' | 'authorize' | 'readIndex' | 'forward' | 'when
 
 const breakMethod = (backend: LocalBackend, method: Method): (() => void) => {
   const original = backend[method];
-  const fail = (...args: readonly unknown[]): void => {
-    const done = args.at(-1) as (reply: never) => void;
-    setImmediate(() => done(broken));
-  };
-  Object.assign(backend, { [method]: fail });
+  Object.assign(backend, { [method]: () => Promise.resolve(broken) });
   return () => Object.assign(backend, { [method]: original });
 };
 
-test('a callback that throws is a 500 for its own request, is logged, and the API server continues', async (context) => {
+test('a step that throws is a 500 for its own request, is logged, and the API server continues', async (context) => {
   const { send, backend, faults } = await openTestApiServer(context);
   const read = '/db/query?q=SELECT+1';
   for (const [method, path, body, applied] of [
@@ -68,14 +63,13 @@ test('an exception during authentication is a 500 for that request only', async 
   assert.equal((await send('GET', path, { user })).status, 200);
 });
 
-test('a broken invariant is not caught: the process must stop', () => {
-  const callback = guardCallback<undefined>(
-    () => assert.fail('it must not be logged as an ordinary error'),
-    'r',
-    () => assert.fail('no response was expected'),
-    () => {
-      throw new InvariantError('broken invariant: the test says so');
-    },
-  );
-  assert.throws(() => callback(undefined), InvariantError);
+test('a broken invariant is not caught: the process must stop', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
+  const uncaught: unknown[] = [];
+  process.setUncaughtExceptionCaptureCallback((error) => uncaught.push(error));
+  context.after(() => process.setUncaughtExceptionCaptureCallback(null));
+  const error = new InvariantError('broken invariant: the test says so');
+  backend.read = () => Promise.reject(error);
+  await send('GET', '/db/query?q=SELECT+1', { user });
+  assert.deepEqual(uncaught, [error]);
 });

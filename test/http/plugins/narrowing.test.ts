@@ -42,8 +42,7 @@ const openFollowerAndLeader = async (
   const leaderServer = await openTestApiServer(context, { authFile });
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
   follower.backend.viewOverrides = { role: 'follower', leader };
-  follower.backend.leaderApiServer = (bytes, done) =>
-    leaderServer.apiServer.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = leaderServer.apiServer.serveForwarded;
   return { follower, leading: leaderServer };
 };
 
@@ -78,9 +77,9 @@ test("LIM-01 a user's read deadline applies on every node and cannot be raised",
   const deadlines: number[] = [];
   for (const { backend } of [follower, leaderServer]) {
     const { read } = backend;
-    backend.read = (request, done) => {
+    backend.read = (request, signal) => {
       deadlines.push(request.deadlineMs);
-      read(request, done);
+      return read(request, signal);
     };
   }
   await leaderServer.send('GET', '/db/query?q=SELECT+1', { user });

@@ -267,9 +267,9 @@ test('a refused write fails no others when the leader was lost before receiving 
     batch: 2,
   });
   backend.viewOverrides = { role: 'follower', leader: { name: 'n2', apiUrl: '', peerAddress: '' } };
-  backend.forward = (_request, done) => {
+  backend.forward = async () => {
     backend.viewOverrides = {};
-    done(lost);
+    return lost;
   };
   await queue('["ATTACH \'x\' AS y"]');
   assert.doesNotMatch(await queue('["INSERT INTO t VALUES(1)"]', '&wait'), /error/);
@@ -334,8 +334,7 @@ test('AZ-05 a follower’s batches hold one user each, and the leader decides wh
   });
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
   follower.backend.viewOverrides = { role: 'follower', leader };
-  follower.backend.leaderApiServer = (bytes, done) =>
-    leaderServer.apiServer.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = leaderServer.apiServer.serveForwarded;
   await leaderServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(v)"]' });
   const queue = async (name: string, value: number, query = ''): Promise<number> => {
     const body = `["INSERT INTO t VALUES(${value})"]`;
@@ -378,7 +377,8 @@ test('writes left after the grace period are reported as lost', async (context) 
 test('a retried write that is refused after the grace period is reported as lost', async (context) => {
   const { apiServer, queue, backend, failures } = await queueApiServer(context, { batch: 1 });
   const pendingRefusals: (() => void)[] = [];
-  backend.authorize = (_request, done) => pendingRefusals.push(() => done(refusal('not_ready')));
+  backend.authorize = () =>
+    new Promise((resolve) => pendingRefusals.push(() => resolve(refusal('not_ready'))));
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
   await eventually('the first write is attempted', async () => pendingRefusals.length > 0);

@@ -139,8 +139,8 @@ test('a follower redirects on request, or catches up first unless noleader is gi
 
 test('a backup fails if the node cannot catch up with its leader in time', async (context) => {
   const apiServer = await openWithRows(context);
-  apiServer.backend.readIndex = (_kind, _ms, done) =>
-    done({
+  apiServer.backend.readIndex = () =>
+    Promise.resolve({
       kind: 'refused',
       code: 'unreachable',
       message: 'the leader is unreachable',
@@ -148,7 +148,7 @@ test('a backup fails if the node cannot catch up with its leader in time', async
     });
   const response = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
   assert.equal(response.status, 503);
-  apiServer.backend.readIndex = (_kind, _ms, done) => done({ kind: 'index', index: 1e9 });
+  apiServer.backend.readIndex = () => Promise.resolve({ kind: 'index', index: 1e9 });
   const timedOut = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
   assert.equal(timedOut.status, 504);
 });

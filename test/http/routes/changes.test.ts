@@ -235,12 +235,12 @@ test('a stream of an idle table sends keep-alives while others are busy, and end
     apiServer: { nowMs: () => performance.now() + clockOffsetMs },
   });
   // As if other tables were written all the time.
-  apiServer.backend.whenApplied = (_index, _deadlineMs, done) => void setTimeout(done, 5, true);
+  apiServer.backend.whenApplied = () => new Promise((resolve) => setTimeout(resolve, 5, true));
   const stream = open(t, apiServer, '/db/changes?tables=quiet');
   await until(() => stream.status() === 200 && stream.text() !== '');
   clockOffsetMs += 15_000;
   await until(() => stream.text().includes(': nothing new'));
-  apiServer.backend.changes = () => undefined;
+  apiServer.backend.changes = () => new Promise(() => {});
   stream.close();
   const streams = () =>
     apiServer.apiServer.samples().find(({ name }) => name === 'stockade_change_streams');

@@ -102,9 +102,9 @@ test('linearizable_timeout limits the wait for apply, not the leadership check',
   const { send, backend } = await openTestApiServer(context);
   const deadlines: number[] = [];
   const readIndex = backend.readIndex;
-  backend.readIndex = (kind, deadlineMs, done) => {
+  backend.readIndex = (kind, deadlineMs) => {
     deadlines.push(deadlineMs);
-    readIndex(kind, deadlineMs, done);
+    return readIndex(kind, deadlineMs);
   };
   const path = '/db/query?q=SELECT+1&level=linearizable';
   for (const timeout of ['1ns', '5s']) {

@@ -214,7 +214,7 @@ test('a follower forwards loads to the leader, which checks its own auth file', 
     role: 'follower',
     leader: { name: 'n2', apiUrl: 'https://127.0.0.1:4011', peerAddress: '127.0.0.1:4012' },
   };
-  follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = leader.apiServer.serveForwarded;
   const bytes = file(t, 'CREATE TABLE new(x); INSERT INTO new VALUES (zeroblob(700000))');
   const redirected = await follower.send('POST', '/db/load?redirect', {
     user: 'only-load',

@@ -35,13 +35,22 @@ const codeOf = (text: string): string => (JSON.parse(text) as { readonly code: s
 /** An API server whose reads complete when the test releases them. */
 const openWithPausedReads = async (
   context: TestContext,
-): Promise<{ readonly apiServer: TestApiServer; readonly finishReads: () => void }> => {
+): Promise<{
+  readonly apiServer: TestApiServer;
+  readonly signals: readonly AbortSignal[];
+  readonly finishReads: () => void;
+}> => {
   const apiServer = await openTestApiServer(context);
   const pendingReads: ((reply: ReadReply) => void)[] = [];
-  apiServer.backend.read = (_request, done) => pendingReads.push(done);
+  const signals: AbortSignal[] = [];
+  apiServer.backend.read = (_request, signal) => {
+    signals.push(signal);
+    return new Promise((resolve) => pendingReads.push(resolve));
+  };
   const rows = { kind: 'rows', json: Buffer.from('{}'), error: '', schemaIndex: 0 } as const;
   return {
     apiServer,
+    signals,
     finishReads: () => {
       for (const done of pendingReads.splice(0)) done({ ...rows, microseconds: 1 });
     },
@@ -49,7 +58,7 @@ const openWithPausedReads = async (
 };
 
 test('a running read is listed by request id, and killing it returns a coded error', async (context) => {
-  const { apiServer, finishReads } = await openWithPausedReads(context);
+  const { apiServer, signals, finishReads } = await openWithPausedReads(context);
   const read = apiServer.send('POST', '/db/query', {
     user: 'only-query',
     body: '[["SELECT ? + 12345, \'secret\'",1],"SELECT 2"]',
@@ -65,7 +74,7 @@ test('a running read is listed by request id, and killing it returns a coded err
   assert.equal(response.status, 409);
   assert.equal(codeOf(response.text), 'killed');
   assert.equal(response.headers['x-request-id'], query.id);
-  assert.deepEqual(apiServer.backend.cancelled, [query.id], 'the reader job was cancelled');
+  assert.equal(signals[0]?.aborted, true, 'the reader job was cancelled');
   finishReads();
   assert.deepEqual(await listQueries(apiServer), []);
   const again = await apiServer.send('DELETE', `/queries/${query.id}`, { user: 'only-kill' });
@@ -76,9 +85,10 @@ test('a write killed during authorization never reaches the log', async (context
   const apiServer = await openTestApiServer(context);
   let resumeAuthorization: (() => void) | undefined;
   const { authorize } = apiServer.backend;
-  apiServer.backend.authorize = (request, done) => {
-    resumeAuthorization = () => authorize(request, done);
-  };
+  apiServer.backend.authorize = (...call) =>
+    new Promise((resolve) => {
+      resumeAuthorization = () => resolve(authorize(...call));
+    });
   const write = apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const { id } = await waitForState(apiServer, 'authorizing');
   assert.equal((await apiServer.send('DELETE', `/queries/${id}`, { user })).status, 200);
@@ -98,9 +108,10 @@ test('the API server refuses to kill a proposed write', async (context) => {
   const apiServer = await openTestApiServer(context);
   let resumeProposal: (() => void) | undefined;
   const { propose } = apiServer.backend;
-  apiServer.backend.propose = (proposal, done) => {
-    resumeProposal = () => propose(proposal, done);
-  };
+  apiServer.backend.propose = (proposal) =>
+    new Promise((resolve) => {
+      resumeProposal = () => resolve(propose(proposal));
+    });
   const write = apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const { id } = await waitForState(apiServer, 'proposed');
   const refused = await apiServer.send('DELETE', `/queries/${id}`, { user });
@@ -115,9 +126,8 @@ test('a forwarded request is listed on both nodes under one id, and killed on th
   const leaderServer = await openTestApiServer(context);
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
   follower.backend.viewOverrides = { role: 'follower', leader };
-  follower.backend.leaderApiServer = (bytes, done) =>
-    leaderServer.apiServer.serveForwarded(bytes, done);
-  leaderServer.backend.read = () => {};
+  follower.backend.leaderApiServer = leaderServer.apiServer.serveForwarded;
+  leaderServer.backend.read = () => new Promise(() => {});
   const read = follower.send('GET', '/db/query?q=SELECT+1', { user });
   const onFollower = await waitForState(follower, 'forwarded');
   const onLeader = await waitForState(leaderServer, 'reading');
@@ -168,9 +178,9 @@ test('LEAK-01 only slow requests are logged, with their values redacted', async 
   const { read } = apiServer.backend;
   await apiServer.send('POST', '/db/query', { user, body: '[["SELECT ?","swordfish"]]' });
   assert.equal(slow.length, 0);
-  apiServer.backend.read = (request, done) => {
+  apiServer.backend.read = (request, signal) => {
     now += 1000;
-    read(request, done);
+    return read(request, signal);
   };
   await apiServer.send('POST', '/db/query', {
     user,

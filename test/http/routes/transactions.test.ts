@@ -342,7 +342,7 @@ test('a follower forwards every step to the leader and relays its errors', async
   const leader = await openWithTable(context);
   const follower = createClient(await openTestApiServer(context));
   follower.backend.viewOverrides = { role: 'follower' };
-  follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = leader.apiServer.serveForwarded;
   const { open, run, commit, backend } = follower;
   const id = await open();
   assert.match((await run(id, ['INSERT INTO t(v) VALUES(1) RETURNING v'])).text, /\[\[1\]\]/);

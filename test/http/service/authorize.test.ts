@@ -4,13 +4,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import {
-  type RequestAuthorization,
-  RequestAuthorizer,
-  type RequestToAuthorize,
-} from '#http/service/authorize.ts';
+import { RequestAuthorizer } from '#http/service/authorize.ts';
+import type { DataRequest } from '#http/service/data-request.ts';
 import { LocalBackend } from '#test/http/local-backend.ts';
 import { openTestApiServer, recordProposals } from '#test/http/test-api-server.ts';
+import { runningRequest } from './support.ts';
 
 const openBackend = (context: TestContext): LocalBackend => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-authorize-'));
@@ -23,25 +21,24 @@ const openBackend = (context: TestContext): LocalBackend => {
 };
 
 /** A request of these texts, in this order. */
-const requestOf = (...ordered: readonly string[]): RequestToAuthorize => {
+const requestOf = (...ordered: readonly string[]): Partial<DataRequest> => {
   const texts = [...new Set(ordered)];
   const statements = ordered.map((text) => ({
     text: texts.indexOf(text),
     positional: [],
     named: [],
   }));
-  return { user: 'ada', tables: undefined, requestId: 'r', texts, statements };
+  return { texts, statements };
 };
 
-const authorize = async (authorizer: RequestAuthorizer, request: RequestToAuthorize) => {
-  const decision = await new Promise<RequestAuthorization>((resolve) =>
-    authorizer.authorize(request, resolve),
-  );
-  return decision.kind === 'authorized' ? decision : assert.fail(decision.response.message);
-};
+const authorize = (
+  authorizer: RequestAuthorizer,
+  request: Partial<DataRequest>,
+  prefix?: readonly string[],
+) => authorizer.authorize(runningRequest(request), { prefix });
 
 test('a text that cannot be prepared is logged only as a placeholder', async (context) => {
-  const authorizer = new RequestAuthorizer(openBackend(context), () => {});
+  const authorizer = new RequestAuthorizer(openBackend(context));
   const { texts, hasPrepareError: faulty } = await authorize(
     authorizer,
     requestOf('SELECT 1', 'SELECT * FROM nope'),
@@ -64,7 +61,7 @@ test('a text that fails to prepare during authorization is not run even if it is
 
 test('a text used before and after a schema change is authorized at each position', async (context) => {
   const backend = openBackend(context);
-  const authorizer = new RequestAuthorizer(backend, () => {});
+  const authorizer = new RequestAuthorizer(backend);
   const insert = 'INSERT INTO t VALUES(1)';
   const { texts, statements, access } = await authorize(
     authorizer,
@@ -79,7 +76,7 @@ test('a text used before and after a schema change is authorized at each positio
 
 test('a trigger created in the request is not hidden by a cached result', async (context) => {
   const backend = openBackend(context);
-  const authorizer = new RequestAuthorizer(backend, () => {});
+  const authorizer = new RequestAuthorizer(backend);
   const request = requestOf(
     'CREATE TABLE t(a)',
     'INSERT INTO t VALUES(1)',
@@ -87,13 +84,13 @@ test('a trigger created in the request is not hidden by a cached result', async 
        INSERT INTO t SELECT a FROM t, t AS u, t AS v, t AS w; END`,
     'INSERT INTO t VALUES(1)',
   );
-  await new Promise((resolve) => authorizer.authorize(request, resolve));
+  await authorize(authorizer, request);
   assert.equal(backend.calls.authorize, 2);
 });
 
 test('results that depend on the DDL of a request are not cached', async (context) => {
   const backend = openBackend(context);
-  const authorizer = new RequestAuthorizer(backend, () => {});
+  const authorizer = new RequestAuthorizer(backend);
   await authorize(authorizer, requestOf('CREATE TABLE t(a)', 'SELECT a FROM t'));
   const { hasPrepareError: faulty } = await authorize(authorizer, requestOf('SELECT a FROM t'));
   assert.equal(faulty, true);
@@ -137,7 +134,7 @@ test('invalid parameters are errors and do not crash the writer', async (context
 
 test('a result is cached for its schema and its options only', async (context) => {
   const backend = openBackend(context);
-  const authorizer = new RequestAuthorizer(backend, () => {});
+  const authorizer = new RequestAuthorizer(backend);
   const lenient = { ...requestOf('BEGIN', 'SELECT "text"', 'COMMIT'), doubleQuotedStrings: true };
   await authorize(authorizer, lenient);
   assert.equal((await authorize(authorizer, lenient)).hasPrepareError, false);
@@ -154,11 +151,11 @@ test('a result is cached for its schema and its options only', async (context) =
 });
 
 test('a step of a held transaction sees its earlier DDL, and bypasses the cache', async (context) => {
-  const authorizer = new RequestAuthorizer(openBackend(context), () => {});
+  const authorizer = new RequestAuthorizer(openBackend(context));
   const request = requestOf('SELECT a FROM t');
   assert.equal((await authorize(authorizer, request)).hasPrepareError, true);
   assert.equal(
-    (await authorize(authorizer, { ...request, prefix: ['CREATE TABLE t(a)'] })).hasPrepareError,
+    (await authorize(authorizer, request, ['CREATE TABLE t(a)'])).hasPrepareError,
     false,
   );
   assert.equal((await authorize(authorizer, request)).hasPrepareError, true);

@@ -30,8 +30,7 @@ const openFollowerAndLeader = async (
     apiServer: { peerAddress: leader.peerAddress },
   });
   follower.backend.viewOverrides = { role: 'follower', leader, leaderContactMs: 15 };
-  follower.backend.leaderApiServer = (bytes, done) =>
-    leaderServer.apiServer.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = leaderServer.apiServer.serveForwarded;
   return { follower, leading: leaderServer };
 };
 
@@ -125,9 +124,7 @@ test('a forwarded request that reaches a non-leader is not forwarded again', asy
 test('a malformed forwarded request gets an error reply', async (context) => {
   const { leading: leaderServer } = await openFollowerAndLeader(context);
   for (const bytes of [Buffer.alloc(0), Buffer.from('nonsense'), Buffer.alloc(100, 0xff)]) {
-    const reply = await new Promise<Uint8Array>((resolve) => {
-      leaderServer.apiServer.serveForwarded(bytes, resolve);
-    });
+    const reply = await leaderServer.apiServer.serveForwarded(bytes);
     assert.match(Buffer.from(reply).toString('latin1'), /"code":"bad_request"/);
   }
 });
@@ -424,13 +421,14 @@ test('concurrent schema changes all succeed', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const { propose } = backend;
   // Each round waits for all unfinished requests, so all but one of them are stale.
-  const round: Parameters<typeof propose>[] = [];
+  const round: (() => void)[] = [];
   let unfinished = 6;
-  backend.propose = (...call) => {
-    if (round.push(call) < unfinished) return;
-    unfinished -= 1;
-    for (const waiting of round.splice(0)) propose(...waiting);
-  };
+  backend.propose = (proposal) =>
+    new Promise((resolve) => {
+      if (round.push(() => resolve(propose(proposal))) < unfinished) return;
+      unfinished -= 1;
+      for (const resume of round.splice(0)) resume();
+    });
   const responses = await Promise.all(
     Array.from({ length: unfinished }, (_, at) =>
       send('POST', '/db/execute', { user, body: `["CREATE TABLE t${at}(a)"]` }),

@@ -148,7 +148,7 @@ test('a follower forwards the key', async (context) => {
   const leader = await openWithTable(context);
   const follower = await openTestApiServer(context);
   follower.backend.viewOverrides = { role: 'follower' };
-  follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = leader.apiServer.serveForwarded;
   const first = await leader.send('POST', '/db/execute', keyed(insert));
   const second = await follower.send('POST', '/db/execute', keyed(insert));
   assert.equal(second.text, first.text);

@@ -4,13 +4,15 @@ import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { TableRules } from '#auth/principal.ts';
-import { type RequestAuthorization, RequestAuthorizer } from '#http/service/authorize.ts';
+import { errorResponseFrom } from '#http/error-response.ts';
+import { RequestAuthorizer } from '#http/service/authorize.ts';
 import type { Value } from '#protocol/command.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { attackedSchema, refusedTexts } from '#test/db/authorizer/hostile-sql.ts';
 import { statementTableOf, type TestStatement } from '#test/db/support.ts';
 import { openTestApiServer, recordProposals } from '#test/http/test-api-server.ts';
 import { fc } from '#test/seeded-fast-check.ts';
+import { runningRequest } from './support.ts';
 
 const schema = [
   ...attackedSchema,
@@ -92,22 +94,20 @@ const open = async (context: TestContext) => {
   const post = async (...statements: readonly string[]): Promise<string> =>
     (await send('POST', '/db/request', { user: 'admin', body: JSON.stringify(statements) })).text;
   assert.doesNotMatch(await post(...schema), /error/);
-  return { post, backend, newAuthorizer: () => new RequestAuthorizer(backend, () => {}) };
+  return { post, backend, newAuthorizer: () => new RequestAuthorizer(backend) };
 };
 
 const decide = (authorizer: RequestAuthorizer, statement: TestStatement, tables?: TableRules) =>
-  new Promise<RequestAuthorization>((resolve) => {
-    authorizer.authorize(
-      { user: 'ada', requestId: 'r', tables, ...statementTableOf([statement]) },
-      resolve,
-    );
-  });
+  authorizer.authorize(runningRequest(statementTableOf([statement]), tables)).then(
+    (sql) => ({ kind: 'authorized', ...sql }) as const,
+    (error: unknown) => ({ kind: 'refused', ...errorResponseFrom(error) }) as const,
+  );
 
 test('a cached decision equals a fresh one for the text as it was sent', async (context) => {
   const { newAuthorizer } = await open(context);
   const caching = newAuthorizer();
   const rules = fc.constantFrom(undefined, new TableRules(['t', 'job'], ['t', 'logged']));
-  const comparable = (decision: RequestAuthorization) =>
+  const comparable = (decision: Awaited<ReturnType<typeof decide>>) =>
     decision.kind === 'refused' ? decision : { ...decision, texts: [], statements: [] };
   const property = fc.asyncProperty(texts, rules, async (text, tables) => {
     // A statement that comes with a value keeps its literals.
@@ -171,7 +171,7 @@ test('texts that differ only in their values are authorized once', async (contex
 });
 
 test('double-quoted strings are replaced only where they cannot be columns', async (context) => {
-  const authorizer = new RequestAuthorizer((await open(context)).backend, () => {}, true);
+  const authorizer = new RequestAuthorizer((await open(context)).backend, true);
   const database = new DatabaseSync(':memory:', { enableDoubleQuotedStringLiterals: true });
   context.after(() => database.close());
   database.exec('CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); INSERT INTO t VALUES (1, 2, 3)');

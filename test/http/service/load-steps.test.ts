@@ -1,8 +1,8 @@
 // The last step of a chunked load, when it is refused or its response is lost.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { errorResponse } from '#http/error-response.ts';
-import { type DataReply, resultsReply } from '#http/service/data-request.ts';
+import { CodedError } from '#errors.ts';
+import { resultOf } from '#http/service/data-request.ts';
 import { LoadReplication } from '#http/service/load.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
@@ -12,11 +12,12 @@ test('a refused last step does not block the next load', async (t) => {
   const { backend } = apiServer;
   const propose = backend.propose.bind(backend);
   let refusals = 1;
-  t.mock.method(backend, 'propose', (...[proposal, done]: Parameters<typeof propose>) => {
+  t.mock.method(backend, 'propose', async (...[proposal]: Parameters<typeof propose>) => {
     const { command } = proposal;
     if (isLoadStep(command) && decodeLoadStep(command).kind === 'database' && refusals-- > 0) {
-      done({ kind: 'refused', code: 'disk_full', message: 'not now', applied: 'no' });
-    } else propose(proposal, done);
+      return { kind: 'refused', code: 'disk_full', message: 'not now', applied: 'no' };
+    }
+    return propose(proposal);
   });
   const body = `BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES('${'x'.repeat(5_000_000)}'); COMMIT`;
   const load = () => apiServer.send('POST', '/db/load', { user: 'admin', body });
@@ -26,15 +27,20 @@ test('a refused last step does not block the next load', async (t) => {
 });
 
 test('a load whose last reply was lost and which replicas have forgotten has an unknown outcome', async () => {
-  const replies: DataReply[] = [
-    resultsReply(Buffer.alloc(0), 1),
-    { kind: 'error', response: errorResponse('leadership_lost', 'lost', 'unknown') },
-    resultsReply(Buffer.alloc(0), 9, 'another load replaced it; load it again'),
-    resultsReply(Buffer.alloc(0), 10),
+  const replies = [
+    resultOf(Buffer.alloc(0), 1),
+    new CodedError('leadership_lost', 'lost', { applied: 'unknown' }),
+    resultOf(Buffer.alloc(0), 9, 'another load replaced it; load it again'),
+    resultOf(Buffer.alloc(0), 10),
   ];
   const sending = new LoadReplication(
-    { data: { run: (_request, done) => done(replies.shift() ?? assert.fail()) }, nowMs: () => 0 },
-    { user: 'ada', requestId: 'r', clientAddress: '' },
+    { user: 'ada', requestId: 'r' },
+    () => 0,
+    async () => {
+      const reply = replies.shift() ?? assert.fail();
+      if (reply instanceof CodedError) throw reply;
+      return reply;
+    },
   ).send({
     baseIndex: 0,
     bytes: 1,

@@ -43,7 +43,7 @@ test('a weak read on a new leader waits a bounded time for inherited entries', a
   const { send, backend } = await openTestApiServer(context);
   backend.viewOverrides = { inheritedIndex: 9 };
   const applyWait = new Promise<readonly [number, (applied: boolean) => void]>((resolve) => {
-    backend.whenApplied = (index, _deadlineMs, done) => resolve([index, done]);
+    backend.whenApplied = (index) => new Promise((done) => resolve([index, done]));
   });
   const response = send('GET', selectOne, { user });
   const [index, done] = await applyWait;
@@ -58,10 +58,10 @@ test('a read is retried on the next leader if the old one stays silent', async (
     apiServer: { nowMs: () => performance.now() / 10 + clockOffsetMs },
   });
   backend.viewOverrides = { role: 'follower', leader };
-  backend.forward = (_request, done) => {
+  backend.forward = async () => {
     clockOffsetMs += 5000;
     backend.viewOverrides = {};
-    done({ kind: 'refused', code: 'unreachable', message: 'silent', applied: 'unknown' });
+    return { kind: 'refused', code: 'unreachable', message: 'silent', applied: 'unknown' };
   };
   assert.equal((await send('GET', selectOne, { user })).text, oneResult);
 });

@@ -72,11 +72,9 @@ test('the time since leader contact keeps growing while the node is silent', (co
 
 test('on timeout, a forwarded read is reported as not applied and a write as unknown', async (context) => {
   const backend = createBackend(context, () => performance.now());
-  // Deadline timers do not keep the process alive.
-  const alive = setInterval(() => undefined, 1000);
-  context.after(() => clearInterval(alive));
   const request = {
     user: 'admin',
+    tokenId: '',
     requestId: 'r',
     clientAddress: '127.0.0.1',
     render: 0,
@@ -90,7 +88,7 @@ test('on timeout, a forwarded read is reported as not applied and a write as unk
     dbTimeoutMs: 0,
   } as const;
   const forward = (kind: ForwardKind): Promise<ForwardedReply> =>
-    new Promise((resolve) => backend.forward({ ...request, kind, level: 'weak' }, resolve));
+    backend.forward({ ...request, kind, level: 'weak' });
   const timeout = { kind: 'refused', code: 'timeout', message: 'the request timed out' };
   assert.deepEqual(await forward('query'), { ...timeout, applied: 'no' });
   const message = `${timeout.message}; whether it is applied is not known`;

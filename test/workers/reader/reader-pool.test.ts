@@ -50,6 +50,14 @@ const openPool = (
   return pool;
 };
 
+/** Aborts the reads of a request, by its id. */
+const requests = new Map<string, AbortController>();
+
+const cancel = (requestId: string): void => {
+  requests.get(requestId)?.abort();
+  requests.delete(requestId);
+};
+
 const query = (
   pool: ReaderPool,
   user: string,
@@ -57,29 +65,30 @@ const query = (
   deadlineMs = timeoutMs,
   requestId = 'r',
   positional: readonly bigint[] = [],
-) =>
-  new Promise<ReaderRows | { readonly code: string }>((resolve) => {
-    const command = encodeCommand({
-      texts: [sql],
-      statements: [{ text: 0, positional, named: [] }],
-      transaction: false,
-      schemaIndex: 0,
-      changesSchema: false,
-      user,
-      requestId: 'r',
-    });
-    const render = renderBits.wanted | renderBits.rows;
-    const request = {
-      render,
-      rowsMax: 1000,
-      bytesMax: 1_000_000,
-      get command() {
-        sentCount += 1;
-        return command;
-      },
-    };
-    pool.read({ user, requestId, texts: [sql] }, request, deadlineMs, resolve);
+): Promise<ReaderRows | { readonly code: string }> => {
+  const command = encodeCommand({
+    texts: [sql],
+    statements: [{ text: 0, positional, named: [] }],
+    transaction: false,
+    schemaIndex: 0,
+    changesSchema: false,
+    user,
+    requestId: 'r',
   });
+  const render = renderBits.wanted | renderBits.rows;
+  const request = {
+    render,
+    rowsMax: 1000,
+    bytesMax: 1_000_000,
+    get command() {
+      sentCount += 1;
+      return command;
+    },
+  };
+  const abort = (requestId === 'r' ? undefined : requests.get(requestId)) ?? new AbortController();
+  requests.set(requestId, abort);
+  return pool.read({ user, requestId, texts: [sql], signal: abort.signal }, request, deadlineMs);
+};
 
 const rowsOf = (reply: ReaderRows | { readonly code: string }): string =>
   'json' in reply ? reply.json.toString() : reply.code;
@@ -142,13 +151,11 @@ test('cancelling a running or waiting read ends it at once and affects no other'
   // Pipelined to the same reader, after the endless read.
   const pipelined = query(pool, 'bea', endless, timeoutMs, 'pipelined');
   const other = query(pool, 'eve', 'SELECT 1', timeoutMs, 'other');
-  assert.equal(pool.cancel('unknown'), false);
-  assert.equal(pool.cancel('pipelined'), true);
+  cancel('pipelined');
   assert.equal(rowsOf(await pipelined), 'killed');
   assert.equal(pool.killed, 0, 'the reader is running another job');
-  assert.equal(pool.cancel('endless'), true);
+  cancel('endless');
   assert.equal(rowsOf(await running), 'killed');
-  assert.equal(pool.cancel('endless'), false, 'the read has already ended');
   assert.equal(rowsOf(await other), selectOneResult);
 });
 
@@ -159,7 +166,7 @@ test('a read cancelled before it starts does not block its reader', async (t) =>
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 200000) SELECT 1 FROM c WHERE x = 1';
   const first = query(pool, 'ada', slow, timeoutMs, 'first');
   const pipelined = query(pool, 'bea', endless, timeoutMs, 'pipelined');
-  pool.cancel('pipelined');
+  cancel('pipelined');
   assert.equal(rowsOf(await pipelined), 'killed');
   assert.equal(rowsOf(await first), selectOneResult);
   // The reader is running a cancelled job, so it is replaced.
@@ -179,7 +186,7 @@ test('a read queued after a slow one completes on another reader first', async (
   );
   assert.deepEqual(new Set(others.map(rowsOf)), new Set([selectOneResult]));
   assert.equal(isSlowDone, false);
-  assert.equal(pool.cancel('slow'), true);
+  cancel('slow');
   assert.equal(rowsOf(await slow), 'killed');
 });
 
@@ -199,7 +206,7 @@ test("a previously fast text that never finishes does not delay another user's r
   const honest = query(pool, 'ada', 'SELECT 1', 20_000);
   const hostile = query(pool, 'eve', counts, timeoutMs, 'hostile', [-1n]);
   assert.equal(rowsOf(await honest), selectOneResult);
-  pool.cancel('hostile');
+  cancel('hostile');
   assert.equal(rowsOf(await hostile), 'killed');
 });
 
@@ -215,12 +222,14 @@ test('while slow reads are delayed, key lookups and authorization proceed, and d
   assert.equal(rowsOf(await query(pool, 'eve', 'SELECT 1')), selectOneResult);
   pool.hold('slow-users');
   const cancelled = query(pool, 'eve', 'SELECT 3', 1, 'ended');
-  const authorized = await new Promise<object>((resolve) => {
-    pool.authorize({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, timeoutMs, resolve);
-  });
+  const authorized = await pool.authorize(
+    { user: 'eve', requestId: 'r' },
+    { texts: ['SELECT 2'] },
+    timeoutMs,
+  );
   assert.ok('authorizations' in authorized);
   assert.equal(sentCount, 1);
-  assert.equal(pool.cancel('ended'), true);
+  cancel('ended');
   assert.equal(rowsOf(await cancelled), 'killed');
   pool.hold('none');
   assert.equal(rowsOf(await held), selectOneResult);
@@ -266,7 +275,7 @@ test('one user with many endless reads never occupies the last reader', async (t
   );
   assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
   assert.equal(finishedCount, 0);
-  assert.equal(pool.cancel('greedy'), true);
+  cancel('greedy');
   assert.deepEqual(new Set((await Promise.all(greedy)).map(rowsOf)), new Set(['killed']));
 });
 
@@ -295,17 +304,17 @@ for (const errorCode of ['timeout', 'killed']) {
     // The second reader starts for this read.
     await query(pool, 'bob', 'SELECT 1');
     const [, spare = 0] = pool.pids();
-    pool.cancel('first');
+    cancel('first');
     await first;
     sentCount = 0;
     const next = query(pool, 'eve', endless, errorCode === 'timeout' ? 1 : timeoutMs, 'next');
     assert.equal(sentCount, 0, 'it waits for the replacement of the reader that it destroyed');
-    if (errorCode === 'killed') pool.cancel('next');
+    if (errorCode === 'killed') cancel('next');
     assert.equal(rowsOf(await next), errorCode);
     assert.ok(pool.pids().includes(spare));
     while (pool.killed < 3) {
       const attack = [1, 2, 3, 4].map(() => query(pool, 'eve', endless, 50, 'attack'));
-      if (errorCode === 'killed') pool.cancel('attack');
+      if (errorCode === 'killed') cancel('attack');
       await Promise.all(attack);
       sentCount = 0;
       const honest = query(pool, 'bob', 'SELECT 1');
@@ -377,7 +386,7 @@ test('idle readers exit, and the next start does not count against a deadline', 
   const pool = openPool(t, 2, () => performance.now() + skippedMs);
   const slow = query(pool, 'eve', endless, timeoutMs, 'slow');
   assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
-  pool.cancel('slow');
+  cancel('slow');
   await slow;
   assert.equal(pool.pids().length, 2);
   while (pool.pids().length > 0) {

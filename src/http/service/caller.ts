@@ -1,0 +1,60 @@
+// On whose behalf work is done. Rights are never copied from a login: they are looked up at each
+// step, so that work ends with the credential, the address rule or the permission that allowed it.
+import type { Permission, Principal } from '#auth/principal.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
+
+/** The client's connection. A socket satisfies this interface. */
+export interface ClientConnection {
+  readonly readable: boolean;
+  readonly timeout?: number | undefined;
+  setTimeout(ms: number): unknown;
+}
+
+/** One request of a client, which may have many steps. */
+export interface Caller {
+  readonly user: string;
+  /** Empty unless the user presented a token. */
+  readonly tokenId: string;
+  /** The client's IP address. */
+  readonly address: string;
+  readonly requestId: string;
+  /** The user's rights at this moment; undefined once the credential is no longer accepted. */
+  readonly principal: () => Principal | undefined;
+  /** Writes a denial to the audit log. */
+  readonly recordDenial: (code: ErrorCode) => void;
+  /** Absent if the work does not depend on the client waiting for it. */
+  readonly connection?: ClientConnection;
+  /** Another node authenticated the user, and retries the request if that is safe. */
+  readonly isForwarded?: boolean;
+  /** Set when a step is killed, so that no further step runs. */
+  killedBy?: CodedError;
+}
+
+/**
+ * The caller's current rights, if they include all of `permissions`.
+ *
+ * @throws CodedError `unauthenticated`, `permission_denied`
+ */
+export const requireAccess = (caller: Caller, permissions: readonly Permission[]): Principal => {
+  const principal = caller.principal();
+  if (principal === undefined) {
+    // The client's own node accepts the credential, so asking for another would not help.
+    throw caller.isForwarded === true
+      ? denied('The leader does not accept this user, its token or its address')
+      : new CodedError('unauthenticated', 'The credential has expired or was revoked');
+  }
+  for (const permission of permissions) requirePermission(principal, permission);
+  return principal;
+};
+
+/** @throws CodedError `permission_denied` */
+export const requirePermission = (principal: Principal, permission: Permission): void => {
+  if (!principal.may(permission))
+    throw denied(`This user lacks the permission ${permission}; an administrator can grant it`);
+};
+
+export const denied = (message: string): CodedError => new CodedError('permission_denied', message);
+
+/** Whether an error belongs in the audit log. */
+export const isDenial = (code: string): boolean =>
+  code === 'permission_denied' || code === 'unauthenticated';

@@ -1,0 +1,186 @@
+// Submits an authorized write to the leader's sequencer, and interprets its outcome.
+
+import { createHash } from 'node:crypto';
+import type { Principal } from '#auth/principal.ts';
+import { CodedError } from '#errors.ts';
+import type { Backend } from '#http/backend.ts';
+import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
+import type { ProposeReply } from '#protocol/backend.ts';
+import type { Command, Idempotency } from '#protocol/command.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
+import type { WriteTimeouts } from '#replication/write-path.ts';
+import type { AuthorizedSql } from './authorize.ts';
+import type { Caller } from './caller.ts';
+import {
+  accepted,
+  type DataRequest,
+  type DataResult,
+  resultOf,
+  SchemaChanged,
+} from './data-request.ts';
+import type { RunningRequest } from './running-requests.ts';
+
+const unorderedLimitWarning =
+  'limit_unordered: LIMIT without ORDER BY on a unique key; which rows it takes may change with the query plan';
+
+/** Resolves when the write is committed and applied here. @throws CodedError, SchemaChanged */
+export const write = async (
+  backend: Backend,
+  running: RunningRequest,
+  sql: AuthorizedSql,
+): Promise<DataResult> => {
+  const { request, caller } = running;
+  const { transaction, foreignKeys, idempotencyKey, render } = request;
+  const idempotency = idempotencyKey === '' ? {} : { idempotency: idempotencyOf(request) };
+  const command = commandOf(caller, sql, { transaction, foreignKeys, ...idempotency });
+  const principal = running.enter('proposed');
+  const reply = await backend.propose({
+    command,
+    render,
+    user: caller.user,
+    requestId: caller.requestId,
+    ...timeoutsOf(request, sql, principal),
+    frees: sql.frees,
+    deadlineMs: proposeDeadlineMs,
+  });
+  const result = {
+    ...resultOfProposal(reply),
+    warning: sql.unordered ? unorderedLimitWarning : '',
+  };
+  return sql.vacuum ? vacuum(backend, caller, result) : result;
+};
+
+/** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
+const vacuum = async (
+  backend: Backend,
+  { user, requestId }: Caller,
+  result: DataResult,
+): Promise<DataResult> => {
+  const reply = await backend.propose({
+    command: encodeMaintenance('vacuum'),
+    render: renderBits.wanted,
+    user,
+    requestId,
+    long: true,
+    frees: true,
+    deadlineMs: vacuumDeadlineMs,
+  });
+  if (reply.kind !== 'refused') return { ...result, raftIndex: reply.index };
+  const error = `the request was applied, but its VACUUM may not have run: ${reply.message}`;
+  return { ...result, error: result.error || error };
+};
+
+/** Proposes one step of a load on the leader. @throws CodedError */
+export const proposeLoadStep = async (
+  backend: Pick<Backend, 'propose'>,
+  { user, requestId }: Pick<Caller, 'user' | 'requestId'>,
+  step: LoadStep | undefined,
+): Promise<DataResult> => {
+  if (step?.user !== user)
+    throw new CodedError('bad_request', 'this step of a load cannot be read');
+  const reply = await backend.propose({
+    command: encodeLoadStep(step),
+    render: renderBits.wanted,
+    user,
+    requestId,
+    long: true,
+    frees: false,
+    deadlineMs: loadStepDeadlineMs,
+  });
+  return resultOfProposal(reply);
+};
+
+/**
+ * Encodes what was authorized, which may differ from what was sent.
+ *
+ * @throws CodedError `bad_request` for a lone surrogate, or if a limit of the codec is exceeded
+ */
+export const commandOf = (
+  { user, requestId }: Caller,
+  { texts, statements, schemaIndex, access }: AuthorizedSql,
+  fields: Pick<Command, 'transaction' | 'foreignKeys' | 'idempotency'>,
+): Buffer => {
+  const changesSchema = access === 'schema';
+  return encodeCommand({
+    texts,
+    statements,
+    schemaIndex,
+    changesSchema,
+    user,
+    requestId,
+    ...fields,
+  });
+};
+
+/** The inputs for choosing the time limit of a write. */
+export const timeoutsOf = (
+  { kind, dbTimeoutMs = 0 }: DataRequest,
+  { access }: AuthorizedSql,
+  { limits }: Principal,
+): WriteTimeouts => ({
+  long: access === 'schema' || kind === 'load',
+  userTimeoutMs: limits.write_timeout_ms ?? 0,
+  dbTimeoutMs,
+});
+
+/** @throws CodedError, SchemaChanged */
+const resultOfProposal = (reply: ProposeReply): DataResult => {
+  const { index, outcome: bytes } = accepted(reply);
+  const outcome = tryDecodeOutcome(bytes);
+  switch (outcome?.kind) {
+    case 'results':
+      return resultOf(outcome.json, index, outcome.error);
+    case 'repeated':
+      if (!outcome.lost) return resultOf(outcome.json, outcome.index, outcome.error);
+      throw resultLost(
+        `The write was already applied as entry ${outcome.index}; its results were not kept`,
+      );
+    case 'key-reused':
+      throw new CodedError(
+        'key_reused',
+        'This Idempotency-Key was used for another request; use a new key',
+      );
+    case 'schema-changed':
+      throw new SchemaChanged(outcome.schemaIndex);
+    // Only the look-up of a transaction has the outcome `conflict`.
+    case 'conflict':
+    case undefined:
+      throw resultLost('The write was applied, but its result cannot be read');
+  }
+};
+
+const resultLost = (message: string): CodedError =>
+  new CodedError('result_lost', message, { applied: 'yes' });
+
+const tryDecodeOutcome = (bytes: Uint8Array): Outcome | undefined => {
+  try {
+    return decodeOutcome(bytes);
+  } catch {
+    return undefined;
+  }
+};
+
+/**
+ * Identifies a request by its key and a digest of its content. Results are stored already rendered,
+ * so the digest covers the render options, except timings, which are never stored.
+ *
+ * @throws CodedError `bad_request` as `encodeCommand` does
+ */
+const idempotencyOf = (request: DataRequest): Idempotency => {
+  const { idempotencyKey: key, kind, texts, statements, transaction } = request;
+  const render = request.render & ~renderBits.timings;
+  const command = encodeCommand({
+    texts,
+    statements,
+    transaction,
+    schemaIndex: 0,
+    changesSchema: false,
+    user: '',
+    requestId: '',
+  });
+  const digest = createHash('sha256').update(`${kind} ${render} `).update(command).digest();
+  return { key, digest, render };
+};

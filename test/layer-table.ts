@@ -95,6 +95,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
   { module: 'ajv', only: ['json/', 'http/'] },
   { module: 'typebox', only: ['json/', ...impureLayers] },
+  { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
   { module: 'pino', only: ['telemetry/'] },
   { module: '@bufbuild/', only: ['protocol/'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },

@@ -3,8 +3,26 @@
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { type SqlStatement, splitSql } from '#cli/shell/split-sql.ts';
+import { splitSql } from '#cli/shell/split-sql.ts';
 import { type Reply, resolveTarget, type ServerTarget, sendRequest } from './server-target.ts';
+
+interface SqlStatement {
+  readonly text: string;
+  /** The line on which it starts, counted from 1. */
+  readonly line: number;
+  /** Its first keyword in upper case. */
+  readonly verb: string;
+}
+
+const readStatements = (path: string): readonly SqlStatement[] => {
+  const sql = readFileSync(path, 'utf8');
+  let [line, offset] = [1, 0];
+  return splitSql(sql).map(({ text, start }) => {
+    line += sql.slice(offset, start).split('\n').length - 1;
+    offset = start;
+    return { text, line, verb: /^[a-z]*/i.exec(text)?.[0].toUpperCase() ?? '' };
+  });
+};
 
 const help = `usage: node tools/run.mjs tools/load-sql.ts FILE [options]
 
@@ -146,7 +164,7 @@ const main = async (): Promise<number> => {
     process.stdout.write(help);
     return 0;
   }
-  const all = splitSql(readFileSync(options.file, 'utf8'));
+  const all = readStatements(options.file);
   const statements = all.filter(({ verb }) => !skippedVerbs.has(verb));
   for (const { verb, line } of all.filter((statement) => skippedVerbs.has(statement.verb))) {
     process.stderr.write(`load-sql: line ${line}: ${verb} is left out\n`);

@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto';
 import { hostname } from 'node:os';
 import { basename, dirname, join } from 'node:path';
+import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import {
   type FileSystem,
@@ -16,7 +17,6 @@ import {
 import { readProcFile, statFieldsOf } from '#io/proc.ts';
 import type { Random } from '#io/random.ts';
 import { writeNewFile } from '#io/write-file-atomically.ts';
-import { report } from './process-io.ts';
 
 /** The file mode for certificates. */
 export const publicMode = 0o644;

@@ -1,45 +1,29 @@
 // `stockade audit verify`: verifies the hash chain of an audit log. Needs no running node.
 
 import { join, resolve } from 'node:path';
+import { Command, InvalidArgumentError } from '@commander-js/extra-typings';
 import { auditFiles, changedFiles, firstSequenceOf } from '#audit/audit-writer.ts';
 import { type ChainHead, verifyAudit } from '#audit/chain.ts';
 import { resolveDataDirectory } from '#cli/cluster/node-directory.ts';
-import { dataOption } from '#cli/cluster/options.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { type Command, type CommandInput, jsonOption, textOption } from './command.ts';
-import { exitCodes } from './exit-code.ts';
+import { dataOption, jsonOption } from './options.ts';
 
-const parseExpectedHead = (text: string): ChainHead | undefined => {
-  if (text === '') return undefined;
+const parseExpectedHead = (text: string): ChainHead => {
   const [, sequence, hash] = /^(\d{1,15}):([0-9a-f]{64})$/.exec(text) ?? [];
   if (sequence !== undefined && hash !== undefined) return { sequence: Number(sequence), hash };
-  throw new CodedError('usage', `--expect is ${JSON.stringify(text)}`, {
-    hint: "Use SEQUENCE:HASH as recorded in the node's log.",
-  });
+  throw new InvalidArgumentError("Use SEQUENCE:HASH as recorded in the node's log.");
 };
 
-const auditLogPath = (input: CommandInput): string => {
-  const [path, ...extra] = input.args;
-  if (extra.length > 0) throw new CodedError('usage', 'specify only the current audit log file');
-  if (path !== undefined) return resolve(path);
-  return join(resolveDataDirectory(input.text('data')), 'audit', 'audit.log');
-};
-
-const verify = async (input: CommandInput): Promise<number> => {
-  const path = auditLogPath(input);
+const verify = (path: string, options: { expect?: ChainHead; json?: true }): void => {
   if (systemFiles.status(path) === undefined) {
     throw new CodedError('usage', `there is no ${path}`, {
       hint: 'Name the audit log, or the directory of the node with --data DIR.',
     });
   }
-  const report = verifyAudit(
-    auditFiles(path, systemFiles),
-    systemFiles,
-    parseExpectedHead(input.text('expect')),
-  );
+  const report = verifyAudit(auditFiles(path, systemFiles), systemFiles, options.expect);
   const changed = changedFiles(path, systemFiles);
-  if (input.flag('json')) process.stdout.write(`${JSON.stringify({ ...report, changed })}\n`);
+  if (options.json) process.stdout.write(`${JSON.stringify({ ...report, changed })}\n`);
   const { fault, first, head, tornBytes } = report;
   if (fault !== undefined) {
     throw new CodedError('audit_damaged', `${fault.file}, line ${fault.line}: ${fault.reason}`, {
@@ -67,24 +51,28 @@ const verify = async (input: CommandInput): Promise<number> => {
     );
   }
   const tornNote = tornBytes === 0 ? '' : `; ${tornBytes} bytes of incomplete writes`;
-  if (!input.flag('json')) {
+  if (!options.json) {
     process.stdout.write(
       `lines ${first} to ${head.sequence} are intact${tornNote}\n${head.sequence}:${head.hash}\n`,
     );
   }
-  return exitCodes.done;
 };
 
-export const auditVerifyCommand: Command = {
-  name: 'audit verify',
-  summary: 'verify that the audit log has not been modified',
-  usage: 'stockade audit verify [FILE] [--expect SEQUENCE:HASH] [--json] [--data DIR]',
-  example: 'stockade audit verify --data /srv/stockade',
-  takesSettings: false,
-  options: [
-    textOption('expect', 'SEQUENCE:HASH', "require this line, as recorded in the node's log"),
-    jsonOption,
-    dataOption,
-  ],
-  run: verify,
-};
+export const auditCommand = new Command('audit').description('work with the audit log');
+
+auditCommand
+  .command('verify')
+  .description('verify that the audit log has not been modified')
+  .argument('[FILE]', "the current audit log file (default: the node's)")
+  .option(
+    '--expect <SEQUENCE:HASH>',
+    "require this line, as recorded in the node's log",
+    parseExpectedHead,
+  )
+  .addOption(jsonOption)
+  .addOption(dataOption)
+  .addHelpText('after', '\nExample: stockade audit verify --data /srv/stockade')
+  .action((file, options) => {
+    const path = file ?? join(resolveDataDirectory(options.data), 'audit', 'audit.log');
+    verify(resolve(path), options);
+  });

@@ -1,70 +1,48 @@
 // All commands of `stockade`, in the order in which help shows them.
 
-import { admitCommand } from '#cli/admission/admit-command.ts';
-import { initCommand } from '#cli/admission/init-command.ts';
-import { joinCommand } from '#cli/admission/join-command.ts';
-import { backupsCommand } from '#cli/backups/backups-command.ts';
-import { checkCommand } from '#cli/check/check-command.ts';
-import {
-  killCommand,
-  queriesCommand,
-  reapCommand,
-  snapshotCommand,
-} from '#cli/client/maintenance-commands.ts';
-import {
-  promoteCommand,
-  removeCommand,
-  transferCommand,
-} from '#cli/cluster/membership-commands.ts';
-import { nodesCommand, readyCommand, statusCommand } from '#cli/cluster/status-commands.ts';
-import { upCommand } from '#cli/up/up-command.ts';
-import {
-  userApplyCommand,
-  userExportCommand,
-  userImportCommand,
-} from '#cli/users/import-command.ts';
-import { auditVerifyCommand } from './audit-command.ts';
-import { backupCommand, dumpCommand, restoreCommand } from './client/file-commands.ts';
+import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
+import { admitCommand } from './admission/admit-command.ts';
+import { initCommand } from './admission/init-command.ts';
+import { joinCommand } from './admission/join-command.ts';
+import { auditCommand } from './audit-command.ts';
+import { backupsCommand } from './backups/backups-command.ts';
+import { checkCommand } from './check/check-command.ts';
+import { fileCommands } from './client/file-commands.ts';
+import { maintenanceCommands } from './client/maintenance-commands.ts';
 import { denyCommand } from './cluster/deny-command.ts';
-import type { Command } from './command.ts';
+import { membershipCommands } from './cluster/membership-commands.ts';
+import { statusCommands } from './cluster/status-commands.ts';
 import { importCommand } from './import-command.ts';
 import { recoverCommand } from './recover-command.ts';
 import { runCommand } from './run-command.ts';
 import { shellCommand } from './shell/shell-command.ts';
-import { userEditCommands } from './users/edit-commands.ts';
-import { userListCommands } from './users/list-commands.ts';
-import { userTokenCommands } from './users/token-commands.ts';
+import { upCommand } from './up/up-command.ts';
+import { editCommands } from './users/edit-commands.ts';
+import { importCommands } from './users/import-command.ts';
+import { listCommands } from './users/list-commands.ts';
+import { tokenCommand } from './users/token-commands.ts';
 
-export const commands: readonly Command[] = [
+const userCommand = new Command('user').description('manage users and their tokens');
+for (const command of [...editCommands, ...listCommands, ...importCommands, tokenCommand]) {
+  userCommand.addCommand(command);
+}
+
+export const commands: readonly CommandUnknownOpts[] = [
   upCommand,
   initCommand,
   admitCommand,
   joinCommand,
   runCommand,
-  statusCommand,
-  nodesCommand,
-  readyCommand,
-  promoteCommand,
-  transferCommand,
-  removeCommand,
+  ...statusCommands,
+  ...membershipCommands,
   recoverCommand,
   denyCommand,
-  ...userEditCommands,
-  ...userListCommands,
-  userApplyCommand,
-  userExportCommand,
-  userImportCommand,
-  ...userTokenCommands,
-  auditVerifyCommand,
+  userCommand,
+  auditCommand,
   checkCommand,
   shellCommand,
-  backupCommand,
-  dumpCommand,
-  restoreCommand,
+  ...fileCommands,
   backupsCommand,
   importCommand,
-  snapshotCommand,
-  reapCommand,
-  queriesCommand,
-  killCommand,
+  ...maintenanceCommands,
 ];

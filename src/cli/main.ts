@@ -1,7 +1,10 @@
-// The entry point of `stockade`. The program is imported after the version check, because an old
-// Node.js might fail to parse it.
+// The entry point of `stockade`. The commands are imported after the version check, because an old
+// Node.js might fail to parse them.
+import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
+import { exitCodes } from '#command-line/exit-code.ts';
+import { runProgram } from '#command-line/program.ts';
 import { enableCodeCache } from '#io/code-cache.ts';
-import { exitCodes } from './exit-code.ts';
+import { version } from '#version.ts';
 
 const oldestNodeMajor = 24;
 if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
@@ -13,8 +16,22 @@ if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
 // Without a listener, Node.js would open a debugger port that any local user can reach.
 process.on('SIGUSR1', () => undefined);
 enableCodeCache();
-// Report failure if the event loop drains before the command finishes.
-process.exitCode = exitCodes.failed;
-void import('./program.ts').then(async ({ runProgram }) => {
-  process.exitCode = await runProgram(process.argv.slice(2));
+
+/** `run` stays resident and health checks run often, so these load only their own code. */
+const loadCommands = async (name = ''): Promise<readonly CommandUnknownOpts[]> => {
+  if (name === 'run') return [(await import('./run-command.ts')).runCommand];
+  if (['ready', 'status', 'nodes'].includes(name)) {
+    return (await import('./cluster/status-commands.ts')).statusCommands;
+  }
+  return (await import('./commands.ts')).commands;
+};
+
+const program = new Command('stockade')
+  .description('A replicated SQLite server that is secure by default.')
+  .version(`stockade ${version}`, '-v, --version', 'print the version')
+  .addHelpText('after', '\nExample: stockade up --nodes 3');
+
+void loadCommands(process.argv[2]).then((commands) => {
+  for (const command of commands) program.addCommand(command);
+  return runProgram(program);
 });

@@ -2,7 +2,10 @@
 // unless --apply is given.
 
 import { resolve } from 'node:path';
+import { Command, Option } from '@commander-js/extra-typings';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { exitCodes } from '#command-line/exit-code.ts';
+import { integerIn, splitList } from '#command-line/parsers.ts';
 import { epochOf } from '#data-directory/epoch.ts';
 import { hasSegments } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
@@ -18,17 +21,10 @@ import {
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
 import { formatTable } from '#text/table.ts';
-import { type Command, type CommandInput, switchOption, textOption } from './command.ts';
-import { exitCodes } from './exit-code.ts';
 
 const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
-
-const splitNames = (text: string): readonly string[] => (text === '' ? [] : text.split(','));
-
-const usageError = (message: string, hint: string): CodedError =>
-  new CodedError('usage', message, { hint });
 
 /** Accepts a data directory or, like other commands, the node directory that contains it. */
 const dataDirectoryOf = (argument: string): string => {
@@ -45,36 +41,45 @@ const requireStarted = (directory: string): void => {
   });
 };
 
-const run = async (input: CommandInput): Promise<number> => {
-  if (input.args.length === 0) {
-    throw usageError(
-      'specify the data directories',
-      'For example: stockade recover /var/lib/stockade/data',
-    );
-  }
-  if (input.given('neutralize') && input.given('voters')) {
-    throw usageError(
-      '--neutralize and --voters cannot be combined',
-      'Run one recovery, then start the nodes and check whether the other is still needed.',
-    );
-  }
-  const nodes: StoppedNode[] = [];
-  try {
-    for (const argument of input.args) {
-      const directory = dataDirectoryOf(argument);
-      finishRewrite(directory, systemEffects.files);
-      requireStarted(directory);
-      nodes.push(await openStoppedNode(directory, systemEffects));
+export const recoverCommand = new Command('recover')
+  .description('repair stopped nodes after a lost quorum or an entry that cannot be applied')
+  .argument('<DIR...>', 'the data directories')
+  .option(
+    '--voters <NAMES>',
+    'after a permanent loss of quorum, start a new epoch with these voters',
+    splitList,
+  )
+  .option('--read-replicas <NAMES>', 'with --voters: the surviving read replicas', splitList)
+  .addOption(
+    new Option('--neutralize <INDEX>', 'replace this entry with one that records an error')
+      .argParser(integerIn(1))
+      .conflicts('voters'),
+  )
+  .option(
+    '--expect <HASH>',
+    'with --neutralize: the hash that another machine printed for the entry',
+  )
+  .option('--apply', 'make the changes; the default is a dry run')
+  .addHelpText('after', '\nExample: stockade recover /var/lib/stockade/data --voters n1,n3')
+  .action(async (directories, options) => {
+    const nodes: StoppedNode[] = [];
+    try {
+      for (const argument of directories) {
+        const directory = dataDirectoryOf(argument);
+        finishRewrite(directory, systemEffects.files);
+        requireStarted(directory);
+        nodes.push(await openStoppedNode(directory, systemEffects));
+      }
+      requireOneCluster(nodes);
+      print(formatDirectories(nodes));
+      if (options.neutralize !== undefined) await runNeutralize(nodes, options.neutralize, options);
+      if (options.voters !== undefined) await runEpoch(nodes, options);
+    } finally {
+      for (const node of nodes) await node.close();
     }
-    requireOneCluster(nodes);
-    print(formatDirectories(nodes));
-    if (input.given('neutralize')) return await runNeutralize(nodes, input);
-    if (input.given('voters')) return await runEpoch(nodes, input);
-    return exitCodes.done;
-  } finally {
-    for (const node of nodes) await node.close();
-  }
-};
+  });
+
+type RecoverOptions = ReturnType<typeof recoverCommand.opts>;
 
 const requireOneCluster = (nodes: readonly StoppedNode[]): void => {
   const clusters = new Set(nodes.map(({ identity }) => identity.cluster));
@@ -91,16 +96,16 @@ const requireOneCluster = (nodes: readonly StoppedNode[]): void => {
 
 const runNeutralize = async (
   nodes: readonly StoppedNode[],
-  input: CommandInput,
-): Promise<number> => {
-  const index = input.integer('neutralize');
+  index: number,
+  options: RecoverOptions,
+): Promise<void> => {
   const plan = await planNeutralize(nodes, index);
   print(`entry ${index} has term ${plan.term} and hash ${plan.digest}`);
   if (plan.found.every(({ isNeutral }) => isNeutral)) {
     print('it is neutral already');
-    return exitCodes.done;
+    return;
   }
-  const expected = input.text('expect');
+  const expected = options.expect ?? '';
   if (expected !== '' && expected !== plan.digest) {
     throw new CodedError('recovery_refused', `the hash of the local entry is not ${expected}`, {
       hint: 'The machines have different entries at this index. Do not neutralize either.',
@@ -115,32 +120,30 @@ const runNeutralize = async (
     );
     print('this on a majority of them:');
     print(`  stockade recover DIR --neutralize ${index} --expect ${plan.digest} --apply`);
-    return exitCodes.safetyCheck;
+    process.exitCode = exitCodes.safetyCheck;
+    return;
   }
-  if (!input.flag('apply')) {
+  if (!options.apply) {
     print('it would be replaced by an entry that only records an error; add --apply to do so');
-    return exitCodes.done;
+    return;
   }
   await neutralize(plan, systemEffects.files);
   print(`entry ${index} is neutral in ${nodes.map(({ directory }) => directory).join(' and ')}`);
   const when = plan.isMajority ? 'now, these' : 'when this is done on a majority, those';
   print(`Start the nodes ${when} first. A node that was left out gets a snapshot by itself.`);
-  return exitCodes.done;
 };
 
-const parseSurvivors = (input: CommandInput): readonly Survivor[] => [
-  ...splitNames(input.text('voters')).map((name) => ({ name, voter: true })),
-  ...splitNames(input.text('read-replicas')).map((name) => ({ name, voter: false })),
-];
-
-const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Promise<number> => {
-  const survivors = parseSurvivors(input);
+const runEpoch = async (nodes: readonly StoppedNode[], options: RecoverOptions): Promise<void> => {
+  const survivors: readonly Survivor[] = [
+    ...(options.voters ?? []).map((name) => ({ name, voter: true })),
+    ...(options.readReplicas ?? []).map((name) => ({ name, voter: false })),
+  ];
   const plans = nodes.map((node): [StoppedNode, EpochPlan] => [
     node,
     planEpoch(node, node.identity.name, survivors),
   ]);
   const [first] = plans;
-  if (first === undefined) return exitCodes.usage;
+  if (first === undefined) return;
   const [, { epoch, fenced, lifted, denied }] = first;
   print(`epoch ${epoch} would begin with ${survivors.map(({ name }) => name).join(', ')}`);
   if (fenced.length > 0) {
@@ -153,11 +156,11 @@ const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Pro
     print(`no longer denied, because a voter would be blocked: ${lifted.join(', ')}`);
   }
   if (stillDenied.length > 0) print(`still denied: ${stillDenied.join(', ')}`);
-  if (!input.flag('apply')) {
+  if (!options.apply) {
     print(
       'Writes that only the excluded nodes have will be lost. Make sure that they are stopped, then add --apply.',
     );
-    return exitCodes.done;
+    return;
   }
   for (const [node, plan] of plans) {
     await beginEpoch(node.stopped, node.stopped.log.recovered, plan);
@@ -171,39 +174,6 @@ const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Pro
     );
   }
   print('Start the survivors. Add replacement nodes with: stockade admit NAME, then join.');
-  return exitCodes.done;
-};
-
-export const recoverCommand: Command = {
-  name: 'recover',
-  summary: 'repair stopped nodes after a lost quorum or an entry that cannot be applied',
-  usage:
-    'stockade recover DIR... [--voters N1,N2 [--read-replicas N3]] [--neutralize INDEX] [--apply]',
-  example: 'stockade recover /var/lib/stockade/data --voters n1,n3',
-  takesSettings: false,
-  options: [
-    textOption(
-      'voters',
-      'NAMES',
-      'after a permanent loss of quorum, start a new epoch with these voters',
-    ),
-    textOption('read-replicas', 'NAMES', 'with --voters: the surviving read replicas'),
-    {
-      name: 'neutralize',
-      kind: 'integer',
-      value: 'INDEX',
-      defaultValue: '',
-      min: 1,
-      description: 'replace this entry with one that records an error',
-    },
-    textOption(
-      'expect',
-      'HASH',
-      'with --neutralize: the hash that another machine printed for the entry',
-    ),
-    switchOption('apply', 'make the changes; the default is a dry run'),
-  ],
-  run,
 };
 
 const headings = ['node', 'epoch', 'last entry', 'its term', 'committed', 'applied', 'voters'];

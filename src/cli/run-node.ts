@@ -1,27 +1,18 @@
-// Reads the configuration, starts a node, notifies systemd and handles signals.
+// Starts a node, notifies systemd and handles signals.
 
-import { formatAddress, parseConfig, unknownVariables } from '#config/config.ts';
+import { exitCodes } from '#command-line/exit-code.ts';
+import { formatAddress, type NodeConfig, unknownVariables } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
 import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { setHeapGrowth } from '#io/garbage-collector.ts';
 import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
 import { Server } from '#server/server.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import type { CommandInput } from './command.ts';
-import { exitCodes } from './exit-code.ts';
 import { type Notification, notifySystemd, startWatchdog } from './systemd.ts';
 
 /** Runs a node until it is asked to stop. */
-export const runNode = async (input: CommandInput): Promise<number> => {
-  const path = input.text('config');
-  const config = parseConfig({
-    flags: input.settings,
-    environment: processEnvironment(),
-    file: { path, text: readPublicText(path, systemFiles) },
-  });
+export const runNode = async (config: NodeConfig, supervised: boolean): Promise<void> => {
   const log = createLogger(config.node.log.level, config.node.log.format, {
     node: config.node.name,
     part: 'node',
@@ -74,7 +65,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
   });
   reload = () => void node.reload();
   if (isReloadPending) reload();
-  await waitForStop(input.flag('supervised'));
+  await waitForStop(supervised);
   log.info('stopping: running requests finish, leadership is transferred');
   void notify('STOPPING=1');
   process.once('SIGTERM', () => exitNow(exitCodes.failed));

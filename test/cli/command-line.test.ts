@@ -4,48 +4,34 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, openSync } from 'node:fs';
 import { test } from 'node:test';
-import type { CommandInput } from '#cli/command.ts';
+import { Command } from '@commander-js/extra-typings';
 import { commands } from '#cli/commands.ts';
-import { dispatch } from '#cli/program.ts';
+import { dispatch } from '#command-line/program.ts';
 import { CodedError } from '#errors.ts';
 import { stockadeProgram } from '../programs.ts';
 
 const options = ['--disable-warning=ExperimentalWarning', stockadeProgram];
 const environment = { PATH: '/usr/bin:/bin' };
 
+const program = new Command('stockade');
+for (const command of commands) program.addCommand(command);
+
 const run = (...args: readonly string[]) =>
   spawnSync(process.execPath, [...options, ...args], { encoding: 'utf8', env: environment });
 
 test('unexpected arguments are rejected, so `ready n2` cannot report on the wrong node', async () => {
-  const withoutArguments = commands.filter(({ takesNoArguments }) => takesNoArguments);
-  assert.deepEqual(withoutArguments.map(({ name }) => name).toSorted(), [
-    'check',
-    'init',
-    'nodes',
-    'queries',
-    'ready',
-    'reap',
-    'run',
-    'snapshot',
-    'status',
-    'up',
-    'user check',
-    'user export',
-    'user list',
-  ]);
-  for (const command of withoutArguments) {
-    await assert.rejects(
-      dispatch(commands, [...command.name.split(' '), 'n2']),
-      (error) => error instanceof CodedError && error.code === 'usage',
-      command.name,
-    );
+  for (const name of ['check', 'nodes', 'ready', 'snapshot', 'status', 'up', 'user list']) {
+    await assert.rejects(dispatch(program, [...name.split(' '), 'n2']), {
+      code: 'usage',
+      message: /too many arguments/,
+    });
   }
 });
 
 test('an invalid node name is a usage error', async () => {
   for (const name of ['remove', 'promote', 'transfer', 'deny']) {
     await assert.rejects(
-      dispatch(commands, [name, '../n2']),
+      dispatch(program, [name, '../n2']),
       (error) =>
         error instanceof CodedError && error.code === 'usage' && /"\.\.\/n2"/.test(error.message),
       name,
@@ -54,32 +40,15 @@ test('an invalid node name is a usage error', async () => {
 });
 
 test('an unknown option is reported without its value, which may be a secret', async () => {
-  await assert.rejects(dispatch(commands, ['status', "--password=it's=secret"]), {
+  await assert.rejects(dispatch(program, ['status', "--password=it's=secret"]), {
     code: 'usage',
     message: "unknown option '--password'",
   });
 });
 
-test('commands receive --no-* switches, defaults, settings and arguments', async () => {
-  const read = async (args: string[], pick: (input: CommandInput) => unknown): Promise<unknown> => {
-    let picked: unknown;
-    const capture = (input: CommandInput): Promise<number> => {
-      picked = pick(input);
-      return Promise.resolve(0);
-    };
-    await dispatch(
-      commands.map((command) => ({ ...command, run: capture })),
-      args,
-    );
-    return picked;
-  };
-  assert.equal(await read(['up', '--no-restart'], (input) => input.flag('no-restart')), true);
-  assert.equal(await read(['up'], (input) => input.flag('no-restart')), false);
-  assert.equal(await read(['up'], (input) => input.integer('port-base')), 4001);
-  assert.deepEqual(await read(['run', '--db.foreignKeys=true'], (input) => [...input.settings]), [
-    ['db.foreignKeys', 'true'],
-  ]);
-  assert.deepEqual(await read(['join', '-', '--data', 'x'], (input) => input.args), ['-']);
+test('an option is not taken for the missing value of the option before it', () => {
+  const { status, stderr } = run('status', '--data', '--json');
+  assert.deepEqual([status, stderr.split('\n')[0]], [2, 'stockade: --data requires a value']);
 });
 
 test('help and version are available in their common spellings', () => {

@@ -5,24 +5,19 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { mock, type TestContext, test } from 'node:test';
+import { Command } from '@commander-js/extra-typings';
 import { compareSync } from 'bcryptjs';
 import { parseAuthFile } from '#auth/auth-file.ts';
 import { hashPassword } from '#auth/hash-password.ts';
-import { exitCodeOf } from '#cli/exit-code.ts';
-import { dispatch } from '#cli/program.ts';
-import { userEditCommands } from '#cli/users/edit-commands.ts';
-import { userImportCommand } from '#cli/users/import-command.ts';
-import { userListCommands } from '#cli/users/list-commands.ts';
-import { userTokenCommands } from '#cli/users/token-commands.ts';
+import { commands } from '#cli/commands.ts';
+import { exitCodeOf } from '#command-line/exit-code.ts';
+import { dispatch } from '#command-line/program.ts';
 import { CodedError } from '#errors.ts';
 import { timeoutMs } from '#test/e2e/support/cluster.ts';
 
-const userCommands = [
-  ...userEditCommands,
-  ...userListCommands,
-  userImportCommand,
-  ...userTokenCommands,
-];
+const program = new Command('stockade');
+for (const command of commands) program.addCommand(command);
+
 const goodPassword = 'a password long enough';
 const root = { username: 'root', password: hashPassword(goodPassword, 10), perms: ['all'] };
 
@@ -48,8 +43,8 @@ const run = async (args: readonly string[]): Promise<CommandResult> => {
     }),
   );
   try {
-    const code = await dispatch(userCommands, args);
-    return { code, ...output };
+    await dispatch(program, args);
+    return { code: 0, ...output };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return {
@@ -288,7 +283,7 @@ test('a token is shown once, stored as a digest, listed by id and revoked indivi
   assert.match(text(), new RegExp(two.stdout.slice(4, 20)));
   assert.equal((await user(`token revoke ${id}`)).code, 2);
   for (const ttl of ['0d', '367d', '1y', '30', '59s']) {
-    assert.match((await user(`token add ci --ttl ${ttl}`)).stderr, /--ttl is/, ttl);
+    assert.match((await user(`token add ci --ttl ${ttl}`)).stderr, /--ttl .* is invalid/, ttl);
   }
 });
 
@@ -352,7 +347,7 @@ test('check validates the file like a server and reports the line', async (conte
 });
 
 test('the group and each command have help, and a mistyped command gets a suggestion', () => {
-  assert.match(runProcess(['user', '--help']).stdout, /token +subcommands: add, list, revoke/);
+  assert.match(runProcess(['user', '--help']).stdout, /token +add, list or revoke/);
   assert.match(runProcess(['user', 'add', '--help']).stdout, /Usage: stockade user add NAME/);
   const group = runProcess(['user', 'token']);
   assert.match(group.stdout, /^ {2}add /m);

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
+import type { CommandUnknownOpts } from '@commander-js/extra-typings';
 import { commands } from '#cli/commands.ts';
 import type { Setting } from '#config/setting.ts';
 import { sections, settings } from '#config/settings.ts';
@@ -53,6 +54,13 @@ const settingsSection = (name: string): string => {
   return `## ${name}\n\n${table(['Setting', 'Default', 'Description', 'Values'], rows)}`;
 };
 
+const commandRows = (command: CommandUnknownOpts, parents = ''): readonly Row[] => {
+  const name = `${parents}${command.name()} `;
+  if (command.commands.length > 0) return command.commands.flatMap((one) => commandRows(one, name));
+  const usage = command.usage().replace(/\[options\] ?/, '');
+  return [[code(`${name}${usage}`.trim()), command.description()]];
+};
+
 const pages: Readonly<Record<string, string>> = {
   configuration: Object.keys(sections).map(settingsSection).join('\n'),
   limits: table(
@@ -65,7 +73,7 @@ const pages: Readonly<Record<string, string>> = {
   ),
   stockade: table(
     ['Command', 'Purpose'],
-    commands.map(({ usage, summary }) => [code(usage.replace(/^stockade /, '')), summary]),
+    commands.flatMap((command) => commandRows(command)),
   ),
 };
 

@@ -2,125 +2,87 @@
 // have joined or their tokens expire.
 
 import { dirname, join, resolve } from 'node:path';
+import { InvalidArgumentError } from '@commander-js/extra-typings';
 import { requestLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory, resolveDataDirectory } from '#cli/cluster/node-directory.ts';
-import {
-  confirmOption,
-  dataOption,
-  parseDurationOption,
-  parseNodeName,
-  ttlOption,
-} from '#cli/cluster/options.ts';
-import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
-import { listenForStop, report } from '#cli/process-io.ts';
+import { parseNodeName } from '#cli/options.ts';
 import { parseMemberArgument } from '#cluster/bootstrap/introduction.ts';
-import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
+import { exitCodes } from '#command-line/exit-code.ts';
+import { listenForStop, report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { adminAdmitNode, adminSocketName } from '#ipc/admin-rpc.ts';
-import { openAuthority, passphraseOption, readPassphraseOption } from './authority.ts';
-import { hostsOption, parseHostsOption } from './certified-hosts.ts';
+import { openAuthority, readPassphraseOption } from './authority.ts';
 import { listDirectory } from './node-location.ts';
 import { admitOffline } from './offline-admit.ts';
-import { admitJoiningNodes } from './online-admit.ts';
+import { admissionCommand, admitJoiningNodes } from './online-admit.ts';
 
-/** Admits a node that has its certificates already, which needs no CA key. */
-const admitNode = async (input: CommandInput): Promise<number> => {
-  const member = parseMemberArgument(input.text('node'));
-  if (member === undefined || input.args.length > 0) {
-    throw new CodedError('usage', '--node takes one value: NAME,ADDRESS,URL,STORE,KEY', {
-      hint: 'Start the new node with cluster.bootstrapExpect, and copy the command that it prints.',
-    });
-  }
-  await requestLocalNode(input, adminAdmitNode, {
-    member,
-    readReplica: input.flag('read-replica'),
-  });
-  process.stdout.write(`${member.name} is admitted; start it again\n`);
-  return exitCodes.done;
+const parseMember = (text: string) => {
+  const member = parseMemberArgument(text);
+  if (member !== undefined) return member;
+  throw new InvalidArgumentError(
+    'Start the new node with cluster.bootstrapExpect, and copy the command that it prints.',
+  );
 };
 
-const run = async (input: CommandInput): Promise<number> => {
-  if (input.given('node')) return admitNode(input);
-  const paths = findAdmissionPaths(resolve(input.text('data')), systemFiles);
-  const authority = input.given('authority') ? resolve(input.text('authority')) : paths.authority;
-  if (input.given('request')) {
-    return admitOffline(input, {
+export const admitCommand = admissionCommand('admit')
+  .description('admit new nodes; run it on the machine that has the CA keys')
+  .usage('NAME... | --request FILE | --node TEXT [options]')
+  .argument('[NAME...]', 'the nodes to print join tokens for')
+  .option('--read-replica', 'admit them as non-voting read replicas')
+  .option('--authority <DIR>', 'the directory of the CA keys (default: authority in --data)')
+  .option('--node <TEXT>', 'admit the node that printed this text; needs no CA key', parseMember)
+  .option('--request <FILE>', 'admit a node offline, using the file from `stockade join --prepare`')
+  .option(
+    '--certificates <DIR>',
+    'with --request: use certificates already issued by `stockade-certs sign`',
+  )
+  .option('--out <FILE>', 'with --request: the admission file to write (default: NAME.admission)')
+  .addHelpText('after', '\nExample: stockade admit n4')
+  .action(async (names, options, command) => {
+    const { node: member, request } = options;
+    if ([names[0], member, request].filter((source) => source !== undefined).length !== 1) {
+      command.error('specify the nodes to admit, or --request, or --node');
+    }
+    const readReplica = options.readReplica === true;
+    if (member !== undefined) {
+      await requestLocalNode(options.data, adminAdmitNode, { member, readReplica });
+      process.stdout.write(`${member.name} is admitted; start it again\n`);
+      return;
+    }
+    const paths = findAdmissionPaths(resolve(options.data), systemFiles);
+    const authority = resolve(options.authority ?? paths.authority);
+    const passphrase = readPassphraseOption(options);
+    if (request !== undefined) {
+      return admitOffline(resolve(request), {
+        ...options,
+        data: paths.data,
+        authority,
+        passphrase,
+      });
+    }
+    const stop = listenForStop();
+    const missing = await admitJoiningNodes({
       data: paths.data,
-      authority,
-      passphrase: readPassphraseOption(input),
+      authority: openAuthority(authority),
+      names: [...new Set(names)].map(parseNodeName),
+      hosts: options.hosts ?? [],
+      readReplica,
+      ttlMs: options.ttl,
+      confirm: options.confirm === true,
+      passphrase,
+      stop,
     });
-  }
-  const names = [...new Set(input.args)].map(parseNodeName);
-  if (names.length === 0) {
-    throw new CodedError('usage', 'specify the nodes to admit', {
-      hint: 'For example: stockade admit n4',
+    if (missing.length === 0) return;
+    if (stop.isRequested()) {
+      report(`stopped before ${missing.join(' and ')} joined`);
+      process.exitCode = exitCodes.failed;
+      return;
+    }
+    throw new CodedError('timeout', `${missing.join(' and ')} did not join in time`, {
+      hint: 'The tokens have expired. Run the command again to create new ones.',
     });
-  }
-  const stop = listenForStop();
-  const missing = await admitJoiningNodes({
-    data: paths.data,
-    authority: openAuthority(authority),
-    names,
-    hosts: parseHostsOption(input),
-    readReplica: input.flag('read-replica'),
-    ttlMs: parseDurationOption('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax),
-    confirm: input.flag('confirm'),
-    passphrase: readPassphraseOption(input),
-    stop,
   });
-  if (missing.length === 0) return exitCodes.done;
-  if (stop.isRequested()) {
-    report(`stopped before ${missing.join(' and ')} joined`);
-    return exitCodes.failed;
-  }
-  throw new CodedError('timeout', `${missing.join(' and ')} did not join in time`, {
-    hint: 'The tokens have expired. Run the command again to create new ones.',
-  });
-};
-
-export const admitCommand: Command = {
-  name: 'admit',
-  summary: 'admit new nodes; run it on the machine that has the CA keys',
-  usage: 'stockade admit NAME... | --request FILE | --node TEXT [--read-replica] [--data DIR]',
-  example: 'stockade admit n4',
-  takesSettings: false,
-  options: [
-    switchOption('read-replica', 'admit them as non-voting read replicas'),
-    hostsOption,
-    passphraseOption,
-    ttlOption,
-    confirmOption,
-    dataOption,
-    {
-      name: 'authority',
-      kind: 'text',
-      value: 'DIR',
-      defaultValue: 'authority in --data',
-      description: 'the directory of the CA keys',
-    },
-    textOption('node', 'TEXT', 'admit the node that printed this text; needs no CA key'),
-    textOption(
-      'request',
-      'FILE',
-      'admit a node offline, using the file from `stockade join --prepare`',
-    ),
-    textOption(
-      'certificates',
-      'DIR',
-      'with --request: use certificates already issued by `stockade-certs sign`',
-    ),
-    {
-      name: 'out',
-      kind: 'text',
-      value: 'FILE',
-      defaultValue: 'NAME.admission',
-      description: 'with --request: the admission file to copy to the joining node',
-    },
-  ],
-  run,
-};
 
 export interface AdmissionPaths {
   /** The node's data directory. */

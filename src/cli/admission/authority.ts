@@ -3,6 +3,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
+import { Option } from '@commander-js/extra-typings';
 import {
   type AuthorityDirectory,
   authorityState,
@@ -18,7 +19,6 @@ import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { diskFiles, type Machine, readStandardInput } from '#certs-tool/system.ts';
 import { parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
-import { type CommandInput, textOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { SignedCertificates, SignRequest } from '#ipc/admin-rpc.ts';
@@ -146,9 +146,8 @@ export const signJoiningNode = (
 /** Returns the passphrase of the CA keys. */
 export type Passphrase = () => string;
 
-export const passphraseOption = textOption(
-  'passphrase-file',
-  'FILE',
+export const passphraseOption = new Option(
+  '--passphrase-file <FILE>',
   'file with the passphrase of the CA keys (mode 0600), - for standard input',
 );
 
@@ -159,10 +158,13 @@ export const passphraseOption = textOption(
  *
  * @throws CodedError `usage`, `file_permissions`
  */
-export const readPassphraseOption = (input: CommandInput): Passphrase | undefined => {
-  if (!input.given('passphrase-file')) return undefined;
-  const path = input.text('passphrase-file');
-  if (path === '-' && input.flag('confirm')) {
+export const readPassphraseOption = (options: {
+  passphraseFile?: string;
+  confirm?: true;
+}): Passphrase | undefined => {
+  const path = options.passphraseFile;
+  if (path === undefined) return undefined;
+  if (path === '-' && options.confirm) {
     throw new CodedError(
       'usage',
       'standard input cannot be used for both the passphrase and --confirm',

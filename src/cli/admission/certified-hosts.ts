@@ -2,28 +2,24 @@
 // certificates, so the node's own claim is never enough.
 
 import { isIPv6 } from 'node:net';
+import { Option } from '@commander-js/extra-typings';
 import { parseHosts } from '#certs-tool/x509/host.ts';
-import { type CommandInput, textOption } from '#cli/command.ts';
+import { splitList } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 
-export const hostsOption = textOption(
-  'hosts',
-  'HOSTS',
-  'hosts to add to the certificates of the new nodes, separated by commas',
-);
-
-/** The value of `--hosts`. @throws CodedError `config_invalid` for an invalid host */
-export const parseHostsOption = (input: CommandInput): readonly string[] => {
-  if (input.text('hosts') === '') return [];
-  const hosts = input
-    .text('hosts')
-    .split(',')
-    .map((host) => host.trim());
-  parseHosts(hosts);
+/** @throws CodedError `config_invalid` for an invalid host */
+const parseHostList = (list: string): readonly string[] => {
+  const hosts = splitList(list);
+  if (hosts.length > 0) parseHosts(hosts);
   return hosts;
 };
+
+export const hostsOption = new Option(
+  '--hosts <HOSTS>',
+  'hosts to add to the certificates, separated by commas',
+).argParser(parseHostList);
 
 /** Every HTTPS certificate names these, for clients on the node's own machine. */
 export const loopbackHosts = ['127.0.0.1', 'localhost'];

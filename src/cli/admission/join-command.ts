@@ -3,16 +3,17 @@
 
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
+import { Command } from '@commander-js/extra-typings';
 import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
-import { dataOption, httpPortOption, peerPortOption } from '#cli/cluster/options.ts';
-import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
-import { report } from '#cli/process-io.ts';
+import { dataOption, httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
 import { type JoinResult, joinCluster } from '#cluster/join/join-client.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, parseJoinToken, requireUnexpired } from '#cluster/join/token.ts';
 import { probeBytes, tokenTextBytesMax } from '#cluster/limits.ts';
+import { readStandardInput, report } from '#command-line/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
+import { clusterIdFrom } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
@@ -32,36 +33,70 @@ import { completeOfflineJoin, prepareOfflineJoin } from './offline-join.ts';
 
 const effects = { files: systemFiles, random: cryptoRandom };
 
-const run = async (input: CommandInput): Promise<number> => {
-  if (input.given('prepare')) return prepareOfflineJoin(input, effects);
-  if (input.given('certificate')) return completeOfflineJoin(input, effects);
-  const token = parseJoinToken(await readToken(input));
-  const root = resolve(input.text('data'));
-  requireNoNode(root, systemFiles);
-  requireUnexpired(token, systemClock.wallMs());
-  const host =
-    input.text('advertise') === '' ? await detectOwnAddress(token) : input.text('advertise');
-  const addresses = nodeAddresses(host, input.integer('http-port'), input.integer('peer-port'));
-  const joining = openJoiningDirectory(root, token, effects);
-  const { joinResponse, by: admittedBy } = await becomeMember(token, addresses, joining);
-  completeJoiningDirectory(joining.directory, token, addresses, joinResponse, effects);
-  report(
-    `${admittedBy} admitted ${token.name}; certificates and configuration are in ${joining.directory.root}`,
-  );
-  return startMember(token.name, joining.directory, addresses, input.flag('no-start'));
-};
+export const joinCommand = new Command('join')
+  .description('make this machine a member of a cluster')
+  .usage('TOKEN|- | --prepare NAME --cluster ID --advertise HOST | --certificate FILE')
+  .argument('[TOKEN]', 'the join token, or - to read it from standard input')
+  .option('--token-file <FILE>', 'read the token from this file')
+  .option(
+    '--advertise <HOST>',
+    'the host at which other nodes reach this machine (default: its outgoing address)',
+  )
+  .option('--no-start', 'only write the directory; print the command that starts the node')
+  .option(
+    '--prepare <NAME>',
+    'join offline: create keys and a request file to copy to a member',
+    parseNodeName,
+  )
+  .option(
+    '--cluster <ID>',
+    'with --prepare: the id of the cluster, as `stockade status` shows it',
+    clusterIdFrom,
+  )
+  .option(
+    '--certificate <FILE>',
+    'finish an offline join with the file from `stockade admit --request`',
+  )
+  .addOption(dataOption)
+  .addOption(httpPortOption)
+  .addOption(peerPortOption)
+  .addHelpText('after', '\nExample: stockade join - < token.txt')
+  .action(async (argument, options, command) => {
+    const root = resolve(options.data);
+    if (options.prepare !== undefined) {
+      const cluster = options.cluster ?? command.error('--cluster is missing');
+      const host = options.advertise ?? command.error('--advertise is missing');
+      const addresses = nodeAddresses(host, options.httpPort, options.peerPort);
+      return prepareOfflineJoin(root, { name: options.prepare, cluster }, addresses, effects);
+    }
+    if (options.certificate !== undefined) {
+      return completeOfflineJoin(root, resolve(options.certificate), options.start, effects);
+    }
+    const token = parseJoinToken(await readToken(argument, options.tokenFile));
+    requireNoNode(root, systemFiles);
+    requireUnexpired(token, systemClock.wallMs());
+    const host = options.advertise ?? (await detectOwnAddress(token));
+    const addresses = nodeAddresses(host, options.httpPort, options.peerPort);
+    const joining = openJoiningDirectory(root, token, effects);
+    const { joinResponse, by: admittedBy } = await becomeMember(token, addresses, joining);
+    completeJoiningDirectory(joining.directory, token, addresses, joinResponse, effects);
+    report(
+      `${admittedBy} admitted ${token.name}; certificates and configuration are in ${joining.directory.root}`,
+    );
+    return startMember(token.name, joining.directory, addresses, options.start);
+  });
 
 /**
  * Reads the token from a file, standard input or the argument.
  *
  * @throws CodedError `usage`
  */
-const readToken = async (input: CommandInput): Promise<string> => {
-  const [argument, ...extra] = input.args;
-  if (extra.length > 0) throw new CodedError('usage', 'specify exactly one token');
-  if (input.given('token-file'))
-    return readPublicText(resolve(input.text('token-file')), systemFiles);
-  if (argument === '-') return readTokenFromStdin();
+const readToken = async (
+  argument: string | undefined,
+  file: string | undefined,
+): Promise<string> => {
+  if (file !== undefined) return readPublicText(resolve(file), systemFiles);
+  if (argument === '-') return (await readStandardInput(tokenTextBytesMax)).toString();
   if (argument === undefined) {
     throw new CodedError('usage', 'the token is missing', {
       hint: 'Paste the line that `stockade admit` or `stockade init --admit` printed.',
@@ -138,54 +173,4 @@ const becomeMember = async (
   } finally {
     await probeListener.close();
   }
-};
-
-export const joinCommand: Command = {
-  name: 'join',
-  summary: 'make this machine a member of a cluster',
-  usage:
-    'stockade join TOKEN|- | --prepare NAME --cluster ID --advertise HOST | --certificate FILE',
-  example: 'stockade join - < token.txt',
-  takesSettings: false,
-  options: [
-    textOption('token-file', 'FILE', 'read the token from this file'),
-    textOption(
-      'advertise',
-      'HOST',
-      'the host at which other nodes reach this machine (default: its outgoing address)',
-    ),
-    switchOption('no-start', 'only write the directory; print the command that starts the node'),
-    textOption(
-      'prepare',
-      'NAME',
-      'join offline: create keys and a request file to copy to a member',
-    ),
-    textOption(
-      'cluster',
-      'ID',
-      'with --prepare: the id of the cluster, as `stockade status` shows it',
-    ),
-    textOption(
-      'certificate',
-      'FILE',
-      'finish an offline join with the file from `stockade admit --request`',
-    ),
-    dataOption,
-    httpPortOption,
-    peerPortOption,
-  ],
-  run,
-};
-
-/** Reads standard input, stopping once it exceeds the maximum token size. */
-export const readTokenFromStdin = async (): Promise<string> => {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of process.stdin) {
-    const part: Buffer = Buffer.isBuffer(chunk) ? chunk : Buffer.from(String(chunk));
-    chunks.push(part);
-    bytes += part.length;
-    if (bytes > tokenTextBytesMax) break;
-  }
-  return Buffer.concat(chunks).toString('utf8');
 };

@@ -1,10 +1,9 @@
 // Starts and supervises the node of `init --admit` and `join`. The node runs in a separate process,
 // so it never sees the CA keys or the join token.
-import { openAdminClient } from '#cli/cluster/admin-client.ts';
+import { requestLocalNode } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
-import { exitCodes } from '#cli/exit-code.ts';
-import { listenForStop, report, type StopRequest } from '#cli/process-io.ts';
 import { type NodeFiles, type SupervisedNode, superviseNode } from '#cli/up/supervise.ts';
+import { listenForStop, report, type StopRequest } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { openAppend } from '#io/file-system.ts';
 import { type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
@@ -58,12 +57,7 @@ export const waitForNode = async (
 
 const fetchStatus = async (directory: NodeDirectory): Promise<AdminStatus | undefined> => {
   try {
-    const client = await openAdminClient(directory.data);
-    try {
-      return await client.request(adminStatus, undefined);
-    } finally {
-      client.close();
-    }
+    return await requestLocalNode(directory.data, adminStatus, undefined);
   } catch (error) {
     if (error instanceof CodedError && error.code === 'unreachable') return undefined;
     throw error;
@@ -83,17 +77,17 @@ export const stopNodeProcess = async (node: NodeProcess): Promise<void> => {
 
 /**
  * Starts a newly admitted node, reports when it has caught up, and supervises it until interrupted.
- * With `noStart` it only prints the start command.
+ * Without `start` it only prints the start command.
  */
 export const startMember = async (
   name: string,
   directory: NodeDirectory,
   addresses: NodeAddresses,
-  noStart: boolean,
-): Promise<number> => {
-  if (noStart) {
+  start: boolean,
+): Promise<void> => {
+  if (!start) {
     process.stdout.write(`stockade run --config ${directory.config}\n`);
-    return exitCodes.done;
+    return;
   }
   const stop = listenForStop();
   const node = startNodeProcess(name, directory);
@@ -110,7 +104,6 @@ export const startMember = async (
       report(`  stockade run --config ${directory.config}`);
     }
     await runUntilStopped(node, stop);
-    return exitCodes.done;
   } catch (error) {
     await stopNodeProcess(node);
     throw error;

@@ -5,9 +5,6 @@ import { join, resolve } from 'node:path';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import type { CommandInput } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
-import { report } from '#cli/process-io.ts';
 import {
   formatOfflineAdmission,
   type OfflineAdmission,
@@ -15,6 +12,7 @@ import {
   parseOfflineAdmission,
   parseOfflineRequest,
 } from '#cluster/join/offline-files.ts';
+import { report } from '#command-line/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
@@ -34,7 +32,7 @@ import {
   requireSingleTrustedCa,
   signJoiningNode,
 } from './authority.ts';
-import { certifiedHosts, parseHostsOption } from './certified-hosts.ts';
+import { certifiedHosts } from './certified-hosts.ts';
 import { confirmFingerprint, fingerprintOf } from './confirmation.ts';
 
 export interface OfflineAdmitOptions {
@@ -42,24 +40,26 @@ export interface OfflineAdmitOptions {
   readonly data: string;
   readonly authority: string;
   readonly passphrase: Passphrase | undefined;
+  /** A directory with certificates that are already issued. */
+  readonly certificates?: string;
+  readonly out?: string;
+  readonly hosts?: readonly string[];
+  readonly confirm?: boolean;
+  readonly readReplica?: boolean;
 }
 
 /**
- * Admits one node.
+ * Admits the node of the request file `path`.
  *
  * @throws CodedError if the request is invalid or the cluster rejects it
  */
-export const admitOffline = async (
-  input: CommandInput,
-  { data, authority, passphrase }: OfflineAdmitOptions,
-): Promise<number> => {
-  const path = resolve(input.text('request'));
+export const admitOffline = async (path: string, options: OfflineAdmitOptions): Promise<void> => {
   const request = parseOfflineRequest(path, readPublicText(path, systemFiles));
-  const outPath = resolve(input.given('out') ? input.text('out') : `${request.name}.admission`);
+  const outPath = resolve(options.out ?? `${request.name}.admission`);
   requireReplaceable(outPath, request);
   const keyPin = requestedPin(request);
-  const sign = createSigner(input, authority, passphrase);
-  const client = await openAdminClient(data);
+  const sign = createSigner(options);
+  const client = await openAdminClient(options.data);
   try {
     const { cluster } = await client.request(adminStatus, undefined);
     if (cluster !== request.cluster) {
@@ -73,7 +73,7 @@ export const admitOffline = async (
     }
     report(`${request.name} asks to join as ${request.peerAddress}`);
     report(`its key fingerprint: ${fingerprintOf(keyPin)}; compare it with the one on its screen`);
-    if (input.flag('confirm')) await confirmFingerprint({ name: request.name, keyPin });
+    if (options.confirm) await confirmFingerprint({ name: request.name, keyPin });
     const certificates = sign(request, keyPin);
     if (pinOf(certificates.peerCertificate) !== keyPin) {
       throw new CodedError(
@@ -89,7 +89,7 @@ export const admitOffline = async (
       peerAddress,
       apiUrl,
       peerCertificate: certificates.peerCertificate,
-      readReplica: input.flag('read-replica'),
+      readReplica: options.readReplica === true,
     });
     writeAdmission(outPath, request, certificates, joinResult);
     report(
@@ -97,7 +97,6 @@ export const admitOffline = async (
     );
     report(`then run on that machine: stockade join --certificate ${name}.admission`);
     process.stdout.write(`${outPath}\n`);
-    return exitCodes.done;
   } finally {
     client.close();
   }
@@ -107,24 +106,20 @@ export const admitOffline = async (
 type Sign = (request: OfflineRequest, keyPin: string) => SignedCertificates;
 
 /** @throws CodedError `config_invalid` if the CA is missing or being rotated */
-const createSigner = (
-  input: CommandInput,
-  path: string,
-  passphrase: Passphrase | undefined,
-): Sign => {
-  if (input.given('certificates')) {
-    const certificates = readCertificates(resolve(input.text('certificates')));
+const createSigner = (options: OfflineAdmitOptions): Sign => {
+  if (options.certificates !== undefined) {
+    const certificates = readCertificates(resolve(options.certificates));
     return () => certificates;
   }
-  const authority = openAuthority(path);
+  const authority = openAuthority(options.authority);
   requireNoRotation(authority);
   return (request, keyPin) => {
     const hosts = certifiedHosts(request, {
-      named: parseHostsOption(input),
+      named: options.hosts ?? [],
       wasReached: false,
       members: [],
     });
-    return signJoiningNode(authority, { ...request, keyPin }, hosts, passphrase);
+    return signJoiningNode(authority, { ...request, keyPin }, hosts, options.passphrase);
   };
 };
 

@@ -2,20 +2,17 @@
 // and a request file. `--certificate` reads the admission file and validates it like an online join
 // response. No private key leaves this machine.
 
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { type DirectoryEffects, publicMode } from '#cli/atomic-directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { parseNodeName } from '#cli/cluster/options.ts';
-import type { CommandInput } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
-import { report } from '#cli/process-io.ts';
 import {
   formatOfflineRequest,
   type OfflineRequest,
   parseOfflineAdmission,
   parseOfflineRequest,
 } from '#cluster/join/offline-files.ts';
+import { report } from '#command-line/process-io.ts';
 import { identityFileName, parseIdentity } from '#data-directory/identity-file.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -28,6 +25,7 @@ import {
   completeJoiningDirectory,
   createJoinCsrs,
   type JoiningDirectory,
+  type JoiningNodeName,
   openJoiningDirectory,
   validateIssuedCertificates,
 } from './joining-node.ts';
@@ -41,27 +39,15 @@ const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(parsePub
 /**
  * Creates the directory and the request file.
  *
- * @throws CodedError `usage`, `already_exists`
+ * @throws CodedError `already_exists`
  */
-export const prepareOfflineJoin = async (
-  input: CommandInput,
+export const prepareOfflineJoin = (
+  root: string,
+  joiningNode: JoiningNodeName,
+  addresses: NodeAddresses,
   effects: DirectoryEffects,
-): Promise<number> => {
-  const name = parseNodeName(input.text('prepare'));
-  for (const option of ['cluster', 'advertise'] as const) {
-    if (input.text(option) !== '') continue;
-    throw new CodedError('usage', `--${option} is missing`, {
-      hint: 'For example: stockade join --prepare n4 --cluster 4dff...61ee --advertise n4.lan',
-    });
-  }
-  const cluster = clusterIdFrom(input.text('cluster'));
-  const root = resolve(input.text('data'));
-  const addresses = nodeAddresses(
-    input.text('advertise'),
-    input.integer('http-port'),
-    input.integer('peer-port'),
-  );
-  const joiningNode = { name, cluster };
+): void => {
+  const { name } = joiningNode;
   const joining = openJoiningDirectory(root, joiningNode, effects);
   const requests = createJoinCsrs(joiningNode, addresses, joining);
   const write = (path: string, text: string): void =>
@@ -81,7 +67,6 @@ export const prepareOfflineJoin = async (
   report(`copy ${path} to a member and run there: stockade admit --request ${name}.request`);
   report('then copy the admission file back and run here: stockade join --certificate FILE');
   process.stdout.write(`${path}\n`);
-  return exitCodes.done;
 };
 
 /**
@@ -91,11 +76,11 @@ export const prepareOfflineJoin = async (
  * @throws CodedError `config_invalid`, `certificate_invalid`, `file_permissions`
  */
 export const completeOfflineJoin = async (
-  input: CommandInput,
+  root: string,
+  path: string,
+  start: boolean,
   effects: DirectoryEffects,
-): Promise<number> => {
-  const root = resolve(input.text('data'));
-  const path = resolve(input.text('certificate'));
+): Promise<void> => {
   const admission = parseOfflineAdmission(path, readPrivateText(path, effects.files));
   const joining = openPrepared(root, effects);
   const { request } = joining;
@@ -124,12 +109,7 @@ export const completeOfflineJoin = async (
     effects,
   );
   report(`${path} admits ${joiningNode.name}; certificates and configuration are in ${root}`);
-  return startMember(
-    joiningNode.name,
-    joining.directory,
-    joining.addresses,
-    input.flag('no-start'),
-  );
+  return startMember(joiningNode.name, joining.directory, joining.addresses, start);
 };
 
 interface PreparedJoin extends JoiningDirectory {

@@ -2,11 +2,15 @@
 // new node, and signs the CSRs that the local node forwards over its admin socket.
 
 import { randomBytes } from 'node:crypto';
+import { Command, Option } from '@commander-js/extra-typings';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
-import { report, type StopRequest } from '#cli/process-io.ts';
+import { dataOption } from '#cli/options.ts';
 import { deriveGrantKey } from '#cluster/join/grant-key.ts';
 import { formatJoinToken } from '#cluster/join/token.ts';
+import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
+import { durationIn } from '#command-line/parsers.ts';
+import { report, type StopRequest } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import {
@@ -21,15 +25,31 @@ import {
 import {
   authorityPin,
   type Passphrase,
+  passphraseOption,
   requireKeys,
   requireNoRotation,
   signJoiningNode,
 } from './authority.ts';
-import { certifiedHosts } from './certified-hosts.ts';
+import { certifiedHosts, hostsOption } from './certified-hosts.ts';
 import { confirmFingerprint } from './confirmation.ts';
 
 const seedBytes = 32;
 const pollIntervalMs = 300;
+
+const parseTtlMs = durationIn(`${tokenTtlMsMin / 1000}s`, `${tokenTtlMsMax / 60_000}m`);
+
+/** A command with the options of admission. */
+export const admissionCommand = (name: string) =>
+  new Command(name)
+    .addOption(dataOption)
+    .addOption(hostsOption)
+    .addOption(passphraseOption)
+    .addOption(
+      new Option('--ttl <TIME>', 'lifetime of the join tokens, at most 60m')
+        .argParser(parseTtlMs)
+        .default(parseTtlMs('15m'), '15m'),
+    )
+    .option('--confirm', 'confirm the six-word key fingerprint of each node before signing');
 
 export interface AdmitOptions {
   /** The local node's data directory. */

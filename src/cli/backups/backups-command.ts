@@ -1,37 +1,28 @@
 // `stockade backups`: lists and verifies the backups in a store.
 
 import { resolve } from 'node:path';
+import { Argument, Command, Option } from '@commander-js/extra-typings';
 import { type FetchedBackup, fetchBackup } from '#backup/fetch-backup.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { completeBackups, type ListedBackup } from '#backup/store/catalog.ts';
 import { openStore, readIdentities, readStoreSettings } from '#backup/store/open-store.ts';
-import {
-  type Command,
-  type CommandInput,
-  type CommandOption,
-  jsonOption,
-  textOption,
-} from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
-import { CodedError } from '#errors.ts';
+import { jsonOption } from '#cli/options.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { formatTable } from '#text/table.ts';
 import { withTemporaryFile } from './verified-download.ts';
 
-const example = 'stockade backups --store backups.json';
-
-const storeOption = textOption(
-  'store',
-  'FILE',
+export const storeOption = new Option(
+  '--store <FILE>',
   'configuration file of the backup store (docs/guides/backups.md)',
 );
-
-/** The options that select and decrypt a stored backup. */
-export const storedBackupOptions: readonly CommandOption[] = [
-  storeOption,
-  textOption('name', 'NAME', 'the backup to take from the store (default: the newest)'),
-  textOption('identity', 'FILE', 'age private key file for an encrypted backup'),
-];
+export const nameOption = new Option(
+  '--name <NAME>',
+  'the backup to take from the store (default: the newest)',
+);
+export const identityOption = new Option(
+  '--identity <FILE>',
+  'age private key file for an encrypted backup',
+);
 
 const headings = ['CREATED', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
 
@@ -43,76 +34,65 @@ const backupRow = ({ createdMs, cluster, index, bytes, name }: ListedBackup): re
   name,
 ];
 
-const run = async (input: CommandInput): Promise<number> => {
-  if (!input.given('store')) {
-    throw new CodedError('usage', '--store is missing', { hint: `For example: ${example}` });
-  }
-  const action = input.args.join(' ') || 'list';
-  if (action === 'verify') await verify(input);
-  else if (action === 'list') await list(input);
-  else throw new CodedError('usage', `unknown action "${action}"`, { hint: 'Use list or verify.' });
-  return exitCodes.done;
-};
-
-const verify = async (input: CommandInput): Promise<void> => {
-  const { name, rows, digest } = await withStoredBackup(input, (_path, backup) =>
-    Promise.resolve(backup),
-  );
-  process.stdout.write(
-    input.flag('json')
-      ? `${JSON.stringify({ name, rows, content: digest })}\n`
-      : `${name} is intact: ${rows} rows, content hash ${digest}\n`,
-  );
-};
-
-const list = async (input: CommandInput): Promise<void> => {
-  const backups = completeBackups(await withStore(input, (store) => store.list()));
-  process.stdout.write(
-    input.flag('json')
-      ? `${JSON.stringify(backups, undefined, 2)}\n`
-      : formatTable([headings, ...backups.map(backupRow)]),
-  );
-};
-
-export const backupsCommand: Command = {
-  name: 'backups',
-  summary: 'list the scheduled backups in a store, or verify one',
-  usage: 'stockade backups [list|verify] --store FILE [OPTIONS]',
-  example,
-  takesSettings: false,
-  options: [...storedBackupOptions, jsonOption],
-  run,
-};
+export const backupsCommand = new Command('backups')
+  .description('list the scheduled backups in a store, or verify one')
+  .usage('[list|verify] --store FILE [options]')
+  .addArgument(new Argument('[ACTION]').choices(['list', 'verify']))
+  .addOption(storeOption)
+  .addOption(nameOption)
+  .addOption(identityOption)
+  .addOption(jsonOption)
+  .addHelpText('after', '\nExample: stockade backups --store backups.json')
+  .action(async (action, options, command) => {
+    const path = options.store ?? command.error('--store is missing');
+    if (action === 'verify') {
+      const { name, rows, digest } = await withStoredBackup(
+        path,
+        options,
+        async (_, backup) => backup,
+      );
+      process.stdout.write(
+        options.json
+          ? `${JSON.stringify({ name, rows, content: digest })}\n`
+          : `${name} is intact: ${rows} rows, content hash ${digest}\n`,
+      );
+      return;
+    }
+    const backups = completeBackups(await withStore(path, (store) => store.list()));
+    process.stdout.write(
+      options.json
+        ? `${JSON.stringify(backups, undefined, 2)}\n`
+        : formatTable([headings, ...backups.map(backupRow)]),
+    );
+  });
 
 /**
- * Runs `work` on a verified temporary copy of the backup that `storedBackupOptions` select.
+ * Runs `work` on a verified temporary copy of a backup in the store that `storeFile` describes.
  *
  * @throws CodedError `backup_invalid`, `not_found`, `config_invalid`, `store_failed`
  */
 export const withStoredBackup = <Value>(
-  input: CommandInput,
+  storeFile: string,
+  { name, identity }: { readonly name?: string; readonly identity?: string },
   work: (path: string, backup: FetchedBackup) => Promise<Value>,
 ): Promise<Value> =>
-  withStore(input, (store, { identityFile }) => {
-    const name = input.given('name') ? input.text('name') : undefined;
-    const keyFile = input.given('identity') ? resolve(input.text('identity')) : identityFile;
-    const identities = readIdentities(keyFile, systemFiles);
+  withStore(storeFile, (store, { identityFile }) => {
+    const identities = readIdentities(identity ?? identityFile, systemFiles);
     return withTemporaryFile(async (path) =>
       work(path, await fetchBackup(store, name, path, systemFiles, identities)),
     );
   });
 
 /**
- * Runs `work` with the store that `--store` describes, then closes it.
+ * Runs `work` with the store that `storeFile` describes, then closes it.
  *
  * @throws CodedError `config_invalid`, `store_failed`
  */
 const withStore = async <Value>(
-  input: CommandInput,
+  storeFile: string,
   work: (store: BackupStore, settings: StoreSettings) => Promise<Value>,
 ): Promise<Value> => {
-  const path = resolve(input.text('store'));
-  const settings = readStoreSettings(path, systemFiles);
+  const settings = readStoreSettings(resolve(storeFile), systemFiles);
   const store = await openStore(settings, systemFiles, new AbortController().signal);
   try {
     return await work(store, settings);

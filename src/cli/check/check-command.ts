@@ -3,44 +3,45 @@
 
 import { createServer, isIP } from 'node:net';
 import { join } from 'node:path';
+import { Command } from '@commander-js/extra-typings';
 import { anonymousName, type FileUser } from '#auth/auth-file.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { defaultDirectory } from '#cli/cluster/node-directory.ts';
-import { type Command, type CommandInput, jsonOption } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
-import { formatAddress, type NodeConfig, parseConfig } from '#config/config.ts';
+import { addSettingOptions, readNodeConfig } from '#cli/node-config.ts';
+import { jsonOption } from '#cli/options.ts';
+import { exitCodes } from '#command-line/exit-code.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
 import { systemEffects } from '#io/effects.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { type CheckLine, checkNode } from './check-node.ts';
 
-const run = async (input: CommandInput): Promise<number> => {
-  const path = input.text('config');
-  const config = parseConfig({
-    flags: input.settings,
-    environment: processEnvironment(),
-    file: { path, text: readPublicText(path, systemFiles) },
+export const checkCommand = new Command('check')
+  .description('validate a node before starting it, and show its security posture')
+  .option('--config <FILE>', 'the configuration file', join(defaultDirectory, 'node.yaml'))
+  .addOption(jsonOption)
+  .addHelpText('after', '\nExample: stockade check --config /etc/stockade/node.yaml')
+  .action(async (options) => {
+    const config = readNodeConfig(options.config, options);
+    const { lines, users } = await checkNode({
+      config,
+      effects: systemEffects,
+      environment: processEnvironment(),
+      isRunning: await isRunning(config.node.data),
+      portProblem,
+    });
+    const posture = securityPosture(config, users);
+    const ok = lines.every(({ state }) => state !== 'wrong');
+    process.stdout.write(
+      options.json
+        ? `${JSON.stringify({ ok, checks: lines, posture })}\n`
+        : formatReport(options.config, lines, posture),
+    );
+    if (!ok) process.exitCode = exitCodes.configuration;
   });
-  const { lines, users } = await checkNode({
-    config,
-    effects: systemEffects,
-    environment: processEnvironment(),
-    isRunning: await isRunning(config.node.data),
-    portProblem,
-  });
-  const posture = securityPosture(config, users);
-  const ok = lines.every(({ state }) => state !== 'wrong');
-  process.stdout.write(
-    input.flag('json')
-      ? `${JSON.stringify({ ok, checks: lines, posture })}\n`
-      : formatReport(path, lines, posture),
-  );
-  return ok ? exitCodes.done : exitCodes.configuration;
-};
+addSettingOptions(checkCommand);
 
 const isRunning = async (data: string): Promise<boolean> => {
   try {
@@ -94,26 +95,6 @@ const formatReport = (
     `${formatRow('ok', 'settings', `${path} is readable and has no unknown settings`)}${checks.join('')}` +
     `\nsecurity posture\n${table.join('')}`
   );
-};
-
-export const checkCommand: Command = {
-  name: 'check',
-  takesNoArguments: true,
-  summary: 'validate a node before starting it, and show its security posture',
-  usage: 'stockade check [--config node.yaml] [--json] [--SETTING VALUE ...]',
-  example: 'stockade check --config /etc/stockade/node.yaml',
-  takesSettings: true,
-  options: [
-    {
-      name: 'config',
-      kind: 'text',
-      value: 'FILE',
-      defaultValue: join(defaultDirectory, 'node.yaml'),
-      description: 'the configuration file',
-    },
-    jsonOption,
-  ],
-  run,
 };
 
 export interface PostureRow {

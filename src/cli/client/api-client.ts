@@ -4,11 +4,13 @@
 import type { Agent as HttpAgent, IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { Readable } from 'node:stream';
-import type { CommandInput } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError, type ErrorCode, isErrorCode } from '#errors.ts';
 import { plainHttp } from '#io/plain-http.ts';
-import { resolveConnection, type ServerConnection } from './connection-options.ts';
+import {
+  type ConnectionOptions,
+  resolveConnection,
+  type ServerConnection,
+} from './connection-options.ts';
 
 /** A response whose body has not been read yet. */
 export interface ApiResponse {
@@ -176,19 +178,18 @@ const responseError = (status: number, text: string): CodedError => {
 };
 
 /**
- * Runs `work` with a client for the connection options, and resolves to the exit code.
+ * Runs `work` with a client for the connection options.
  *
  * @throws CodedError
  */
 export const withClient = async (
-  input: CommandInput,
+  options: ConnectionOptions,
   work: (client: ApiClient) => Promise<void>,
-): Promise<number> => {
-  const connection = await resolveConnection(input);
+): Promise<void> => {
+  const connection = await resolveConnection(options);
   const client = new ApiClient(connection);
   try {
     await work(client);
-    return exitCodes.done;
   } catch (error) {
     if (!(error instanceof CodedError) || error.code !== 'unauthenticated') throw error;
     throw new CodedError(error.code, error.message, {

@@ -1,11 +1,12 @@
 // Resolves the server and credentials of a client command from a URL, a `cluster.json`, or a
 // directory created by `up`, `init` or `join`.
 import { join, resolve } from 'node:path';
-import { diskFiles } from '#certs-tool/system.ts';
+import { Command } from '@commander-js/extra-typings';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { type CommandInput, type CommandOption, textOption } from '#cli/command.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from '#cli/users/secret-input.ts';
+import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
+import { systemFiles } from '#io/file-system.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 
 /** A server and the credentials for it. */
@@ -21,20 +22,21 @@ export interface ServerConnection {
   readonly credentialsHint: string;
 }
 
-/** The options common to all client commands. */
-export const connectionOptions: readonly CommandOption[] = [
-  textOption(
-    'server',
-    'SERVER',
-    'https://host:port, a cluster.json, or the directory of up, init or join',
-  ),
-  textOption('ca', 'FILE', 'CA certificate used to verify the server'),
-  textOption('user', 'NAME', 'user name; prompts for the password unless --password-file is given'),
-  textOption('password-file', 'FILE', 'file with the password (mode 0600), - for standard input'),
-  textOption('token-file', 'FILE', 'file with a bearer token (mode 0600), in place of a password'),
-  textOption('certificate', 'FILE', 'client certificate, with --key, in place of a password'),
-  textOption('key', 'FILE', 'key of the client certificate'),
-];
+/** A command with the options that select a server and the credentials for it. */
+export const clientCommand = (name: string) =>
+  new Command(name)
+    .option(
+      '--server <SERVER>',
+      'https://host:port, a cluster.json, or the directory of up, init or join',
+    )
+    .option('--ca <FILE>', 'CA certificate used to verify the server')
+    .option('--user <NAME>', 'user name; prompts for the password unless --password-file is given')
+    .option('--password-file <FILE>', 'file with the password (mode 0600), - for standard input')
+    .option('--token-file <FILE>', 'file with a bearer token (mode 0600), in place of a password')
+    .option('--certificate <FILE>', 'client certificate, with --key, in place of a password')
+    .option('--key <FILE>', 'key of the client certificate');
+
+export type ConnectionOptions = ReturnType<ReturnType<typeof clientCommand>['opts']>;
 
 /** Searched when `--server` is not given. */
 const defaultTargets = ['./stockade-data', './stockade'] as const;
@@ -46,7 +48,7 @@ interface ServerDefaults {
   readonly passwordFile: string;
 }
 
-const exists = (path: string): boolean => diskFiles.status(path) !== undefined;
+const exists = (path: string): boolean => systemFiles.status(path) !== undefined;
 
 const invalidClusterFileError = (path: string, cause?: unknown): CodedError =>
   new CodedError('usage', `${path} is not a valid cluster.json`, {
@@ -56,7 +58,7 @@ const invalidClusterFileError = (path: string, cause?: unknown): CodedError =>
 
 const readJson = (path: string): unknown => {
   try {
-    return JSON.parse(diskFiles.readText(path));
+    return JSON.parse(readPublicText(path, systemFiles));
   } catch (error) {
     throw invalidClusterFileError(path, error);
   }
@@ -88,7 +90,7 @@ const readClusterFile = (path: string): ServerDefaults => {
 
 const readNodeDirectory = (root: string): ServerDefaults => {
   const directory = nodeDirectory(root);
-  const config = parseYaml(diskFiles.readText(directory.config)) as {
+  const config = parseYaml(readPublicText(directory.config, systemFiles)) as {
     http?: { listen?: unknown; advertise?: unknown };
   } | null;
   // http.advertise defaults to http.listen.
@@ -151,26 +153,27 @@ const readPassword = async (user: string, file: string): Promise<string> => {
 };
 
 const buildAuthorization = async (
-  input: CommandInput,
+  options: ConnectionOptions,
   defaults: ServerDefaults,
 ): Promise<string | undefined> => {
-  if (input.given('token-file')) {
-    return `Bearer ${await readSecretFile(resolve(input.text('token-file')))}`;
+  if (options.tokenFile !== undefined) {
+    return `Bearer ${await readSecretFile(resolve(options.tokenFile))}`;
   }
-  const user = input.given('user') ? input.text('user') : defaults.user;
+  const user = options.user ?? defaults.user;
   if (user === '') return undefined;
   // Never send the administrator's password for another user.
   const defaultFile = user === defaults.user ? defaults.passwordFile : '';
-  const file = input.given('password-file') ? input.text('password-file') : defaultFile;
-  const password = await readPassword(user, file);
+  const password = await readPassword(user, options.passwordFile ?? defaultFile);
   return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 };
 
-const credentialsHintOf = (input: CommandInput, { user, passwordFile }: ServerDefaults): string => {
-  const hasExplicitCredentials = ['user', 'password-file', 'token-file', 'certificate'].some(
-    (name) => input.given(name),
-  );
-  if (hasExplicitCredentials)
+const credentialsHintOf = (
+  options: ConnectionOptions,
+  { user, passwordFile }: ServerDefaults,
+): string => {
+  if (
+    (options.user ?? options.passwordFile ?? options.tokenFile ?? options.certificate) !== undefined
+  )
     return 'Check the user name, password, token or certificate: stockade user list';
   if (user === '')
     return 'No user was specified: give --user NAME, and --password-file FILE in a script.';
@@ -178,8 +181,8 @@ const credentialsHintOf = (input: CommandInput, { user, passwordFile }: ServerDe
 };
 
 /** @throws CodedError `usage`, `file_permissions` */
-export const resolveConnection = async (input: CommandInput): Promise<ServerConnection> => {
-  const defaults = resolveTarget(input.given('server') ? input.text('server') : defaultTarget());
+export const resolveConnection = async (options: ConnectionOptions): Promise<ServerConnection> => {
+  const defaults = resolveTarget(options.server ?? defaultTarget());
   const url = new URL(defaults.url);
   const loopback = ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
   if (url.protocol !== 'https:' && !loopback) {
@@ -187,21 +190,21 @@ export const resolveConnection = async (input: CommandInput): Promise<ServerConn
       hint: `Give https://${url.host}.`,
     });
   }
-  const ca = input.given('ca') ? resolve(input.text('ca')) : defaults.ca;
-  const isPaired = input.given('certificate') === input.given('key');
-  if (!isPaired) {
+  const { ca = defaults.ca, certificate, key } = options;
+  if ((certificate === undefined) !== (key === undefined)) {
     throw new CodedError('usage', 'a client certificate needs --certificate and --key');
   }
   return {
     url,
-    ca: ca === undefined ? undefined : diskFiles.readText(ca),
-    certificate: input.given('certificate')
-      ? {
-          cert: diskFiles.readText(resolve(input.text('certificate'))),
-          key: diskFiles.readSecret(resolve(input.text('key'))),
-        }
-      : undefined,
-    authorization: await buildAuthorization(input, defaults),
-    credentialsHint: credentialsHintOf(input, defaults),
+    ca: ca === undefined ? undefined : readPublicText(ca, systemFiles),
+    certificate:
+      certificate === undefined || key === undefined
+        ? undefined
+        : {
+            cert: readPublicText(certificate, systemFiles),
+            key: readPrivateText(key, systemFiles),
+          },
+    authorization: await buildAuthorization(options, defaults),
+    credentialsHint: credentialsHintOf(options, defaults),
   };
 };

@@ -1,9 +1,10 @@
 // `stockade snapshot`, `reap`, `queries` and `kill`: maintenance of one node through the HTTPS API.
-import { type Command, jsonOption } from '#cli/command.ts';
+import { jsonOption } from '#cli/options.ts';
+import { integerIn } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
 import { formatTable } from '#text/table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
-import { connectionOptions } from './connection-options.ts';
+import { clientCommand } from './connection-options.ts';
 
 /**
  * Requests a snapshot and describes the outcome.
@@ -28,44 +29,27 @@ export const takeSnapshot = async (client: ApiClient, trailingEntries: number): 
 export const reap = (client: ApiClient): Promise<string> =>
   client.request({ method: 'POST', path: '/reap' });
 
-export const snapshotCommand: Command = {
-  name: 'snapshot',
-  takesNoArguments: true,
-  summary: 'make applied entries durable and compact the Raft log',
-  usage: 'stockade snapshot [--trailing N] [--server SERVER] [OPTIONS]',
-  example: 'stockade snapshot --trailing 1000',
-  takesSettings: false,
-  options: [
-    {
-      name: 'trailing',
-      kind: 'integer',
-      value: 'N',
-      defaultValue: '0',
-      min: 0,
-      max: 1_000_000_000,
-      description: 'number of applied entries to keep in the log',
-    },
-    ...connectionOptions,
-  ],
-  run: (input) =>
-    withClient(input, async (client) => {
-      process.stdout.write(await takeSnapshot(client, input.integer('trailing')));
+const snapshotCommand = clientCommand('snapshot')
+  .description('make applied entries durable and compact the Raft log')
+  .option('--trailing <N>', 'number of applied entries to keep in the log', integerIn(0, 1e9), 0)
+  .addHelpText('after', '\nExample: stockade snapshot --trailing 1000')
+  .action((options) =>
+    withClient(options, async (client) => {
+      process.stdout.write(await takeSnapshot(client, options.trailing));
     }),
-};
+  );
 
-export const reapCommand: Command = {
-  name: 'reap',
-  takesNoArguments: true,
-  summary: 'remove replaced databases and checkpoint the WAL',
-  usage: 'stockade reap [--server SERVER] [OPTIONS]',
-  example: 'stockade reap --server https://10.0.0.1:4001 --ca client-ca.crt --user admin',
-  takesSettings: false,
-  options: connectionOptions,
-  run: (input) =>
-    withClient(input, async (client) => {
+const reapCommand = clientCommand('reap')
+  .description('remove replaced databases and checkpoint the WAL')
+  .addHelpText(
+    'after',
+    '\nExample: stockade reap --server https://10.0.0.1:4001 --ca client-ca.crt --user admin',
+  )
+  .action((options) =>
+    withClient(options, async (client) => {
       process.stdout.write(await reap(client));
     }),
-};
+  );
 
 /** An element of the response to GET /queries. */
 interface RunningRequest {
@@ -115,42 +99,29 @@ const formatRequests = (requests: readonly RunningRequest[]): string => {
   return formatTable(rows);
 };
 
-export const queriesCommand: Command = {
-  name: 'queries',
-  takesNoArguments: true,
-  summary: 'list the running requests of a node, longest-running first',
-  usage: 'stockade queries [--json] [--server SERVER] [OPTIONS]',
-  example: 'stockade queries --server https://n2.example:4001 --ca client-ca.crt --user ada',
-  takesSettings: false,
-  options: [jsonOption, ...connectionOptions],
-  run: (input) =>
-    withClient(input, async (client) => {
+const queriesCommand = clientCommand('queries')
+  .description('list the running requests of a node, longest-running first')
+  .addOption(jsonOption)
+  .addHelpText(
+    'after',
+    '\nExample: stockade queries --server https://n2.example:4001 --ca client-ca.crt --user ada',
+  )
+  .action((options) =>
+    withClient(options, async (client) => {
       const text = await client.request({ path: '/queries' });
-      process.stdout.write(
-        input.flag('json') ? `${text}\n` : formatRequests(parseRunningRequests(text)),
-      );
+      process.stdout.write(options.json ? `${text}\n` : formatRequests(parseRunningRequests(text)));
     }),
-};
+  );
 
-const killExample = 'stockade kill 9f86d081884c-7d';
-
-export const killCommand: Command = {
-  name: 'kill',
-  summary: 'cancel a running request by its ID',
-  usage: 'stockade kill ID [--server SERVER] [OPTIONS]',
-  example: killExample,
-  takesSettings: false,
-  options: connectionOptions,
-  run: (input) => {
-    const [id, ...extra] = input.args;
-    if (id === undefined || id === '' || extra.length > 0) {
-      throw new CodedError('usage', 'specify exactly one request ID', {
-        hint: `For example: ${killExample}`,
-      });
-    }
-    return withClient(input, async (client) => {
+const killCommand = clientCommand('kill')
+  .description('cancel a running request by its ID')
+  .argument('<ID>', 'as `stockade queries` shows it')
+  .addHelpText('after', '\nExample: stockade kill 9f86d081884c-7d')
+  .action((id, options) =>
+    withClient(options, async (client) => {
       await client.request({ method: 'DELETE', path: `/queries/${encodeURIComponent(id)}` });
       process.stdout.write(`${id} is cancelled; no changes were applied\n`);
-    });
-  },
-};
+    }),
+  );
+
+export const maintenanceCommands = [snapshotCommand, reapCommand, queriesCommand, killCommand];

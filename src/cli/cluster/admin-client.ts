@@ -2,7 +2,6 @@
 
 import { connect } from 'node:net';
 import { join, relative } from 'node:path';
-import type { CommandInput } from '#cli/command.ts';
 import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
@@ -86,11 +85,11 @@ const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorDesc
  * @throws CodedError the node's error, or `unreachable`
  */
 export const requestLocalNode = async <Request, Value>(
-  input: CommandInput,
+  data: string,
   method: Method<Request, AdminReply<Value>>,
   request: Request,
 ): Promise<Value> => {
-  const client = await openAdminClient(resolveDataDirectory(input.text('data')));
+  const client = await openAdminClient(resolveDataDirectory(data));
   try {
     return await client.request(method, request);
   } finally {

@@ -3,8 +3,8 @@
 
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
-import { type Command, type CommandInput, switchOption, textOption } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
+import { Command, InvalidArgumentError } from '@commander-js/extra-typings';
+import { dataOption, parseNodeName } from '#cli/options.ts';
 import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/names.ts';
@@ -13,45 +13,13 @@ import { type AdminDeny, adminDeny } from '#ipc/admin-rpc.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, certificateIdOf } from '#tls/deny-list.ts';
-import { openAdminClient } from './admin-client.ts';
+import { requestLocalNode } from './admin-client.ts';
 import { resolveDataDirectory } from './node-directory.ts';
-import { dataOption, parseNodeName } from './options.ts';
 
 /** Kept small, because every later configuration entry repeats the reason. */
 const reasonBytesMax = 200;
 
 type DenyTarget = AdminDeny['deny'][number];
-
-const run = async (input: CommandInput): Promise<number> => {
-  const data = resolveDataDirectory(input.text('data'));
-  const targets = [
-    ...input.args.map(nodeTarget),
-    ...serialTargets(input),
-    ...certificateTargets(input, data),
-  ];
-  const reason = parseReasonOption(input);
-  if ((targets.length === 0) !== input.flag('list')) {
-    throw new CodedError('usage', 'name the nodes or the certificate to deny', {
-      hint: 'For example: stockade deny n3, or --serial HEX, or --certificate FILE; --list alone shows the list',
-    });
-  }
-  const client = await openAdminClient(data);
-  try {
-    const lift = input.flag('lift');
-    const denyList = await client.request(adminDeny, {
-      deny: lift ? [] : targets,
-      lift: lift ? targets : [],
-      reason,
-    });
-    const lines = input.flag('list')
-      ? denyList.map(formatDenial)
-      : targets.map((target) => formatOutcome(target, lift));
-    process.stdout.write(lines.map((line) => `${line}\n`).join(''));
-    return exitCodes.done;
-  } finally {
-    client.close();
-  }
-};
 
 const nodeTarget = (argument: string): DenyTarget => ({
   name: parseNodeName(argument),
@@ -59,22 +27,19 @@ const nodeTarget = (argument: string): DenyTarget => ({
   issuer: '',
 });
 
-const serialTargets = (input: CommandInput): readonly DenyTarget[] => {
-  if (!input.given('serial')) return [];
-  const serial = canonicalSerial(input.text('serial'));
-  if (/^[0-9A-F]{1,40}$/.test(serial)) return [{ name: '', serial, issuer: '' }];
-  throw new CodedError('usage', `--serial is ${JSON.stringify(input.text('serial'))}`, {
-    hint: 'A serial number is hexadecimal; `stockade-certs inspect FILE` shows it.',
-  });
+const serialTarget = (text: string): DenyTarget => {
+  const serial = canonicalSerial(text);
+  if (/^[0-9A-F]{1,40}$/.test(serial)) return { name: '', serial, issuer: '' };
+  throw new InvalidArgumentError(
+    'A serial number is hexadecimal; `stockade-certs inspect FILE` shows it.',
+  );
 };
 
-const certificateTargets = (input: CommandInput, data: string): readonly DenyTarget[] => {
-  if (!input.given('certificate')) return [];
-  const { cluster } = readDirectoryIdentity(data, systemFiles);
-  const path = resolve(input.text('certificate'));
+const certificateTarget = (path: string, data: string): DenyTarget => {
+  const { cluster } = readDirectoryIdentity(resolveDataDirectory(data), systemFiles);
   const text = readPublicText(path, systemFiles);
   try {
-    return [toDenyTarget(new X509Certificate(text), path, cluster)];
+    return toDenyTarget(new X509Certificate(text), path, cluster);
   } catch (cause) {
     if (cause instanceof CodedError) throw cause;
     throw new CodedError('certificate_invalid', `${path} holds no certificate`, { cause });
@@ -111,8 +76,7 @@ const toDenyTarget = (
   return { name: '', ...certificateIdOf(certificate), ...pin };
 };
 
-const parseReasonOption = (input: CommandInput): string => {
-  const reason = input.text('reason');
+const parseReason = (reason: string): string => {
   if (Buffer.byteLength(reason) <= reasonBytesMax && /^[^\p{Cc}]*$/u.test(reason)) return reason;
   throw new CodedError('usage', `a reason is one line of at most ${reasonBytesMax} bytes`);
 };
@@ -130,20 +94,40 @@ const formatDenial = (denial: DeniedRecord): string =>
     .join('  ')
     .trimEnd();
 
-export const denyCommand: Command = {
-  name: 'deny',
-  summary: 'block a node or a certificate immediately',
-  usage:
-    'stockade deny NAME...|--serial HEX|--certificate FILE [--reason TEXT] [--lift] [--data DIR]',
-  example: 'stockade deny n3 --reason "disk stolen"',
-  takesSettings: false,
-  options: [
-    textOption('serial', 'HEX', 'the serial number of one certificate, of a node or a user'),
-    textOption('certificate', 'FILE', 'a certificate file, identified by serial number and issuer'),
-    textOption('reason', 'TEXT', 'recorded in the deny list and reported to the denied party'),
-    switchOption('lift', 'remove the entry from the deny list'),
-    switchOption('list', 'show the deny list'),
-    dataOption,
-  ],
-  run,
-};
+export const denyCommand = new Command('deny')
+  .description('block a node or a certificate immediately')
+  .argument('[NAME...]', 'the nodes')
+  .option(
+    '--serial <HEX>',
+    'the serial number of one certificate, of a node or a user',
+    serialTarget,
+  )
+  .option('--certificate <FILE>', 'a certificate file, identified by serial number and issuer')
+  .option(
+    '--reason <TEXT>',
+    'recorded in the deny list and reported to the denied party',
+    parseReason,
+  )
+  .option('--lift', 'remove the entry from the deny list')
+  .option('--list', 'show the deny list')
+  .addOption(dataOption)
+  .addHelpText('after', '\nExample: stockade deny n3 --reason "disk stolen"')
+  .action(async (names, { serial, certificate, reason = '', lift = false, list = false, data }) => {
+    const targets = names.map(nodeTarget);
+    if (serial !== undefined) targets.push(serial);
+    if (certificate !== undefined) targets.push(certificateTarget(resolve(certificate), data));
+    if ((targets.length === 0) !== list) {
+      throw new CodedError('usage', 'name the nodes or the certificate to deny', {
+        hint: 'For example: stockade deny n3, or --serial HEX, or --certificate FILE; --list alone shows the list',
+      });
+    }
+    const denyList = await requestLocalNode(data, adminDeny, {
+      deny: lift ? [] : targets,
+      lift: lift ? targets : [],
+      reason,
+    });
+    const lines = list
+      ? denyList.map(formatDenial)
+      : targets.map((target) => formatOutcome(target, lift));
+    process.stdout.write(lines.map((line) => `${line}\n`).join(''));
+  });

@@ -1,12 +1,12 @@
 // `stockade status`, `nodes` and `ready`: the local node's view of itself and of the cluster.
-import { type Command, type CommandInput, jsonOption } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
-import { isOutputClosed, listenForStop, type StopRequest } from '#cli/process-io.ts';
+import { Command } from '@commander-js/extra-typings';
+import { dataOption, jsonOption } from '#cli/options.ts';
+import { exitCodes } from '#command-line/exit-code.ts';
+import { isOutputClosed, listenForStop, type StopRequest } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type AdminMember, type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
 import { formatTable } from '#text/table.ts';
 import { requestLocalNode } from './admin-client.ts';
-import { dataOption, watchOption } from './options.ts';
 
 const watchIntervalMs = 1000;
 /** ANSI escape sequences for redrawing the screen. */
@@ -14,44 +14,38 @@ const cursorHome = '\u001b[H';
 const clearScreen = '\u001b[2J';
 const clearBelow = '\u001b[J';
 
-interface StatusFormat {
-  readonly text: (status: AdminStatus) => string;
-  readonly json: (status: AdminStatus) => unknown;
-}
-
-const createRunner =
-  (format: StatusFormat) =>
-  async (input: CommandInput): Promise<number> => {
-    if (input.flag('watch')) return watch(input, format);
-    process.stdout.write(
-      render(await requestLocalNode(input, adminStatus, undefined), input, format),
-    );
-    return exitCodes.done;
-  };
-
-const render = (status: AdminStatus, input: CommandInput, { text, json }: StatusFormat): string =>
-  input.flag('json') ? `${JSON.stringify(json(status))}\n` : text(status);
+/** A command that prints the status once, or repeatedly with --watch. */
+const statusView = (
+  name: string,
+  toText: (status: AdminStatus) => string,
+  toJson: (status: AdminStatus) => unknown,
+) =>
+  new Command(name)
+    .addOption(jsonOption)
+    .option('--watch', 'refresh every second until Ctrl-C')
+    .addOption(dataOption)
+    .action(async (options) => {
+      const render = async (): Promise<string> => {
+        const status = await requestLocalNode(options.data, adminStatus, undefined);
+        return options.json ? `${JSON.stringify(toJson(status))}\n` : toText(status);
+      };
+      if (options.watch) await watch(render, options.json === true);
+      else process.stdout.write(await render());
+    });
 
 /** Runs until Ctrl-C or until standard output is closed, even if the node restarts. */
-const watch = async (input: CommandInput, format: StatusFormat): Promise<number> => {
+const watch = async (render: () => Promise<string>, isJson: boolean): Promise<void> => {
   const stop = listenForStop();
-  const redraws = process.stdout.isTTY && !input.flag('json');
+  const redraws = process.stdout.isTTY && !isJson;
   if (redraws) process.stdout.write(clearScreen);
   while (!stop.isRequested() && !isOutputClosed()) {
-    const text = await fetchAndRender(input, format);
+    const text = await render().catch((error: unknown) => {
+      if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
+      return isJson ? '' : `${error.message}; waiting for it\n`;
+    });
     process.stdout.write(redraws ? `${cursorHome}${text}${clearBelow}` : text);
-    if (!redraws && !input.flag('json')) process.stdout.write('\n');
+    if (!redraws && !isJson) process.stdout.write('\n');
     await waitForRefresh(stop);
-  }
-  return exitCodes.done;
-};
-
-const fetchAndRender = async (input: CommandInput, format: StatusFormat): Promise<string> => {
-  try {
-    return render(await requestLocalNode(input, adminStatus, undefined), input, format);
-  } catch (error) {
-    if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
-    return input.flag('json') ? '' : `${error.message}; waiting for it\n`;
   }
 };
 
@@ -110,45 +104,24 @@ const formatStatus = (status: AdminStatus): string => {
 
 const formatReadiness = (ready: boolean): string => (ready ? 'ready' : 'not ready');
 
-const options = [jsonOption, watchOption, dataOption];
+const statusCommand = statusView('status', formatStatus, (status) => status)
+  .description('show the status of the local node and its cluster')
+  .addHelpText('after', '\nExample: stockade status --watch');
 
-export const statusCommand: Command = {
-  name: 'status',
-  takesNoArguments: true,
-  summary: 'show the status of the local node and its cluster',
-  usage: 'stockade status [--watch] [--json] [--data DIR]',
-  example: 'stockade status --watch',
-  takesSettings: false,
-  options,
-  run: createRunner({ text: formatStatus, json: (status) => status }),
-};
+const nodesCommand = statusView('nodes', formatNodes, ({ members, leader }) =>
+  members.map((member) => ({ ...member, leader: member.name === leader })),
+)
+  .description('list the members with their roles and states')
+  .addHelpText('after', '\nExample: stockade nodes --json');
 
-export const nodesCommand: Command = {
-  name: 'nodes',
-  takesNoArguments: true,
-  summary: 'list the members with their roles and states',
-  usage: 'stockade nodes [--watch] [--json] [--data DIR]',
-  example: 'stockade nodes --json',
-  takesSettings: false,
-  options,
-  run: createRunner({
-    text: formatNodes,
-    json: ({ members, leader }) =>
-      members.map((member) => ({ ...member, leader: member.name === leader })),
-  }),
-};
-
-export const readyCommand: Command = {
-  name: 'ready',
-  takesNoArguments: true,
-  summary: 'exit with code 0 if the local node is ready',
-  usage: 'stockade ready [--json] [--data DIR]',
-  example: 'stockade ready && echo serving',
-  takesSettings: false,
-  options: [jsonOption, dataOption],
-  run: async (input) => {
-    const { name, ready, leader, alarms } = await requestLocalNode(input, adminStatus, undefined);
-    if (input.flag('json')) process.stdout.write(`${JSON.stringify({ name, ready, leader })}\n`);
+const readyCommand = new Command('ready')
+  .description('exit with code 0 if the local node is ready')
+  .addOption(jsonOption)
+  .addOption(dataOption)
+  .addHelpText('after', '\nExample: stockade ready && echo serving')
+  .action(async ({ data, json }) => {
+    const { name, ready, leader, alarms } = await requestLocalNode(data, adminStatus, undefined);
+    if (json) process.stdout.write(`${JSON.stringify({ name, ready, leader })}\n`);
     else if (ready) process.stdout.write(`${name} is ready\n`);
     else {
       throw new CodedError('not_ready', `${name} is not ready`, {
@@ -157,6 +130,7 @@ export const readyCommand: Command = {
           (leader === '' ? 'There is no leader: see stockade nodes.' : 'It is catching up.'),
       });
     }
-    return ready ? exitCodes.done : exitCodes.unreachable;
-  },
-};
+    if (!ready) process.exitCode = exitCodes.unreachable;
+  });
+
+export const statusCommands = [statusCommand, nodesCommand, readyCommand];

@@ -4,7 +4,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { CodedError } from '#errors.ts';
-import { tokensOf } from './split-sql.ts';
+import { tokensOf } from '#sql/tokenizer.ts';
 
 const lineFeed = 0x0a;
 
@@ -34,12 +34,15 @@ export async function* readScriptLines(chunks: AsyncIterable<Buffer>): AsyncGene
   yield decodeLine(parts, line);
 }
 
+const tokenTextsOf = (sql: string): readonly string[] =>
+  tokensOf(sql).map(({ start, end }) => sql.slice(start, end));
+
 const foreignKeysOffPattern = /^PRAGMA .*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b)/is;
 
 /** Whether later statements depend on this one, for rollback or to disable cascading. */
 export const isPrerequisite = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement) ||
-  (/^PRAGMA/i.test(statement) && foreignKeysOffPattern.test(tokensOf(statement).join(' ')));
+  (/^PRAGMA/i.test(statement) && foreignKeysOffPattern.test(tokenTextsOf(statement).join(' ')));
 
 /** Whether it creates a TEMP object, which would be gone before the next statement. */
 export const createsTemporary = (statement: string): boolean =>
@@ -51,7 +54,7 @@ const counterFunctionPattern = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
 export const usesPreviousStatement = (statement: string): boolean =>
   /last_insert_rowid|changes/i.test(statement) &&
   !/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement) &&
-  tokensOf(statement).some(
+  tokenTextsOf(statement).some(
     (text, index, tokens) =>
       counterFunctionPattern.test(text) && tokens[index + 1] === '(' && tokens[index + 2] === ')',
   );

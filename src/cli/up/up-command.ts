@@ -2,13 +2,14 @@
 // creates its directory and later runs resume it.
 
 import { request } from 'node:https';
-import { resolve } from 'node:path';
-import { type Command, type CommandInput, switchOption } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
-import { listenForStop, type StopRequest } from '#cli/process-io.ts';
+import { join, resolve } from 'node:path';
+import { Command } from '@commander-js/extra-typings';
+import { listDirectory } from '#cli/admission/node-location.ts';
+import { integerIn } from '#command-line/parsers.ts';
+import { listenForStop, type StopRequest } from '#command-line/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { openAppend, systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { openAppend, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import {
@@ -17,64 +18,80 @@ import {
   parseManifest,
   requireFreePorts,
   type UpLayout,
+  type UpManifest,
   upLayout,
 } from './layout.ts';
 import { prepareDirectory } from './prepare.ts';
 import { type SupervisedNode, superviseNode } from './supervise.ts';
 
+const nodesDefault = 3;
 const nodesMax = 9;
+const portBaseDefault = 4001;
 const stopGraceMs = 15_000;
 
 const progress = (message: string): void => {
   process.stderr.write(`stockade: ${message} ...\n`);
 };
 
-const run = async (input: CommandInput): Promise<number> => {
-  const root = resolve(input.text('data'));
-  const { layout, resumed } = planDirectory(root, input);
-  await requireFreePorts(layout);
-  if (!resumed) prepare(layout, input);
-  const stop = listenForStop();
-  const nodes = startNodes(layout, !input.flag('no-restart'));
-  try {
-    progress(`starting ${nodes.length === 1 ? 'the node' : `${nodes.length} nodes`}`);
-    if (await waitForAllReady(layout, nodes, stop)) {
-      writeClusterFile(layout, nodes);
-      process.stdout.write(welcomeText(layout, resumed));
-      await stop.requested;
-    } else if (!stop.isRequested()) {
-      throw startupError(nodes);
+export const upCommand = new Command('up')
+  .description('run a secure cluster on this machine, for evaluation and testing')
+  .option('--nodes <N>', `number of nodes (default: ${nodesDefault})`, integerIn(1, nodesMax))
+  .option('--data <DIR>', 'the cluster directory; created if missing', './stockade-data')
+  .option(
+    '--port-base <PORT>',
+    `node i uses PORT+10(i-1) for HTTPS and the next port for peers (default: ${portBaseDefault})`,
+    integerIn(1024, 65_000),
+  )
+  .option('--no-restart', 'do not restart nodes that exit')
+  .addHelpText('after', '\nExample: stockade up --nodes 3 --data ./stockade-data')
+  .action(async (options) => {
+    const root = resolve(options.data);
+    const manifest = readManifest(root, options);
+    const resumed = manifest !== undefined;
+    const { nodes: count = nodesDefault, portBase = portBaseDefault } = manifest ?? options;
+    const layout = upLayout(root, count, portBase);
+    await requireFreePorts(layout);
+    if (!resumed) {
+      prepareDirectory({
+        root,
+        count,
+        portBase,
+        files: systemFiles,
+        random: cryptoRandom,
+        progress,
+      });
     }
-  } finally {
-    progress('stopping');
-    removeClusterFile(layout);
-    await Promise.all(nodes.map((node) => node.stop(stopGraceMs)));
-  }
-  process.stderr.write('stockade: stopped; the same command resumes this cluster\n');
-  return exitCodes.done;
-};
+    const stop = listenForStop();
+    const nodes = startNodes(layout, options.restart);
+    try {
+      progress(`starting ${nodes.length === 1 ? 'the node' : `${nodes.length} nodes`}`);
+      if (await waitForAllReady(layout, nodes, stop)) {
+        writeClusterFile(layout, nodes);
+        process.stdout.write(welcomeText(layout, resumed));
+        await stop.requested;
+      } else if (!stop.isRequested()) {
+        throw startupError(nodes);
+      }
+    } finally {
+      progress('stopping');
+      removeClusterFile(layout);
+      await Promise.all(nodes.map((node) => node.stop(stopGraceMs)));
+    }
+    process.stderr.write('stockade: stopped; the same command resumes this cluster\n');
+  });
 
-interface DirectoryPlan {
-  readonly layout: UpLayout;
-  readonly resumed: boolean;
-}
-
-/** Decides whether to create or resume a cluster, and rejects unrelated directories. */
-const planDirectory = (root: string, input: CommandInput): DirectoryPlan => {
-  const newLayout = upLayout(root, input.integer('nodes'), input.integer('port-base'));
-  const status = systemFiles.status(root);
-  if (status === undefined) return { layout: newLayout, resumed: false };
-  if (status.kind !== 'directory') throw foreignDirectoryError(root, 'it is not a directory');
-  const names = listDirectory(root);
-  if (names.length === 0) return { layout: newLayout, resumed: false };
+/** The cluster to resume, if any. Rejects unrelated directories and conflicting options. */
+const readManifest = (root: string, options: Partial<UpManifest>): UpManifest | undefined => {
+  const kind = systemFiles.status(root)?.kind ?? 'directory';
+  if (kind !== 'directory') throw foreignDirectoryError(root, 'it is not a directory');
+  const names = listDirectory(root, systemFiles);
+  if (names.length === 0) return undefined;
   if (!names.includes('up.json'))
     throw foreignDirectoryError(root, 'it holds files that were not created by stockade up');
-  const manifest = parseManifest(
-    newLayout.manifest,
-    readPublicText(newLayout.manifest, systemFiles),
-  );
-  const portBase = input.given('port-base') ? input.integer('port-base') : manifest.portBase;
-  if (input.given('nodes') && input.integer('nodes') !== manifest.nodes) {
+  const path = join(root, 'up.json');
+  const manifest = parseManifest(path, readPublicText(path, systemFiles));
+  const { nodes = manifest.nodes, portBase = manifest.portBase } = options;
+  if (nodes !== manifest.nodes) {
     throw new CodedError('config_invalid', `the cluster in ${root} has ${manifest.nodes} nodes`, {
       hint: 'Omit --nodes to resume it, or choose another directory with --data DIR.',
     });
@@ -83,41 +100,16 @@ const planDirectory = (root: string, input: CommandInput): DirectoryPlan => {
     throw new CodedError(
       'config_invalid',
       `the cluster in ${root} uses ports from ${manifest.portBase}`,
-      {
-        hint: 'Omit --port-base to resume it, or choose another directory with --data DIR.',
-      },
+      { hint: 'Omit --port-base to resume it, or choose another directory with --data DIR.' },
     );
   }
-  return { layout: upLayout(root, manifest.nodes, manifest.portBase), resumed: true };
-};
-
-const listDirectory = (root: string): readonly string[] => {
-  try {
-    return systemFiles.list(root);
-  } catch (cause) {
-    if (systemErrorCode(cause) !== 'EACCES') throw cause;
-    throw new CodedError('file_permissions', `${root} cannot be read by this user`, {
-      hint: 'Choose a directory that you own with --data DIR.',
-      cause,
-    });
-  }
+  return manifest;
 };
 
 const foreignDirectoryError = (root: string, reason: string): CodedError =>
   new CodedError('data_directory_foreign', `${root} cannot be used: ${reason}`, {
     hint: 'Choose an empty or a new directory with --data DIR.',
   });
-
-const prepare = (layout: UpLayout, input: CommandInput): void => {
-  prepareDirectory({
-    root: layout.root,
-    count: layout.nodes.length,
-    portBase: input.integer('port-base'),
-    files: systemFiles,
-    random: cryptoRandom,
-    progress,
-  });
-};
 
 const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode<NodeLayout>[] => {
   const nodes: SupervisedNode<NodeLayout>[] = [];
@@ -184,44 +176,6 @@ const writeClusterFile = (layout: UpLayout, nodes: readonly SupervisedNode<NodeL
 
 const removeClusterFile = (layout: UpLayout): void => {
   if (systemFiles.status(layout.clusterFile) !== undefined) systemFiles.remove(layout.clusterFile);
-};
-
-export const upCommand: Command = {
-  name: 'up',
-  takesNoArguments: true,
-  summary: 'run a secure cluster on this machine, for evaluation and testing',
-  usage: 'stockade up [--nodes 3] [--data DIR] [--port-base 4001] [--no-restart]',
-  example: 'stockade up --nodes 3 --data ./stockade-data',
-  takesSettings: false,
-  options: [
-    {
-      name: 'nodes',
-      kind: 'integer',
-      value: 'N',
-      defaultValue: '3',
-      min: 1,
-      max: nodesMax,
-      description: 'number of nodes',
-    },
-    {
-      name: 'data',
-      kind: 'text',
-      value: 'DIR',
-      defaultValue: './stockade-data',
-      description: 'the cluster directory; created if missing',
-    },
-    {
-      name: 'port-base',
-      kind: 'integer',
-      value: 'PORT',
-      defaultValue: '4001',
-      min: 1024,
-      max: 65_000,
-      description: 'node i uses PORT+10(i-1) for HTTPS and the next port for peers',
-    },
-    switchOption('no-restart', 'do not restart nodes that exit'),
-  ],
-  run,
 };
 
 /** Whether /readyz responds with 200. */

@@ -1,18 +1,18 @@
 // Reads and edits an auth file on disk. A change is validated first and written atomically.
 
 import { dirname, resolve } from 'node:path';
+import { Command, Option } from '@commander-js/extra-typings';
 import {
   type AuthFileRules,
   authFileRulesOf,
   lenientRules,
   parseAuthFile,
 } from '#auth/auth-file.ts';
-import { defaultDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { type CommandInput, type CommandOption, textOption } from '#cli/command.ts';
-import { parseConfig } from '#config/config.ts';
-import { processEnvironment } from '#config/process-environment.ts';
+import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { readNodeConfig } from '#cli/node-config.ts';
+import { dataOption } from '#cli/options.ts';
 import { closestName } from '#config/spelling.ts';
-import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
+import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts';
@@ -38,33 +38,27 @@ export interface RawUser {
   readonly tokens?: readonly RawToken[];
 }
 
-/** Options that select the auth file. */
-export const fileOptions: readonly CommandOption[] = [
-  textOption('file', 'FILE', 'the auth file'),
-  textOption('config', 'FILE', 'use the auth file named in this configuration'),
-  {
-    name: 'data',
-    kind: 'text',
-    value: 'DIR',
-    defaultValue: defaultDirectory,
-    description: "the directory of this machine's node",
-  },
-];
+export const authFileOption = new Option('--file <FILE>', 'the auth file');
+export const authConfigOption = new Option(
+  '--config <FILE>',
+  'use the auth file named in this configuration',
+);
+
+/** A command with the options that select the auth file. */
+export const userCommand = (name: string) =>
+  new Command(name).addOption(authFileOption).addOption(authConfigOption).addOption(dataOption);
+
+export type AuthFileOptions = ReturnType<ReturnType<typeof userCommand>['opts']>;
 
 /** The selected auth file. The node's rules and data directory are known only with `--config`. */
 export const resolveAuthFile = (
-  input: CommandInput,
+  options: AuthFileOptions,
 ): { readonly path: string; readonly rules: AuthFileRules | undefined; readonly data?: string } => {
-  if (input.given('file')) return { path: resolve(input.text('file')), rules: undefined };
-  if (!input.given('config')) {
-    return { path: nodeDirectory(resolve(input.text('data'))).auth, rules: undefined };
+  if (options.file !== undefined) return { path: resolve(options.file), rules: undefined };
+  if (options.config === undefined) {
+    return { path: nodeDirectory(resolve(options.data)).auth, rules: undefined };
   }
-  const path = input.text('config');
-  const config = parseConfig({
-    flags: new Map(),
-    environment: processEnvironment(),
-    file: { path, text: readPublicText(path, systemEffects.files) },
-  });
+  const config = readNodeConfig(options.config);
   return { path: config.auth.file, data: config.node.data, rules: authFileRulesOf(config) };
 };
 

@@ -4,19 +4,18 @@ import { lenientRules, parseAuthFile } from '#auth/auth-file.ts';
 import { userSchema } from '#auth/auth-file-schema.ts';
 import { bcryptCostOf, passwordProblem } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
-import { type Command, type CommandInput, requireOneArgument, switchOption } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import { closedObject } from '#json/shapes.ts';
 import {
-  fileOptions,
+  type AuthFileOptions,
   formatUsers,
   parseUsers,
   type RawUser,
   resolveAuthFile,
+  userCommand,
 } from './auth-file-edit.ts';
 import { openUserStore } from './user-store.ts';
 
@@ -25,15 +24,18 @@ import { openUserStore } from './user-store.ts';
  *
  * @throws CodedError `auth_file_invalid`, `already_exists`, `file_permissions`
  */
-export const importUsersFrom = async (source: string, input: CommandInput): Promise<void> => {
-  const store = await openUserStore(input);
+export const importUsersFrom = async (
+  source: string,
+  options: AuthFileOptions & { replace?: true },
+): Promise<void> => {
+  const store = await openUserStore(options);
   const { users, warnings } = convertRqliteUsers(readPrivateText(source, systemEffects.files));
   const names = new Set(users.map(({ username }) => username));
   if (!store.exists) await store.replace(users);
   else {
     await store.edit((existing) => {
       const duplicate = existing.find(({ username }) => names.has(username));
-      if (duplicate !== undefined && !input.flag('replace')) {
+      if (duplicate !== undefined && !options.replace) {
         throw new CodedError('already_exists', `user ${duplicate.username} already exists`, {
           hint: 'Use --replace to overwrite it.',
         });
@@ -47,56 +49,33 @@ export const importUsersFrom = async (source: string, input: CommandInput): Prom
   );
 };
 
-const importUsers = async (input: CommandInput): Promise<number> => {
-  await importUsersFrom(
-    requireOneArgument(input, 'the rqlite auth file', 'stockade user import /etc/rqlite/auth.json'),
-    input,
-  );
-  return exitCodes.done;
-};
+const importCommand = userCommand('import')
+  .description("import the users of rqlite's auth file and hash their passwords")
+  .argument('<FILE>', "rqlite's auth file")
+  .option('--replace', 'replace users of the same name')
+  .addHelpText('after', '\nExample: stockade user import /etc/rqlite/auth.json')
+  .action(importUsersFrom);
 
-export const userImportCommand: Command = {
-  name: 'user import',
-  summary: "import the users of rqlite's auth file and hash their passwords",
-  usage: 'stockade user import FILE [--replace] [OPTIONS]',
-  example: 'stockade user import /etc/rqlite/auth.json',
-  takesSettings: false,
-  options: [switchOption('replace', 'replace users of the same name'), ...fileOptions],
-  run: importUsers,
-};
-
-export const userApplyCommand: Command = {
-  name: 'user apply',
-  summary: 'replace all users and tokens with those of an auth file',
-  usage: 'stockade user apply FILE [OPTIONS]',
-  example: 'stockade user apply auth.json',
-  takesSettings: false,
-  options: fileOptions,
-  run: async (input) => {
-    const source = requireOneArgument(input, 'the auth file', 'stockade user apply auth.json');
+const applyCommand = userCommand('apply')
+  .description('replace all users and tokens with those of an auth file')
+  .argument('<FILE>', 'the auth file')
+  .addHelpText('after', '\nExample: stockade user apply auth.json')
+  .action(async (source, options) => {
     const text = readPublicText(source, systemEffects.files);
-    const { rules = { ...lenientRules, plaintextPasswords: false } } = resolveAuthFile(input);
+    const { rules = { ...lenientRules, plaintextPasswords: false } } = resolveAuthFile(options);
     const { size } = parseAuthFile(text, rules);
-    const store = await openUserStore(input);
+    const store = await openUserStore(options);
     await store.replace(parseUsers(text));
     process.stderr.write(`${store.name} now has the ${size} users of ${source}\n`);
-    return exitCodes.done;
-  },
-};
+  });
 
-export const userExportCommand: Command = {
-  name: 'user export',
-  takesNoArguments: true,
-  summary: 'print the users as an auth file, including password hashes',
-  usage: 'stockade user export [OPTIONS]',
-  example: 'stockade user export',
-  takesSettings: false,
-  options: fileOptions,
-  run: async (input) => {
-    process.stdout.write(formatUsers((await openUserStore(input)).read()));
-    return exitCodes.done;
-  },
-};
+const exportCommand = userCommand('export')
+  .description('print the users as an auth file, including password hashes')
+  .action(async (options) => {
+    process.stdout.write(formatUsers((await openUserStore(options)).read()));
+  });
+
+export const importCommands = [applyCommand, exportCommand, importCommand];
 
 export interface RqliteUsers {
   readonly users: readonly RawUser[];

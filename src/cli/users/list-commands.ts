@@ -7,12 +7,11 @@ import {
   parseAuthFile,
 } from '#auth/auth-file.ts';
 import { bcryptCostDefault } from '#auth/credentials.ts';
-import { type Command, type CommandInput, jsonOption } from '#cli/command.ts';
-import { exitCodes } from '#cli/exit-code.ts';
+import { jsonOption } from '#cli/options.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#text/table.ts';
-import { fileOptions, type RawUser, resolveAuthFile } from './auth-file-edit.ts';
+import { type RawUser, resolveAuthFile, userCommand } from './auth-file-edit.ts';
 import { openUserStore } from './user-store.ts';
 
 /** The rules of a server with default settings. */
@@ -38,37 +37,41 @@ const describeUser = (user: RawUser) => ({
   write_timeout_ms: user.write_timeout_ms ?? null,
 });
 
-const list = async (input: CommandInput): Promise<number> => {
-  const users = (await openUserStore(input)).read().map(describeUser);
-  if (input.flag('json')) {
-    process.stdout.write(`${JSON.stringify(users, null, 2)}\n`);
-    return exitCodes.done;
-  }
-  const rows = users.map((user) =>
-    [
-      [user.user],
-      user.permissions,
-      [user.password],
-      [String(user.tokens)],
-      user.allow_from,
-      user.read,
-      user.write,
-    ].map((cell) => (cell.length === 0 ? '-' : cell.join(','))),
-  );
-  const headings = ['USER', 'PERMISSIONS', 'PASSWORD', 'TOKENS', 'FROM', 'READS', 'WRITES'];
-  process.stdout.write(formatTable([headings, ...rows]));
-  return exitCodes.done;
-};
+const list = userCommand('list')
+  .description('list the users')
+  .addOption(jsonOption)
+  .action(async (options) => {
+    const users = (await openUserStore(options)).read().map(describeUser);
+    if (options.json) {
+      process.stdout.write(`${JSON.stringify(users, null, 2)}\n`);
+      return;
+    }
+    const rows = users.map((user) =>
+      [
+        [user.user],
+        user.permissions,
+        [user.password],
+        [String(user.tokens)],
+        user.allow_from,
+        user.read,
+        user.write,
+      ].map((cell) => (cell.length === 0 ? '-' : cell.join(','))),
+    );
+    const headings = ['USER', 'PERMISSIONS', 'PASSWORD', 'TOKENS', 'FROM', 'READS', 'WRITES'];
+    process.stdout.write(formatTable([headings, ...rows]));
+  });
 
-const check = async (input: CommandInput): Promise<number> => {
-  const { path, rules = defaultRules } = resolveAuthFile(input);
-  const users = [...parseAuthFile(readPrivateText(path, systemEffects.files), rules).values()];
-  for (const warning of users.flatMap((user) => warningsFor(user, Date.now()))) {
-    process.stderr.write(`${warning}\n`);
-  }
-  process.stdout.write(`${path}: ${users.length} users, the file is valid\n`);
-  return exitCodes.done;
-};
+const check = userCommand('check')
+  .description('validate the auth file')
+  .addHelpText('after', '\nExample: stockade user check --config /etc/stockade/node.yaml')
+  .action((options) => {
+    const { path, rules = defaultRules } = resolveAuthFile(options);
+    const users = [...parseAuthFile(readPrivateText(path, systemEffects.files), rules).values()];
+    for (const warning of users.flatMap((user) => warningsFor(user, Date.now()))) {
+      process.stderr.write(`${warning}\n`);
+    }
+    process.stdout.write(`${path}: ${users.length} users, the file is valid\n`);
+  });
 
 /** Warnings about a valid user entry. */
 const warningsFor = (user: FileUser, nowMs: number): readonly string[] => {
@@ -84,25 +87,4 @@ const warningsFor = (user: FileUser, nowMs: number): readonly string[] => {
   ].map((warning) => `line ${line}: ${name}: ${warning}`);
 };
 
-export const userListCommands: readonly Command[] = [
-  {
-    name: 'user list',
-    takesNoArguments: true,
-    summary: 'list the users',
-    usage: 'stockade user list [--json] [OPTIONS]',
-    example: 'stockade user list',
-    takesSettings: false,
-    options: [jsonOption, ...fileOptions],
-    run: list,
-  },
-  {
-    name: 'user check',
-    takesNoArguments: true,
-    summary: 'validate the auth file',
-    usage: 'stockade user check [OPTIONS]',
-    example: 'stockade user check --config /etc/stockade/node.yaml',
-    takesSettings: false,
-    options: fileOptions,
-    run: check,
-  },
-];
+export const listCommands = [list, check];

@@ -1,9 +1,10 @@
 // Obtains a new password and rejects weak ones. The minimum length follows OWASP ASVS 5, 6.2.1: 15
 // characters, or 8 with --allow-short.
 import { passwordProblem } from '#auth/credentials.ts';
-import { type CommandInput, type CommandOption, switchOption, textOption } from '#cli/command.ts';
+import { hashPassword } from '#auth/hash-password.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
+import { userCommand } from './auth-file-edit.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from './secret-input.ts';
 
 const charactersMin = 15;
@@ -33,18 +34,28 @@ const commonPasswords: ReadonlySet<string> = new Set([
   'correct horse battery staple',
 ]);
 
-export const passwordOptions: readonly CommandOption[] = [
-  textOption(
-    'password-file',
-    'FILE',
-    'read the password from a file, or from standard input with -',
-  ),
-  switchOption('generate', 'generate a random password and print it'),
-  switchOption(
-    'allow-short',
-    `lower the minimum length from ${charactersMin} to ${shortCharactersMin} characters`,
-  ),
-];
+/** A command with the options that supply a new password. */
+export const passwordCommand = (name: string) =>
+  userCommand(name)
+    .option(
+      '--password-file <FILE>',
+      'read the password from a file, or from standard input with -',
+    )
+    .option('--generate', 'generate a random password and print it')
+    .option(
+      '--allow-short',
+      `lower the minimum length from ${charactersMin} to ${shortCharactersMin} characters`,
+    )
+    .option('--no-password', 'authenticate with a certificate or a token only');
+
+type PasswordOptions = ReturnType<ReturnType<typeof passwordCommand>['opts']>;
+
+/** The hash of the new password, or null for none. @throws CodedError `usage` */
+export const obtainPasswordHash = async (
+  options: PasswordOptions,
+  user: string,
+): Promise<string | null> =>
+  options.password ? hashPassword(await obtainNewPassword(options, user)) : null;
 
 /** The reason to reject the password, if any. */
 const findWeakness = (password: string, user: string, allowShort: boolean): string | undefined => {
@@ -59,16 +70,17 @@ const findWeakness = (password: string, user: string, allowShort: boolean): stri
 };
 
 /** @throws CodedError `usage` if the password is missing or too weak */
-export const obtainNewPassword = async (input: CommandInput, user: string): Promise<string> => {
-  if (input.flag('generate')) {
+const obtainNewPassword = async (options: PasswordOptions, user: string): Promise<string> => {
+  if (options.generate) {
     const password = Buffer.from(systemEffects.random.bytes(generatedBytes)).toString('base64url');
     process.stdout.write(`${password}\n`);
     return password;
   }
-  const password = input.given('password-file')
-    ? await readSecretFile(input.text('password-file'))
-    : await promptForPassword(user);
-  const weakness = findWeakness(password, user, input.flag('allow-short'));
+  const password =
+    options.passwordFile !== undefined
+      ? await readSecretFile(options.passwordFile)
+      : await promptForPassword(user);
+  const weakness = findWeakness(password, user, options.allowShort === true);
   if (weakness === undefined) return password;
   throw new CodedError('usage', `the password was rejected: ${weakness}`, {
     hint: `Choose one of ${charactersMin} to 72 bytes, or use --generate.`,

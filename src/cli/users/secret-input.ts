@@ -1,5 +1,6 @@
 // Reads secrets from the terminal, a file or standard input. They are never taken from arguments,
 // which other users of the machine can see.
+import { readStandardInput } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readPrivateFile } from '#io/private-path.ts';
@@ -16,18 +17,12 @@ const lineEnds: ReadonlySet<number> = new Set([0x0a, 0x0d]);
 const firstLine = (bytes: Buffer): string => bytes.toString('utf8').replace(/\r?\n[\s\S]*$/, '');
 
 /** Reads the first line of a private file; `-` is standard input. */
-export const readSecretFile = async (path: string): Promise<string> => {
-  if (path !== '-') return firstLine(readPrivateFile(path, secretBytesMax, systemEffects.files));
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of process.stdin) {
-    const part = Buffer.isBuffer(chunk) ? chunk : Buffer.from(String(chunk));
-    chunks.push(part);
-    bytes += part.length;
-    if (bytes > secretBytesMax) break;
-  }
-  return firstLine(Buffer.concat(chunks));
-};
+export const readSecretFile = async (path: string): Promise<string> =>
+  firstLine(
+    path === '-'
+      ? await readStandardInput(secretBytesMax)
+      : readPrivateFile(path, secretBytesMax, systemEffects.files),
+  );
 
 /** Whether there is a terminal to prompt on. */
 export const canPrompt = (): boolean => process.stdin.isTTY && process.stderr.isTTY;

@@ -1,37 +1,41 @@
 // Options and argument parsers shared by the `stockade user` commands.
+
+import type { Command } from '@commander-js/extra-typings';
 import { isPermission, permissionNames } from '#auth/principal.ts';
-import { parseDurationOption } from '#cli/cluster/options.ts';
-import { type CommandInput, type CommandOption, textOption } from '#cli/command.ts';
+import { durationIn, splitList } from '#command-line/parsers.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
-import type { RawUser } from './auth-file-edit.ts';
+import type { AuthFileOptions, RawUser } from './auth-file-edit.ts';
 
-/** Restrictions on a user's source addresses, tables and statement times. */
-export const ruleOptions: readonly CommandOption[] = [
-  textOption(
-    'allow-from',
-    'RANGES',
-    'only from these addresses, e.g. 10.0.0.0/8,::1; empty: from anywhere',
-  ),
-  textOption('read', 'TABLES', 'read these tables only (comma-separated)'),
-  textOption('write', 'TABLES', 'write these tables only'),
-  textOption('deadline', 'TIME', "how long one read may run, e.g. 5s; empty: the server's limit"),
-  textOption(
-    'write-timeout',
-    'TIME',
-    "how long one write may run, e.g. 10m; empty: the server's limit",
-  ),
-];
+/** Parses a time limit to milliseconds. Empty text, which removes the limit, becomes 0. */
+const parseTimeLimit = (text: string): number => (text === '' ? 0 : durationIn('1s', '60m')(text));
 
-/** Splits a comma-separated list. */
-export const splitList = (text: string): readonly string[] =>
-  text
-    .split(',')
-    .map((part) => part.trim())
-    .filter((part) => part !== '');
+/** Adds restrictions on a user's source addresses, tables and statement times. */
+export const withRuleOptions = <Options extends AuthFileOptions>(command: Command<[], Options>) =>
+  command
+    .option(
+      '--allow-from <RANGES>',
+      'only from these addresses, e.g. 10.0.0.0/8,::1; empty: from anywhere',
+      splitList,
+    )
+    .option('--read <TABLES>', 'read these tables only (comma-separated)', splitList)
+    .option('--write <TABLES>', 'write these tables only', splitList)
+    .option(
+      '--deadline <TIME>',
+      "how long one read may run, e.g. 5s; empty: the server's limit",
+      parseTimeLimit,
+    )
+    .option(
+      '--write-timeout <TIME>',
+      "how long one write may run, e.g. 10m; empty: the server's limit",
+      parseTimeLimit,
+    );
+
+type RuleOptions = ReturnType<ReturnType<typeof withRuleOptions<AuthFileOptions>>['opts']>;
 
 /** @throws CodedError `usage` for an unknown permission, suggesting the closest name */
-export const validatePermissions = (names: readonly string[]): readonly string[] => {
+export const parsePermissions = (list: string): readonly string[] => {
+  const names = splitList(list);
   for (const name of names) {
     if (isPermission(name)) continue;
     throw new CodedError('usage', `there is no permission ${JSON.stringify(name)}`, {
@@ -41,20 +45,8 @@ export const validatePermissions = (names: readonly string[]): readonly string[]
   return names;
 };
 
-const deadlineMsMax = 3_600_000;
-
-const parseTimeLimit = (
-  input: CommandInput,
-  option: string,
-  oldMs: number | undefined,
-): number | undefined => {
-  if (!input.given(option)) return oldMs;
-  const value = input.text(option);
-  return value === '' ? undefined : parseDurationOption(option, value, 1000, deadlineMsMax);
-};
-
-/** Applies {@link ruleOptions} to a user. Omitted options keep their previous values. */
-export const applyRules = (input: CommandInput, user: RawUser): RawUser => {
+/** Applies the rule options to a user. Omitted options keep their previous values. */
+export const applyRules = (options: RuleOptions, user: RawUser): RawUser => {
   const {
     allow_from: oldRanges,
     tables: oldTables,
@@ -62,23 +54,18 @@ export const applyRules = (input: CommandInput, user: RawUser): RawUser => {
     write_timeout_ms: oldWriteMs,
     ...rest
   } = user;
-  const ranges = input.given('allow-from')
-    ? splitList(input.text('allow-from'))
-    : (oldRanges ?? []);
-  const hasTableOptions = input.given('read') || input.given('write');
-  const tables = hasTableOptions
-    ? {
-        read: input.given('read') ? splitList(input.text('read')) : (oldTables?.read ?? []),
-        write: input.given('write') ? splitList(input.text('write')) : (oldTables?.write ?? []),
-      }
-    : oldTables;
-  const deadlineMs = parseTimeLimit(input, 'deadline', oldMs);
-  const writeMs = parseTimeLimit(input, 'write-timeout', oldWriteMs);
+  const {
+    allowFrom = oldRanges ?? [],
+    deadline = oldMs ?? 0,
+    writeTimeout = oldWriteMs ?? 0,
+  } = options;
+  const { read = oldTables?.read ?? [], write = oldTables?.write ?? [] } = options;
+  const tables = (options.read ?? options.write) === undefined ? oldTables : { read, write };
   return {
     ...rest,
-    ...(ranges.length === 0 ? {} : { allow_from: ranges }),
+    ...(allowFrom.length === 0 ? {} : { allow_from: allowFrom }),
     ...(tables === undefined ? {} : { tables }),
-    ...(deadlineMs === undefined ? {} : { statement_deadline_ms: deadlineMs }),
-    ...(writeMs === undefined ? {} : { write_timeout_ms: writeMs }),
+    ...(deadline === 0 ? {} : { statement_deadline_ms: deadline }),
+    ...(writeTimeout === 0 ? {} : { write_timeout_ms: writeTimeout }),
   };
 };

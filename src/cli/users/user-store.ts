@@ -3,20 +3,18 @@ import { dirname, join } from 'node:path';
 import { usersDigest } from '#auth/auth-file.ts';
 import { bcryptCostOf } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
-import { openAdminClient } from '#cli/cluster/admin-client.ts';
+import { requestLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import type { CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import {
-  type AdminReply,
   adminGetUsers,
   adminSetUsers,
   replicatedUsersMarker,
   type UsersChange,
 } from '#ipc/admin-rpc.ts';
-import type { Method } from '#ipc/channel.ts';
 import {
+  type AuthFileOptions,
   createAuthFile,
   editUsers,
   formatUsers,
@@ -43,16 +41,16 @@ export interface UserStore {
 const attemptsMax = 50;
 
 /** @throws CodedError `unreachable` if the users are replicated and the node is not running */
-export const openUserStore = async (input: CommandInput): Promise<UserStore> => {
-  const { path, data } = resolveAuthFile(input);
+export const openUserStore = async (options: AuthFileOptions): Promise<UserStore> => {
+  const { path, data } = resolveAuthFile(options);
   const directories = data === undefined ? dataDirectoriesBeside(path) : [data];
   const isReplicated = directories.some((directory) =>
     exists(join(directory, replicatedUsersMarker)),
   );
-  if (input.given('file') && !isReplicated) return fileStore(path);
+  if (options.file !== undefined && !isReplicated) return fileStore(path);
   for (const directory of directories) {
     try {
-      const users = await adminRequest(directory, adminGetUsers, undefined);
+      const users = await requestLocalNode(directory, adminGetUsers, undefined);
       return users === null ? fileStore(path) : clusterStore(directory, users.text);
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
@@ -100,7 +98,7 @@ const clusterStore = (directory: string, text: string): UserStore => ({
         const isConflict = error instanceof CodedError && error.code === 'users_changed';
         if (!isConflict || attempt === attemptsMax) throw error;
       }
-      before = (await adminRequest(directory, adminGetUsers, undefined))?.text ?? before;
+      before = (await requestLocalNode(directory, adminGetUsers, undefined))?.text ?? before;
     }
   },
   replace: (users) => commit(directory, { text: formatUsers(users.map(withHashedPassword)) }),
@@ -114,22 +112,9 @@ const withHashedPassword = (user: RawUser): RawUser => {
 };
 
 const commit = async (directory: string, change: UsersChange): Promise<void> => {
-  const { unconfirmed } = await adminRequest(directory, adminSetUsers, change);
+  const { unconfirmed } = await requestLocalNode(directory, adminSetUsers, change);
   if (unconfirmed.length === 0) return;
   process.stderr.write(
     `not yet in force on ${unconfirmed.join(', ')}: a node applies the change when it catches up, unless its auth.source is "file"\n`,
   );
-};
-
-const adminRequest = async <Request, Value>(
-  directory: string,
-  method: Method<Request, AdminReply<Value>>,
-  request: Request,
-): Promise<Value> => {
-  const client = await openAdminClient(directory);
-  try {
-    return await client.request(method, request);
-  } finally {
-    client.close();
-  }
 };

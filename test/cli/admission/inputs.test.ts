@@ -4,18 +4,18 @@ import { test } from 'node:test';
 import { fingerprintOf } from '#cli/admission/confirmation.ts';
 import { nodeAddresses } from '#cli/admission/node-location.ts';
 import { formatMemberConfig } from '#cli/admission/prepare-first-node.ts';
-import { parseDurationOption } from '#cli/cluster/options.ts';
+import { durationIn } from '#command-line/parsers.ts';
 import { parseConfig } from '#config/config.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 
-test('a duration needs a unit and must be in range; the error gives an example', () => {
-  const parse = (text: string) => parseDurationOption('ttl', text, 1000, 3_600_000);
+test('a duration needs a unit and must be in range; the error gives the range', () => {
+  const parse = durationIn('1s', '60m');
   assert.equal(parse('15m'), 900_000);
   assert.equal(parse('1s'), 1000);
   assert.equal(parse('1m30.5s'), 90_500);
   assert.equal(parse('1h'), 3_600_000);
   for (const invalid of ['', '15', 'm', '0s', '61m', '2h', '1d', '-1m', '1.5h', ' 1m']) {
-    assert.throws(() => parse(invalid), { code: 'usage', message: /--ttl is/ }, invalid);
+    assert.throws(() => parse(invalid), { message: 'Use 1s to 60m.' }, invalid);
   }
 });
 

@@ -45,18 +45,6 @@ test('a table named trigger is not treated as a trigger', () => {
   );
 });
 
-test('each statement has its verb and line number', () => {
-  const statements = splitSql("-- a\nbegin;\n\n/* b\n */ Insert into t\nvalues('x\ny');PRAGMA a=1");
-  assert.deepEqual(
-    statements.map(({ verb, line }) => [verb, line]),
-    [
-      ['BEGIN', 2],
-      ['INSERT', 5],
-      ['PRAGMA', 7],
-    ],
-  );
-});
-
 test('Chinook gives the same database whether it is split or run as one text', () => {
   const path = join(import.meta.dirname, '..', '..', 'data', 'chinook', 'Chinook_Sqlite.sql');
   const sql = readFileSync(path, 'utf8');

@@ -97,7 +97,7 @@ test('`npm start` runs a cluster from the bundles and stops on a signal', async 
   if (process.platform === 'linux') {
     assert.match(
       readFileSync(`/proc/${nodes[0].pid}/cmdline`, 'utf8'),
-      /programs.src.cli.main\.js/,
+      /programs.\w+.src.cli.main\.js/,
     );
   }
   child.kill('SIGTERM');
@@ -212,7 +212,7 @@ test('mistyped commands and options get a suggestion', async () => {
   assert.match(option.stderr, /Did you mean --nodes\?/);
   const number = await stockade(['up', '--nodes', 'three']);
   assert.equal(number.code, 2);
-  assert.match(number.stderr, /--nodes is "three"\n {2}Use 1 to 9\./);
+  assert.match(number.stderr, /--nodes .* 'three' is invalid\. Use 1 to 9\./);
   const help = await stockade(['up', '--help']);
   assert.equal(help.code, 0);
   assert.match(help.stdout, /Usage: stockade up/);

@@ -30,6 +30,16 @@ export const report = (message: string): void => {
   process.stderr.write(`stockade: ${message}\n`);
 };
 
+/** Reads standard input to its end, or until it exceeds `bytesMax`. */
+export const readStandardInput = async (bytesMax: number): Promise<Buffer> => {
+  let bytes = Buffer.alloc(0);
+  for await (const chunk of process.stdin) {
+    bytes = Buffer.concat([bytes, chunk]);
+    if (bytes.length > bytesMax) break;
+  }
+  return bytes;
+};
+
 /** Tracks whether SIGINT or SIGTERM has been received. */
 export interface StopRequest {
   readonly requested: Promise<void>;

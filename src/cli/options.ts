@@ -1,0 +1,36 @@
+// Options and argument parsers that several commands share.
+import { Option } from '@commander-js/extra-typings';
+import { defaultDirectory } from '#cli/cluster/node-directory.ts';
+import { integerIn } from '#command-line/parsers.ts';
+import { CodedError } from '#errors.ts';
+import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+
+export const dataOption = new Option(
+  '--data <DIR>',
+  "the directory of this machine's node",
+).default(defaultDirectory);
+
+export const jsonOption = new Option('--json', 'print JSON');
+
+const parsePort = integerIn(1, 65_534);
+
+export const httpPortOption = new Option('--http-port <PORT>', 'port of the HTTPS API')
+  .argParser(parsePort)
+  .default(4001);
+
+export const peerPortOption = new Option(
+  '--peer-port <PORT>',
+  'port for other nodes; the join listener uses the next port',
+)
+  .argParser(parsePort)
+  .default(4002);
+
+/** @throws CodedError `usage` */
+export const parseNodeName = (argument: string): NodeName => {
+  try {
+    return nodeNameFrom(argument);
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    throw new CodedError('usage', error.message, error.details);
+  }
+};

@@ -1,0 +1,89 @@
+// Runs a commander program, `stockade` or `stockade-certs`, and turns its errors into messages and
+// exit codes. An action that fails throws a CodedError, or sets `process.exitCode`.
+import { CommanderError, type CommandUnknownOpts } from '@commander-js/extra-typings';
+import { CodedError } from '#errors.ts';
+import { exitCodeOf, exitCodes } from './exit-code.ts';
+import { handleOutputErrors } from './process-io.ts';
+
+const exitCodesHelp = `
+Exit codes: 0 success, 1 failure, 2 usage error, 3 access denied, 4 unreachable,
+            5 stopped by a safety check (nothing changed), 78 invalid configuration`;
+
+/** Runs the command that the process's arguments select. */
+export const runProgram = async (
+  program: CommandUnknownOpts,
+  printError = (error: CodedError): void => printErrorText(program.name(), error),
+): Promise<void> => {
+  handleOutputErrors();
+  const failUnfinished = (): void => {
+    process.exitCode = exitCodes.failed;
+  };
+  // The event loop may drain while the command still waits for something.
+  process.once('beforeExit', failUnfinished);
+  program.addHelpText('afterAll', exitCodesHelp);
+  program.hook('preAction', (_, command) => requireOptionValues(command));
+  try {
+    await dispatch(program, process.argv.slice(2));
+  } catch (error) {
+    if (error instanceof CommanderError) {
+      // Commander has printed help or the version.
+      process.exitCode = error.exitCode === 0 ? exitCodes.done : exitCodes.usage;
+    } else {
+      const coded = error instanceof CodedError ? error : internalError(error);
+      printError(coded);
+      process.exitCode = exitCodeOf(coded.code);
+    }
+  }
+  process.off('beforeExit', failUnfinished);
+};
+
+/** Parses `args` and runs the selected action. @throws CodedError `usage`, or the action's error */
+export const dispatch = async (
+  program: CommandUnknownOpts,
+  args: readonly string[],
+): Promise<void> => {
+  configure(program, program.name());
+  // Commander's own `help` command does not reach nested commands.
+  const words = args[0] === 'help' ? [...args.slice(1), '--help'] : args;
+  await program.parseAsync(words, { from: 'user' });
+};
+
+/** Makes a command and its subcommands throw usage errors, instead of printing them and exiting. */
+const configure = (command: CommandUnknownOpts, path: string): void => {
+  command
+    .enablePositionalOptions()
+    .helpCommand(false)
+    .configureHelp({ helpWidth: 100, subcommandTerm: (subcommand) => subcommand.name() })
+    .configureOutput({ outputError: () => undefined })
+    .exitOverride((error) => {
+      if (error.exitCode === 0 || error.code === 'commander.help') throw error;
+      const message = error.message
+        .replace(/^error: /, '')
+        // The value of an unknown option may be a secret, as in --password=...
+        .replace(/^(unknown option '[^=]*)=.*'/s, "$1'")
+        .replace('\n(', ' (');
+      throw new CodedError('usage', message, { hint: `See: ${path} --help` });
+    });
+  for (const subcommand of command.commands) configure(subcommand, `${path} ${subcommand.name()}`);
+};
+
+/**
+ * Commander takes the next option for a missing value, so `--out --force` would write keys to a
+ * directory of that name.
+ */
+const requireOptionValues = (command: CommandUnknownOpts): void => {
+  for (const option of command.options) {
+    const value = command.getOptionValue(option.attributeName());
+    if (String(value).startsWith('--')) command.error(`${option.long} requires a value`);
+  }
+};
+
+const internalError = (error: unknown): CodedError => {
+  const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
+  return new CodedError('internal', `internal error; please report it\n${text}`);
+};
+
+const printErrorText = (name: string, { message, details }: CodedError): void => {
+  const hint = details.hint === undefined ? '' : `\n  ${details.hint}`;
+  process.stderr.write(`${name}: ${message}${hint}\n`);
+};

@@ -54,7 +54,7 @@ export interface Backend {
    * leader.
    */
   stepDown(to: string, waitMs: number): Promise<DoneReply>;
-  /** Removes a member permanently. This node takes over leadership first if necessary. */
+  /** Removes a member permanently. To remove the leader, this node takes over first. */
   removeMember(name: string): Promise<DoneReply>;
   /** Deletes replaced database files and checkpoints the WAL. */
   reap(): Promise<ReapReply>;

@@ -156,14 +156,11 @@ export class NodeUsers {
     }
     parseAuthFile(text, { ...rules, plaintextPasswords: false });
     if (basedOn !== undefined && this.#replicated === undefined) await this.#requireSameFiles();
-    await node.cluster.membership.change((record) => {
-      if (record.users === text) return { changes: [], record };
-      if (basedOn !== undefined && basedOn !== usersDigest(record.users ?? this.#file.text)) {
-        throw new CodedError('users_changed', 'another command changed the users meanwhile', {
-          hint: 'Nothing was changed. Run the command again.',
-        });
-      }
-      return { changes: [], record: { ...record, users: text } };
+    await node.cluster.membership.request({
+      type: 'users',
+      text,
+      ...(basedOn !== undefined && { basedOn }),
+      fileDigest: usersDigest(this.#file.text),
     });
     const untilMs = effects.clock.monotonicMs() + confirmTimeoutMs;
     for (;;) {

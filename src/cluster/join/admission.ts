@@ -74,7 +74,7 @@ export class Admission {
 
   /**
    * Commits grants and registers their signer.
-   * @throws CodedError `address_in_use`, or as MembershipChanges.grant
+   * @throws CodedError `address_in_use`, or as MembershipChanges.request
    */
   async grant(
     signer: Channel,
@@ -94,7 +94,7 @@ export class Admission {
     this.#pendingGrants += 1;
     const listener = await this.#open()
       .then(async (openListener) => {
-        await membership.grant(grants);
+        await membership.request({ type: 'grant', grants });
         return openListener;
       })
       .finally(() => {
@@ -116,7 +116,7 @@ export class Admission {
   /**
    * Admits a node from an offline request. The operator's command replaces the token, and the
    * signed certificate replaces the handshake's proof of the key.
-   * @throws CodedError `bad_request`, `certificate_invalid`, or as MembershipChanges.admitOffline
+   * @throws CodedError `bad_request`, `certificate_invalid`, or as MembershipChanges.request
    */
   async admitOffline(request: AdminOfflineJoin): Promise<AdminOfflineJoinResult> {
     const { cluster, members, membership, log, authFile, material } = this.#context;
@@ -130,7 +130,7 @@ export class Admission {
       ca: material().ca,
     });
     const users = authFile();
-    await membership.admitOffline(joiningNode, readReplica);
+    await membership.request({ type: 'admit-offline', member: joiningNode, readReplica });
     log.info({ audit: 'joined', name: joiningNode.name, from: 'a file', keyPin }, 'a node joined');
     const record = Buffer.from(encodeClusterRecord({ ...members.committed, users: '' }));
     return { authFile: users, clusterRecord: record.toString('base64') };
@@ -138,12 +138,16 @@ export class Admission {
 
   /**
    * Admits the key and store ID that the operator names. The peer port checks the certificate.
-   * @throws CodedError `bad_request`, or as MembershipChanges.admitOffline
+   * @throws CodedError `bad_request`, or as MembershipChanges.request
    */
   async admitNode(member: MemberRecord, readReplica: boolean): Promise<void> {
     const { membership, log } = this.#context;
     const { name, keyPin } = member;
-    await membership.admitOffline(joiningNodeOf(member, keyPin), readReplica);
+    await membership.request({
+      type: 'admit-offline',
+      member: joiningNodeOf(member, keyPin),
+      readReplica,
+    });
     log.info({ audit: 'joined', name, from: 'the operator', keyPin }, 'a node joined');
   }
 
@@ -232,7 +236,7 @@ export class Admission {
     const users = authFile();
     await requireReachable(joiningNode.name, joiningNode.peerAddress, request.probe);
     const certificates = await this.#sign(attempt, joiningNode);
-    await membership.admit(publicKey, joiningNode, from);
+    await membership.request({ type: 'admit', publicKey, member: joiningNode, from });
     log.info({ audit: 'joined', name: joiningNode.name, from, keyPin }, 'a node joined');
     return {
       ...certificates,

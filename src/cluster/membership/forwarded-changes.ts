@@ -1,7 +1,9 @@
 // Sends a change of the cluster record to the leader, and carries its outcome back, as JSON.
 
+import type { Static, TSchema } from 'typebox';
 import { CodedError, type ErrorCode, type ErrorDetails, isErrorCode } from '#errors.ts';
 import { isNodeName } from '#identity/names.ts';
+import { parseMessage } from '#json/schema.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { CallReply } from '#transport/transport.ts';
 import type { LeadershipContext } from './leadership.ts';
@@ -12,55 +14,47 @@ type Outcome =
   | { readonly index: number }
   | { readonly code: ErrorCode; readonly message: string; readonly details: ErrorDetails };
 
-const pollIntervalMs = 25;
 /** Long enough to receive the leader's own timeout. */
 const forwardMsMax = changeTimeoutMs + 2000;
 
 /**
- * Asks the leader for a change, and waits until this node has seen its commit. Returns false if no
- * other node could be reached as leader; nothing has changed then.
- * @throws CodedError from the leader, or `timeout`
+ * Asks the leader for a change, and returns its commit index afterwards.
+ * @throws CodedError from the leader, `not_leader` if none was reached, or `timeout`
  */
 export const forwardChange = async (
-  { raft, self, transport, monotonicMs }: LeadershipContext,
+  { raft, transport }: LeadershipContext,
   method: number,
   request: object,
-): Promise<boolean> => {
+): Promise<number> => {
   const leader = String(raft.softState.leader ?? '');
-  if (!isNodeName(leader) || leader === self) return false;
-  const deadlineMs = monotonicMs() + forwardMsMax;
+  if (!isNodeName(leader)) throw new CodedError('not_leader', 'there is no leader');
   const reply = await new Promise<CallReply>((resolve) => {
     transport.call(leader, method, Buffer.from(JSON.stringify(request)), forwardMsMax, resolve);
   });
-  const hint = 'Check the result with: stockade nodes';
   if (reply.kind === 'failed') {
-    if (!reply.sent) return false;
+    if (!reply.sent) throw new CodedError('not_leader', `${leader} cannot be reached`);
     const message = `the outcome of the change is unknown: ${reply.reason}`;
+    const hint = 'Check the result with: stockade nodes';
     throw new CodedError('timeout', message, { applied: 'unknown', hint });
   }
   const outcome = JSON.parse(reply.payload.toString()) as Outcome;
-  if ('code' in outcome) {
-    const { code, message, details } = outcome;
-    if (code === 'not_leader') return false;
-    throw new CodedError(isErrorCode(code) ? code : 'internal', message, details);
-  }
-  do {
-    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
-    if (raft.commitIndex >= outcome.index) return true;
-  } while (monotonicMs() < deadlineMs);
-  const message = 'the change is committed, but has not reached this node yet';
-  throw new CodedError('timeout', message, { applied: 'yes', hint });
+  if ('index' in outcome) return outcome.index;
+  const { code, message, details } = outcome;
+  throw new CodedError(isErrorCode(code) ? code : 'internal', message, details);
 };
 
 /** Runs a forwarded change and encodes its outcome. Never rejects, even if it is malformed. */
-export const serveChange = async <Request>(
+export const serveChange = async <Schema extends TSchema>(
   raft: Pick<Raft, 'commitIndex'>,
+  schema: Schema,
   payload: Buffer,
-  run: (request: Request) => Promise<void>,
+  run: (request: Static<Schema>) => Promise<void>,
 ): Promise<Buffer> => {
   let outcome: Outcome;
   try {
-    await run(JSON.parse(payload.toString()) as Request);
+    const request = parseMessage(schema, payload.toString());
+    if (request === undefined) throw new CodedError('bad_request', 'the change is malformed');
+    await run(request);
     outcome = { index: raft.commitIndex };
   } catch (error) {
     const { code, message, details } =

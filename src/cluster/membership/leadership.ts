@@ -42,20 +42,26 @@ export class Leadership {
     this.#closed = true;
   }
 
+  /** @throws CodedError `not_leader` if this node is not a voter, `shutting_down` */
+  requireVoter(): void {
+    const { raft, self } = this.#context;
+    if (!raft.membership.voters.includes(nodeId(self))) {
+      throw new CodedError('not_leader', `${self} is not a voter and cannot change the cluster`, {
+        hint: 'Run the command on a voter.',
+      });
+    }
+    if (this.#closed) throw new CodedError('shutting_down', 'this node is stopping');
+  }
+
   /**
-   * Makes this node the leader.
+   * Asks for leadership until this node has it, or `isNeeded` turns false.
    * @throws CodedError `not_leader` if it is not a voter, `no_leader`, `shutting_down`
    */
-  async acquire(deadlineMs: number): Promise<void> {
+  async acquire(deadlineMs: number, isNeeded = (): boolean => true): Promise<void> {
     const { raft, self, monotonicMs } = this.#context;
     let retryAtMs = 0;
-    while (raft.softState.role !== 'leader') {
-      if (!raft.membership.voters.includes(nodeId(self))) {
-        throw new CodedError('not_leader', `${self} is not a voter and cannot change the cluster`, {
-          hint: 'Run the command on a voter.',
-        });
-      }
-      if (this.#closed) throw new CodedError('shutting_down', 'this node is stopping');
+    while (raft.softState.role !== 'leader' && isNeeded()) {
+      this.requireVoter();
       if (monotonicMs() > deadlineMs) {
         throw new CodedError('no_leader', `${self} could not take over the leadership in time`, {
           hint: 'Check that a majority of the voters are running and connected, then try again.',
@@ -173,7 +179,9 @@ export class Leadership {
   }
 }
 
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+/** The pause between two looks at a condition. */
+export const pause = (): Promise<void> =>
+  new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
 
 /** Throws a refusal as a CodedError. */
 const throwIfRefused = (reply: { kind: 'done' } | BackendRefusal): void => {

@@ -1,39 +1,37 @@
-// Membership operations. A voter forwards admissions and removals to the leader, and becomes leader
-// for other changes. Any member may request its own removal or register its own new key.
+// Changes of the cluster record. The leader makes them, and other voters send it theirs, so
+// leadership moves only to remove or deny the leader itself. Any member may request its own removal
+// or register its own new key.
 
+import * as Type from 'typebox';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
 import { isNodeName, type NodeName, nodeNameFrom } from '#identity/names.ts';
-import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
+import { unreachable } from '#invariant.ts';
+import type { ClusterRecord } from '#protocol/member.ts';
 import { type Entry, type LogIndex, nodeId } from '#raft/types.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import type { Transport } from '#transport/transport.ts';
+import { type ChangeOf, type ClusterChange, clusterChangeSchema } from './cluster-change.ts';
 import { forwardChange, serveChange } from './forwarded-changes.ts';
-import { Leadership, type LeadershipContext } from './leadership.ts';
+import { Leadership, type LeadershipContext, pause } from './leadership.ts';
 import { type Members, votingNames } from './members.ts';
 import {
   asVoter,
-  type DenyTarget,
-  requireKnownName,
   withDenied,
   withGrants,
   withKey,
   withMember,
   withoutDenied,
   withoutMember,
+  withUsers,
 } from './membership-records.ts';
+import { type BuildChange, changeTimeoutMs, RecordChanges } from './record-changes.ts';
 import {
-  type BuildChange,
-  changeTimeoutMs,
-  type LeadershipMode,
-  RecordChanges,
-} from './record-changes.ts';
-import {
+  deniedMembers,
   type LeaderView,
   ownNodeError,
   promotionProblem,
-  refuseOwnDenial,
   removalProblem,
   type VoterStatus,
   validateDenials,
@@ -52,24 +50,9 @@ export interface MembershipContext extends LeadershipContext {
   readonly wallMs: () => number;
 }
 
-/** The request of the peer call `changeMembers`. */
-type MemberChange =
-  | { readonly kind: 'grant'; readonly grants: readonly GrantRecord[] }
-  | {
-      readonly kind: 'admit';
-      readonly publicKey: string;
-      readonly member: MemberRecord;
-      readonly from: string;
-    }
-  | { readonly kind: 'admit-offline'; readonly member: MemberRecord; readonly readReplica: boolean }
-  | { readonly kind: 'remove'; readonly name: string };
-
-/** The request of the peer call `registerKey`. */
-export interface KeyRegistration {
-  readonly keyPin: string;
-  /** A KeyHistory in base64, which ends with the new key's signature of its own pin. */
-  readonly history: string;
-}
+/** A member's new key. `history` is a KeyHistory in base64, which that key has signed last. */
+const keyRegistration = Type.Object({ keyPin: Type.String(), history: Type.String() });
+export type KeyRegistration = Type.Static<typeof keyRegistration>;
 
 export class MembershipChanges {
   readonly #context: MembershipContext;
@@ -79,7 +62,7 @@ export class MembershipChanges {
   constructor(context: MembershipContext) {
     this.#context = context;
     this.leadership = new Leadership(context);
-    this.#changes = new RecordChanges(context, this.leadership);
+    this.#changes = new RecordChanges(context);
   }
 
   /** Aborts pending changes at shutdown. */
@@ -98,8 +81,8 @@ export class MembershipChanges {
   }
 
   /** See {@link RecordChanges.change}. */
-  change(build: BuildChange, mode?: LeadershipMode): Promise<void> {
-    return this.#changes.change(build, mode);
+  change(build: BuildChange): Promise<void> {
+    return this.#changes.change(build);
   }
 
   /** Whether a change is in progress or queued. */
@@ -162,49 +145,112 @@ export class MembershipChanges {
     if (method === peerCalls.leave) this.#handleLeave(from, reply);
     else if (method === peerCalls.registerKey) {
       const record = (key: KeyRegistration) => this.#recordKey(from, key);
-      void serveChange(raft, payload, record).then(reply);
+      void serveChange(raft, keyRegistration, payload, record).then(reply);
     } else if (method === peerCalls.changeMembers) {
-      const apply = (change: MemberChange) => this.#applyForwarded(from, change);
-      void serveChange(raft, payload, apply).then(reply);
+      const apply = (change: ClusterChange) => this.#applyForwarded(from, change);
+      void serveChange(raft, clusterChangeSchema, payload, apply).then(reply);
     } else return this.leadership.handleCall(from, method, payload, reply);
     return true;
   }
 
-  /** Whether the leader should be asked. It does not remove itself, so that needs a new leader. */
-  #mayForward(mode: LeadershipMode, removed?: string): boolean {
-    const { self, raft } = this.#context;
-    const { role, leader } = raft.softState;
-    return mode === 'take' && role !== 'leader' && leader !== removed && this.isVoter(self);
+  /**
+   * Has the leader make a change, and waits until this node has seen its commit.
+   *
+   * @throws CodedError `not_leader` if this node is not a voter, `no_leader`, `bad_request` if it
+   *   would remove or deny this node, `timeout` if the outcome is unknown, or the leader's refusal
+   */
+  async request(change: ClusterChange): Promise<void> {
+    const { self, raft, monotonicMs } = this.#context;
+    const evicted = this.#evictedBy(change);
+    if (evicted.includes(self))
+      throw ownNodeError(self, change.type === 'deny' ? 'denies' : 'removes');
+    const deadlineMs = monotonicMs() + changeTimeoutMs;
+    do {
+      this.leadership.requireVoter();
+      // The leader does not evict itself, so this node takes over.
+      await this.leadership.acquire(deadlineMs, () =>
+        evicted.includes(raft.softState.leader ?? ''),
+      );
+      try {
+        if (raft.softState.role === 'leader') await this.#apply(change);
+        else await this.#forward(peerCalls.changeMembers, change);
+        return;
+      } catch (error) {
+        // Nothing was changed, so the next leader can be asked.
+        if (!(error instanceof CodedError && error.code === 'not_leader')) throw error;
+      }
+      await pause();
+    } while (monotonicMs() < deadlineMs);
+    throw new CodedError('no_leader', 'no leader could be reached in time', {
+      hint: 'Check that a majority of the voters are running and connected, then try again.',
+    });
   }
 
-  #forward(change: MemberChange): Promise<boolean> {
-    return forwardChange(this.#context, peerCalls.changeMembers, change);
+  #evictedBy(change: ClusterChange): readonly string[] {
+    if (change.type === 'remove') return [change.name];
+    if (change.type !== 'deny') return [];
+    return deniedMembers(this.#context.members.latest.record, change.targets, this.#view);
   }
 
-  #applyForwarded(from: NodeName, change: MemberChange): Promise<void> {
+  async #forward(method: number, request: ClusterChange | KeyRegistration): Promise<void> {
+    const { monotonicMs } = this.#context;
+    const index = await forwardChange(this.#context, method, request);
+    const deadlineMs = monotonicMs() + changeTimeoutMs;
+    while (this.#changes.commitIndex < index) {
+      if (monotonicMs() > deadlineMs) {
+        const message = 'the change is committed, but has not reached this node yet';
+        throw new CodedError('timeout', message, { applied: 'yes' });
+      }
+      await pause();
+    }
+  }
+
+  #applyForwarded(from: NodeName, change: ClusterChange): Promise<void> {
     // The peer gate also passes a learner that awaits its promotion.
     if (!this.isVoter(from)) throw new CodedError('permission_denied', `${from} is not a voter`);
     if ('member' in change) nodeNameFrom(change.member.name);
-    this.#context.log.info({ from, change: change.kind }, 'a voter requested a membership change');
-    switch (change.kind) {
+    this.#context.log.info({ from, change: change.type }, 'a voter requested a cluster change');
+    return this.#apply(change);
+  }
+
+  /** @throws CodedError `not_leader`, or as the functions in membership-records.ts */
+  #apply(change: ClusterChange): Promise<void> {
+    const { wallMs } = this.#context;
+    switch (change.type) {
       case 'grant':
-        return this.grant(change.grants, 'hold');
+        return this.#edit((record) => withGrants(record, change.grants, wallMs()));
       case 'admit':
-        return this.admit(change.publicKey, change.member, change.from, 'hold');
+        return this.#admit(change);
       case 'admit-offline':
-        return this.admitOffline(change.member, change.readReplica, 'hold');
+        return this.#admitOffline(change);
       case 'remove':
-        return this.remove(change.name, 'hold');
+        return this.removeAsLeader(change.name);
+      case 'promote':
+        return this.#promote(change.name);
+      case 'deny':
+        return this.#edit((record) => {
+          const denials = validateDenials(record, change.targets, this.#view);
+          return withDenied(record, denials, { reason: change.reason, nowMs: wallMs() });
+        });
+      case 'lift':
+        return this.#edit((record) => withoutDenied(record, change.targets));
+      case 'users':
+        return this.#edit((record) => withUsers(record, change));
       default:
-        throw new CodedError('bad_request', 'unknown membership change');
+        return unreachable(change);
     }
+  }
+
+  /** A change that leaves Raft's membership as it is. */
+  #edit(edit: (record: ClusterRecord) => ClusterRecord): Promise<void> {
+    return this.change((record) => ({ changes: [], record: edit(record) }));
   }
 
   /** Puts this node's new key on record. Does nothing without a leader. */
   async registerKey(key: KeyRegistration): Promise<void> {
     const { raft, self } = this.#context;
     if (raft.softState.role === 'leader') await this.#recordKey(self, key);
-    else await forwardChange(this.#context, peerCalls.registerKey, key);
+    else if (raft.softState.leader !== undefined) await this.#forward(peerCalls.registerKey, key);
   }
 
   async #recordKey(name: NodeName, { keyPin, history }: KeyRegistration): Promise<void> {
@@ -212,18 +258,15 @@ export class MembershipChanges {
     if (members.record(name)?.keyPin === keyPin) return;
     // One at a time, so that a member cannot queue up work ahead of its own removal.
     if (this.busy) throw new CodedError('not_ready', 'another change is in progress');
-    const signers = formerKeyPins(Buffer.from(String(history), 'base64'), name, keyPin);
-    await this.change(
-      (record) => ({ changes: [], record: withKey(record, name, keyPin, signers) }),
-      'hold',
-    );
+    const signers = formerKeyPins(Buffer.from(history, 'base64'), name, keyPin);
+    await this.#edit((record) => withKey(record, name, keyPin, signers));
     log.info({ audit: 'key', name, keyPin }, 'a member has a new key');
   }
 
   /** Removes a member at its own request. */
   #handleLeave(name: NodeName, reply: (payload: Uint8Array) => void): void {
     const { log } = this.#context;
-    this.remove(name, 'hold').then(
+    this.removeAsLeader(name).then(
       () => {
         log.info({ audit: 'left', name }, 'a member left at its own request');
         reply(Buffer.alloc(0));
@@ -233,56 +276,20 @@ export class MembershipChanges {
     );
   }
 
-  /** Opens grants; resolves when they are committed. */
-  async grant(grants: readonly GrantRecord[], mode: LeadershipMode = 'take'): Promise<void> {
-    if (this.#mayForward(mode) && (await this.#forward({ kind: 'grant', grants }))) return;
-    await this.change(
-      (record) => ({
-        changes: [],
-        record: withGrants(record, grants, this.#context.wallMs()),
-      }),
-      mode,
-    );
-  }
-
-  /**
-   * Adds a learner and consumes its grant in one entry, and waits for the commit.
-   * @throws CodedError as `withMember`, or `not_ready` if a name is reused before its removal has
-   *   reached every member
-   */
-  async admit(
-    publicKey: string,
-    joiningNode: MemberRecord,
-    from: string,
-    mode: LeadershipMode = 'take',
-  ): Promise<void> {
-    const request = { kind: 'admit', publicKey, member: joiningNode, from } as const;
-    if (this.#mayForward(mode) && (await this.#forward(request))) return;
-    await this.change((record) => {
-      const next = withMember(record, publicKey, joiningNode, {
-        nowMs: this.#context.wallMs(),
-        from,
-      });
-      this.#requireRemovalReplicated(joiningNode.name);
-      const isMember = record.members.some(({ name }) => name === joiningNode.name);
-      const node = nodeId(joiningNode.name);
+  #admit({ publicKey, member, from }: ChangeOf<'admit'>): Promise<void> {
+    return this.change((record) => {
+      const next = withMember(record, publicKey, member, { nowMs: this.#context.wallMs(), from });
+      this.#requireRemovalReplicated(member.name);
+      const isMember = record.members.some(({ name }) => name === member.name);
+      const node = nodeId(member.name);
       return { changes: isMember ? [] : [{ kind: 'add-learner', node }], record: next };
-    }, mode);
+    });
   }
 
-  /**
-   * Adds a member without a token, by creating and consuming a grant in one entry. Idempotent.
-   * @throws CodedError as `withGrants`, `withMember` and `admit`
-   */
-  async admitOffline(
-    joiningNode: MemberRecord,
-    readReplica: boolean,
-    mode: LeadershipMode = 'take',
-  ): Promise<void> {
-    const request = { kind: 'admit-offline', member: joiningNode, readReplica } as const;
-    if (this.#mayForward(mode) && (await this.#forward(request))) return;
+  /** Creates and consumes a grant in one entry. */
+  #admitOffline({ member: joiningNode, readReplica }: ChangeOf<'admit-offline'>): Promise<void> {
     const { name, keyPin, storeId } = joiningNode;
-    await this.change((record) => {
+    return this.change((record) => {
       const isAlreadyMember = record.members.some(
         (member) => member.name === name && member.keyPin === keyPin && member.storeId === storeId,
       );
@@ -294,21 +301,13 @@ export class MembershipChanges {
       const next = withMember(granted, keyPin, joiningNode, { nowMs, from: 'a file' });
       this.#requireRemovalReplicated(name);
       return { changes: [{ kind: 'add-learner', node: nodeId(name) }], record: next };
-    }, mode);
+    });
   }
 
-  /**
-   * Removes a member permanently and waits for the commit.
-   * @throws CodedError `not_found`, `not_ready` if quorum would be lost, `bad_request` for this
-   *   node
-   */
-  async remove(name: string, mode: LeadershipMode = 'take'): Promise<void> {
-    if (name === this.#context.self) {
-      throw ownNodeError(name, 'removes');
-    }
-    this.#requireKnownName(name);
-    if (this.#mayForward(mode, name) && (await this.#forward({ kind: 'remove', name }))) return;
-    await this.change((record) => {
+  /** @throws CodedError `not_leader`, `not_found`, `not_ready` if the quorum would be lost */
+  removeAsLeader(name: string): Promise<void> {
+    return this.change((record) => {
+      if (name === this.#context.self) throw ownNodeError(name, 'removes');
       const next = withoutMember(record, name);
       const problem = removalProblem(this.voterStatus, name);
       if (problem !== undefined) {
@@ -317,25 +316,10 @@ export class MembershipChanges {
         });
       }
       return { changes: [{ kind: 'remove', node: nodeId(name) }], record: next };
-    }, mode);
+    });
   }
 
-  /**
-   * Rejects a mistyped name before causing a leadership transfer. Skipped without a leader, when
-   * the record may be stale.
-   */
-  #requireKnownName(name: string): void {
-    const { raft, members } = this.#context;
-    if (raft.softState.leader !== undefined) requireKnownName(members.latest.record, name);
-  }
-
-  /**
-   * Promotes a read replica or other learner to voter and waits for the commit.
-   * @throws CodedError `not_found`, `already_exists` for a voter, `not_ready` if it is unreachable
-   *   or lagging, or if its failure would lose the quorum
-   */
-  async promote(name: string): Promise<void> {
-    this.#requireKnownName(name);
+  async #promote(name: string): Promise<void> {
     // The role is committed before the vote. Every later quorum then includes a voter that can
     // confirm the role to nodes that missed both entries (peer-gate.ts).
     await this.change((record) => {
@@ -359,9 +343,9 @@ export class MembershipChanges {
     }));
   }
 
-  /** {@link remove}, except that a name that was removed before is a success. */
+  /** Requests a removal. Unlike in {@link request}, a name that was removed before is a success. */
   async removeOnce(name: string): Promise<void> {
-    await this.remove(name).catch((error: unknown) => {
+    await this.request({ type: 'remove', name }).catch((error: unknown) => {
       const { latest, committed } = this.#context.members;
       const isNamed = (entry: { readonly name: string }): boolean => entry.name === name;
       const isNotFound = error instanceof CodedError && error.code === 'not_found';
@@ -369,22 +353,6 @@ export class MembershipChanges {
       if (!committed.members.some(isNamed)) return;
       const message = `the removal of ${name} is not committed yet`;
       throw new CodedError('timeout', message, { applied: 'unknown', hint: 'Try again.' });
-    });
-  }
-
-  /**
-   * Adds deny-list entries and waits for the commit. Each member closes the affected connections
-   * when it learns of the commit.
-   * @throws CodedError `not_ready` if quorum would be lost, `bad_request` for this node,
-   *   `not_found` for an unknown name, `queue_full`
-   */
-  async deny(targets: readonly DenyTarget[], reason: string): Promise<void> {
-    const { members, wallMs } = this.#context;
-    // Check this first, to avoid a needless leadership transfer.
-    refuseOwnDenial(members.latest.record, targets, this.#view);
-    await this.change((record) => {
-      const denials = validateDenials(record, targets, this.#view);
-      return { changes: [], record: withDenied(record, denials, { reason, nowMs: wallMs() }) };
     });
   }
 
@@ -398,11 +366,6 @@ export class MembershipChanges {
         return isNodeName(name) ? transport.certificatesOf(name) : [];
       },
     };
-  }
-
-  /** Lifts denials. @throws CodedError `not_found` when one of them is not denied */
-  async lift(targets: readonly DenyTarget[]): Promise<void> {
-    await this.change((record) => ({ changes: [], record: withoutDenied(record, targets) }));
   }
 
   /**

@@ -101,13 +101,10 @@ export class MembershipMaintenance {
     });
     if (caughtUp === undefined || promotionProblem(membership.voterStatus) !== undefined)
       return false;
-    await membership.change(
-      (record) => ({
-        changes: [{ kind: 'add-voter', node: caughtUp }],
-        record: asVoter(record, caughtUp),
-      }),
-      'hold',
-    );
+    await membership.change((record) => ({
+      changes: [{ kind: 'add-voter', node: caughtUp }],
+      record: asVoter(record, caughtUp),
+    }));
     log.info({ member: caughtUp }, 'promoted a learner that has caught up');
     return true;
   }
@@ -122,7 +119,7 @@ export class MembershipMaintenance {
       }
       const problem = reapProblem(membership.voterStatus, name);
       if (problem === undefined) {
-        await membership.remove(name, 'hold');
+        await membership.removeAsLeader(name);
         const seconds = Math.round(silentMs / 1000);
         log.warn({ audit: 'reaped', name, seconds }, 'removed an unreachable member');
         return true;
@@ -157,10 +154,10 @@ export class MembershipMaintenance {
           continue;
         if (record.peerAddress === advertised.peerAddress && record.apiUrl === advertised.apiUrl)
           continue;
-        await membership.change(
-          (latest) => ({ changes: [], record: withAddresses(latest, name, advertised) }),
-          'hold',
-        );
+        await membership.change((latest) => ({
+          changes: [],
+          record: withAddresses(latest, name, advertised),
+        }));
         log.info({ member: name, ...advertised }, 'a member has a new address');
         return;
       }

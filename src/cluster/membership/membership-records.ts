@@ -1,11 +1,13 @@
 // Pure transformations of the cluster record, including the rules for who may become a member.
 // Error messages are shown to the operator.
 
+import { usersDigest } from '#auth/auth-file.ts';
 import { tokenTtlMsMax } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { clockSkewMsMax } from '#io/clock.ts';
 import { deniedMax, grantsMax, tombstonesMax } from '#protocol/cluster-record-codec.ts';
 import type { ClusterRecord, DeniedRecord, GrantRecord, MemberRecord } from '#protocol/member.ts';
+import type { ChangeOf } from './cluster-change.ts';
 
 /**
  * Grants are kept this long after expiry, so that errors can distinguish them from unknown ones.
@@ -151,16 +153,6 @@ const unknownMember = (record: ClusterRecord, name: string): CodedError =>
   });
 
 /**
- * Checks a name against a possibly stale record, in which granted and removed names may since have
- * become members.
- * @throws CodedError `not_found` if the record does not mention the name
- */
-export const requireKnownName = (record: ClusterRecord, name: string): void => {
-  const entries = [...record.members, ...record.grants, ...record.tombstones];
-  if (!entries.some((entry) => entry.name === name)) throw unknownMember(record, name);
-};
-
-/**
  * Clears a member's read replica flag.
  * @throws CodedError `not_found`
  */
@@ -299,4 +291,19 @@ export const withoutDenied = (
     ...record,
     denied: record.denied.filter((denial) => !targets.some((target) => matches(denial, target))),
   };
+};
+
+/** Replaces the users. @throws CodedError `users_changed` if the change is based on others */
+export const withUsers = (
+  record: ClusterRecord,
+  { text, basedOn, fileDigest }: ChangeOf<'users'>,
+): ClusterRecord => {
+  if (record.users === text) return record;
+  const digest = record.users === undefined ? fileDigest : usersDigest(record.users);
+  if (basedOn !== undefined && basedOn !== digest) {
+    throw new CodedError('users_changed', 'another command changed the users meanwhile', {
+      hint: 'Nothing was changed. Run the command again.',
+    });
+  }
+  return { ...record, users: text };
 };

@@ -8,12 +8,11 @@ import type { MembershipChange } from '#raft/membership.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Refusal } from '#raft/ready.ts';
 import type { LogIndex, Term } from '#raft/types.ts';
-import type { Leadership } from './leadership.ts';
+import { pause } from './leadership.ts';
 import type { Members } from './members.ts';
 
 /** After this time, the outcome of an uncommitted change is reported as unknown. */
 export const changeTimeoutMs = 10_000;
-const pollIntervalMs = 25;
 
 interface RecordContext {
   readonly raft: Raft;
@@ -33,9 +32,6 @@ interface Change {
  */
 export type BuildChange = (record: ClusterRecord) => Change | string;
 
-/** `take` acquires leadership for the change. `hold` fails unless this node is the leader. */
-export type LeadershipMode = 'take' | 'hold';
-
 type ChangeOutcome = 'committed' | 'lost' | 'unknown';
 
 interface PendingChange {
@@ -46,15 +42,16 @@ interface PendingChange {
 
 export class RecordChanges {
   readonly #context: RecordContext;
-  readonly #leadership: Leadership;
+  /** The last entry that `Members` knows to be committed. */
+  commitIndex: number;
   #pending: PendingChange | undefined;
   /** Settles when all queued changes have finished. */
   #queueTail: Promise<unknown> = Promise.resolve();
   #queueLength = 0;
 
-  constructor(context: RecordContext, leadership: Leadership) {
+  constructor(context: RecordContext) {
     this.#context = context;
-    this.#leadership = leadership;
+    this.commitIndex = context.raft.commitIndex;
   }
 
   /** Stops waiting for the pending change at shutdown. */
@@ -69,6 +66,7 @@ export class RecordChanges {
 
   /** Advances the commit index. Must be called before `Members.committedTo`. */
   committed(index: LogIndex): void {
+    this.commitIndex = index;
     const proposed = this.#pending;
     if (proposed === undefined || index < proposed.index) return;
     const isSameTerm = this.#context.members.termAt(proposed.index) === proposed.term;
@@ -84,12 +82,12 @@ export class RecordChanges {
 
   /**
    * Queues a change and waits for its commit.
-   * @throws CodedError from `build`, `not_leader`, `no_leader`, `not_ready`, or `timeout` if the
+   * @throws CodedError from `build`, `not_leader`, `not_ready`, or `timeout` if the
    *   outcome is unknown
    */
-  change(build: BuildChange, mode: LeadershipMode = 'take'): Promise<void> {
+  change(build: BuildChange): Promise<void> {
     this.#queueLength += 1;
-    const result = this.#queueTail.then(() => this.#attempt(build, mode));
+    const result = this.#queueTail.then(() => this.#attempt(build));
     this.#queueTail = result
       .catch(() => undefined)
       .then(() => {
@@ -98,12 +96,11 @@ export class RecordChanges {
     return result;
   }
 
-  async #attempt(build: BuildChange, mode: LeadershipMode): Promise<void> {
+  async #attempt(build: BuildChange): Promise<void> {
     const { raft, members, drain, monotonicMs } = this.#context;
     const deadlineMs = monotonicMs() + changeTimeoutMs;
     for (;;) {
-      if (mode === 'take') await this.#leadership.acquire(deadlineMs);
-      else if (raft.softState.role !== 'leader') throw notLeaderError();
+      if (raft.softState.role !== 'leader') throw notLeaderError();
       const change = build(members.latest.record);
       if (typeof change === 'string') {
         if (monotonicMs() > deadlineMs) throw notReadyError(change);
@@ -145,8 +142,6 @@ export class RecordChanges {
     });
   }
 }
-
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
 
 const unknownOutcomeError = (): CodedError =>
   new CodedError('timeout', 'the outcome of the change is unknown: no quorum in time', {

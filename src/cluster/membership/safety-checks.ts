@@ -117,19 +117,14 @@ const resolveDenials = (record: ClusterRecord, targets: readonly DenyTarget[], v
     return { member: member?.name, denial: { name, serial, issuer, ...memberKey } };
   });
 
-const refuseSelf = (denials: ReturnType<typeof resolveDenials>, { self }: LeaderView): void => {
-  if (denials.some(({ member }) => member === self)) throw ownNodeError(self, 'denies');
-};
-
-/**
- * Rejects a denial of this node.
- * @throws CodedError `bad_request`
- */
-export const refuseOwnDenial = (
+/** The members that these denials would disconnect. */
+export const deniedMembers = (
   record: ClusterRecord,
   targets: readonly DenyTarget[],
   view: LeaderView,
-): void => refuseSelf(resolveDenials(record, targets, view), view);
+): readonly string[] => [
+  ...new Set(resolveDenials(record, targets, view).flatMap(({ member }) => member ?? [])),
+];
 
 /**
  * Validates denials and returns their stored form, which has a key pin only for a member's
@@ -141,9 +136,8 @@ export const validateDenials = (
   targets: readonly DenyTarget[],
   view: LeaderView,
 ): readonly DenyTarget[] => {
-  const denials = resolveDenials(record, targets, view);
-  refuseSelf(denials, view);
-  const members = [...new Set(denials.flatMap(({ member }) => member ?? []))];
+  const members = deniedMembers(record, targets, view);
+  if (members.includes(view.self)) throw ownNodeError(view.self, 'denies');
   const problem = denialProblem(view.voters, members, blockedMembers(record, view));
   if (problem !== undefined) {
     const names = members.join(' and ');
@@ -151,7 +145,7 @@ export const validateDenials = (
       hint: `Remove ${members.length === 1 ? 'it' : 'them one by one'} instead (stockade remove NAME), or start the unreachable nodes.`,
     });
   }
-  return denials.map(({ denial }) => denial);
+  return resolveDenials(record, targets, view).map(({ denial }) => denial);
 };
 
 /** The error for an attempt to remove or deny the local node. */

@@ -107,7 +107,7 @@ const transferLeadership = async (
   return sendDone(reply);
 };
 
-/** A follower takes over leadership to make the change. Removing a member twice succeeds. */
+/** A follower asks the leader for the change. Removing a member twice succeeds. */
 const removeMember = async (
   request: FastifyRequest,
   reply: FastifyReply,

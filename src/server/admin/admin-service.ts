@@ -59,10 +59,14 @@ export const serveAdmin = (channel: Channel, context: AdminContext): void => {
     });
   });
   channel.serve(adminRemove, ({ name }, reply) => {
-    runAudited(`remove ${name}`, reply, () => membership.remove(name).then(() => null));
+    runAudited(`remove ${name}`, reply, () =>
+      membership.request({ type: 'remove', name }).then(() => null),
+    );
   });
   channel.serve(adminPromote, ({ name }, reply) => {
-    runAudited(`promote ${name}`, reply, () => membership.promote(name).then(() => null));
+    runAudited(`promote ${name}`, reply, () =>
+      membership.request({ type: 'promote', name }).then(() => null),
+    );
   });
   channel.serve(adminTransfer, ({ to }, reply) => {
     const transfer = () => membership.leadership.transfer(to).then((leader) => ({ leader }));
@@ -99,8 +103,8 @@ const changeDenied = async (
   { membership }: AdminContext,
   { deny, lift, reason }: AdminDeny,
 ): Promise<void> => {
-  if (deny.length > 0) await membership.deny(deny, reason);
-  if (lift.length > 0) await membership.lift(lift);
+  if (deny.length > 0) await membership.request({ type: 'deny', targets: deny, reason });
+  if (lift.length > 0) await membership.request({ type: 'lift', targets: lift });
 };
 
 const describeMembers = ({ self, members, membership }: AdminContext): readonly AdminMember[] =>

@@ -4,6 +4,7 @@ import { type TestContext, test } from 'node:test';
 import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -62,6 +63,8 @@ const createLeader = (context: TestContext) => {
   const members = new Members(nodeNameFrom('n1'), new ClusterRecords(logIndex(1), encoded));
   let snapshot = encoded;
   let committed = 1;
+  /** The methods of the calls to the leader, which grants them all. */
+  const calls: number[] = [];
   const drain = (): void => {
     while (raft.hasReady()) {
       const ready = raft.ready();
@@ -80,7 +83,10 @@ const createLeader = (context: TestContext) => {
     transport: {
       isUp: () => true,
       certificatesOf: () => [],
-      call: () => undefined,
+      call: (_to, method, _payload, _deadlineMs, done) => {
+        calls.push(method);
+        done({ kind: 'reply', payload: Buffer.from('{"index":9}') });
+      },
       silentMs: () => 0,
     },
     log: { info: () => undefined, warn: () => undefined },
@@ -111,6 +117,7 @@ const createLeader = (context: TestContext) => {
   return {
     raft,
     changes,
+    calls,
     receive,
     acknowledge,
     envelope,
@@ -132,7 +139,7 @@ const createLeader = (context: TestContext) => {
 /** A removal of n3 that is proposed, as entry 3, and not yet committed. */
 const startRemoval = async (context: TestContext) => {
   const node = createLeader(context);
-  const removal = node.changes.remove('n3');
+  const removal = node.changes.request({ type: 'remove', name: 'n3' });
   removal.catch(() => undefined);
   await new Promise((resolve) => setImmediate(resolve));
   assert.equal(node.raft.lastIndex, 3);
@@ -190,26 +197,45 @@ test('a change overwritten by another leader is retried once this node is leader
   assert.deepEqual(raft.membership.voters, ['n1', 'n2']);
 });
 
-test('removing an unknown name on a follower does not transfer leadership', async (context) => {
-  const { changes, install } = createLeader(context);
+test('a follower sends a change to the leader, and asks for leadership only to evict it', async (context) => {
+  const { changes, install, calls } = createLeader(context);
   install(9, record);
-  const removal = changes.remove('n9');
-  assert.equal(changes.busy, false, 'no change was queued');
-  await assert.rejects(removal, /there is no member n9/);
+  const targets = [{ name: 'n3', serial: '', issuer: '' }];
+  for (const change of [
+    { type: 'remove', name: 'n3' },
+    { type: 'promote', name: 'n9' },
+    { type: 'deny', targets, reason: '' },
+    { type: 'lift', targets },
+    { type: 'users', text: '[]', fileDigest: '' },
+  ] as const) {
+    await changes.request(change);
+    assert.deepEqual(calls.splice(0), [peerCalls.changeMembers], change.type);
+  }
+  const removal = changes.request({ type: 'remove', name: 'n2' });
+  assert.deepEqual(calls, [peerCalls.transferLeadership]);
+  changes.close();
+  await assert.rejects(removal, { code: 'shutting_down' });
 });
 
-test('promoting an unknown name on a follower does not transfer leadership', async (context) => {
-  const { changes, install } = createLeader(context);
-  install(9, record);
-  const promotion = changes.promote('n9');
-  assert.equal(changes.busy, false, 'no change was queued');
-  await assert.rejects(promotion, /there is no member n9/);
+test('the leader refuses a change that is malformed, or not from a voter', async (context) => {
+  const { changes, raft } = createLeader(context);
+  const send = (from: string, change: object) =>
+    new Promise<string>((resolve) => {
+      const payload = Buffer.from(JSON.stringify(change));
+      changes.handleCall(nodeNameFrom(from), peerCalls.changeMembers, payload, (reply) =>
+        resolve(Buffer.from(reply).toString()),
+      );
+    });
+  assert.match(await send('r1', { type: 'users', text: '[]', fileDigest: '' }), /not a voter/);
+  assert.match(await send('n2', { type: 'users', text: 1, fileDigest: '' }), /malformed/);
+  assert.match(await send('n2', { type: 'settings' }), /malformed/);
+  assert.equal(raft.lastIndex, 2);
 });
 
 test('a repeated removal does not succeed before the first is committed', async (context) => {
   const { changes, acknowledge } = await startRemoval(context);
   // As after a timeout: the latest record already lacks the member.
-  changes.remove = () => Promise.reject(new CodedError('not_found', 'gone'));
+  changes.request = () => Promise.reject(new CodedError('not_found', 'gone'));
   await assert.rejects(changes.removeOnce('n3'), isUnknownOutcome);
   acknowledge(3);
   await changes.removeOnce('n3');

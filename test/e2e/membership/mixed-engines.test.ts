@@ -153,15 +153,7 @@ test('an upgrade between SQLite versions', { timeout: 600_000 }, async (t) => {
   });
 
   await t.test('blocked nodes still apply a revocation', async () => {
-    const { at: leader } = await cluster.waitForLeader(1);
-    const denied = await run(
-      leader,
-      'deny',
-      '--certificate',
-      admin.certificate,
-      '--reason',
-      'stolen',
-    );
+    const denied = await run(1, 'deny', '--certificate', admin.certificate, '--reason', 'stolen');
     assert.equal(denied.code, 0, denied.stderr);
     await eventually('the other node has it', async () =>
       (await get(2, '/status'))?.text.includes('"reason":"stolen"'),

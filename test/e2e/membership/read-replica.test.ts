@@ -118,6 +118,28 @@ test('leadership is transferred to the named voter, never to a read replica', as
   });
 });
 
+/** Runs a command on n1, which must succeed while n2 stays the leader. */
+const runOnFollower = async (...args: string[]): Promise<string> => {
+  const { code, stdout, stderr } = await runCommand(0, args);
+  assert.equal(code, 0, stderr);
+  assert.equal((await cluster.status(0)).store.leader.node_id, 'n2', args.join(' '));
+  return stdout;
+};
+
+test('a follower has the leader change users and the deny list, but a read replica may not', async () => {
+  const addUser = ['user', 'add', 'app', '--perms', 'query', '--generate'];
+  for (const args of [addUser, ['deny', '--serial', '0ABC']]) {
+    assert.match((await runCommand(2, args)).stderr, /r1 is not a voter/);
+  }
+  const password = (await runOnFollower(...addUser)).trim();
+  const login = `Basic ${btoa(`app:${password}`)}`;
+  assert.equal((await cluster.request(1, '/db/query?q=SELECT+1', undefined, login)).status, 200);
+  await runOnFollower('deny', '--serial', '0ABC');
+  assert.match(await runOnFollower('deny', '--list'), /ABC/i);
+  await runOnFollower('deny', '--lift', '--serial', '0ABC');
+  assert.doesNotMatch(await runOnFollower('deny', '--list'), /ABC/i);
+});
+
 test('a voter can promote a replica once, after which it votes and can lead', async () => {
   const itself = await runCommand(2, ['promote', 'r1']);
   assert.equal(itself.code, 4);
@@ -127,12 +149,7 @@ test('a voter can promote a replica once, after which it votes and can lead', as
   );
   const unknown = await runCommand(0, ['promote', 'r9']);
   assert.match(unknown.stderr, /there is no member r9/);
-  const promotion = await runCommand(0, ['promote', 'r1']);
-  assert.deepEqual(
-    [promotion.code, promotion.stdout],
-    [0, 'r1 is now a voter\n'],
-    promotion.stderr,
-  );
+  assert.equal(await runOnFollower('promote', 'r1'), 'r1 is now a voter\n');
   await waitForRoles(0, { n1: 'voter', n2: 'voter', r1: 'voter' });
   const again = await runCommand(0, ['promote', 'r1']);
   assert.equal(again.code, 5);

@@ -96,6 +96,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'ajv', only: ['json/', 'http/'] },
   { module: 'typebox', only: ['json/', ...impureLayers] },
   { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
+  { module: 'fast-json-stringify', only: ['http/'] },
   { module: 'pino', only: ['telemetry/'] },
   { module: '@bufbuild/', only: ['protocol/'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },

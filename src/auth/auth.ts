@@ -140,18 +140,16 @@ export class Auth {
     return this.#fromCache(attempt);
   }
 
-  /** Authenticates a header. Calls `onDecision` once, synchronously or many seconds later. */
-  authenticate(
+  /** Authenticates a header. Under a flood of logins this can take many seconds. */
+  async authenticate(
     header: string,
     address: string,
-    onDecision: (decision: AuthDecision) => void,
     connection?: Connection,
-  ): void {
+  ): Promise<AuthDecision> {
     const next = isBearer(header)
       ? this.#authenticateToken(header, address)
       : this.#parseAttempt(header, address, connection);
-    if ('kind' in next) onDecision(next);
-    else void this.#authenticatePassword(next).then(onDecision);
+    return 'kind' in next ? next : this.#authenticatePassword(next);
   }
 
   /**

@@ -1,25 +1,24 @@
 // The API server: wires the listener, the services and the fastify application together. It knows
 // neither SQL nor Raft, and reaches the rest of the node through a Backend.
 
+import { once } from 'node:events';
 import type { Server, ServerOptions } from 'node:https';
-import type { Auth } from '#auth/auth.ts';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { QueueSettings } from '#config/settings.ts';
-import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
+import { connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
-import { startApp } from './app.ts';
+import { type AppOptions, startApp } from './app.ts';
 import type { Backend, RunningQuery } from './backend.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
 import { ConnectionTable } from './connections/connection-table.ts';
-import { Listener, type ListenTarget } from './connections/listener.ts';
+import { Listener } from './connections/listener.ts';
 import { ApiServerCounters } from './counters.ts';
 import { type AuditOptions, RequestAudit } from './plugins/audit.ts';
 import type { Denial } from './plugins/auth.ts';
 import { RequestBodies } from './plugins/bodies.ts';
 import type { Services } from './plugins/context.ts';
 import { UnsentResponses } from './plugins/responses.ts';
-import type { KnownHosts } from './plugins/security.ts';
 import { type QueueFailure, WriteQueue } from './queue/write-queue.ts';
 import { type ReadConsoleFile, readConsoleFiles } from './routes/console.ts';
 import { RequestAuthorizer } from './service/authorize.ts';
@@ -29,12 +28,11 @@ import { serveForwarded } from './service/forwarding.ts';
 import type { ReadLimits } from './service/reads.ts';
 import { type KillResult, RunningRequests, type SlowRequest } from './service/running-requests.ts';
 
-export interface ApiServerOptions {
+export interface ApiServerOptions extends AppOptions {
   readonly tls: ServerOptions;
-  readonly auth: Auth;
   readonly backend: Backend;
   /** The node waits for `cluster.bootstrapExpect`, and only reports its state. */
-  readonly awaitsCluster?: boolean;
+  readonly awaitsCluster: boolean;
   /** The value of X-RQLITE-VERSION. */
   readonly version: string;
   readonly readConsoleFile: ReadConsoleFile;
@@ -42,36 +40,30 @@ export interface ApiServerOptions {
   readonly advertisedAddress: string;
   /** The `host:port` at which other nodes reach this node. */
   readonly peerAddress: string;
-  /** The names accepted in a Host header. Undefined accepts all. */
-  readonly hosts: KnownHosts | undefined;
   /** Addresses or CIDR ranges of the proxies that send a PROXY protocol header. */
-  readonly proxies?: readonly string[];
-  /** Should be random, so that the request ids of two processes differ. */
-  readonly requestIdPrefix: string;
+  readonly proxies: readonly string[];
   /** A monotonic clock, in milliseconds. */
   readonly nowMs: () => number;
   readonly reads: ReadLimits;
   readonly queue: QueueSettings;
   /** The number of the first queued write: nanoseconds since 1970, so that none is reused. */
   readonly firstSequence: bigint;
+  /** These two default to the constants of the same names. */
   readonly connectionsMax?: number;
   readonly connectionsUnauthenticatedMax?: number;
-  readonly bodyBytesMax?: number;
+  readonly bodyBytesMax: number;
   /** Enables authentication by client certificate. */
   readonly certificates?: ClientCertificateOptions;
   /** The expiry of this node's certificates, for `/status`, `/readyz` and `/metrics`. */
-  readonly certificateExpiries?: () => readonly CertificateExpiry[];
+  readonly certificateExpiries: () => readonly CertificateExpiry[];
   /** The origins whose pages may use this API, such as `https://a.example`. */
-  readonly allowOrigins?: readonly string[];
-  /** `compat.statusCodes`: every denial has status 401, as in rqlite. */
-  readonly alwaysUnauthorized?: boolean;
+  readonly allowOrigins: readonly string[];
   readonly audit: AuditOptions;
-  readonly onDenied: (denial: Denial) => void;
   /** Requests that take at least this long are passed to `onSlow`. 0 turns that off. */
-  readonly slowMs?: number;
+  readonly slowMs: number;
   /** `compat.doubleQuotedStrings`: double-quoted text is redacted from logged statements too. */
-  readonly doubleQuotedStrings?: boolean;
-  readonly onSlow?: (slow: SlowRequest) => void;
+  readonly doubleQuotedStrings: boolean;
+  readonly onSlow: (slow: SlowRequest) => void;
   readonly onQueueFailure: (failure: QueueFailure & RequestOrigin) => void;
   /** Logs an unexpected error. */
   readonly onFault: (requestId: string, error: unknown) => void;
@@ -81,8 +73,8 @@ type RequestOrigin = Pick<Denial, 'requestId' | 'address' | 'user'>;
 
 export interface ApiServer {
   readonly server: Server;
-  /** Starts listening and returns the port. */
-  listen(target: ListenTarget): Promise<number>;
+  /** Accepts connections on a listening handle, or on what else `net.Server.listen` takes. */
+  listen(handle: object): Promise<void>;
   /** Serves an encoded ForwardRequest from another node, and returns an encoded ForwardReply. */
   readonly serveForwarded: (bytes: Uint8Array) => Promise<Uint8Array>;
   /** Ends work that uses revoked credentials or permissions. Returns the connections closed. */
@@ -106,24 +98,20 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
   const running = new RunningRequests({
     backend,
     nowMs,
-    slowMs: options.slowMs ?? 0,
-    doubleQuotedStrings: options.doubleQuotedStrings ?? false,
-    onSlow: options.onSlow ?? (() => {}),
+    slowMs: options.slowMs,
+    doubleQuotedStrings: options.doubleQuotedStrings,
+    onSlow: options.onSlow,
   });
   const authorizer = new RequestAuthorizer(backend, options.doubleQuotedStrings);
   const data = new DataService({ backend, authorizer, running, reads, nowMs, onFault });
   const services = await createServices(options, data);
   const { listener, connections, certificates, bodies, changes, counters, queue } = services;
-  await startApp(services, {
-    auth,
-    alwaysUnauthorized: options.alwaysUnauthorized ?? false,
-    onDenied: options.onDenied,
-    hosts: options.hosts,
-    requestIdPrefix: options.requestIdPrefix,
-  });
+  await startApp(services, options);
   return {
     server: listener.server,
-    listen: (target) => listener.listen(target),
+    listen: async (handle) => {
+      await once(listener.server.listen(handle), 'listening');
+    },
     serveForwarded: (bytes) => serveForwarded({ auth, data, nowMs, peerAddress }, bytes),
     revokeAccess: (reload) => {
       bodies.abortUploadsOf(reload.changed);
@@ -162,7 +150,7 @@ const createServices = async (options: ApiServerOptions, data: DataService): Pro
   const listener = new Listener({
     tls: options.tls,
     connections,
-    proxies: options.proxies ?? [],
+    proxies: options.proxies,
     responseWaitMs: options.reads.deadlineMs,
     onRefused: (reason) => counters.countRefusedConnection(reason),
   });
@@ -188,16 +176,16 @@ const createServices = async (options: ApiServerOptions, data: DataService): Pro
     changes: new ChangeStreams(backend, nowMs),
     listener,
     connections,
-    bodies: new RequestBodies(options.bodyBytesMax ?? bodyBytesMax, nowMs),
+    bodies: new RequestBodies(options.bodyBytesMax, nowMs),
     unsentResponses: new UnsentResponses(nowMs),
     audit: new RequestAudit(options.audit, nowMs),
     counters,
     consoleFiles: await readConsoleFiles(options.readConsoleFile),
     version: options.version,
-    awaitsCluster: options.awaitsCluster ?? false,
+    awaitsCluster: options.awaitsCluster,
     advertisedAddress: options.advertisedAddress,
     allowOrigins: new Set(options.allowOrigins),
-    certificateExpiries: options.certificateExpiries ?? (() => []),
+    certificateExpiries: options.certificateExpiries,
     onFault,
     wallMs: options.certificates?.wallMs ?? Date.now,
     nowMs,

@@ -1,17 +1,18 @@
 // Builds the fastify application. A request passes the plugins in the order given here.
 
-import fastify, { type FastifyInstance } from 'fastify';
+import fastify, { type FastifyInstance, type RouteOptions } from 'fastify';
 import { CodedError } from '#errors.ts';
+import { invariant } from '#invariant.ts';
 import { RequestQueue } from './connections/request-queue.ts';
 import { hranaRoutes } from './hrana/routes.ts';
-import { collectRoutes } from './openapi/route-schema.ts';
+import { registerOpenApi } from './openapi/document.ts';
 import { type AuthOptions, registerAuth } from './plugins/auth.ts';
 import { registerBodyParser } from './plugins/bodies.ts';
-import { fastifyOptions, registerContext, type Services } from './plugins/context.ts';
+import { registerContext, type Services } from './plugins/context.ts';
 import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
+import { registerSchemas } from './plugins/schemas.ts';
 import { type KnownHosts, registerCsrfProtection, registerSecurity } from './plugins/security.ts';
-import { parseQueryParameters } from './query-parameters.ts';
 import { aboutRoutes } from './routes/about.ts';
 import { backupRoutes } from './routes/backup.ts';
 import { changesRoutes } from './routes/changes.ts';
@@ -27,7 +28,8 @@ import { transactionRoutes } from './routes/transactions.ts';
 import { userRoutes } from './routes/users.ts';
 
 export interface AppOptions extends AuthOptions {
-  readonly hosts: KnownHosts | undefined;
+  readonly hosts: KnownHosts;
+  /** Should be random, so that the request ids of two processes differ. */
   readonly requestIdPrefix: string;
 }
 
@@ -39,17 +41,26 @@ export const startApp = async (services: Services, options: AppOptions): Promise
   registerAuth(app, options);
   registerCsrfProtection(app);
   if (services.awaitsCluster) restrictToMonitoring(app);
-  registerQueryParser(app);
   registerBodyParser(app);
+  registerSchemas(app);
   registerResponseHooks(app);
   registerErrorHandler(app);
+  await registerOpenApi(app, services.version);
   registerRoutes(app);
   await app.ready();
 };
 
-/** Registers every route, and lists them in `app.routeList`. */
+/** Also lists them in `app.routeList`. A route that declares no permissions fails the start. */
 export const registerRoutes = (app: FastifyInstance): void => {
-  collectRoutes(app);
+  const routes: RouteOptions[] = [];
+  app.decorate('routeList', routes);
+  app.addHook('onRoute', (route) => {
+    invariant(
+      route.config?.permissions !== undefined,
+      `the route ${route.url} must declare its permissions`,
+    );
+    routes.push(route);
+  });
   app.register(dbRoutes);
   app.register(transactionRoutes);
   app.register(hranaRoutes);
@@ -66,12 +77,11 @@ export const registerRoutes = (app: FastifyInstance): void => {
   app.register(aboutRoutes);
 };
 
-const unparsedQuery = Object.freeze({});
-
 const createFastify = ({ listener, connections }: Services, idPrefix: string): FastifyInstance => {
   let requests = 0;
   const app: FastifyInstance = fastify({
-    ...fastifyOptions,
+    // A slow machine must not fail the start.
+    pluginTimeout: 0,
     serverFactory: (handler) => {
       const queue = new RequestQueue(handler, connections);
       return listener.server.on('request', (request, response) => queue.add(request, response));
@@ -86,29 +96,19 @@ const createFastify = ({ listener, connections }: Services, idPrefix: string): F
     },
     // HEAD would run a query or make a backup only to discard it.
     exposeHeadRoutes: false,
-    routerOptions: { querystringParser: () => unparsedQuery },
+    // plugins/schemas.ts parses the query, after authentication.
+    routerOptions: { querystringParser: () => ({}) },
   });
   return app;
 };
 
-/** Query strings follow rqlite's rules, and are parsed only after authentication. */
-const registerQueryParser = (app: FastifyInstance): void => {
-  app.addHook('onRequest', ({ url, state }, _reply, done) => {
-    const parsed = parseQueryParameters(url.slice(state.path.length + 1));
-    if (typeof parsed === 'string') throw new CodedError('bad_request', parsed);
-    state.parameters = parsed;
-    done();
-  });
-};
-
 const restrictToMonitoring = (app: FastifyInstance): void => {
-  app.addHook('onRequest', ({ state }, _reply, done) => {
+  app.addHook('onRequest', async ({ state }) => {
     if (!['/status', '/metrics', '/readyz'].includes(state.path)) {
       throw new CodedError('no_leader', 'The cluster has not formed yet', {
         applied: 'no',
         hint: 'GET /status shows what this node is waiting for.',
       });
     }
-    done();
   });
 };

@@ -1,55 +1,124 @@
-// Parses query strings by rqlite's rules. Keys are case-sensitive, the first of repeated keys wins,
-// and unknown keys are ignored. A flag is true if present, even as `?pretty=false`. Durations use
-// Go's syntax. Every known parameter is validated on every route.
+// Query strings by rqlite's rules. Keys are case-sensitive, the first of repeated keys wins, and
+// unknown keys are ignored. A flag is true if present, even as `?pretty=false`. Durations use Go's
+// syntax. A query is split by `parseQuery`, validated by fastify against the route's `querySchema`,
+// and converted by `parametersFrom`.
 
-import type { Level } from '#protocol/forward.ts';
+import type { ErrorObject } from 'ajv';
+import * as Type from 'typebox';
+import { CodedError } from '#errors.ts';
 import { parseGoDurationMs } from '#text/duration.ts';
 import { queryKeysMax } from './limits.ts';
 
-/** The parsed query string, with defaults filled in. */
-export interface QueryParameters {
-  /** The statement of a GET; undefined when absent, never empty. */
-  readonly q: string | undefined;
-  readonly pretty: boolean;
-  readonly timings: boolean;
-  readonly associative: boolean;
-  readonly blobArray: boolean;
-  readonly rawValues: boolean;
-  readonly qualifyColumns: boolean;
-  readonly transaction: boolean;
-  readonly redirect: boolean;
-  readonly raftIndex: boolean;
-  readonly level: Level | 'auto';
-  /** 0 for no limit. */
-  readonly freshnessMs: number;
-  readonly freshnessStrict: boolean;
-  readonly linearizableTimeoutMs: number;
-  /** The timeout of waits and of calls to other nodes. Never negative. */
-  readonly timeoutMs: number;
-  /** How long a follower waits for the leader's response to a write. */
-  readonly forwardedWriteMs: number;
-  /** The time limit of the statements; undefined for the server's default. */
-  readonly dbTimeoutMs: number | undefined;
-  readonly queue: boolean;
-  readonly wait: boolean;
-  readonly replace: boolean;
-  readonly noLeader: boolean;
-  readonly sync: boolean;
-  readonly nonVoters: boolean;
-  /** `/nodes?ver=2`: the list form. */
-  readonly listForm: boolean;
-  readonly key: string | undefined;
-  /** The format of a backup. Unknown values mean `file`. */
-  readonly format: 'file' | 'sql' | 'delete';
-  readonly compress: boolean;
-  readonly vacuum: boolean;
-  /** The tables to include; empty for all. */
-  readonly tables: readonly string[];
-  /** The first log index of a change stream: undefined for the next, NaN if invalid. */
-  readonly from: number | undefined;
-  /** Log entries to keep after a snapshot; 0 for the default. */
-  readonly trailingLogs: number;
-}
+const flag = (description: string) => Type.String({ description: `${description} (A flag.)` });
+
+const duration = (description: string) =>
+  Type.String({ description, format: 'go-duration', examples: ['1m30s'] });
+
+const integer = (description: string) => Type.String({ description, format: 'int64' });
+
+/** Not an enum: case is ignored, and unknown values mean the default. */
+const oneOf = (examples: readonly string[], description: string) =>
+  Type.String({ description, examples });
+
+const levels = ['none', 'weak', 'linearizable', 'strong', 'auto'] as const;
+
+/** Every parameter. A test compares the manual with this list. */
+export const parameterSchemas = {
+  q: Type.String({ description: 'The statement of a GET.', minLength: 1 }),
+  pretty: flag('Indent the JSON response.'),
+  timings: flag('Report the elapsed seconds, per result and in total.'),
+  associative: flag('Rows as objects.'),
+  blob_array: flag('BLOBs as arrays of integers.'),
+  raw_values: flag('Values as stored, not as booleans or RFC 3339 times.'),
+  qualify_columns: flag('Columns as table.column where the origin is known.'),
+  transaction: flag('Run all statements in one transaction.'),
+  level: oneOf(levels, 'Read consistency level. Defaults to weak.'),
+  freshness: duration('With level none: refuse data older than this.'),
+  freshness_strict: flag('With freshness: refuse while an entry is not applied yet.'),
+  linearizable_timeout: duration('How long to wait for the leader and the database.'),
+  timeout: duration('Time limit for forwarding and waiting.'),
+  db_timeout: duration('Deadline of reads; lowers the CPU time limit of a write.'),
+  redirect: flag('Redirect to the leader instead of forwarding.'),
+  raft_index: flag('Return the index of the log entry, when there is one.'),
+  queue: flag('Queue the write and respond immediately.'),
+  wait: flag('Respond only after the operation has completed.'),
+  replace: flag('A dump replaces the database instead of adding to it.'),
+  noleader: flag('Do not require a leader.'),
+  sync: flag('Wait until this node has caught up.'),
+  nonvoters: flag('Include read replicas.'),
+  ver: oneOf(['2'], 'Return a list instead of a map.'),
+  key: Type.String({ description: 'Return only the value at this dotted path.' }),
+  fmt: oneOf(['binary', 'sql', 'delete'], 'A database file or SQL text.'),
+  compress: flag('Compress the response with gzip.'),
+  vacuum: flag('Omit free pages.'),
+  tables: Type.String({ description: 'Comma-separated tables to include.' }),
+  from: integer('The log index at which the stream starts.'),
+  trailing_logs: integer('The number of log entries to keep.'),
+};
+
+type ParameterName = keyof typeof parameterSchemas;
+
+/** Parameters that control the format of results. */
+export const resultParameters = [
+  'pretty',
+  'timings',
+  'associative',
+  'blob_array',
+  'raw_values',
+  'raft_index',
+] as const satisfies readonly ParameterName[];
+
+/** Parameters that control read consistency. */
+export const readParameters = [
+  'qualify_columns',
+  'level',
+  'freshness',
+  'freshness_strict',
+  'linearizable_timeout',
+  'db_timeout',
+] as const satisfies readonly ParameterName[];
+
+const schemaOf = (names: readonly ParameterName[]): Record<string, Type.TSchema> =>
+  Object.fromEntries(names.map((name) => [name, parameterSchemas[name]]));
+
+/** rqlite refuses invalid values of these on every route, also where they have no effect. */
+const onEveryRoute = {
+  type: 'object',
+  properties: {
+    ...schemaOf([
+      'timeout',
+      'freshness',
+      'db_timeout',
+      'linearizable_timeout',
+      'trailing_logs',
+      'q',
+    ]),
+    retries: integer('Accepted and ignored.'),
+  },
+  dependencies: { freshness_strict: ['freshness'] },
+};
+
+/** The `querystring` schema of a route on which these parameters have an effect. */
+export const querySchema = (...names: readonly ParameterName[]): Type.TSchema => ({
+  type: 'object',
+  properties: schemaOf(names),
+  allOf: [onEveryRoute],
+});
+
+/** The string formats that the schemas use. */
+export const queryFormats = {
+  'go-duration': (text: string): boolean => parseGoDurationMs(text) !== undefined,
+  int64: (text: string): boolean =>
+    /^[+-]?\d{1,64}$/.test(text) && BigInt.asIntN(64, BigInt(text)) === BigInt(text),
+};
+
+/** Explains a mismatch with `querySchema` in rqlite's words. */
+export const explainQueryMismatch = ({ keyword, instancePath, params }: ErrorObject): string => {
+  if (keyword === 'dependencies') return 'freshness_strict requires freshness';
+  if (keyword === 'minLength') return 'query parameter not set';
+  const kind = params['format'] === 'int64' ? 'integer' : 'duration';
+  return `${instancePath.slice(1)} is not a valid ${kind}`;
+};
 
 const timeoutMsDefault = 30_000;
 const linearizableTimeoutMsDefault = 10_000;
@@ -65,200 +134,99 @@ const dbTimeoutMsMax = 3_600_000;
  */
 const forwardedWriteMsMax = 2 * dbTimeoutMsMax;
 
-/** The parameters of an empty query string. */
-export const parametersDefault: QueryParameters = Object.freeze({
-  q: undefined,
-  pretty: false,
-  timings: false,
-  associative: false,
-  blobArray: false,
-  rawValues: false,
-  qualifyColumns: false,
-  transaction: false,
-  redirect: false,
-  raftIndex: false,
-  level: 'weak',
-  freshnessMs: 0,
-  freshnessStrict: false,
-  linearizableTimeoutMs: linearizableTimeoutMsDefault,
-  timeoutMs: timeoutMsDefault,
-  forwardedWriteMs: forwardedWriteMsMax,
-  dbTimeoutMs: undefined,
-  queue: false,
-  wait: false,
-  replace: false,
-  noLeader: false,
-  sync: false,
-  nonVoters: false,
-  listForm: false,
-  key: undefined,
-  format: 'file',
-  compress: false,
-  vacuum: false,
-  tables: [],
-  from: undefined,
-  trailingLogs: 0,
+export type Query = Readonly<Partial<Record<ParameterName, string>>>;
+
+/** Converts a valid query, and fills in the defaults. */
+export const parametersFrom = (query: Query) => ({
+  /** The statement of a GET; undefined when absent, never empty. */
+  q: query.q,
+  pretty: query.pretty !== undefined,
+  timings: query.timings !== undefined,
+  associative: query.associative !== undefined,
+  blobArray: query.blob_array !== undefined,
+  rawValues: query.raw_values !== undefined,
+  qualifyColumns: query.qualify_columns !== undefined,
+  transaction: query.transaction !== undefined,
+  redirect: query.redirect !== undefined,
+  raftIndex: query.raft_index !== undefined,
+  level: choose(levels, query.level) ?? 'weak',
+  /** 0 for no limit. */
+  freshnessMs: durationMs(query.freshness) ?? 0,
+  freshnessStrict: query.freshness_strict !== undefined,
+  linearizableTimeoutMs:
+    durationMs(query.linearizable_timeout, timeoutMsMax) ?? linearizableTimeoutMsDefault,
+  /** The timeout of waits and of calls to other nodes. */
+  timeoutMs: durationMs(query.timeout, timeoutMsMax) ?? timeoutMsDefault,
+  /** How long a follower waits for the leader's response to a write. */
+  forwardedWriteMs: durationMs(query.timeout, forwardedWriteMsMax) ?? forwardedWriteMsMax,
+  /** The time limit of the statements; undefined for the server's default. */
+  dbTimeoutMs: durationMs(query.db_timeout, dbTimeoutMsMax) || undefined,
+  queue: query.queue !== undefined,
+  wait: query.wait !== undefined,
+  // Unlike rqlite's flags, this one destroys data: `replace=false` must not set it.
+  replace: query.replace === '' || query.replace === 'true' || query.replace === '1',
+  noLeader: query.noleader !== undefined,
+  sync: query.sync !== undefined,
+  nonVoters: query.nonvoters !== undefined,
+  /** `/nodes?ver=2`: the list form. */
+  listForm: query.ver === '2',
+  key: query.key || undefined,
+  /** The format of a backup. */
+  format: choose(['sql', 'delete'], query.fmt) ?? ('file' as const),
+  compress: query.compress !== undefined,
+  vacuum: query.vacuum !== undefined,
+  /** The tables to include; empty for all. */
+  tables:
+    query.tables
+      ?.split(',')
+      .map((name) => name.trim())
+      .filter((name) => name !== '') ?? [],
+  /** The first log index of a change stream; undefined for the next. */
+  from: countFrom(query.from),
+  /** Log entries to keep after a snapshot; 0 for the default. */
+  trailingLogs: countFrom(query.trailing_logs) ?? 0,
 });
 
-/**
- * Parses a query string, without its `?`.
- *
- * @returns an error message if it is invalid, in rqlite's wording where it has one
- */
-export const parseQueryParameters = (query: string): QueryParameters | string => {
-  if (query === '') return parametersDefault;
-  if (query.length > cachedCharactersMax) return parseUncached(query);
-  const cached = cache.get(query);
-  if (cached !== undefined) return cached;
-  const parameters = parseUncached(query);
-  if (typeof parameters === 'string' || parameters.q !== undefined) return parameters;
-  if (cache.size >= cacheEntriesMax) cache.clear();
-  // Copy the string: a slice would keep the whole URL in memory.
-  const copy = structuredClone(query);
-  cache.set(copy, parseUncached(copy));
-  return parameters;
+export type QueryParameters = Readonly<ReturnType<typeof parametersFrom>>;
+
+const choose = <const Choice>(
+  choices: readonly Choice[],
+  text: string | undefined,
+): Choice | undefined =>
+  text === undefined ? undefined : choices.find((choice) => choice === text.toLowerCase());
+
+const clamp = (value: number, max: number): number => Math.min(Math.max(0, value), max);
+
+const durationMs = (text: string | undefined, maxMs = Infinity): number | undefined =>
+  text === undefined ? undefined : clamp(parseGoDurationMs(text) ?? 0, maxMs);
+
+const countFrom = (text: string | undefined): number | undefined =>
+  text === undefined ? undefined : clamp(Number(text), Number.MAX_SAFE_INTEGER);
+
+/** Splits a query string, without its `?`, as Go does. @throws CodedError `bad_request` */
+export const parseQuery = (text: string): Query => {
+  const pairs = text.split('&').filter((pair) => pair !== '');
+  if (pairs.length > queryKeysMax) throw invalidQuery(`more than ${queryKeysMax} query parameters`);
+  const entries = pairs.map((pair) => {
+    if (pair.includes(';')) throw invalidQuery('invalid semicolon separator in query');
+    const equals = pair.includes('=') ? pair.indexOf('=') : pair.length;
+    return [decode(pair.slice(0, equals)), decode(pair.slice(equals + 1))] as const;
+  });
+  // Reversed, so that the first of repeated keys wins.
+  return Object.fromEntries(entries.reverse());
 };
 
-/** Clients repeat the same few options, so query strings without SQL are cached. */
-const cache = new Map<string, QueryParameters | string>();
-const cacheEntriesMax = 64;
-const cachedCharactersMax = 128;
+const invalidQuery = (message: string): CodedError => new CodedError('bad_request', message);
 
-const parseUncached = (query: string): QueryParameters | string => {
-  const values = parsePairs(query);
-  if (typeof values === 'string') return values;
-  const fault = findInvalidValue(values);
-  if (fault !== undefined) return fault;
-  const durationMs = (key: string, defaultMs: number): number => {
-    const text = values.get(key);
-    return Math.max(0, text === undefined ? defaultMs : (parseGoDurationMs(text) ?? defaultMs));
-  };
-  const waitMs = (key: string, defaultMs: number): number =>
-    Math.min(durationMs(key, defaultMs), timeoutMsMax);
-  const dbTimeoutMs = Math.min(durationMs('db_timeout', 0), dbTimeoutMsMax);
-  return {
-    q: values.get('q'),
-    pretty: values.has('pretty'),
-    timings: values.has('timings'),
-    associative: values.has('associative'),
-    blobArray: values.has('blob_array'),
-    rawValues: values.has('raw_values'),
-    qualifyColumns: values.has('qualify_columns'),
-    transaction: values.has('transaction'),
-    redirect: values.has('redirect'),
-    raftIndex: values.has('raft_index'),
-    level: parseLevel(values.get('level')),
-    freshnessMs: durationMs('freshness', 0),
-    freshnessStrict: values.has('freshness_strict'),
-    linearizableTimeoutMs: waitMs('linearizable_timeout', linearizableTimeoutMsDefault),
-    timeoutMs: waitMs('timeout', timeoutMsDefault),
-    forwardedWriteMs: Math.min(durationMs('timeout', forwardedWriteMsMax), forwardedWriteMsMax),
-    dbTimeoutMs: dbTimeoutMs === 0 ? undefined : dbTimeoutMs,
-    queue: values.has('queue'),
-    wait: values.has('wait'),
-    // Unlike rqlite's flags, this one destroys data: `replace=false` must not set it.
-    replace: ['', 'true', '1'].includes(values.get('replace') ?? 'false'),
-    noLeader: values.has('noleader'),
-    sync: values.has('sync'),
-    nonVoters: values.has('nonvoters'),
-    listForm: values.get('ver') === '2',
-    key: values.get('key') || undefined,
-    format: parseFormat(values.get('fmt')),
-    compress: values.has('compress'),
-    vacuum: values.has('vacuum'),
-    tables: parseTables(values.get('tables')),
-    from: parseIntegerOrNaN(values.get('from')),
-    trailingLogs: parseInteger(values.get('trailing_logs')),
-  };
-};
-
-/** Unknown and empty levels mean `weak`, as in rqlite. */
-const parseLevel = (text: string | undefined): Level | 'auto' => {
-  const level = text?.toLowerCase() ?? '';
-  switch (level) {
-    case 'none':
-    case 'linearizable':
-    case 'strong':
-    case 'auto':
-      return level;
-    default:
-      return 'weak';
-  }
-};
-
-const parseFormat = (text: string | undefined): QueryParameters['format'] => {
-  const format = text?.toLowerCase();
-  return format === 'sql' || format === 'delete' ? format : 'file';
-};
-
-const parseTables = (text: string | undefined): readonly string[] =>
-  (text ?? '')
-    .split(',')
-    .map((name) => name.trim())
-    .filter((name) => name !== '');
-
-const parseInteger = (text: string | undefined): number =>
-  Math.min(Math.max(0, Number(text ?? 0)), Number.MAX_SAFE_INTEGER);
-
-/** For a parameter unknown to rqlite. An invalid value must not fail routes that ignore it. */
-const parseIntegerOrNaN = (text: string | undefined): number | undefined => {
-  if (text === undefined) return undefined;
-  return isInteger(text) ? parseInteger(text) : Number.NaN;
-};
-
-const durationKeys = ['timeout', 'freshness', 'db_timeout', 'linearizable_timeout'] as const;
-const integerKeys = ['retries', 'trailing_logs'] as const;
-/** rqlite accepts 64-bit integers. */
-const isInteger = (text: string): boolean =>
-  /^[+-]?\d{1,64}$/.test(text) &&
-  BigInt.asIntN(64, BigInt(text.replace('+', ''))) === BigInt(text.replace('+', ''));
-
-const findInvalidValue = (values: ReadonlyMap<string, string>): string | undefined => {
-  for (const key of durationKeys) {
-    const text = values.get(key);
-    if (text !== undefined && parseGoDurationMs(text) === undefined) {
-      return `${key} is not a valid duration`;
-    }
-  }
-  for (const key of integerKeys) {
-    const text = values.get(key);
-    if (text !== undefined && !isInteger(text)) return `${key} is not a valid integer`;
-  }
-  if (values.has('freshness_strict') && !values.has('freshness')) {
-    return 'freshness_strict requires freshness';
-  }
-  return values.get('q') === '' ? 'query parameter not set' : undefined;
-};
-
-const parsePairs = (query: string): ReadonlyMap<string, string> | string => {
-  const values = new Map<string, string>();
-  let pairs = 0;
-  for (const pair of query.split('&')) {
-    if (pair === '') continue;
-    pairs += 1;
-    if (pairs > queryKeysMax) return `more than ${queryKeysMax} query parameters`;
-    if (pair.includes(';')) return 'invalid semicolon separator in query';
-    const equals = pair.indexOf('=');
-    const key = decodeComponent(equals < 0 ? pair : pair.slice(0, equals));
-    const value = decodeComponent(equals < 0 ? '' : pair.slice(equals + 1));
-    if (key === undefined || value === undefined) return describeEscapeError(pair);
-    if (!values.has(key)) values.set(key, value);
-  }
-  return values;
-};
-
-const decodeComponent = (text: string): string | undefined => {
-  if (!text.includes('%') && !text.includes('+')) return text;
+const decode = (text: string): string => {
   try {
     return decodeURIComponent(text.replaceAll('+', ' '));
   } catch {
-    return undefined;
+    const invalidEscape = /%(?![0-9a-fA-F]{2}).{0,2}/.exec(text)?.[0];
+    throw invalidQuery(
+      invalidEscape === undefined
+        ? 'the query holds bytes that are not UTF-8'
+        : `invalid URL escape ${JSON.stringify(invalidEscape)}`,
+    );
   }
-};
-
-const describeEscapeError = (pair: string): string => {
-  const invalidEscape = /%(?![0-9a-fA-F]{2}).{0,2}/.exec(pair)?.[0];
-  return invalidEscape === undefined
-    ? 'the query holds bytes that are not UTF-8'
-    : `invalid URL escape ${JSON.stringify(invalidEscape)}`;
 };

@@ -47,7 +47,7 @@ const basic = (user: string, secret: string): string =>
   `Basic ${Buffer.from(`${user}:${secret}`).toString('base64')}`;
 
 const authenticate = (auth: Auth, header: string, address = '192.0.2.1'): Promise<AuthDecision> =>
-  new Promise((resolve) => auth.authenticate(header, address, resolve));
+  auth.authenticate(header, address);
 
 const kindOf = async (auth: Auth, header: string, address?: string): Promise<string> =>
   (await authenticate(auth, header, address)).kind;
@@ -154,7 +154,7 @@ test('BF-08 during a pause only the connection that proved the password recogniz
   const { auth } = await setUp(context);
   const header = basic('ada', password);
   const connection = { destroyed: false };
-  await new Promise((resolve) => auth.authenticate(header, '192.0.2.1', resolve, connection));
+  await auth.authenticate(header, '192.0.2.1', connection);
   for (const address of ['192.0.2.1', '192.0.2.2']) {
     for (let n = 0; n < 5; n++) await authenticate(auth, basic('ada', `wrong ${n}`), address);
     assert.equal(auth.authenticateCached(header, address, { destroyed: false }), undefined);

@@ -3,13 +3,14 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { Validator } from '@seriousme/openapi-schema-validator';
 import Database from 'better-sqlite3';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { statusOf } from '#http/error-response.ts';
-import { parameterList } from '#http/openapi/parameters.ts';
-import { errorsByStatus, pluginErrors, type RouteInfo } from '#http/openapi/route-schema.ts';
+import { errorsByStatus, pluginErrors } from '#http/openapi/route-errors.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
-import { routes } from '#test/http/route-list.ts';
+import { parameterSchemas } from '#http/query-parameters.ts';
+import { type RouteInfo, routes } from '#test/http/route-list.ts';
 import { codeOf, findUndocumented } from './documented.ts';
 import {
   jsonOf,
@@ -53,8 +54,8 @@ const validRequestFor = (
   method: string,
 ): { readonly query: string; readonly options: SendOptions } => {
   textCount += 1;
-  const text = route.accepts === 'file' ? `SELECT ${textCount}` : `["SELECT ${textCount}"]`;
-  const named = route.accepts === 'member' ? '{"id":"n2"}' : text;
+  const text = route.streamsBody === true ? `SELECT ${textCount}` : `["SELECT ${textCount}"]`;
+  const named = route.takesJson ? '{"id":"n2"}' : text;
   const body = route.path === '/boot' ? databaseFile : named;
   if (!isBodyless(method)) return { query: '?', options: { user, body } };
   const takesText = route.parameters.some((name) => name === 'q');
@@ -148,7 +149,7 @@ test('every documented plugin error occurs on every route', async (context) => {
   }
   const requests = pluginErrorRequests(apiServer, full, throttled);
   for (const { route, method } of operations) {
-    for (const code of pluginErrors(route)) {
+    for (const code of pluginErrors(route, route.methods)) {
       // Internal errors and audit failures cannot be requested. See plugins/internal-errors.test.ts
       // and test/security/audit.test.ts.
       if (code === 'internal' || code === 'audit_failed') continue;
@@ -164,7 +165,7 @@ test('every documented plugin error occurs on every route', async (context) => {
 test('every documented route error occurs', async (context) => {
   const refusing = await openServer(context);
   for (const { route, method } of operations) {
-    for (const code of route.errors) {
+    for (const code of route.errors ?? []) {
       // A file load would retry transient errors for a long time.
       if (route.path === '/boot' && code !== 'no_leader' && code !== 'not_leader') continue;
       refuse(refusing, code);
@@ -193,7 +194,7 @@ test('exactly the documented successes and redirects occur', async (context) => 
     };
     const path = await pathFor(apiServer, route);
     await recordStatus(apiServer, `${path}${query}`);
-    if (responses[301] === 'none') await recordStatus(follower, `${path}${query}&redirect`);
+    if (parameters.includes('redirect')) await recordStatus(follower, `${path}${query}&redirect`);
     if (responses[204] !== undefined) await recordStatus(apiServer, route.path);
     if (responses[304] !== undefined) await recordStatus(apiServer, path, { 'If-None-Match': '*' });
     if (responses[503] !== undefined) await recordStatus(down, route.path);
@@ -221,7 +222,10 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     const operation = paths[route.path.replace(':id', '{id}')]?.[method.toLowerCase()];
     assert.ok(operation, `${method} ${route.path}`);
     ids.add(operation.operationId);
-    const statuses = [...Object.keys(route.responses), ...errorsByStatus(route).keys()];
+    const statuses = [
+      ...Object.keys(route.responses),
+      ...errorsByStatus(route, route.methods).keys(),
+    ];
     const expected = [...new Set(statuses.map(String))].sort();
     assert.deepEqual(Object.keys(operation.responses).sort(), expected);
   }
@@ -236,13 +240,12 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
   assert.deepEqual([ids.size, operationCount], [total, total]);
 });
 
-test('every reference in /openapi.json resolves', async (context) => {
+test('/openapi.json is valid OpenAPI 3.1, and its references resolve', async (context) => {
   const document = await documentOf(context);
-  const { schemas } = document['components'] as { readonly schemas: object };
-  const pattern = /"\$ref":"#\/components\/schemas\/(\w+)"/g;
-  const references = [...JSON.stringify(document).matchAll(pattern)];
-  assert.ok(references.length > 20);
-  for (const [, name = ''] of references) assert.ok(name in schemas, name);
+  const validator = new Validator();
+  assert.deepEqual(await validator.validate({ ...document }), { valid: true });
+  assert.equal(validator.version, '3.1');
+  assert.equal((await new Validator().validate({ ...document, info: {} })).valid, false);
 });
 
 test('an undocumented key, type or media type is detected', () => {
@@ -289,7 +292,7 @@ test('docs/reference/http.md lists every route parameter', () => {
       [...names.matchAll(/`(\w+)`/g)].map(([, name = '']) => name),
     ),
   );
-  const names = Object.keys(parameterList);
+  const names = Object.keys(parameterSchemas);
   assert.deepEqual(
     names.filter((name) => !documented.has(name)),
     [],

@@ -1,9 +1,7 @@
 // Validates responses against the OpenAPI document. Every response in the HTTP tests is checked.
 import { Ajv2020, type ValidateFunction } from 'ajv/dist/2020.js';
-import { apiDocument } from '#http/openapi/document.ts';
-import type { RouteInfo } from '#http/openapi/route-schema.ts';
-import { errorsByStatus } from '#http/openapi/route-schema.ts';
-import { routes } from '#test/http/route-list.ts';
+import { errorsByStatus } from '#http/openapi/route-errors.ts';
+import { apiDocument, type RouteInfo, routes } from '#test/http/route-list.ts';
 
 const isPathOf = (path: string, requestPath = ''): boolean => {
   const parts = requestPath.split('/');
@@ -47,7 +45,7 @@ export const findUndocumented = (
   if (code === undefined && !isDeclaredStatus && method !== 'HEAD') {
     return `${method} ${path} returned ${status}: ${text.slice(0, 200)}`;
   }
-  const codes = errorsByStatus(route).get(status);
+  const codes = errorsByStatus(route, route.methods).get(status);
   // A response to HEAD has no body, and so no code.
   const isDeclaredError =
     codes?.some((one) => one === code || (method === 'HEAD' && text === '')) === true;
@@ -60,7 +58,7 @@ interface Response {
   readonly content?: Readonly<Record<string, object>>;
 }
 
-const document = apiDocument(routes, '0.0.0') as {
+const document = apiDocument as {
   readonly paths: Readonly<
     Record<
       string,
@@ -72,7 +70,6 @@ const ajv = new Ajv2020({
   strictNumbers: false,
   strictTypes: false,
   strictTuples: false,
-  formats: { binary: true },
 });
 ajv.addVocabulary(['components', 'info', 'openapi', 'paths']);
 ajv.addSchema(document, 'document');

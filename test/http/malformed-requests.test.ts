@@ -2,10 +2,9 @@
 // code, and none may be an internal error.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type ParameterName, parameterList } from '#http/openapi/parameters.ts';
-import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
-import { routes } from '#test/http/route-list.ts';
+import { parameterSchemas } from '#http/query-parameters.ts';
+import { type RouteInfo, routes } from '#test/http/route-list.ts';
 import { codeOf } from './documented.ts';
 import {
   openTestApiServer,
@@ -49,6 +48,10 @@ const bodies: readonly (string | Buffer)[] = [
   Buffer.from([0xff, 0xfe, 0]),
 ];
 
+const flags = Object.entries<object>(parameterSchemas)
+  .filter(([, schema]) => JSON.stringify(schema).includes('(A flag.)'))
+  .map(([name]) => name);
+
 const operations = routes.flatMap((route) => route.methods.map((method) => ({ route, method })));
 
 const setUp = async (context: Parameters<typeof openTestApiServer>[0]): Promise<TestApiServer> => {
@@ -77,15 +80,15 @@ const assertWellFormed = (method: string, label: string, { status, text }: TestR
 
 /** A valid body, so that only the tested value is wrong. */
 const bodyFor = (route: RouteInfo, method: string): SendOptions =>
-  isBodyless(method) || route.accepts === 'file'
+  isBodyless(method) || route.streamsBody === true
     ? { user }
     : { user, headers: json, body: '["SELECT 1"]' };
 
 test('no parameter or path value causes an internal error', async (context) => {
   const apiServer = await setUp(context);
   for (const { route, method } of operations) {
-    const names: readonly ParameterName[] = route.parameters;
-    const withValues = names.filter((name) => parameterList[name].form !== 'flag');
+    const names = route.parameters;
+    const withValues = names.filter((name) => !flags.includes(name));
     for (const value of values) {
       const all = names.map((name) => `${name}=${value}`).join('&');
       for (const query of [all, ...withValues.map((name) => `${name}=${value}`)]) {

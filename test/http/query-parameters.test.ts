@@ -2,15 +2,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { goJsonString, prettyJson } from '#http/go-json.ts';
-import { parseQueryParameters, type QueryParameters } from '#http/query-parameters.ts';
+import { parametersFrom, parseQuery, type QueryParameters } from '#http/query-parameters.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 import { formatGoDuration, parseGoDurationMs } from '#text/duration.ts';
+import { jsonOf, openTestApiServer, type TestApiServer } from './test-api-server.ts';
 
-const read = (query: string): QueryParameters => {
-  const parameters = parseQueryParameters(query);
-  if (typeof parameters === 'string') return assert.fail(parameters);
-  return parameters;
-};
+const read = (query: string): QueryParameters => parametersFrom(parseQuery(query));
+
+/** On a route that uses none of the parameters. */
+const errorFor = async ({ send }: TestApiServer, query: string): Promise<string | undefined> =>
+  (jsonOf(await send('GET', `/whoami?${query}`, { user: 'admin' })) as { error?: string }).error;
 
 test('durations are parsed as in Go', () => {
   const cases: readonly (readonly [string, number | undefined])[] = [
@@ -64,9 +65,10 @@ test('freshness and read deadlines are not clamped to the maximum wait', () => {
   assert.equal(read('timeout=-1s').timeoutMs, 0);
 });
 
-test('integers are limited to 64 bits', () => {
+test('integers are limited to 64 bits', async (context) => {
+  const apiServer = await openTestApiServer(context);
   for (const text of ['0', '-1', '%2B7', '9223372036854775807', '-9223372036854775808', '007']) {
-    read(`retries=${text}`);
+    assert.equal(await errorFor(apiServer, `retries=${text}`), undefined, text);
   }
   for (const text of [
     '',
@@ -75,9 +77,13 @@ test('integers are limited to 64 bits', () => {
     '0x1',
     '9223372036854775808',
     '-9223372036854775809',
-    '1 ',
+    '1%20',
   ]) {
-    assert.equal(parseQueryParameters(`retries=${text}`), 'retries is not a valid integer', text);
+    assert.equal(
+      await errorFor(apiServer, `retries=${text}`),
+      'retries is not a valid integer',
+      text,
+    );
   }
   assert.equal(read('trailing_logs=9223372036854775807').trailingLogs, Number.MAX_SAFE_INTEGER);
 });
@@ -104,7 +110,8 @@ test('levels ignore case, and unknown levels mean weak', () => {
   }
 });
 
-test("invalid values get rqlite's messages", () => {
+test("invalid values get rqlite's messages", async (context) => {
+  const apiServer = await openTestApiServer(context);
   const cases: readonly (readonly [string, string | RegExp])[] = [
     ['timeout=x', 'timeout is not a valid duration'],
     ['timeout=', 'timeout is not a valid duration'],
@@ -120,12 +127,12 @@ test("invalid values get rqlite's messages", () => {
     ['q=%', 'invalid URL escape "%"'],
     ['q=%ff', 'the query holds bytes that are not UTF-8'],
   ];
-  for (const [query, fault] of cases) assert.equal(parseQueryParameters(query), fault, query);
+  for (const [query, fault] of cases) assert.equal(await errorFor(apiServer, query), fault, query);
 });
 
 test('BIG-09 a query string of a thousand keys is refused', () => {
   const query = Array.from({ length: 1000 }, (_none, at) => `k${at}`).join('&');
-  assert.equal(parseQueryParameters(query), 'more than 64 query parameters');
+  assert.throws(() => read(query), { message: 'more than 64 query parameters' });
 });
 
 test('timeouts are clamped between zero and the idle timeout', () => {

@@ -4,9 +4,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import type { IncomingHttpHeaders } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { AuditEvent } from '#audit/audit-event.ts';
 import { type Auth, openAuth } from '#auth/auth.ts';
 import { hashPassword } from '#auth/hash-password.ts';
@@ -15,7 +17,7 @@ import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
 import { type ApiServer, type ApiServerOptions, createApiServer } from '#http/api-server.ts';
 import type { Denial } from '#http/plugins/auth.ts';
 import { clusterIdFrom } from '#identity/names.ts';
-import { resultBytesMax, rowsMax } from '#limits.ts';
+import { bodyBytesMax, resultBytesMax, rowsMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { queueDefaults } from '#test/config/support.ts';
@@ -143,7 +145,16 @@ export const openTestApiServer = async (
     readConsoleFile,
     advertisedAddress: '127.0.0.1:4001',
     peerAddress: '127.0.0.1:4002',
-    hosts: undefined,
+    hosts: () => true,
+    awaitsCluster: false,
+    proxies: [],
+    bodyBytesMax,
+    certificateExpiries: () => [],
+    allowOrigins: [],
+    alwaysUnauthorized: false,
+    slowMs: 0,
+    doubleQuotedStrings: false,
+    onSlow: () => {},
     requestIdPrefix: 'test',
     nowMs: () => performance.now(),
     reads: { rowsMax, bytesMax: resultBytesMax, deadlineMs: 30_000 },
@@ -152,9 +163,10 @@ export const openTestApiServer = async (
     onQueueFailure: () => {},
     audit: {
       refuse: true,
-      record: (event, done) => {
+      record: async (event) => {
         audited.push(event);
-        setImmediate(() => done(options.auditFails?.() !== true));
+        await nextTurn();
+        return options.auditFails?.() !== true;
       },
     },
     onDenied: (denial) => denials.push(denial),
@@ -167,7 +179,8 @@ export const openTestApiServer = async (
     const reload = auth.reload();
     return { kind: 'reloaded', reload, cutOff: apiServer.revokeAccess(reload) };
   };
-  const port = await apiServer.listen({ kind: 'address', host: '127.0.0.1', port: 0 });
+  await apiServer.listen({ host: '127.0.0.1', port: 0 });
+  const { port } = apiServer.server.address() as AddressInfo;
   const agent = new Agent({ keepAlive: true, ca: certificate.ca });
   const agents = new Map<object, Agent>();
   context.after(async () => {

@@ -96,7 +96,7 @@ test('AUD-05 under `refuse`, unauditable administration fails while data request
 
 test('AUD-05 under `alarm` everything continues', async (context) => {
   const { send, backend } = await setUp(context, {
-    apiServer: { audit: { refuse: false, record: (_event, done) => setImmediate(done, false) } },
+    apiServer: { audit: { refuse: false, record: async () => false } },
   });
   assert.equal((await send('POST', '/leader', { user: 'admin' })).status, 200);
   assert.equal(backend.stepDowns.length, 1);

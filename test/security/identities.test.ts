@@ -5,10 +5,9 @@ import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import { createAuthority, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
-import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { routes } from '#test/http/route-list.ts';
+import { type RouteInfo, routes } from '#test/http/route-list.ts';
 import {
   openTestApiServer,
   type SendOptions,

@@ -1,7 +1,6 @@
 // The HTTPS server beneath fastify. It takes a connection from accept, through the optional PROXY
 // header, to the end of the TLS handshake, and bounds the time and work spent on each step.
 
-import { once } from 'node:events';
 import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
 import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#auth/addresses.ts';
@@ -24,11 +23,6 @@ import {
 } from '#limits.ts';
 import type { Connection, ConnectionTable } from './connection-table.ts';
 import { parseProxyHeader } from './proxy-protocol.ts';
-
-/** An address, or a listening handle that another process opened. */
-export type ListenTarget =
-  | { readonly kind: 'address'; readonly host: string; readonly port: number }
-  | { readonly kind: 'handle'; readonly handle: object };
 
 export interface ListenerOptions {
   readonly tls: ServerOptions;
@@ -98,14 +92,6 @@ export class Listener {
     const bound = this.server.address();
     if (bound === null || typeof bound === 'string') return '';
     return `${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}`;
-  }
-
-  /** Starts listening and returns the port. */
-  async listen(target: ListenTarget): Promise<number> {
-    if (target.kind === 'handle') this.server.listen(target.handle);
-    else this.server.listen(target.port, target.host);
-    await once(this.server, 'listening');
-    return Number(this.address.split(':').at(-1));
   }
 
   /** Stops accepting connections, lets requests finish, and closes the rest after `graceMs`. */

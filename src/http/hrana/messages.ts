@@ -1,10 +1,11 @@
-// The messages of Hrana, libSQL's protocol, and the parser of request bodies. A body is checked
+// The messages of Hrana, libSQL's protocol, and the schemas of request bodies. A body is checked
 // completely before any of it runs. Unknown keys are ignored, as the specification requires:
 // https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md
-import { isUtf8 } from 'node:buffer';
+import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
-import { isTooDeep } from '#http/json-scan.ts';
-import { jsonDepthMax, parametersMax, statementsMax } from '#limits.ts';
+import { unreachable } from '#invariant.ts';
+import { count, nullable, taggedUnion } from '#json/shapes.ts';
+import { parametersMax, statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
 
 /** SQL text, or the id under which the stream has stored it. */
@@ -54,179 +55,155 @@ export type Result = string | Failure;
 /** The result of a statement that returns no rows and changes none. */
 export const emptyResult = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
 
-/** Parses the body of a pipeline. @throws CodedError `bad_request` */
-export const parsePipeline = (
-  body: Buffer,
-): { readonly baton: string | null; readonly requests: readonly StreamRequest[] } => {
-  const { baton, requests } = parseJson(body);
-  return {
-    baton: parseBaton(baton),
-    requests: requireArray(requests, 'requests', statementsMax).map(parseRequest),
-  };
-};
+/** Clients send null for an absent field, or omit it. */
+const optional = <Schema extends Type.TSchema & { readonly type: string }>(schema: Schema) =>
+  Type.Optional(nullable(schema));
 
-/** Parses the body of a cursor request. @throws CodedError `bad_request` */
-export const parseCursor = (
-  body: Buffer,
-): { readonly baton: string | null; readonly steps: readonly BatchStep[] } => {
-  const { baton, batch } = parseJson(body);
-  return { baton: parseBaton(baton), steps: parseSteps(batch) };
-};
+const text = Type.String({ format: 'unicode', title: 'a string of valid Unicode' });
+const sqlId = Type.Integer({ minimum: -(2 ** 31), maximum: 2 ** 31 - 1 });
+const sqlSource = { sql: optional(text), sql_id: optional(sqlId) };
 
-type JsonObject = Readonly<Record<string, unknown>>;
+const value = taggedUnion([
+  Type.Object({ type: Type.Literal('null') }),
+  Type.Object({ type: Type.Literal('text'), value: text }),
+  Type.Object({ type: Type.Literal('float'), value: Type.Number() }),
+  Type.Object({
+    type: Type.Literal('integer'),
+    value: Type.String({ format: 'int64', title: 'a decimal string within 64 bits' }),
+  }),
+  // The Go client omits an empty `base64`. A blob in `value` must not be taken for an empty one.
+  Type.Object({
+    type: Type.Literal('blob'),
+    base64: optional(Type.String()),
+    value: Type.Optional(Type.Unknown()),
+  }),
+]);
+
+const statement = Type.Object({
+  ...sqlSource,
+  args: optional(Type.Array(value, { maxItems: parametersMax })),
+  named_args: optional(Type.Array(Type.Object({ name: text, value }), { maxItems: parametersMax })),
+  want_rows: optional(Type.Boolean()),
+});
+
+const innerCondition = Type.Ref('condition');
+const condition = Type.Unsafe<Condition>({
+  $id: 'condition',
+  ...taggedUnion([
+    Type.Object({ type: Type.Enum(['ok', 'error']), step: count() }),
+    Type.Object({ type: Type.Literal('not'), cond: innerCondition }),
+    Type.Object({
+      type: Type.Enum(['and', 'or']),
+      conds: Type.Array(innerCondition, { maxItems: statementsMax }),
+    }),
+    Type.Object({ type: Type.Literal('is_autocommit') }),
+  ]),
+});
+
+const batch = Type.Object({
+  steps: Type.Array(
+    // The errors of the first alternative are reported.
+    Type.Object({
+      condition: Type.Optional(Type.Union([condition, Type.Null()])),
+      stmt: statement,
+    }),
+    { maxItems: statementsMax },
+  ),
+});
+
+const request = taggedUnion([
+  Type.Object({ type: Type.Literal('execute'), stmt: statement }),
+  Type.Object({ type: Type.Literal('batch'), batch }),
+  Type.Object({ type: Type.Enum(['sequence', 'describe']), ...sqlSource }),
+  Type.Object({ type: Type.Literal('store_sql'), sql_id: sqlId, sql: text }),
+  Type.Object({ type: Type.Literal('close_sql'), sql_id: sqlId }),
+  Type.Object({ type: Type.Enum(['get_autocommit', 'close']) }),
+]);
+
+const baton = optional(Type.String({ description: 'Continues a stream.' }));
+
+export const pipelineBody = Type.Object({
+  baton,
+  requests: Type.Array(request, { maxItems: statementsMax }),
+});
+export const cursorBody = Type.Object({ baton, batch });
 
 const malformed = (subject: string, expected: string): CodedError =>
   new CodedError('bad_request', `Malformed Hrana request: ${subject} must be ${expected}`);
 
-const tooDeep = `nested at most ${jsonDepthMax} deep`;
-
-const parseJson = (body: Buffer): JsonObject => {
-  if (!isUtf8(body)) throw malformed('the body', 'UTF-8');
-  if (isTooDeep(body, jsonDepthMax)) throw malformed('the body', tooDeep);
-  let json: unknown;
-  try {
-    json = JSON.parse(body.toString());
-  } catch {
-    throw malformed('the body', 'JSON');
-  }
-  return requireObject(json, 'the body');
-};
-
-const isAbsent = (json: unknown): boolean => json === undefined || json === null;
-
-const requireObject = (json: unknown, subject: string): JsonObject => {
-  if (typeof json === 'object' && json !== null && !Array.isArray(json)) return json as JsonObject;
-  throw malformed(subject, 'an object');
-};
-
-const requireArray = (json: unknown, subject: string, lengthMax: number): readonly unknown[] => {
-  if (Array.isArray(json) && json.length <= lengthMax) return json;
-  throw malformed(subject, `an array of at most ${lengthMax} elements`);
-};
-
-const requireString = (json: unknown, subject: string): string => {
-  if (typeof json === 'string' && json.isWellFormed()) return json;
-  throw malformed(subject, 'a string of valid Unicode');
-};
-
-const requireInt32 = (json: unknown, subject: string): number => {
-  if (typeof json === 'number' && json === (json | 0)) return json;
-  throw malformed(subject, 'a 32-bit integer');
-};
-
-const parseBaton = (json: unknown): string | null =>
-  isAbsent(json) ? null : requireString(json, 'baton');
-
-const parseRequest = (json: unknown): StreamRequest => {
-  const request = requireObject(json, 'a request');
-  const { type, stmt, batch, sql, sql_id: id } = request;
-  switch (type) {
-    case 'close':
-    case 'get_autocommit':
-      return { type };
+/** Checks what the schema cannot. @throws CodedError `bad_request` */
+export const requestFrom = (json: Type.Static<typeof request>): StreamRequest => {
+  switch (json.type) {
     case 'execute':
-      return { type, statement: parseStatement(stmt) };
+      return { type: json.type, statement: statementFrom(json.stmt) };
     case 'batch':
-      return { type, steps: parseSteps(batch) };
+      return { type: json.type, steps: stepsFrom(json.batch) };
     case 'sequence':
     case 'describe':
-      return { type, sql: parseSqlSource(request) };
+      return { type: json.type, sql: sqlSourceFrom(json) };
     case 'store_sql':
-      return { type, id: requireInt32(id, 'sql_id'), sql: requireString(sql, 'sql') };
+      return { type: json.type, id: json.sql_id, sql: json.sql };
     case 'close_sql':
-      return { type, id: requireInt32(id, 'sql_id') };
+      return { type: json.type, id: json.sql_id };
+    case 'get_autocommit':
+    case 'close':
+      return { type: json.type };
     default:
-      throw malformed(
-        'the type of a request',
-        'execute, batch, sequence, describe, store_sql, close_sql, get_autocommit or close',
-      );
+      return unreachable(json);
   }
 };
 
-const parseSqlSource = ({ sql, sql_id: id }: JsonObject): SqlSource => {
-  if (isAbsent(sql) === isAbsent(id)) throw malformed('exactly one of sql and sql_id', 'given');
-  return isAbsent(id) ? requireString(sql, 'sql') : requireInt32(id, 'sql_id');
-};
-
-const parseStatement = (json: unknown): HranaStatement => {
-  const statement = requireObject(json, 'stmt');
-  const { args, named_args: namedArgs, want_rows: wantRows } = statement;
-  return {
-    sql: parseSqlSource(statement),
-    args: requireArray(args ?? [], 'args', parametersMax).map(parseValue),
-    namedArgs: requireArray(namedArgs ?? [], 'named_args', parametersMax).map((argument) => {
-      const { name, value } = requireObject(argument, 'a named argument');
-      return [requireString(name, 'the name of an argument'), parseValue(value)];
-    }),
-    wantRows: wantRows !== false,
-  };
-};
-
-const parseValue = (json: unknown): Value => {
-  const { type, value, base64 } = requireObject(json, 'a value');
-  switch (type) {
-    case 'null':
-      return null;
-    case 'text':
-      return requireString(value, 'a text');
-    case 'integer':
-      return parseInteger(value);
-    case 'float':
-      if (typeof value === 'number') return value;
-      throw malformed('a float', 'a number');
-    case 'blob':
-      // The Go client omits an empty string.
-      return parseBlob(
-        requireString(base64 ?? (isAbsent(value) ? '' : null), 'the base64 of a blob'),
-      );
-    default:
-      throw malformed('the type of a value', 'null, integer, float, text or blob');
-  }
-};
-
-const parseInteger = (json: unknown): bigint => {
-  const integer = typeof json === 'string' && /^-?\d{1,19}$/.test(json) ? BigInt(json) : undefined;
-  if (integer !== undefined && integer === BigInt.asIntN(64, integer)) return integer;
-  throw malformed('an integer', 'a decimal string within 64 bits');
-};
-
-/** Padding is optional. Node's decoder would silently skip invalid characters. */
-const parseBlob = (base64: string): Buffer => {
-  const unpadded = base64.replace(/={1,2}$/, '');
-  if (/[^A-Za-z\d+/]/.test(unpadded) || unpadded.length % 4 === 1)
-    throw malformed('a blob', 'base64');
-  return Buffer.from(unpadded, 'base64');
-};
-
-const parseSteps = (batch: unknown): readonly BatchStep[] =>
-  requireArray(requireObject(batch, 'batch')['steps'], 'steps', statementsMax).map((step, at) => {
-    const { condition, stmt } = requireObject(step, 'a step');
-    return {
-      condition: isAbsent(condition) ? undefined : parseCondition(condition, at, 1),
-      statement: parseStatement(stmt),
-    };
-  });
-
-const parseCondition = (json: unknown, currentStep: number, depth: number): Condition => {
-  if (depth > jsonDepthMax) throw malformed('a condition', tooDeep);
-  const { type, step, cond, conds } = requireObject(json, 'a condition');
-  const parseNested = (inner: unknown): Condition => parseCondition(inner, currentStep, depth + 1);
-  switch (type) {
-    case 'ok':
-    case 'error': {
-      const referencedStep = requireInt32(step, 'the step of a condition');
-      if (referencedStep >= 0 && referencedStep < currentStep)
-        return { type, step: referencedStep };
+/** Checks what the schema cannot. @throws CodedError `bad_request` */
+export const stepsFrom = ({ steps }: Type.Static<typeof batch>): readonly BatchStep[] =>
+  steps.map((step, index) => {
+    if (step.condition && !refersToStepsBefore(index, step.condition)) {
       throw malformed('the step of a condition', 'an earlier one');
     }
+    return { condition: step.condition ?? undefined, statement: statementFrom(step.stmt) };
+  });
+
+const refersToStepsBefore = (index: number, json: Condition): boolean => {
+  switch (json.type) {
+    case 'ok':
+    case 'error':
+      return json.step < index;
     case 'not':
-      return { type, cond: parseNested(cond) };
+      return refersToStepsBefore(index, json.cond);
     case 'and':
     case 'or':
-      return { type, conds: requireArray(conds, 'conds', statementsMax).map(parseNested) };
+      return json.conds.every((inner) => refersToStepsBefore(index, inner));
     case 'is_autocommit':
-      return { type };
+      return true;
     default:
-      throw malformed('the type of a condition', 'ok, error, not, and, or, or is_autocommit');
+      return unreachable(json);
   }
+};
+
+const statementFrom = (json: Type.Static<typeof statement>): HranaStatement => ({
+  sql: sqlSourceFrom(json),
+  args: json.args?.map(valueFrom) ?? [],
+  namedArgs: json.named_args?.map((named) => [named.name, valueFrom(named.value)]) ?? [],
+  wantRows: json.want_rows !== false,
+});
+
+const sqlSourceFrom = ({
+  sql = null,
+  sql_id: id = null,
+}: Type.Static<typeof statement>): SqlSource => {
+  if (sql !== null && id === null) return sql;
+  if (sql === null && id !== null) return id;
+  throw malformed('exactly one of sql and sql_id', 'given');
+};
+
+const valueFrom = (json: Type.Static<typeof value>): Value => {
+  if (json.type === 'null') return null;
+  if (json.type === 'integer') return BigInt(json.value);
+  if (json.type !== 'blob') return json.value;
+  // Padding is optional. Node's decoder would silently skip invalid characters.
+  const unpadded = (json.base64 ?? '').replace(/={1,2}$/, '');
+  const isMisplaced = typeof json.base64 !== 'string' && (json.value ?? null) !== null;
+  if (isMisplaced || /[^A-Za-z\d+/]/.test(unpadded) || unpadded.length % 4 === 1) {
+    throw malformed('the base64 of a blob', 'valid base64');
+  }
+  return Buffer.from(unpadded, 'base64');
 };

@@ -1,34 +1,45 @@
 // The fastify plugin for Hrana over HTTP, in JSON: the protocol of libSQL's clients and of the
 // ORMs that use them. See docs/guides/orms.md.
-import type { FastifyInstance, FastifyReply, FastifySchema } from 'fastify';
+
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply } from 'fastify';
+import * as Type from 'typebox';
 import { MemoryBudget } from '#http/memory-budget.ts';
-import { bodyOf } from '#http/plugins/bodies.ts';
+import { empty, textOf } from '#http/openapi/schemas.ts';
 import { prepareError } from '#http/plugins/errors.ts';
+import { closedObject, nullable } from '#json/shapes.ts';
 import { resultBytesInFlightMax } from '#limits.ts';
 import { DataClient } from './data-client.ts';
 import { Interpreter, isFinalRollback } from './interpreter.ts';
-import { Failure, parseCursor, parsePipeline } from './messages.ts';
+import { cursorBody, Failure, pipelineBody, requestFrom, stepsFrom } from './messages.ts';
 import { Stream } from './stream.ts';
 
 /** Writes and transactions need further permissions, which the stream checks per statement. */
-const config = { permissions: ['query'], mutates: true } as const;
+const config = { permissions: ['query'], mutates: true, hrana: true } as const;
 
-const probeSchema: FastifySchema = {
+const failed = closedObject(
+  { message: Type.String(), code: Type.String(), error: Type.String() },
+  { description: 'The request failed as a whole. docs/guides/orms.md has the codes.' },
+);
+
+const pipelineResults = closedObject(
+  { baton: nullable(Type.String()), base_url: Type.Null(), results: Type.Array(Type.Object({})) },
+  { description: "One result for each request, as in Hrana's specification." },
+);
+
+const probeSchema = {
   summary: 'Tells a libSQL client that this version of Hrana is served.',
-  hrana: true,
-  responses: { 200: 'none' },
+  response: { 200: empty('It is served.'), default: failed },
 };
-const pipelineSchema: FastifySchema = {
+const pipelineSchema = {
   summary: 'Runs the requests of a libSQL client on a stream.',
-  hrana: true,
-  accepts: 'pipeline',
-  responses: { 200: 'pipeline' },
+  body: pipelineBody,
+  response: { 200: pipelineResults, default: failed },
 };
-const cursorSchema: FastifySchema = {
+const cursorSchema = {
   summary: 'Runs a batch of a libSQL client, and returns one line of JSON per entry.',
-  hrana: true,
-  accepts: 'cursor',
-  responses: { 200: 'cursor' },
+  body: cursorBody,
+  response: { 200: textOf('The baton, then the entries.', 'application/json'), default: failed },
 };
 
 const streamExpired = new Failure(
@@ -36,30 +47,29 @@ const streamExpired = new Failure(
   "The stream has expired: its baton is unknown, already used or another user's, or the leader has changed. Nothing of this request ran; open a new stream",
 );
 
-export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
+export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   const budget = new MemoryBudget(resultBytesInFlightMax);
 
-  app.setErrorHandler((error, _request, reply) => {
+  app.setErrorHandler(async (error, _request, reply) => {
     const { code, message } = prepareError(reply, error);
     const failure = new Failure(
       code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(),
       message,
     );
-    sendFailure(reply, failure);
+    return sendFailure(reply, failure);
   });
 
   for (const version of ['/v2', '/v3']) {
     // Clients may probe which versions are served.
     app.get(
       version,
-      { config: { permissions: ['query'] }, schema: probeSchema },
-      (_request, reply) => {
-        reply.send();
-      },
+      { config: { permissions: ['query'], hrana: true }, schema: probeSchema },
+      async (_request, reply) => reply.code(200).send(),
     );
 
-    app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, (request, reply) => {
-      const { baton, requests } = parsePipeline(bodyOf(request));
+    app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, async ({ body }, reply) => {
+      const { baton = null } = body;
+      const requests = body.requests.map(requestFrom);
       return serve(
         reply,
         budget,
@@ -71,8 +81,9 @@ export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
     });
   }
 
-  app.post('/v3/cursor', { config, schema: cursorSchema }, (request, reply) => {
-    const { baton, steps } = parseCursor(bodyOf(request));
+  app.post('/v3/cursor', { config, schema: cursorSchema }, async ({ body }, reply) => {
+    const { baton = null } = body;
+    const steps = stepsFrom(body.batch);
     return serve(reply, budget, { baton, mayBeExpired: false }, async (interpreter) => {
       return `}\n${await interpreter.runCursor(steps)}`;
     });

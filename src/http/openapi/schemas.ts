@@ -1,175 +1,97 @@
-// JSON Schemas of request and response bodies. The HTTP tests validate every response against them,
-// so an undocumented key fails a test.
+// Schemas that several routes share. The HTTP tests validate every response against its schema, so
+// an undocumented key fails a test, also in a body that a handler renders itself.
+import * as Type from 'typebox';
+import { closedObject } from '#json/shapes.ts';
 
-import { forwardKinds } from '#protocol/forward.ts';
+/** A body that has a schema for each of its media types. */
+export interface Content {
+  readonly description: string;
+  readonly content: Readonly<Record<string, { readonly schema: Type.TSchema }>>;
+}
 
-type Json = Readonly<Record<string, unknown>>;
-
-const string = { type: 'string' };
-const integer = { type: 'integer' };
-const boolean = { type: 'boolean' };
-
-const scalar = { type: ['string', 'number', 'boolean', 'null'] };
-/** A BLOB with `blob_array`. */
-const octets = { type: 'array', items: { type: 'integer', minimum: 0, maximum: 255 } };
-const value = { anyOf: [scalar, octets] };
-const strings = { type: 'array', items: string };
-const count = { type: 'integer', minimum: 0 };
-
-/** An object with these keys and no others. */
-const closedObject = (required: readonly string[], properties: Json): Json => ({
-  type: 'object',
-  required,
-  properties,
-  additionalProperties: false,
+/** A body that is not JSON. */
+export const textOf = (description: string, ...mediaTypes: readonly string[]): Content => ({
+  description,
+  content: Object.fromEntries(mediaTypes.map((type) => [type, { schema: Type.String() }])),
 });
 
-const baton = {
-  type: ['string', 'null'],
-  description: 'Continues a stream; null if there is none.',
-};
-/** The parts of a Hrana message are left to its specification. */
-const hranaObjects = {
-  type: 'array',
-  items: { type: 'object' },
-  externalDocs: { url: 'https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md' },
+/** A response without a body. */
+export const empty = (description: string): Type.TUnsafe<undefined> =>
+  Type.Unsafe({ type: 'null', description });
+
+export const redirected = empty('With redirect: the leader is elsewhere.');
+
+export const errorBody = closedObject({
+  error: Type.String({ description: 'What happened, and what to do.' }),
+  code: Type.String({ description: 'Never changes its meaning; see docs/reference/errors.md.' }),
+  requestId: Type.String(),
+  applied: Type.Optional(
+    Type.Enum(['no', 'yes', 'unknown'], { description: 'Whether the write was applied.' }),
+  ),
+  sequence_number: Type.Optional(
+    Type.Integer({ description: 'Identifies a write that is still queued.' }),
+  ),
+});
+
+export const idempotencyHeader = Type.Object({
+  'idempotency-key': Type.Optional(
+    Type.String({
+      description: 'A write that is repeated with the same key is applied once.',
+      // Node joins repeated headers with ", ".
+      title: 'one header of 1 to 128 printable characters without spaces',
+      pattern: '^[!-~]{1,128}$',
+    }),
+  ),
+});
+
+const statementList = Type.Array(
+  Type.Union([Type.String(), Type.Array(Type.Unknown(), { minItems: 1 })]),
+  { minItems: 1 },
+);
+
+export const statementsBody: Content = {
+  description: 'SQL strings, or arrays of a SQL string and its parameters.',
+  content: { 'application/json': { schema: statementList } },
 };
 
-/** Request and response bodies, by their names in the document. */
-export const schemas: Json = {
-  error: closedObject(['error', 'code', 'requestId'], {
-    error: { ...string, description: 'What happened, and what to do.' },
-    code: { ...string, description: 'Never changes its meaning; see docs/reference/errors.md.' },
-    requestId: string,
-    applied: { enum: ['no', 'yes', 'unknown'], description: 'Whether the write was applied.' },
-    sequence_number: { ...integer, description: 'Identifies a write that is still queued.' },
-  }),
-  Request: {
-    type: 'array',
-    description: 'SQL strings, or arrays of a SQL string and its parameters.',
-    minItems: 1,
-    items: {
-      oneOf: [string, { type: 'array', prefixItems: [string], minItems: 1 }],
-    },
-  },
-  results: closedObject(['results'], {
-    results: { type: 'array', items: { $ref: '#/components/schemas/Result' } },
-    error: string,
-    time: { type: 'number' },
-    sequence_number: integer,
-    raft_index: integer,
-    code: string,
-    requestId: string,
-    applied: { enum: ['yes'] },
-  }),
-  Result: closedObject([], {
-    last_insert_id: integer,
-    rows_affected: integer,
-    columns: strings,
-    types: { anyOf: [strings, { type: 'object', additionalProperties: string }] },
-    values: { type: 'array', items: { type: 'array', items: value } },
-    rows: { type: ['array', 'null'], items: { type: 'object', additionalProperties: value } },
-    error: string,
-    time: { type: 'number' },
-  }),
-  statements: closedObject(['results'], {
-    results: {
-      type: 'array',
-      items: closedObject(['original'], { original: string, rewritten: string, error: string }),
-    },
-    time: { type: 'number' },
-  }),
-  transaction: closedObject(['id', 'idle_ms', 'total_ms', 'block_ms'], {
-    id: string,
-    idle_ms: { ...count, description: 'The idle timeout of the transaction.' },
-    total_ms: { ...count, description: 'The maximum duration of the transaction.' },
-    block_ms: { ...count, description: 'How long it may block other writes.' },
-  }),
-  transactionEnd: closedObject(['state'], {
-    state: { enum: ['committed', 'rolled_back'] },
-    raft_index: integer,
-  }),
-  node: closedObject(['id', 'addr', 'version', 'voter', 'reachable', 'leader'], {
-    id: string,
-    api_addr: string,
-    addr: string,
-    version: string,
-    voter: boolean,
-    reachable: boolean,
-    leader: boolean,
-    time: { type: 'number' },
-    time_s: string,
-    error: string,
-  }),
-  nodes: {
-    anyOf: [
-      { type: 'object', additionalProperties: { $ref: '#/components/schemas/node' } },
-      closedObject(['nodes'], {
-        nodes: { type: 'array', items: { $ref: '#/components/schemas/node' } },
-      }),
-    ],
-  },
-  queries: closedObject(['queries'], {
-    queries: {
-      type: 'array',
-      items: closedObject(['id', 'user', 'address', 'kind', 'text', 'statements', 'ms', 'state'], {
-        id: string,
-        user: string,
-        address: string,
-        kind: { enum: forwardKinds },
-        text: string,
-        statements: count,
-        ms: count,
-        state: {
-          enum: ['waiting', 'authorizing', 'reading', 'executing', 'proposed', 'forwarded'],
-        },
-      }),
-    },
-  }),
-  user: closedObject(['user', 'permissions'], { user: string, permissions: strings }),
-  reload: closedObject(['added', 'removed', 'changed', 'revoked_tokens', 'connections_cut'], {
-    added: strings,
-    removed: strings,
-    changed: strings,
-    revoked_tokens: strings,
-    connections_cut: count,
-  }),
-  reaped: closedObject(['snapshots_reaped', 'wals_checkpointed'], {
-    snapshots_reaped: count,
-    wals_checkpointed: count,
-  }),
-  report: {
-    type: 'object',
-    description: 'docs/reference/http.md has the keys.',
-    required: ['leader'],
-    properties: { leader: string, term: count, running: boolean, content_error: string },
-  },
-  status: {
-    description: 'An object or, with the parameter key, the value at that path.',
-  },
-  PipelineRequest: {
-    type: 'object',
-    required: ['requests'],
-    properties: { baton, requests: hranaObjects },
-  },
-  pipeline: closedObject(['baton', 'base_url', 'results'], {
-    baton,
-    base_url: { type: 'null' },
-    results: hranaObjects,
-  }),
-  CursorRequest: {
-    type: 'object',
-    required: ['batch'],
-    properties: {
-      baton,
-      batch: { type: 'object', required: ['steps'], properties: { steps: hranaObjects } },
-    },
-  },
-  cursor: { description: 'Lines of JSON: the baton, then the entries of the cursor.' },
-  HranaError: closedObject(['message', 'code', 'error'], {
-    message: string,
-    code: { ...string, description: 'See docs/guides/orms.md.' },
-    error: string,
-  }),
-  document: { type: 'object', required: ['openapi', 'info', 'paths', 'components'] },
+export const statementsOrTextBody: Content = {
+  ...statementsBody,
+  content: { ...statementsBody.content, 'text/plain': { schema: Type.String() } },
 };
+
+const strings = Type.Array(Type.String());
+
+/** The array is a BLOB with `blob_array`. */
+const value = Type.Union([
+  { type: ['string', 'number', 'boolean', 'null'] },
+  Type.Array(Type.Integer({ minimum: 0, maximum: 255 })),
+]);
+
+/** Every key is optional. */
+const result = closedObject(
+  {
+    last_insert_id: Type.Integer(),
+    rows_affected: Type.Integer(),
+    columns: strings,
+    types: Type.Union([strings, Type.Record(Type.String(), Type.String())]),
+    values: Type.Array(Type.Array(value)),
+    rows: Type.Union([Type.Array(Type.Record(Type.String(), value)), Type.Null()]),
+    error: Type.String(),
+    time: Type.Number(),
+  },
+  { required: [] },
+);
+
+export const results = closedObject(
+  {
+    results: Type.Array(result),
+    error: Type.String(),
+    time: Type.Number(),
+    sequence_number: Type.Integer(),
+    raft_index: Type.Integer(),
+    code: Type.String(),
+    requestId: Type.String(),
+    applied: Type.Literal('yes'),
+  },
+  { description: 'One result for each statement that ran.', required: ['results'] },
+);

@@ -9,8 +9,8 @@ import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Connection } from '#http/connections/connection-table.ts';
 
 export interface AuditOptions {
-  /** Calls `done` once, with whether the event is durable. */
-  readonly record: (event: AuditEvent, done: (durable: boolean) => void) => void;
+  /** Resolves to whether the event is durable. Never rejects. */
+  readonly record: (event: AuditEvent) => Promise<boolean>;
   /** `audit.onFailure`: refuse a request that cannot be recorded, instead of serving it anyway. */
   readonly refuse: boolean;
 }
@@ -46,7 +46,7 @@ export class RequestAudit {
 
   constructor(options: AuditOptions, nowMs: () => number) {
     this.#options = options;
-    this.#aggregator = new EventAggregator(nowMs, (event) => this.#record(event));
+    this.#aggregator = new EventAggregator(nowMs, (event) => void this.#record(event));
     this.#timer = setInterval(() => this.#aggregator.flush(), flushIntervalMs).unref();
   }
 
@@ -70,49 +70,38 @@ export class RequestAudit {
   }
 
   /**
-   * Records an authorized request. Calls `done` once everything that must precede the request is
-   * durable, or with an `audit_failed` error.
+   * Records an authorized request. Resolves when everything that must precede it is durable.
+   *
+   * @throws CodedError `audit_failed`
    */
-  admit(
-    request: FastifyRequest,
-    login: Login,
-    isNewLogin: boolean,
-    done: (error?: Error) => void,
-  ): void {
+  async admit(request: FastifyRequest, login: Login, isNewLogin: boolean): Promise<void> {
     const { connection, config } = request.state;
-    if (this.#failing && this.#options.refuse) {
-      if (isNewLogin) this.#unrecorded.add(connection);
-      // An unrecorded login may not change anything. Retrying also detects that the log recovered.
-      if (config.mutates === true && this.#unrecorded.has(connection)) {
-        this.#record(loginEvent(request, login), (durable) => {
-          if (durable) {
-            this.#unrecorded.delete(connection);
-            this.admit(request, login, false, done);
-          } else done(auditFailed());
-        });
-        return;
-      }
-    }
-    if (isNewLogin) {
+    const isRefusing = this.#failing && this.#options.refuse;
+    if (isRefusing && isNewLogin) this.#unrecorded.add(connection);
+    // An unrecorded login may not change anything. Retrying also detects that the log recovered.
+    if (isRefusing && config.mutates === true && this.#unrecorded.has(connection)) {
+      if (!(await this.#record(loginEvent(request, login)))) throw auditFailed();
+      this.#unrecorded.delete(connection);
+    } else if (isNewLogin) {
       const event = loginEvent(request, login);
       this.#aggregator.add(`login ${event.user} ${event.by} ${event.address}`, event);
     }
-    if (!isAdministration(request)) {
-      done();
-      return;
-    }
+    if (!isAdministration(request)) return;
     request.state.audited = 'administration';
-    this.#record(
-      { ...loginEvent(request, login), event: 'administration', action: describeAction(request) },
-      (durable) => done(durable || !this.#options.refuse ? undefined : auditFailed()),
-    );
+    const action = describeAction(request);
+    const durable = await this.#record({
+      ...loginEvent(request, login),
+      event: 'administration',
+      action,
+    });
+    if (!durable && this.#options.refuse) throw auditFailed();
   }
 
   /** Records the outcome of an administrative request, or a denial that came after `admit`. */
   recordOutcome(request: FastifyRequest, status: number): void {
     const { audited, errorCode, user, subject } = request.state;
     if (audited === 'administration') {
-      this.#record({
+      void this.#record({
         event: 'administered',
         requestId: request.id,
         user,
@@ -131,11 +120,10 @@ export class RequestAudit {
     this.#aggregator.flush(true);
   }
 
-  #record(event: AuditEvent, done?: (durable: boolean) => void): void {
-    this.#options.record(event, (durable) => {
-      this.#failing = !durable;
-      done?.(durable);
-    });
+  async #record(event: AuditEvent): Promise<boolean> {
+    const durable = await this.#options.record(event);
+    this.#failing = !durable;
+    return durable;
   }
 }
 

@@ -2,7 +2,7 @@
 // before the body is read. src/auth decides whether credentials are valid.
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import type { Auth, AuthDecision } from '#auth/auth.ts';
+import type { Auth } from '#auth/auth.ts';
 import { type Login, loginOf, type Principal } from '#auth/principal.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
@@ -29,16 +29,13 @@ export interface AuthOptions {
   readonly onDenied: (denial: Denial) => void;
 }
 
-type Done = (error?: Error) => void;
-
 /** Protects every route of `app`, including those of plugins that are registered later. */
 export const registerAuth = (app: FastifyInstance, options: AuthOptions): void => {
   const authenticator = new Authenticator(options);
-  app.addHook('onRequest', (request, _reply, done) => authenticator.check(request, done));
+  app.addHook('onRequest', async (request) => authenticator.check(request));
   // The body, or the audit log, may have taken long.
-  app.addHook('preHandler', (request, _reply, done) => {
+  app.addHook('preHandler', async (request) => {
     if (request.state.login !== undefined) checkAccess(request);
-    done();
   });
 };
 
@@ -100,76 +97,66 @@ class Authenticator {
     this.#options = options;
   }
 
-  check(request: FastifyRequest, done: Done): void {
-    const header = request.headers.authorization;
-    const certificate = request.server.services.certificates?.identityOf(request.socket);
+  /** @throws HttpError for a denial, or CodedError `audit_failed` */
+  async check(request: FastifyRequest): Promise<void> {
+    const { state, headers, socket, server } = request;
+    const { certificates, connections, audit } = server.services;
+    const certificate = certificates?.identityOf(socket);
     // An invalid certificate is never treated as absent, whatever else the request carries.
-    if (certificate?.kind === 'refused') done(this.#deny(request, '', unauthenticated));
-    else if (header !== undefined) this.#checkHeader(request, header, done);
-    else if (certificate?.kind === 'user') this.#checkCertificate(request, certificate, done);
-    else this.#checkAnonymous(request, done);
-  }
+    if (certificate?.kind === 'refused') throw this.#deny(request, '', unauthenticated);
+    const login =
+      headers.authorization === undefined
+        ? this.#loginWithoutHeader(request, certificate?.kind === 'user' ? certificate : undefined)
+        : await this.#loginByHeader(request, headers.authorization);
+    if (login === undefined) return;
 
-  #checkHeader(request: FastifyRequest, header: string, done: Done): void {
-    const { auth } = this.#options;
-    const { connection } = request.state;
-    const login = auth.authenticateCached(header, connection.address, request.socket);
-    if (login !== undefined) {
-      this.#authorize(request, login, done);
-      return;
-    }
-    const { connections } = request.server.services;
-    connections.setStage(connection, 'login');
-    const onDecision = (decision: AuthDecision): void => {
-      connections.setStage(connection, 'established');
-      if (decision.kind === 'authenticated') {
-        this.#authorize(request, decision.login, done);
-        return;
-      }
-      const response =
-        decision.kind === 'rejected'
-          ? unauthenticated
-          : errorResponse('too_many_attempts', tooManyAttempts, undefined, decision.seconds);
-      done(this.#deny(request, decision.user, response));
-    };
-    auth.authenticate(header, connection.address, onDecision, request.socket);
-  }
-
-  #checkCertificate(
-    request: FastifyRequest,
-    { name, serial }: { readonly name: string; readonly serial: string },
-    done: Done,
-  ): void {
-    const { address } = request.state.connection;
-    const current = () => this.#options.auth.currentPrincipal(name, '', address);
-    const login = loginOf('certificate', '', current);
-    if (login === undefined) done(this.#deny(request, name, unauthenticated));
-    else this.#authorize(request, { ...login, serial }, done);
-  }
-
-  #checkAnonymous(request: FastifyRequest, done: Done): void {
-    const login = this.#options.auth.anonymousLogin(request.state.connection.address);
-    const permissions = permissionsOf(request);
-    // An empty list means "any named user", which excludes the anonymous one.
-    if (permissions.length > 0 && login?.principal.mayAll(permissions) === true) {
-      this.#authorize(request, login, done);
-    } else if (request.state.config.anonymous === true) done();
-    else done(this.#deny(request, '', unauthenticated));
-  }
-
-  #authorize(request: FastifyRequest, login: Login, done: Done): void {
-    const { state } = request;
-    const { connections, audit } = request.server.services;
     state.login = login;
     state.user = login.principal.name;
     const isNewLogin = connections.recordLogin(state.connection, login);
     const permissions = permissionsOf(request);
-    if (login.principal.mayAll(permissions)) {
-      audit.admit(request, login, isNewLogin, done);
-      return;
+    if (!login.principal.mayAll(permissions)) {
+      const message = `This user lacks the permission ${permissions.join(' and ')}; an administrator can grant it`;
+      throw this.#deny(request, state.user, errorResponse('permission_denied', message));
     }
-    const message = `This user lacks the permission ${permissions.join(' and ')}; an administrator can grant it`;
-    done(this.#deny(request, state.user, errorResponse('permission_denied', message)));
+    await audit.admit(request, login, isNewLogin);
+  }
+
+  async #loginByHeader(request: FastifyRequest, header: string): Promise<Login> {
+    const { auth } = this.#options;
+    const { connection } = request.state;
+    const cached = auth.authenticateCached(header, connection.address, request.socket);
+    if (cached !== undefined) return cached;
+    const { connections } = request.server.services;
+    connections.setStage(connection, 'login');
+    const decision = await auth.authenticate(header, connection.address, request.socket);
+    connections.setStage(connection, 'established');
+    if (decision.kind === 'authenticated') return decision.login;
+    const response =
+      decision.kind === 'rejected'
+        ? unauthenticated
+        : errorResponse('too_many_attempts', tooManyAttempts, undefined, decision.seconds);
+    throw this.#deny(request, decision.user, response);
+  }
+
+  /** The user of the certificate, or else `*`. Undefined if the route needs no user. */
+  #loginWithoutHeader(
+    request: FastifyRequest,
+    certificate: { readonly name: string; readonly serial: string } | undefined,
+  ): Login | undefined {
+    const { auth } = this.#options;
+    const { address } = request.state.connection;
+    if (certificate !== undefined) {
+      const { name, serial } = certificate;
+      const login = loginOf('certificate', '', () => auth.currentPrincipal(name, '', address));
+      if (login === undefined) throw this.#deny(request, name, unauthenticated);
+      return { ...login, serial };
+    }
+    const login = auth.anonymousLogin(address);
+    const permissions = permissionsOf(request);
+    // An empty list means "any named user", which excludes the anonymous one.
+    if (permissions.length > 0 && login?.principal.mayAll(permissions) === true) return login;
+    if (request.state.config.anonymous === true) return undefined;
+    throw this.#deny(request, '', unauthenticated);
   }
 
   #deny(request: FastifyRequest, user: string, response: ErrorResponse): HttpError {

@@ -1,9 +1,9 @@
-// Reads request bodies within limits on size, total memory and time. Handlers receive a Buffer,
-// because JSON.parse alone would round 64-bit integers. As in rqlite, any Content-Type is accepted:
-// curl and many libraries label JSON as a form by default.
+// Reads request bodies within limits on size, total memory and time. The result is a Buffer,
+// which schemas.ts parses unless it holds SQL: JSON.parse would round 64-bit integers. As in
+// rqlite, any Content-Type is accepted, because curl and many libraries label JSON as a form.
 import { isAscii } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
-import type { FastifyContentTypeParser, FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import {
   bodyBytesPerSecondMin,
@@ -29,23 +29,18 @@ export const bodyOf = ({ body }: FastifyRequest): Buffer => (Buffer.isBuffer(bod
 
 export const registerBodyParser = (app: FastifyInstance): void => {
   const { bodies } = app.services;
-  app.addHook('onRequest', ({ headers }, _reply, done) => {
+  app.addHook('onRequest', async ({ headers }) => {
     // fastify would refuse a value such as "" or "json" before calling any parser.
     const type = headers['content-type'];
     if (type !== undefined && !mediaType.test(type)) headers['content-type'] = undefined;
-    done();
   });
   app.removeAllContentTypeParsers();
-  const parser: FastifyContentTypeParser = (request, _payload, done) => {
-    if (isBodyless(request.method)) done(null);
-    else bodies.read(request, done);
-  };
+  const parser = async (request: FastifyRequest): Promise<Buffer | undefined> =>
+    isBodyless(request.method) ? undefined : bodies.read(request);
   app.addContentTypeParser('*', parser);
   // fastify caches the lookup only for types that are registered by name.
   app.addContentTypeParser('application/json', parser);
 };
-
-type BodyDone = (error: Error | null, body?: Buffer) => void;
 
 interface Upload {
   readonly user: string;
@@ -72,7 +67,7 @@ export class RequestBodies {
   }
 
   /** @throws CodedError `unsupported_media_type`, `body_too_large`, `queue_full`, `bad_request` */
-  read(request: FastifyRequest, done: BodyDone): void {
+  async read(request: FastifyRequest): Promise<Buffer | undefined> {
     const { raw, headers, state } = request;
     if (raw.destroyed) throw truncatedError();
     const streamed = state.config.streamsBody === true;
@@ -97,20 +92,16 @@ export class RequestBodies {
       const startBytes = raw.socket.bytesRead;
       this.#uploads.set(raw, { user: state.user, startedMs: this.#nowMs(), startBytes });
     }
-    if (streamed) {
-      done(null);
-    } else if (raw.complete) {
-      // The usual case: the body arrived with its headers.
-      const body = (raw.read(expectedBytes) as Buffer | null) ?? empty;
-      done(charsetError(request, body), body);
-    } else {
-      // A chunked body announces no length, so its reservation grows as it arrives.
-      const admit = (bytes: number): CodedError | undefined =>
-        bytes > this.bytesMax ? tooLargeError(this.bytesMax) : this.#reserve(request, bytes);
-      collectBody(raw, admit, (error, body = empty) => {
-        done(error ?? charsetError(request, body), body);
-      });
-    }
+    if (streamed) return undefined;
+    // A chunked body announces no length, so its reservation grows as it arrives.
+    const admit = (bytes: number): CodedError | undefined =>
+      bytes > this.bytesMax ? tooLargeError(this.bytesMax) : this.#reserve(request, bytes);
+    // Usually the body has arrived with its headers.
+    const body = raw.complete
+      ? ((raw.read(expectedBytes) as Buffer | null) ?? empty)
+      : await collectBody(raw, admit);
+    checkCharset(request, body);
+    return body;
   }
 
   /** Stops timing a request's upload and returns its reservation. */
@@ -152,28 +143,26 @@ export class RequestBodies {
   }
 }
 
-const collectBody = (
+/** The connection outlives an error, so that the response can be sent. */
+const collectBody = async (
   message: IncomingMessage,
-  admit: (totalBytes: number) => Error | undefined,
-  done: BodyDone,
-): void => {
+  admit: (totalBytes: number) => CodedError | undefined,
+): Promise<Buffer> => {
   const chunks: Buffer[] = [];
   let bytes = 0;
-  const finish: BodyDone = (error, body) => {
-    message.off('data', onData).off('end', onEnd).off('close', onClose);
-    done(error, body);
-  };
-  const onData = (chunk: Buffer): void => {
-    chunks.push(chunk);
-    bytes += chunk.length;
-    const refusal = admit(bytes);
-    if (refusal === undefined) return;
-    message.pause();
-    finish(refusal);
-  };
-  const onEnd = (): void => finish(null, Buffer.concat(chunks, bytes));
-  const onClose = (): void => finish(truncatedError());
-  message.on('data', onData).on('end', onEnd).on('close', onClose);
+  try {
+    for await (const chunk of message.iterator({
+      destroyOnReturn: false,
+    }) as AsyncIterable<Buffer>) {
+      chunks.push(chunk);
+      bytes += chunk.length;
+      const refusal = admit(bytes);
+      if (refusal !== undefined) throw refusal;
+    }
+  } catch (error) {
+    throw error instanceof CodedError ? error : truncatedError();
+  }
+  return Buffer.concat(chunks, bytes);
 };
 
 const tooLargeError = (bytesMax: number): CodedError =>
@@ -186,11 +175,11 @@ const truncatedError = (): CodedError =>
   new CodedError('bad_request', 'The connection closed before the body was complete');
 
 /** Reading another charset as UTF-8 would corrupt text. Java labels plain ASCII as ISO-8859-1. */
-const charsetError = ({ headers }: FastifyRequest, body: Buffer): CodedError | null => {
+const checkCharset = ({ headers }: FastifyRequest, body: Buffer): void => {
   const charset = /;\s*charset="?([^\s";]+)/i.exec(headers['content-type'] ?? '')?.[1];
-  if (charset === undefined || /^(?:utf-?8|us-ascii)$/i.test(charset)) return null;
-  if (/^(?:iso-8859-|windows-125)/i.test(charset) && isAscii(body)) return null;
-  return new CodedError('unsupported_media_type', 'The body must be encoded in UTF-8');
+  if (charset === undefined || /^(?:utf-?8|us-ascii)$/i.test(charset)) return;
+  if (/^(?:iso-8859-|windows-125)/i.test(charset) && isAscii(body)) return;
+  throw new CodedError('unsupported_media_type', 'The body must be encoded in UTF-8');
 };
 
 /**

@@ -1,7 +1,7 @@
 // What Stockade adds to fastify's objects: the services that routes use, the configuration that a
 // route declares, and the state of one request.
 
-import type { FastifyContextConfig, FastifyInstance, FastifyServerOptions } from 'fastify';
+import type { FastifyContextConfig, FastifyInstance } from 'fastify';
 import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
@@ -9,11 +9,12 @@ import type { ClientCertificates } from '#http/client-certificates.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
 import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
-import { parametersDefault, type QueryParameters } from '#http/query-parameters.ts';
+import type { Content } from '#http/openapi/schemas.ts';
+import { parametersFrom, type QueryParameters } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
-import { InvariantError, invariant } from '#invariant.ts';
+import { invariant } from '#invariant.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { RequestAudit } from './audit.ts';
 import type { RequestBodies } from './bodies.ts';
@@ -22,6 +23,7 @@ import type { UnsentResponses } from './responses.ts';
 declare module 'fastify' {
   interface FastifyInstance {
     services: Services;
+    routeList: readonly RouteOptions[];
   }
 
   interface FastifyRequest {
@@ -37,6 +39,12 @@ declare module 'fastify' {
     readonly mutates?: boolean;
     /** The handler reads `request.raw` itself, and the body size limit does not apply. */
     readonly streamsBody?: boolean;
+    /** Describes a body that the handler parses itself, in place of `schema.body`. */
+    readonly rawBody?: Content;
+    /** The errors of the handler. Those of the plugins are added by `pluginErrors`. */
+    readonly errors?: readonly ErrorCode[];
+    /** The route belongs to libSQL's protocol, which has its own error format. */
+    readonly hrana?: boolean;
   }
 }
 
@@ -88,6 +96,7 @@ export interface RequestState {
   /** The path as sent, without the query string. */
   readonly path: string;
   readonly startedMs: number;
+  /** The defaults until the query has been validated. */
   parameters: QueryParameters;
   /** Undefined before authentication, and for a request without credentials. */
   login: Login | undefined;
@@ -103,24 +112,13 @@ export interface RequestState {
   responded: boolean;
 }
 
-const noCompiler = () => (): never => {
-  throw new InvariantError('routes must validate and serialize by themselves');
-};
-
-export const fastifyOptions = {
-  // A slow machine must not fail the start.
-  pluginTimeout: 0,
-  // Route schemas only describe the API, so fastify need not load Ajv and its serializer.
-  schemaController: {
-    compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler },
-  },
-} satisfies FastifyServerOptions;
+const noParameters = parametersFrom({});
 
 /** Provides `app.services` and `request.state`. Must precede the other plugins. */
 export const registerContext = (app: FastifyInstance, services: Services): void => {
   app.decorate('services', services);
   app.decorateRequest('state');
-  app.addHook('onRequest', (request, _reply, done) => {
+  app.addHook('onRequest', async (request) => {
     const connection = services.connections.find(request.socket);
     invariant(connection !== undefined, 'the listener must register every TLS connection');
     const { url: route, config } = request.routeOptions;
@@ -131,7 +129,7 @@ export const registerContext = (app: FastifyInstance, services: Services): void 
       config,
       path: queryStart < 0 ? request.url : request.url.slice(0, queryStart),
       startedMs: services.nowMs(),
-      parameters: parametersDefault,
+      parameters: noParameters,
       login: undefined,
       user: '',
       audited: 'nothing',
@@ -141,6 +139,5 @@ export const registerContext = (app: FastifyInstance, services: Services): void 
       responded: false,
     };
     services.counters.countRequest();
-    done();
   });
 };

@@ -24,9 +24,9 @@ export class HttpError extends Error {
 }
 
 export const registerErrorHandler = (app: FastifyInstance): void => {
-  app.setErrorHandler((error, request, reply) => {
+  app.setErrorHandler(async (error, request, reply) => {
     const response = prepareError(reply, error);
-    reply.type(jsonType).send(renderErrorBody(response, request.id));
+    return reply.type(jsonType).send(renderErrorBody(response, request.id));
   });
 };
 

@@ -5,6 +5,7 @@ import { PassThrough, Readable } from 'node:stream';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { CodedError } from '#errors.ts';
 import type { ByteSource } from '#http/backend.ts';
+import { jsonType, prettyJson } from '#http/go-json.ts';
 import {
   connectionCheckMs,
   largeResponseBytes,
@@ -20,8 +21,8 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
   const { unsentResponses, nowMs } = app.services;
   const discarder = new BodyDiscarder(nowMs);
   // Accounting happens here because fastify skips onResponse when the client has disconnected.
-  app.addHook('onSend', ({ raw, method, state }, reply, payload, done) => {
-    const body = typeof payload === 'string' ? Buffer.from(payload) : payload;
+  app.addHook('onSend', async ({ raw, method, state }, reply, payload) => {
+    const body = typeof payload === 'string' ? encodeText(reply, payload) : payload;
     const bytes = Buffer.isBuffer(body) ? body.length : 0;
     // The response to a change is never withheld: the client would send the change again.
     if (state.config.mutates !== true && !unsentResponses.fits(state.user, bytes)) {
@@ -31,23 +32,24 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
     recordCompletion(reply);
     const hasUnwantedBody = !raw.complete && (reply.statusCode >= 400 || isBodyless(method));
     if (hasUnwantedBody || leavesErrorUnread(reply)) reply.header('connection', 'close');
-    if (!Buffer.isBuffer(body) || reply.raw.destroyed) {
-      done(null, body);
-      return;
-    }
+    if (!Buffer.isBuffer(body) || reply.raw.destroyed) return body;
     unsentResponses.track(reply.raw, state.user, bytes);
-    if (hasUnwantedBody) {
-      // The client gets the whole response now. Ending the stream closes the connection.
-      const stream = new PassThrough();
-      stream.write(body);
-      discarder.discard(raw, state.user, () => stream.end());
-      reply.header('content-length', bytes);
-      done(null, stream);
-    } else if (bytes > responseSliceBytes) {
-      reply.header('content-length', bytes);
-      done(null, Readable.from(slicesOf(body)));
-    } else done(null, body);
+    if (!hasUnwantedBody && bytes <= responseSliceBytes) return body;
+    reply.header('content-length', bytes);
+    if (!hasUnwantedBody) return Readable.from(slicesOf(body));
+    // The client gets the whole response now. Ending the stream closes the connection.
+    const stream = new PassThrough();
+    stream.write(body);
+    discarder.discard(raw, state.user, () => stream.end());
+    return stream;
   });
+};
+
+/** Applies `?pretty` to JSON. A handler that sends a Buffer has laid it out itself. */
+const encodeText = (reply: FastifyReply, text: string): Buffer => {
+  const indents =
+    reply.request.state.parameters.pretty && reply.getHeader('content-type') === jsonType;
+  return Buffer.from(indents ? prettyJson(text) : text);
 };
 
 /**

@@ -29,18 +29,15 @@ const helmetOptions: FastifyHelmetOptions = {
   xssFilter: false,
 };
 
-/** Adds the checks that precede authentication. Without `hosts`, any Host header is accepted. */
-export const registerSecurity = async (
-  app: FastifyInstance,
-  hosts: KnownHosts | undefined,
-): Promise<void> => {
+/** Adds the checks that precede authentication. */
+export const registerSecurity = async (app: FastifyInstance, hosts: KnownHosts): Promise<void> => {
   await app.register(helmet, helmetOptions);
   app.addHook('onRequest', async (request, reply) => {
     reply.header('cache-control', 'no-store');
     const crossOrigin = isAllowedOrigin(request);
     if (crossOrigin) addCorsHeaders(reply);
     checkUnambiguous(request);
-    if (hosts !== undefined) checkHost(request, hosts);
+    checkHost(request, hosts);
     const preflight = crossOrigin && request.method === 'OPTIONS';
     // Unknown routes end here, not in a not-found handler, so that their bodies are never read.
     return preflight || !matchesRoute(request) ? respondWithoutRoute(reply, preflight) : undefined;
@@ -111,8 +108,8 @@ const matchesPattern = (pattern: string, path: string): boolean => {
 
 const respondWithoutRoute = (reply: FastifyReply, preflight: boolean): FastifyReply => {
   const methods = reply.server.routeList
-    .filter(({ path }) => matchesPattern(path, reply.request.state.path))
-    .flatMap((route) => route.methods)
+    .filter(({ url }) => matchesPattern(url, reply.request.state.path))
+    .flatMap((route) => route.method)
     .join(', ');
   if (methods === '') throw new CodedError('not_found', 'There is no such path');
   if (!preflight) {

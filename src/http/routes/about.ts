@@ -1,38 +1,46 @@
 // Documents about the server itself: its licenses and its OpenAPI description.
-import type { FastifyInstance } from 'fastify';
-import { jsonType, prettyJson } from '#http/go-json.ts';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import * as Type from 'typebox';
+import { prettyJson } from '#http/go-json.ts';
 import { licenseText } from '#http/licenses.ts';
-import { apiDocument } from '#http/openapi/document.ts';
-import { toJson } from './replies.ts';
+import { textOf } from '#http/openapi/schemas.ts';
+import { querySchema } from '#http/query-parameters.ts';
+import { sendJson } from './replies.ts';
 
-export const aboutRoutes = async (app: FastifyInstance): Promise<void> => {
+export const aboutRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'GET',
     url: '/licenses',
     config: { permissions: ['status'] },
     schema: {
       summary: 'Lists the licenses of the included packages.',
-      responses: { 200: 'text' },
+      response: { 200: textOf('The list.', 'text/plain') },
     },
-    handler: () => licenseText,
+    handler: async () => licenseText,
   });
 
-  // Cached, because building it takes about 10 ms and any user may ask for it.
-  let compact: string | undefined;
-  let pretty: string | undefined;
+  // Cached, because any user may ask for it and indenting it takes milliseconds.
+  let document: { readonly compact: Buffer; readonly pretty: Buffer } | undefined;
   app.route({
     method: 'GET',
     url: '/openapi.json',
     config: { permissions: [] },
     schema: {
       summary: 'Returns this API as an OpenAPI document.',
-      parameters: ['pretty'],
-      responses: { 200: 'document' },
+      querystring: querySchema('pretty'),
+      response: {
+        200: Type.Object(
+          { openapi: Type.String() },
+          { description: 'This document.', additionalProperties: true },
+        ),
+      },
     },
-    handler: (request, reply) => {
-      compact ??= toJson(apiDocument(app.routeList, app.services.version));
-      pretty ??= prettyJson(compact);
-      reply.type(jsonType).send(request.state.parameters.pretty ? pretty : compact);
+    handler: async (request, reply) => {
+      if (document === undefined) {
+        const json = JSON.stringify(app.swagger());
+        document = { compact: Buffer.from(json), pretty: Buffer.from(prettyJson(json)) };
+      }
+      return sendJson(reply, document[request.state.parameters.pretty ? 'pretty' : 'compact']);
     },
   });
 };

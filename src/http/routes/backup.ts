@@ -1,20 +1,20 @@
 // GET /db/backup. Any node makes the backup itself. Unless `noleader` is given it first catches up
 // with the leader, so a follower's backup is as recent as the leader's.
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
+import { redirected, textOf } from '#http/openapi/schemas.ts';
 import { checkAccess } from '#http/plugins/auth.ts';
 import { sendStream } from '#http/plugins/responses.ts';
+import { querySchema } from '#http/query-parameters.ts';
 import { catchUp, redirectTo, remoteLeaderUrl, waitForLeader } from './replies.ts';
 
-export const backupRoutes = async (app: FastifyInstance): Promise<void> => {
+export const backupRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'GET',
     url: '/db/backup',
-    config: { permissions: ['backup'] },
-    schema: {
-      summary: 'Returns the whole database, as a file or as SQL.',
-      parameters: ['fmt', 'compress', 'vacuum', 'tables', 'noleader', 'redirect', 'timeout'],
-      responses: { 200: 'file', 301: 'none' },
+    config: {
+      permissions: ['backup'],
       errors: [
         'no_leader',
         'not_leader',
@@ -26,6 +26,22 @@ export const backupRoutes = async (app: FastifyInstance): Promise<void> => {
         'disk_full',
         'storage_failed',
       ],
+    },
+    schema: {
+      summary: 'Returns the whole database, as a file or as SQL.',
+      querystring: querySchema(
+        'fmt',
+        'compress',
+        'vacuum',
+        'tables',
+        'noleader',
+        'redirect',
+        'timeout',
+      ),
+      response: {
+        200: textOf('The database.', 'application/octet-stream', 'application/sql'),
+        301: redirected,
+      },
     },
     handler: sendBackup,
   });

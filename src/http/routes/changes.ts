@@ -1,18 +1,24 @@
 // GET /db/changes: captured changes as server-sent events, from any node that captures them.
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { CodedError } from '#errors.ts';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import * as Type from 'typebox';
+import { textOf } from '#http/openapi/schemas.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { sendStream } from '#http/plugins/responses.ts';
+import { querySchema } from '#http/query-parameters.ts';
 
-export const changesRoutes = async (app: FastifyInstance): Promise<void> => {
+const lastEventId = Type.String({
+  description: 'Sent by a client that reconnects. It takes precedence over from.',
+  title: 'a log index',
+  pattern: '^\\d{0,15}$',
+});
+
+export const changesRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'GET',
     url: '/db/changes',
-    config: { permissions: ['changes'] },
-    schema: {
-      summary: 'Streams changed rows as server-sent events.',
-      parameters: ['from', 'tables'],
-      responses: { 200: 'events' },
+    config: {
+      permissions: ['changes'],
       errors: [
         'changes_off',
         'changes_gone',
@@ -23,6 +29,12 @@ export const changesRoutes = async (app: FastifyInstance): Promise<void> => {
         'storage_failed',
         'killed',
       ],
+    },
+    schema: {
+      summary: 'Streams changed rows as server-sent events.',
+      querystring: querySchema('from', 'tables'),
+      headers: Type.Object({ 'last-event-id': Type.Optional(lastEventId) }),
+      response: { 200: textOf('The events.', 'text/event-stream') },
     },
     handler: streamChanges,
   });
@@ -47,12 +59,9 @@ const streamChanges = async (request: FastifyRequest, reply: FastifyReply): Prom
   socket.off('end', disconnect);
 };
 
-/** A reconnecting client sends Last-Event-ID, which takes precedence over `from`. */
 const lastSeenIndex = ({ headers, state }: FastifyRequest): number | undefined => {
-  const lastEventId = String(headers['last-event-id'] ?? '');
-  if (/^\d{1,15}$/.test(lastEventId)) return Number(lastEventId);
-  if (lastEventId !== '') throw new CodedError('bad_request', 'Last-Event-ID must be a log index');
+  const eventId = headers['last-event-id'] ?? '';
+  if (eventId !== '') return Number(eventId);
   const { from } = state.parameters;
-  if (Number.isNaN(from)) throw new CodedError('bad_request', 'from is not a valid integer');
   return from === undefined ? undefined : Math.max(0, from - 1);
 };

@@ -1,11 +1,12 @@
 // Membership and leadership. These requests are never forwarded to another node.
 
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
 import { jsonType } from '#http/go-json.ts';
-import { bodyOf } from '#http/plugins/bodies.ts';
-import { parseJsonFile } from '#json/schema.ts';
+import { empty, redirected } from '#http/openapi/schemas.ts';
+import { querySchema } from '#http/query-parameters.ts';
 import { closedObject, nullable } from '#json/shapes.ts';
 import type { ClusterNode } from '#protocol/backend.ts';
 import { formatGoDuration } from '#text/duration.ts';
@@ -16,19 +17,44 @@ import {
   remoteLeaderUrl,
   sendDone,
   sendJson,
-  sendJsonText,
   toJson,
 } from './replies.ts';
 
-export const clusterRoutes = async (app: FastifyInstance): Promise<void> => {
+const memberBody = closedObject({
+  id: Type.Optional(nullable(Type.String({ description: 'The name of a node.' }))),
+});
+
+/** Sent as text, because fastify's serializer would not keep rqlite's order of keys. */
+const nodeSchema = closedObject(
+  {
+    id: Type.String(),
+    api_addr: Type.Optional(Type.String()),
+    addr: Type.String(),
+    version: Type.String(),
+    voter: Type.Boolean(),
+    reachable: Type.Boolean(),
+    leader: Type.Boolean(),
+    time: Type.Optional(Type.Number()),
+    time_s: Type.Optional(Type.String()),
+    error: Type.Optional(Type.String()),
+  },
+  { description: 'A member.' },
+);
+
+const nodeList = Type.Union(
+  [Type.Record(Type.String(), nodeSchema), closedObject({ nodes: Type.Array(nodeSchema) })],
+  { description: 'The members by name or, with ver=2, as a list.' },
+);
+
+export const clusterRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'GET',
     url: '/nodes',
     config: { permissions: ['status'] },
     schema: {
       summary: 'Probes and lists the members.',
-      parameters: ['nonvoters', 'ver', 'timeout', 'pretty'],
-      responses: { 200: 'nodes' },
+      querystring: querySchema('nonvoters', 'ver', 'timeout', 'pretty'),
+      response: { 200: nodeList },
     },
     handler: listNodes,
   });
@@ -36,65 +62,67 @@ export const clusterRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({
     method: 'GET',
     url: '/leader',
-    config: { permissions: ['leader-ops'] },
+    config: { permissions: ['leader-ops'], errors: ['no_leader'] },
     schema: {
       summary: 'Describes the leader.',
-      parameters: ['timeout', 'pretty'],
-      responses: { 200: 'node' },
-      errors: ['no_leader'],
+      querystring: querySchema('timeout', 'pretty'),
+      response: { 200: nodeSchema },
     },
     handler: async (request, reply) => {
       const nodes = await app.services.backend.nodes(false, request.state.parameters.timeoutMs);
       const leader = nodes.find((node) => node.leader);
       if (leader === undefined) throw noLeaderError();
-      return sendJson(reply, nodeObject(leader));
+      return sendJson(reply, toJson(nodeObject(leader)));
     },
   });
 
   app.route({
     method: 'POST',
     url: '/leader',
-    config: { permissions: ['leader-ops'], mutates: true },
-    schema: {
-      summary: 'Transfers leadership to the named voter, or to any voter.',
-      parameters: ['wait', 'timeout', 'redirect'],
-      accepts: 'member',
-      responses: { 200: 'none', 301: 'none' },
+    config: {
+      permissions: ['leader-ops'],
+      mutates: true,
       errors: ['no_leader', 'not_leader', 'unreachable', 'not_ready', 'timeout'],
     },
-    handler: transferLeadership,
+    schema: {
+      summary: 'Transfers leadership to the named voter, or to any voter.',
+      querystring: querySchema('wait', 'timeout', 'redirect'),
+      body: memberBody,
+      response: { 200: empty('The change was made.'), 301: redirected },
+    },
+    handler: async ({ body }, reply) => transferLeadership(reply, body.id ?? ''),
   });
 
   app.route({
     method: 'DELETE',
     url: '/remove',
-    config: { permissions: ['remove'], mutates: true },
-    schema: {
-      summary: 'Removes a member permanently.',
-      parameters: ['redirect'],
-      accepts: 'member',
-      responses: { 200: 'none', 301: 'none' },
+    config: {
+      permissions: ['remove'],
+      mutates: true,
       errors: ['not_found', 'no_leader', 'not_leader', 'not_ready', 'timeout', 'shutting_down'],
     },
-    handler: removeMember,
+    schema: {
+      summary: 'Removes a member permanently.',
+      querystring: querySchema('redirect'),
+      body: memberBody,
+      response: { 200: empty('The change was made.'), 301: redirected },
+    },
+    handler: async ({ body }, reply) => removeMember(reply, body.id ?? ''),
   });
 };
 
-const listNodes = async (request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> => {
+const listNodes = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
   const { nonVoters, timeoutMs, listForm } = request.state.parameters;
   const probedNodes = await request.server.services.backend.nodes(nonVoters, timeoutMs);
   const nodes = probedNodes.toSorted((left, right) => (left.name < right.name ? -1 : 1));
-  if (listForm) return sendJson(reply, { nodes: nodes.map(nodeObject) });
+  if (listForm) return sendJson(reply, toJson({ nodes: nodes.map(nodeObject) }));
   // Built as text, because an object would reorder names that look like integers.
   const members = nodes.map((node) => `${toJson(node.name)}:${toJson(nodeObject(node))}`);
-  return sendJsonText(reply, `{${members.join(',')}}`);
+  return sendJson(reply, `{${members.join(',')}}`);
 };
 
-const transferLeadership = async (
-  request: FastifyRequest,
-  reply: FastifyReply,
-): Promise<FastifyReply> => {
-  const target = parseNodeId(bodyOf(request)) ?? '';
+const transferLeadership = async (reply: FastifyReply, target: string): Promise<FastifyReply> => {
+  const { request } = reply;
   request.state.subject = target;
   const { redirect, wait, timeoutMs } = request.state.parameters;
   const leaderUrl = remoteLeaderUrl(request);
@@ -108,12 +136,9 @@ const transferLeadership = async (
 };
 
 /** A follower asks the leader for the change. Removing a member twice succeeds. */
-const removeMember = async (
-  request: FastifyRequest,
-  reply: FastifyReply,
-): Promise<FastifyReply> => {
-  const name = parseNodeId(bodyOf(request));
-  if (name === undefined) {
+const removeMember = async (reply: FastifyReply, name: string): Promise<FastifyReply> => {
+  const { request } = reply;
+  if (name === '') {
     throw new CodedError('bad_request', 'The body must name a node: {"id": "name"}');
   }
   request.state.subject = name;
@@ -125,7 +150,7 @@ const removeMember = async (
 };
 
 /** A node with rqlite's keys. Empty values are omitted, as they are there. */
-const nodeObject = (node: ClusterNode): Record<string, unknown> => ({
+const nodeObject = (node: ClusterNode): Type.Static<typeof nodeSchema> => ({
   id: node.name,
   ...(node.apiUrl === '' ? {} : { api_addr: node.apiUrl }),
   addr: node.peerAddress,
@@ -141,15 +166,3 @@ const nodeObject = (node: ClusterNode): Record<string, unknown> => ({
       }),
   ...(node.error === '' ? {} : { error: node.error }),
 });
-
-const nodeBody = closedObject({ id: Type.Optional(nullable(Type.String())) });
-
-/** Parses `{"id": "name"}`. Returns undefined if the body or the id is absent or empty. */
-const parseNodeId = (body: Buffer): string | undefined => {
-  if (body.length === 0) return undefined;
-  const { id } = parseJsonFile(nodeBody, body.toString(), invalidBodyError).value;
-  return id === null || id === '' ? undefined : id;
-};
-
-const invalidBodyError = (reason: string): CodedError =>
-  new CodedError('bad_request', `invalid JSON: ${reason}`, { applied: 'no' });

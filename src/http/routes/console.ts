@@ -4,8 +4,10 @@
 import { createHash } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
 import type { FastifyHelmetOptions } from '@fastify/helmet';
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
+import { empty, textOf } from '#http/openapi/schemas.ts';
 import type { ConsoleFiles } from '#http/plugins/context.ts';
 
 const consolePath = '/console/';
@@ -71,16 +73,19 @@ export const readConsoleFiles = async (read: ReadConsoleFile): Promise<ConsoleFi
   return new Map(await Promise.all(files));
 };
 
-export const consoleRoutes = async (app: FastifyInstance): Promise<void> => {
+const link = textOf('A link to the console.', 'text/html');
+const unchanged = empty('The cached copy is current.');
+
+export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: ['GET', 'HEAD'],
     url: '/',
     config: { permissions: [], anonymous: true },
     schema: {
       summary: 'Redirects to the web console.',
-      responses: { 302: 'page' },
+      response: { 302: link },
     },
-    handler: (_request, reply) => redirectToConsole(reply, 302, 'Found'),
+    handler: async (_request, reply) => redirectToConsole(reply, 302, 'Found'),
   });
 
   app.route({
@@ -89,9 +94,9 @@ export const consoleRoutes = async (app: FastifyInstance): Promise<void> => {
     config: { permissions: [], anonymous: true },
     schema: {
       summary: 'Redirects to the web console.',
-      responses: { 301: 'page' },
+      response: { 301: link },
     },
-    handler: (_request, reply) => redirectToConsole(reply, 301, 'Moved Permanently'),
+    handler: async (_request, reply) => redirectToConsole(reply, 301, 'Moved Permanently'),
   });
 
   app.route({
@@ -100,7 +105,7 @@ export const consoleRoutes = async (app: FastifyInstance): Promise<void> => {
     config: { permissions: ['ui'] },
     schema: {
       summary: 'The web console.',
-      responses: { 200: 'page', 304: 'none' },
+      response: { 200: textOf('The page.', 'text/html'), 304: unchanged },
     },
     handler: sendConsoleFile,
   });
@@ -108,30 +113,35 @@ export const consoleRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({
     method: ['GET', 'HEAD'],
     url: '/console/:id',
-    config: { permissions: ['ui'] },
+    config: { permissions: ['ui'], errors: ['not_found'] },
     schema: {
       summary: 'A script, style sheet or image of the web console.',
-      responses: { 200: 'asset', 304: 'none' },
-      errors: ['not_found'],
+      response: {
+        200: textOf('The file.', 'text/css', 'text/javascript', 'image/svg+xml'),
+        304: unchanged,
+      },
     },
     handler: sendConsoleFile,
   });
 };
 
 /** The body is the one that rqlite sends. */
-const redirectToConsole = (reply: FastifyReply, status: number, label: string): void => {
+const redirectToConsole = (reply: FastifyReply, status: number, label: string): FastifyReply => {
   reply.code(status).header('location', consolePath).type(contentTypes.html);
-  reply.send(`<a href="${consolePath}">${label}</a>.\n\n`);
+  return reply.send(`<a href="${consolePath}">${label}</a>.\n\n`);
 };
 
-const sendConsoleFile = ({ state, headers, server }: FastifyRequest, reply: FastifyReply): void => {
+const sendConsoleFile = async (
+  { state, headers, server }: FastifyRequest,
+  reply: FastifyReply,
+): Promise<FastifyReply> => {
   const file = server.services.consoleFiles.get(state.path.slice(consolePath.length));
   if (file === undefined) throw new CodedError('not_found', 'There is no such file');
   reply.helmet(pageHeaders);
   // Browsers must revalidate, because an upgraded node has a different console.
   reply.header('cache-control', 'no-cache').header('etag', file.etag);
-  if (matchesEtag(headers['if-none-match'], file.etag)) reply.code(304).send();
-  else reply.type(file.contentType).send(file.body);
+  if (matchesEtag(headers['if-none-match'], file.etag)) return reply.code(304).send();
+  return reply.type(file.contentType).send(file.body);
 };
 
 /** Whether an If-None-Match header (RFC 9110, 13.1.2) names this version of a file. */

@@ -1,10 +1,21 @@
 // /db/execute, /db/query and /db/request run SQL. /db/sql only checks it.
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import * as Type from 'typebox';
 import { goJsonString } from '#http/go-json.ts';
-import { readParameters, resultParameters } from '#http/openapi/parameters.ts';
-import { dataErrors, writeErrors } from '#http/openapi/route-schema.ts';
+import { dataErrors, writeErrors } from '#http/openapi/route-errors.ts';
+import {
+  errorBody,
+  idempotencyHeader,
+  redirected,
+  results,
+  statementsBody,
+  statementsOrTextBody,
+} from '#http/openapi/schemas.ts';
 import { type BodyFault, type Statements, statementsFromText } from '#http/parse-request.ts';
 import { callerOf } from '#http/plugins/auth.ts';
+import { querySchema, readParameters, resultParameters } from '#http/query-parameters.ts';
+import { closedObject } from '#json/shapes.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import {
   parseBody,
@@ -15,14 +26,33 @@ import {
   sendResults,
 } from './statements.ts';
 
-export const dbRoutes = async (app: FastifyInstance): Promise<void> => {
+const checkResults = closedObject(
+  {
+    results: Type.Array(
+      closedObject({
+        original: Type.String(),
+        rewritten: Type.Optional(Type.String()),
+        error: Type.Optional(Type.String()),
+      }),
+    ),
+    time: Type.Optional(Type.Number()),
+  },
+  { description: 'One result for each statement.' },
+);
+
+export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'POST',
     url: '/db/execute',
-    config: { permissions: ['execute'], mutates: true },
+    config: {
+      permissions: ['execute'],
+      mutates: true,
+      rawBody: statementsOrTextBody,
+      errors: [...dataErrors, ...writeErrors],
+    },
     schema: {
       summary: 'Runs writes through the Raft log.',
-      parameters: [
+      querystring: querySchema(
         ...resultParameters,
         'transaction',
         'timeout',
@@ -30,13 +60,15 @@ export const dbRoutes = async (app: FastifyInstance): Promise<void> => {
         'queue',
         'wait',
         'noleader',
-      ],
-      accepts: 'statementsOrText',
-      idempotent: true,
-      responses: { 200: 'results', 301: 'none', 408: 'error' },
-      errors: [...dataErrors, ...writeErrors],
+      ),
+      headers: idempotencyHeader,
+      response: {
+        200: results,
+        301: redirected,
+        408: { ...errorBody, description: 'With queue and wait: the write is still queued.' },
+      },
     },
-    handler: (request, reply) =>
+    handler: async (request, reply) =>
       request.state.parameters.queue
         ? queueStatements(reply, parseBody(request))
         : runStatements(reply, 'execute', parseBody(request)),
@@ -45,22 +77,20 @@ export const dbRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({
     method: ['GET', 'POST'],
     url: '/db/query',
-    config: { permissions: ['query'] },
+    config: { permissions: ['query'], rawBody: statementsOrTextBody, errors: dataErrors },
     schema: {
       summary: 'Runs reads at the requested consistency level.',
-      parameters: [
+      querystring: querySchema(
         'q',
         ...resultParameters,
         ...readParameters,
         'transaction',
         'timeout',
         'redirect',
-      ],
-      accepts: 'statementsOrText',
-      responses: { 200: 'results', 301: 'none' },
-      errors: dataErrors,
+      ),
+      response: { 200: results, 301: redirected },
     },
-    handler: (request, reply) => {
+    handler: async (request, reply) => {
       const { q = '' } = request.state.parameters;
       const parsed = request.method === 'GET' ? statementsFromText(q) : parseBody(request);
       return runStatements(reply, 'query', parsed);
@@ -70,27 +100,33 @@ export const dbRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({
     method: 'POST',
     url: '/db/request',
-    config: { permissions: ['query', 'execute'], mutates: true },
-    schema: {
-      summary: 'Runs reads and writes together, as one log entry if there is a write.',
-      parameters: [...resultParameters, ...readParameters, 'transaction', 'timeout', 'redirect'],
-      accepts: 'statements',
-      idempotent: true,
-      responses: { 200: 'results', 301: 'none' },
+    config: {
+      permissions: ['query', 'execute'],
+      mutates: true,
+      rawBody: statementsBody,
       errors: [...dataErrors, ...writeErrors],
     },
-    handler: (request, reply) => runStatements(reply, 'request', parseJsonBody(request)),
+    schema: {
+      summary: 'Runs reads and writes together, as one log entry if there is a write.',
+      querystring: querySchema(
+        ...resultParameters,
+        ...readParameters,
+        'transaction',
+        'timeout',
+        'redirect',
+      ),
+      headers: idempotencyHeader,
+      response: { 200: results, 301: redirected },
+    },
+    handler: async (request, reply) => runStatements(reply, 'request', parseJsonBody(request)),
   });
 
   app.route({
     method: ['GET', 'POST'],
     url: '/db/sql',
-    config: { permissions: ['query'] },
-    schema: {
-      summary: 'Checks statements without running them.',
-      parameters: ['q', 'pretty', 'timings'],
-      accepts: 'statements',
-      responses: { 200: 'statements' },
+    config: {
+      permissions: ['query'],
+      rawBody: statementsBody,
       errors: [
         'timeout',
         'queue_full',
@@ -100,15 +136,17 @@ export const dbRoutes = async (app: FastifyInstance): Promise<void> => {
         'result_too_large',
       ],
     },
+    schema: {
+      summary: 'Checks statements without running them.',
+      querystring: querySchema('q', 'pretty', 'timings'),
+      response: { 200: checkResults },
+    },
     handler: checkStatements,
   });
 };
 
 /** rqlite shows its rewriting of statements here. Stockade reports them unchanged. */
-const checkStatements = async (
-  request: FastifyRequest,
-  reply: FastifyReply,
-): Promise<FastifyReply> => {
+const checkStatements = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
   const { texts, statements } = requireValid(statementsToCheck(request));
   const results = await request.server.services.data.check(callerOf(request), {
     texts,

@@ -1,13 +1,16 @@
 // POST /db/load and POST /boot. As in rqlite, the first bytes of the body decide whether it is a
 // database file or SQL text.
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { socketIdleMsMin } from '#http/limits.ts';
+import { empty, redirected, results, textOf } from '#http/openapi/schemas.ts';
 import { callerOf, checkAccess } from '#http/plugins/auth.ts';
+import { querySchema } from '#http/query-parameters.ts';
 import type { DataResult } from '#http/service/data-request.ts';
 import { load } from '#http/service/load.ts';
 import { redirectTo, remoteLeaderUrl, setServedBy, waitForLeader } from './replies.ts';
-import { idempotencyKeyOf, sendResults } from './statements.ts';
+import { sendResults } from './statements.ts';
 
 const fileLoadErrors = [
   'body_too_large',
@@ -26,17 +29,26 @@ const fileLoadErrors = [
   'result_lost',
 ] as const satisfies readonly ErrorCode[];
 
-export const loadRoutes = async (app: FastifyInstance): Promise<void> => {
+const fileBody = textOf(
+  'A database file or SQL text, optionally gzipped.',
+  'application/octet-stream',
+);
+
+export const loadRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'POST',
     url: '/db/load',
-    config: { permissions: ['load'], mutates: true, streamsBody: true },
+    config: {
+      permissions: ['load'],
+      mutates: true,
+      streamsBody: true,
+      rawBody: fileBody,
+      errors: [...fileLoadErrors, 'statement_too_expensive'],
+    },
     schema: {
       summary: 'Replaces the database with a file, or runs SQL text on it.',
-      parameters: ['timings', 'pretty', 'redirect', 'replace', 'timeout'],
-      accepts: 'file',
-      responses: { 200: 'results', 301: 'none' },
-      errors: [...fileLoadErrors, 'statement_too_expensive'],
+      querystring: querySchema('timings', 'pretty', 'redirect', 'replace', 'timeout'),
+      response: { 200: results, 301: redirected },
     },
     handler: loadDatabase,
   });
@@ -44,23 +56,24 @@ export const loadRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({
     method: 'POST',
     url: '/boot',
-    config: { permissions: ['load'], mutates: true, streamsBody: true },
+    config: {
+      permissions: ['load'],
+      mutates: true,
+      streamsBody: true,
+      rawBody: fileBody,
+      errors: fileLoadErrors,
+    },
     schema: {
       summary: 'Replaces the database of a single node with a file or a dump.',
-      parameters: ['timeout'],
-      accepts: 'file',
-      responses: { 200: 'none' },
-      errors: fileLoadErrors,
+      querystring: querySchema('timeout'),
+      response: { 200: empty('The database was replaced.') },
     },
     handler: boot,
   });
 };
 
-const loadDatabase = async (
-  request: FastifyRequest,
-  reply: FastifyReply,
-): Promise<FastifyReply> => {
-  if (idempotencyKeyOf(request) !== '') {
+const loadDatabase = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
+  if (request.headers['idempotency-key'] !== undefined) {
     throw new CodedError(
       'bad_request',
       'A load cannot be deduplicated; send it without an Idempotency-Key',
@@ -75,7 +88,7 @@ const loadDatabase = async (
 };
 
 /** The file still goes through the log, so that nodes that join later receive it. */
-const boot = async (request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> => {
+const boot = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
   const { backend } = request.server.services;
   await waitForLeader(request);
   if (backend.view.role !== 'leader') throw cannotBoot('not leader');

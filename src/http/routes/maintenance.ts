@@ -1,19 +1,49 @@
 // Maintenance on demand: snapshots, freeing disk space, and comparing the replicas.
-import type { FastifyInstance, FastifyReply } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply } from 'fastify';
+import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
-import { jsonType } from '#http/go-json.ts';
-import { refusalError, sendJsonText, toJson } from './replies.ts';
+import { empty } from '#http/openapi/schemas.ts';
+import { querySchema } from '#http/query-parameters.ts';
+import { closedObject, count } from '#json/shapes.ts';
+import { refusalError, sendJson, toJson } from './replies.ts';
 
-export const maintenanceRoutes = async (app: FastifyInstance): Promise<void> => {
+const reaped = closedObject(
+  { snapshots_reaped: count(), wals_checkpointed: count() },
+  { description: 'What was freed.' },
+);
+
+const report = Type.Object(
+  {
+    leader: Type.String(),
+    term: Type.Optional(count()),
+    running: Type.Optional(Type.Boolean()),
+    content_error: Type.Optional(Type.String()),
+  },
+  { description: 'docs/reference/http.md has the keys.', additionalProperties: true },
+);
+
+const reportErrors = [
+  'no_leader',
+  'not_leader',
+  'unreachable',
+  'timeout',
+  'not_ready',
+  'queue_full',
+] as const;
+
+export const maintenanceRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'POST',
     url: '/snapshot',
-    config: { permissions: ['snapshot'], mutates: true },
+    config: { permissions: ['snapshot'], mutates: true, errors: ['not_ready', 'storage_failed'] },
     schema: {
       summary: 'Takes a snapshot on this node and compacts its log.',
-      parameters: ['trailing_logs'],
-      responses: { 200: 'none', 204: 'none' },
-      errors: ['not_ready', 'storage_failed'],
+      querystring: querySchema('trailing_logs'),
+      response: {
+        200: empty('A snapshot was taken.'),
+        204: empty('Nothing has changed since the last one.'),
+      },
     },
     handler: async (request, reply) => {
       const result = await app.services.backend.snapshot(request.state.parameters.trailingLogs);
@@ -25,44 +55,42 @@ export const maintenanceRoutes = async (app: FastifyInstance): Promise<void> => 
   app.route({
     method: 'POST',
     url: '/reap',
-    config: { permissions: ['snapshot'], mutates: true },
+    config: { permissions: ['snapshot'], mutates: true, errors: ['not_ready'] },
     schema: {
       summary: 'Deletes replaced databases on this node and checkpoints its WAL.',
-      responses: { 200: 'reaped' },
-      errors: ['not_ready'],
+      response: { 200: reaped },
     },
     handler: async (_request, reply) => {
       const result = await app.services.backend.reap();
       if (result.kind === 'refused') throw refusalError(result, 'reap: ');
       const body = { snapshots_reaped: result.generations, wals_checkpointed: result.checkpoints };
-      return reply.type(jsonType).send(`${toJson(body)}\n`);
+      // rqlite ends this one with a newline, and never indents it.
+      return sendJson(reply, Buffer.from(`${toJson(body)}\n`));
     },
   });
 
   app.route({
     method: 'GET',
     url: '/consistency',
-    config: { permissions: ['status'] },
+    config: { permissions: ['status'], errors: reportErrors },
     schema: {
       summary: 'Reports whether the replicas are known to be identical.',
-      parameters: ['timeout', 'pretty'],
-      responses: { 200: 'report' },
-      errors: ['no_leader', 'not_leader', 'unreachable', 'timeout', 'not_ready', 'queue_full'],
+      querystring: querySchema('timeout', 'pretty'),
+      response: { 200: report },
     },
-    handler: (_request, reply) => sendConsistencyReport(reply, false),
+    handler: async (_request, reply) => sendConsistencyReport(reply, false),
   });
 
   app.route({
     method: 'POST',
     url: '/consistency',
-    config: { permissions: ['admin'], mutates: true },
+    config: { permissions: ['admin'], mutates: true, errors: reportErrors },
     schema: {
       summary: 'Hashes the whole database on every node and compares the results.',
-      parameters: ['timeout', 'pretty'],
-      responses: { 200: 'report' },
-      errors: ['no_leader', 'not_leader', 'unreachable', 'timeout', 'not_ready', 'queue_full'],
+      querystring: querySchema('timeout', 'pretty'),
+      response: { 200: report },
     },
-    handler: (_request, reply) => sendConsistencyReport(reply, true),
+    handler: async (_request, reply) => sendConsistencyReport(reply, true),
   });
 };
 
@@ -73,5 +101,5 @@ const sendConsistencyReport = async (
   const waitMs = Math.ceil(reply.request.state.parameters.timeoutMs);
   const result = await reply.server.services.backend.consistency(hashContent, waitMs);
   if (result.kind === 'refused') throw new CodedError(result.code, result.message);
-  return sendJsonText(reply, result.report);
+  return sendJson(reply, result.report);
 };

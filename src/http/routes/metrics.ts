@@ -1,19 +1,20 @@
 // GET /metrics: the metrics of this node and all its API servers, for Prometheus.
-import type { FastifyInstance } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { NodeMetrics, NodeView } from '#http/backend.ts';
 import { leaderSilentMs } from '#http/backend.ts';
+import { textOf } from '#http/openapi/schemas.ts';
 import { expositionType, formatMetrics, type Sample, sumSamples } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
 import { expirySamples } from '#tls/certificate-expiry.ts';
 
-export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
+export const metricsRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'GET',
     url: '/metrics',
     config: { permissions: ['metrics'] },
     schema: {
       summary: "Returns metrics in Prometheus' text format.",
-      responses: { 200: 'text' },
+      response: { 200: textOf('The metrics.', 'text/plain') },
     },
     handler: async (_request, reply) => {
       const { backend, version, certificateExpiries, wallMs } = app.services;

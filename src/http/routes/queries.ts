@@ -1,31 +1,49 @@
 // Lists and cancels the requests that are running in any of this node's API servers.
-import type { FastifyInstance } from 'fastify';
-import { refusalError, sendDone, sendJson } from './replies.ts';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import * as Type from 'typebox';
+import { empty } from '#http/openapi/schemas.ts';
+import { querySchema } from '#http/query-parameters.ts';
+import { closedObject, count } from '#json/shapes.ts';
+import { forwardKinds } from '#protocol/forward.ts';
+import { refusalError, sendDone } from './replies.ts';
 
-export const queriesRoutes = async (app: FastifyInstance): Promise<void> => {
+const runningQuery = closedObject({
+  id: Type.String(),
+  user: Type.String(),
+  address: Type.String(),
+  kind: Type.Enum(forwardKinds),
+  text: Type.String(),
+  statements: count(),
+  ms: count(),
+  state: Type.Enum(['waiting', 'authorizing', 'reading', 'executing', 'proposed', 'forwarded']),
+});
+
+export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'GET',
     url: '/queries',
     config: { permissions: ['status'] },
     schema: {
       summary: 'Lists running requests, longest first.',
-      parameters: ['pretty'],
-      responses: { 200: 'queries' },
+      querystring: querySchema('pretty'),
+      response: {
+        200: closedObject({ queries: Type.Array(runningQuery) }, { description: 'The requests.' }),
+      },
     },
-    handler: async (_request, reply) => {
+    handler: async () => {
       const queries = await app.services.backend.queries();
-      return sendJson(reply, { queries: queries.toSorted((left, right) => right.ms - left.ms) });
+      return { queries: queries.toSorted((left, right) => right.ms - left.ms) };
     },
   });
 
-  app.route<{ Params: { id: string } }>({
+  app.route({
     method: 'DELETE',
     url: '/queries/:id',
-    config: { permissions: ['kill'], mutates: true },
+    config: { permissions: ['kill'], mutates: true, errors: ['not_found', 'not_killable'] },
     schema: {
       summary: 'Cancels a running request. Nothing of it is applied.',
-      responses: { 200: 'none' },
-      errors: ['not_found', 'not_killable'],
+      params: Type.Object({ id: Type.String({ description: 'The id of the request.' }) }),
+      response: { 200: empty('The request was cancelled.') },
     },
     handler: async (request, reply) => {
       const result = await app.services.backend.kill(request.params.id);

@@ -1,7 +1,7 @@
 // Responses and waits that several routes share.
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import { jsonType, prettyJson } from '#http/go-json.ts';
+import { jsonType } from '#http/go-json.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 
 declare global {
@@ -17,12 +17,9 @@ export const toJson = (value: unknown): string =>
     typeof member === 'bigint' ? JSON.rawJSON(String(member)) : member,
   );
 
-/** Sends compact JSON text, indented if the request has `?pretty`. */
-export const sendJsonText = (reply: FastifyReply, json: string): FastifyReply =>
-  reply.type(jsonType).send(reply.request.state.parameters.pretty ? prettyJson(json) : json);
-
-export const sendJson = (reply: FastifyReply, value: unknown): FastifyReply =>
-  sendJsonText(reply, toJson(value));
+/** Sends JSON that a handler has rendered itself. `?pretty` indents a string, but not a Buffer. */
+export const sendJson = (reply: FastifyReply, json: string | Buffer): FastifyReply =>
+  reply.type(jsonType).send(json);
 
 /** Names the node that did the work. An empty `address` means this node. */
 export const setServedBy = (reply: FastifyReply, address = ''): FastifyReply =>

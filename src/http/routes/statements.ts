@@ -24,9 +24,8 @@ import { HttpError } from '#http/plugins/errors.ts';
 import type { QueryParameters } from '#http/query-parameters.ts';
 import { type DataRequest, Redirect } from '#http/service/data-request.ts';
 import { withTimeout } from '#io/timers.ts';
-import { isIdempotencyKey } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { elapsedSeconds, redirectTo, sendJsonText, setServedBy, waitForLeader } from './replies.ts';
+import { elapsedSeconds, redirectTo, sendJson, setServedBy, waitForLeader } from './replies.ts';
 
 export const emptyRequest: Statements = { texts: [], statements: [] };
 
@@ -46,18 +45,6 @@ export const requireValid = (parsed: Statements | BodyFault): Statements => {
   return parsed;
 };
 
-/** Returns an empty string if there is no key. @throws CodedError `bad_request` */
-export const idempotencyKeyOf = ({ headers }: FastifyRequest): string => {
-  const key = headers['idempotency-key'];
-  if (key === undefined) return '';
-  // Node joins repeated headers with ", ", which is not a valid key.
-  if (typeof key === 'string' && isIdempotencyKey(key)) return key;
-  throw new CodedError(
-    'bad_request',
-    'Idempotency-Key must be one header of 1 to 128 printable characters without spaces',
-  );
-};
-
 /** Runs statements and sends the response. @throws CodedError `bad_request` */
 export const runStatements = async (
   reply: FastifyReply,
@@ -68,7 +55,9 @@ export const runStatements = async (
   const { request } = reply;
   const { parameters } = request.state;
   const { texts, statements } = requireValid(parsed);
-  const idempotencyKey = kind === 'query' ? '' : idempotencyKeyOf(request);
+  // The routes that honour the header validate it in their schema.
+  const honoursKey = request.routeOptions.schema?.headers !== undefined;
+  const idempotencyKey = honoursKey ? String(request.headers['idempotency-key'] ?? '') : '';
   try {
     const result = await reply.server.services.data.run(callerOf(request), {
       kind,
@@ -93,7 +82,7 @@ export const runStatements = async (
     if (result.error === '') setServedBy(reply, result.servedBy);
     if (result.warning !== '') reply.header('x-stockade-warning', result.warning);
     return kindsWithOwnBody.has(kind)
-      ? sendJsonText(reply, Buffer.from(result.json).toString())
+      ? sendJson(reply, Buffer.from(result.json).toString())
       : sendResults(reply, result);
   } catch (error) {
     if (error instanceof Redirect) return redirectTo(reply.type(jsonType), error.apiUrl);
@@ -174,7 +163,7 @@ const sendError = (reply: FastifyReply, error: ErrorResponse): FastifyReply => {
   const response = withApplied(error, reply.request.state.config.mutates === true);
   if (response.applied !== 'yes') return reply.send(new HttpError(response));
   const body = renderErrorBody(response, reply.request.id);
-  return reply.type(jsonType).send(`{"results":[],${body.toString('utf8', 1)}`);
+  return reply.type(jsonType).send(Buffer.from(`{"results":[],${body.toString('utf8', 1)}`));
 };
 
 /** Queues a write. Responds at once, or with `?wait` when the write is done. */
@@ -187,7 +176,7 @@ export const queueStatements = async (
   // An empty request with ?wait asks when everything before it has been written.
   const isFlush = wait && 'fault' in parsed && parsed.fault === noStatements;
   const statements = isFlush ? emptyRequest : requireValid(parsed);
-  if (idempotencyKeyOf(request) !== '') {
+  if (request.headers['idempotency-key'] !== undefined) {
     throw new CodedError(
       'bad_request',
       'A queued write is merged with others and cannot be deduplicated',

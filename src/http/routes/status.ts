@@ -1,34 +1,40 @@
 // GET /status for operators, and /readyz for load balancers.
 
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyRequest } from 'fastify';
+import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
 import { leaderSilentMs } from '#http/backend.ts';
-import { jsonType } from '#http/go-json.ts';
 import { leaderContactElectionsMax, leaderContactTimeoutMsMin } from '#http/limits.ts';
+import { textOf } from '#http/openapi/schemas.ts';
 import { principalOf } from '#http/plugins/auth.ts';
 import type { Services } from '#http/plugins/context.ts';
+import { querySchema } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import { formatGoDuration } from '#text/duration.ts';
 import { expiryStatus, readyLines } from '#tls/certificate-expiry.ts';
 import { catchUp, sendJson, toJson } from './replies.ts';
 
-export const statusRoutes = async (app: FastifyInstance): Promise<void> => {
+export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'GET',
     url: '/status',
     config: { permissions: ['status'] },
     schema: {
       summary: 'Describes this node.',
-      parameters: ['key', 'pretty'],
-      responses: { 200: 'status' },
+      querystring: querySchema('key', 'pretty'),
+      response: {
+        200: Type.Unknown({ description: 'An object or, with key, the value at that path.' }),
+      },
     },
     handler: async (request, reply) => {
       const { key } = request.state.parameters;
       const isAdmin = principalOf(request).may('admin');
       const document = withHttpStatus(await app.services.backend.status(), app.services, isAdmin);
-      if (key === undefined) return sendJson(reply, document);
+      if (key === undefined) return sendJson(reply, toJson(document));
       // As in rqlite, a part has sorted keys and ignores ?pretty.
-      return reply.type(jsonType).send(toJson(sortKeys(valueAtPath(document, key.split('.')))));
+      const part = sortKeys(valueAtPath(document, key.split('.')));
+      return sendJson(reply, Buffer.from(toJson(part)));
     },
   });
 
@@ -39,8 +45,11 @@ export const statusRoutes = async (app: FastifyInstance): Promise<void> => {
     config: { permissions: ['ready'], anonymous: true },
     schema: {
       summary: 'Reports whether this node is ready. The details need credentials.',
-      parameters: ['noleader', 'sync', 'timeout'],
-      responses: { 200: 'text', 503: 'text' },
+      querystring: querySchema('noleader', 'sync', 'timeout'),
+      response: {
+        200: textOf('The node is ready.', 'text/plain'),
+        503: textOf('It is not.', 'text/plain'),
+      },
     },
     handler: async (request, reply) => {
       const checks = await readinessChecks(request);

@@ -1,85 +1,110 @@
 // Interactive transactions. The leader holds them, and other nodes forward each step to it.
-import type { FastifyInstance } from 'fastify';
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import * as Type from 'typebox';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import { resultParameters } from '#http/openapi/parameters.ts';
-import { dataErrors } from '#http/openapi/route-schema.ts';
+import { dataErrors } from '#http/openapi/route-errors.ts';
+import { idempotencyHeader, redirected, results, statementsBody } from '#http/openapi/schemas.ts';
+import { querySchema, resultParameters } from '#http/query-parameters.ts';
+import { closedObject, count } from '#json/shapes.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { emptyRequest, parseJsonBody, runStatements } from './statements.ts';
 
 const stepErrors: readonly ErrorCode[] = [...dataErrors, 'leadership_lost', 'transaction_ended'];
 
-export const transactionRoutes = async (app: FastifyInstance): Promise<void> => {
+const permissions = ['transaction', 'query', 'execute'] as const;
+
+const params = Type.Object({ id: Type.String({ description: 'The id of the transaction.' }) });
+
+const opened = closedObject(
+  {
+    id: Type.String(),
+    idle_ms: count({ description: 'The idle timeout of the transaction.' }),
+    total_ms: count({ description: 'The maximum duration of the transaction.' }),
+    block_ms: count({ description: 'How long it may block other writes.' }),
+  },
+  { description: 'The transaction is open.' },
+);
+
+const ended = closedObject(
+  { state: Type.Enum(['committed', 'rolled_back']), raft_index: Type.Optional(Type.Integer()) },
+  { description: 'The transaction has ended.' },
+);
+
+export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'POST',
     url: '/db/transaction',
-    config: { permissions: ['transaction', 'query', 'execute'], mutates: true },
+    config: { permissions, mutates: true, errors: stepErrors },
     schema: {
       summary: 'Opens an interactive transaction.',
-      parameters: ['pretty', 'timeout', 'redirect'],
-      responses: { 200: 'transaction', 301: 'none' },
-      errors: stepErrors,
+      querystring: querySchema('pretty', 'timeout', 'redirect'),
+      response: { 200: opened, 301: redirected },
     },
-    handler: (_request, reply) => {
-      return runStatements(reply, 'transaction-open', emptyRequest);
-    },
+    handler: async (_request, reply) => runStatements(reply, 'transaction-open', emptyRequest),
   });
 
-  app.route<{ Params: { id: string } }>({
+  app.route({
     method: 'POST',
     url: '/db/transaction/:id',
-    config: { permissions: ['transaction', 'query', 'execute'], mutates: true },
-    schema: {
-      summary: 'Runs statements in a transaction. They see its earlier writes.',
-      parameters: [...resultParameters, 'qualify_columns', 'timeout', 'redirect'],
-      accepts: 'statements',
-      responses: { 200: 'results', 301: 'none' },
+    config: {
+      permissions,
+      mutates: true,
+      rawBody: statementsBody,
       errors: [...stepErrors, 'statement_too_expensive'],
     },
-    handler: (request, reply) => {
+    schema: {
+      summary: 'Runs statements in a transaction. They see its earlier writes.',
+      params,
+      querystring: querySchema(...resultParameters, 'qualify_columns', 'timeout', 'redirect'),
+      response: { 200: results, 301: redirected },
+    },
+    handler: async (request, reply) => {
       const id = requireTransactionId(request.params.id);
       return runStatements(reply, 'transaction-run', parseJsonBody(request), id);
     },
   });
 
-  app.route<{ Params: { id: string } }>({
+  app.route({
     method: 'DELETE',
     url: '/db/transaction/:id',
-    config: { permissions: ['transaction', 'query', 'execute'], mutates: true },
+    config: { permissions, mutates: true, errors: stepErrors },
     schema: {
       summary: 'Rolls a transaction back.',
-      parameters: ['pretty', 'timeout', 'redirect'],
-      responses: { 200: 'transactionEnd', 301: 'none' },
-      errors: stepErrors,
+      params,
+      querystring: querySchema('pretty', 'timeout', 'redirect'),
+      response: { 200: ended, 301: redirected },
     },
-    handler: (request, reply) => {
-      return runStatements(
+    handler: async (request, reply) =>
+      runStatements(
         reply,
         'transaction-rollback',
         emptyRequest,
         requireTransactionId(request.params.id),
-      );
-    },
+      ),
   });
 
-  app.route<{ Params: { id: string } }>({
+  app.route({
     method: 'POST',
     url: '/db/transaction/:id/commit',
-    config: { permissions: ['transaction', 'query', 'execute'], mutates: true },
-    schema: {
-      summary: 'Commits a transaction. Repeating the request reports the outcome.',
-      parameters: ['pretty', 'timeout', 'redirect'],
-      idempotent: true,
-      responses: { 200: 'transactionEnd', 301: 'none' },
+    config: {
+      permissions,
+      mutates: true,
       errors: [...stepErrors, 'statement_too_expensive', 'key_reused', 'disk_full'],
     },
-    handler: (request, reply) => {
-      return runStatements(
+    schema: {
+      summary: 'Commits a transaction. Repeating the request reports the outcome.',
+      params,
+      querystring: querySchema('pretty', 'timeout', 'redirect'),
+      headers: idempotencyHeader,
+      response: { 200: ended, 301: redirected },
+    },
+    handler: async (request, reply) =>
+      runStatements(
         reply,
         'transaction-commit',
         emptyRequest,
         requireTransactionId(request.params.id),
-      );
-    },
+      ),
   });
 };
 

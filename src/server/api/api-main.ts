@@ -145,11 +145,12 @@ const openApiServer = async (
     onQueueFailure: (failure) => log.warn({ ...failure }, 'a queued write failed'),
     audit: {
       refuse: start.auditRefuses,
-      record: (event, done) => {
-        channel.call(recordAudit, event, (response) => {
-          done(response.kind === 'reply' && response.reply.durable);
-        });
-      },
+      record: (event) =>
+        new Promise((resolve) => {
+          channel.call(recordAudit, event, (response) => {
+            resolve(response.kind === 'reply' && response.reply.durable);
+          });
+        }),
     },
     onDenied: (denial) => denials.warn(denial.code, denial, 'denied'),
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
@@ -184,16 +185,14 @@ const openApiServer = async (
     const readersMemory = residentSamples('reader', readers.pids(), systemEffects.files);
     reply([...apiServer.samples(), ...metrics.samples(), ...readersMemory]);
   });
-  await apiServer
-    .listen({ kind: 'handle', handle: await listeningHandle })
-    .catch((cause: unknown) => {
-      throw cause instanceof Error && 'code' in cause && cause.code === 'EADDRINUSE'
-        ? new CodedError('address_in_use', "another program listens on the API's address", {
-            hint: 'Stop it, or set http.listen to a free port.',
-            cause,
-          })
-        : cause;
-    });
+  await apiServer.listen(await listeningHandle).catch((cause: unknown) => {
+    throw cause instanceof Error && 'code' in cause && cause.code === 'EADDRINUSE'
+      ? new CodedError('address_in_use', "another program listens on the API's address", {
+          hint: 'Stop it, or set http.listen to a free port.',
+          cause,
+        })
+      : cause;
+  });
   return {
     apiServer,
     readers,

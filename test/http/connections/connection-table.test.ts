@@ -38,16 +38,20 @@ for (const [kind, bytes] of [
 test('DOS-50 a login in progress survives a flood of idle TLS connections from its address', async (t) => {
   const apiServer = await openTestApiServer(t, { apiServer: { connectionsUnauthenticatedMax: 4 } });
   const authenticate = apiServer.auth.authenticate.bind(apiServer.auth);
-  const held = Promise.withResolvers<Parameters<typeof authenticate>>();
+  const [started, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   Object.assign(apiServer.auth, {
-    authenticate: (...args: Parameters<typeof authenticate>) => held.resolve(args),
+    authenticate: async (...args: Parameters<typeof authenticate>) => {
+      started.resolve();
+      await released.promise;
+      return authenticate(...args);
+    },
   });
   const status = (await openTls(t, apiServer)).status(asAdmin);
-  const args = await held.promise;
+  await started.promise;
   for (let count = 0; count < 12; count++) {
     assert.equal(await (await openTls(t, apiServer)).status(getRequest('/readyz')), 200);
   }
-  authenticate(...args);
+  released.resolve();
   assert.equal(await status, 200);
 });
 

@@ -438,6 +438,13 @@ test('nothing of a malformed pipeline runs', async (context) => {
     assert.equal(await errorOf(leader, 'admin', body), '400 BAD_REQUEST');
   }
   assert.equal(await db.value(ids), '1');
+  const secret = { type: 'integer', value: 'secret' };
+  const body = JSON.stringify({ requests: [execute('SELECT ?', { args: [secret] })] });
+  const { text } = await leader.send('POST', '/v3/pipeline', { user: 'admin', body });
+  assert.equal(
+    (JSON.parse(text) as { message: string }).message,
+    'invalid JSON: "requests[0].stmt.args[0].value" must be a decimal string within 64 bits',
+  );
 });
 
 test('AZ-01 Hrana needs the permissions of the user and of its token', async (context) => {

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Permission, permissionNames } from '#auth/principal.ts';
-import type { RouteInfo } from '#http/openapi/route-schema.ts';
-import { methodsByPath, routes } from '#test/http/route-list.ts';
+import { methodsByPath, type RouteInfo, routes } from '#test/http/route-list.ts';
 import {
   jsonOf,
   openTestApiServer,

@@ -1,6 +1,7 @@
 // Separates errors of the local machine from statement errors, by extended result code. A machine
 // error must never become a command's result, because other replicas would not see it.
 import { CodedError } from '#errors.ts';
+import { isDiskFull } from '#io/file-system.ts';
 import { type SqlError, sqlErrorFrom } from './connection.ts';
 import { damageAdvice, indicatesCorruption } from './damage.ts';
 
@@ -90,5 +91,18 @@ export const runInternal = <Value>(work: () => Value): Value => {
     return work();
   } catch (thrown) {
     throw new MachineError(statementErrorFrom(thrown));
+  }
+};
+
+/** Runs `work`, turning SQLite and file system errors into MachineError. */
+export const withMachineErrors = <Value>(work: () => Value): Value => {
+  try {
+    return work();
+  } catch (thrown) {
+    const error = sqlErrorFrom(thrown);
+    if (error !== undefined) throw new MachineError(error);
+    if (!(thrown instanceof Error) || !('code' in thrown) || !('syscall' in thrown)) throw thrown;
+    const code = isDiskFull(thrown) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
+    throw new MachineError({ code, message: thrown.message });
   }
 };

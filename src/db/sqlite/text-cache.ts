@@ -12,13 +12,11 @@ export interface CachedStatement {
   readonly statement: EngineStatement;
   /** Undefined when it returns no rows. */
   readonly shape: ResultShape | undefined;
-  /** Number of runs. On the second, a reader sets `fewRows` if the program has no loop. */
+  /** Number of runs in a reader. The second sets `fewRows` if the program has no loop. */
   runs: number;
   fewRows: boolean;
   /** A result exceeded the size limit, which even a few rows can do. */
   wasTooLarge: boolean;
-  /** Computed on demand by the writer. */
-  writesLast: boolean | undefined;
   /** The variant that returns JSON (encoded-query.ts), prepared on demand by a reader. */
   encoded: EngineStatement | 'untried' | 'unsupported';
 }
@@ -117,7 +115,6 @@ export class TextCache {
       runs: 0,
       fewRows: false,
       wasTooLarge: false,
-      writesLast: undefined,
       encoded: 'untried',
     };
     text.prepared[at] = entry;

@@ -9,8 +9,38 @@ import { ignoreStatementError, runInternal } from '#db/sqlite/machine-errors.ts'
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { invariant } from '#invariant.ts';
 import { quoteString } from '#sql/names.ts';
+import { isPragmaOn } from '#sql/pragmas.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
+import type { SingleStatement } from './parsed-command.ts';
+
+/**
+ * How the connection treats foreign keys during one entry, in which the user may switch them.
+ * `checked` is off, with a search for orphans after each write for which the user has them on.
+ */
+export type KeyEnforcement = 'off' | 'on' | 'checked';
+
+/** What the leader tries next if a write conflicts with an enforcement. */
+export const nextEnforcement: Readonly<Record<KeyEnforcement, KeyEnforcement | undefined>> = {
+  off: 'on',
+  on: 'checked',
+  checked: undefined,
+};
+
+/** The first attempt. It saves a second when a request begins with PRAGMA foreign_keys. */
+export const enforcementAtFirstWrite = (
+  statements: readonly SingleStatement[],
+  isInitiallyOn: boolean,
+): KeyEnforcement => {
+  let isOn = isInitiallyOn;
+  for (const { parsed } of statements) {
+    if (parsed?.access === 'write' || parsed?.verb === 'DROP') break;
+    if (parsed?.access === 'connection' && parsed.pragma?.name === 'foreign_keys') {
+      isOn = isPragmaOn(parsed.pragma.argument ?? '');
+    }
+  }
+  return isOn ? 'on' : 'off';
+};
 
 /**
  * SQLite counts violated deferred keys, but its binding does not expose the count. Only while the

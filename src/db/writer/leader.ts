@@ -1,26 +1,33 @@
-// What only the leader's writer does: it executes requests that are not in the log yet, and turns
-// those that finish into entries. Their transaction stays open until Raft has committed them.
+// What only the leader's writer does: it executes commands that are not in the log yet, and turns
+// each that finishes into a proposal, the data of an entry. Their transaction stays open until Raft
+// has committed them. If Raft does not, `rollback` returns to `idle` from any state.
 
 import { hasIntactPages } from '#db/snapshot/find-damage.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { isMachineError, MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
+import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import { batchOutcomesBytesMax, payloadBytesMax } from '#limits.ts';
 import { type Command, transactionStartIndex } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
-import { type Execution, encodeProposal } from '#protocol/proposal.ts';
+import { encodeOutcome } from '#protocol/outcome.ts';
+import { encodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import { ClusterClock } from './cluster-clock.ts';
-import { type Job, noResults } from './commands.ts';
+import { InteractiveTransaction } from './interactive.ts';
 import type { Marker } from './marker.ts';
-import { isRead, type Plan, planCommand } from './plan.ts';
-import { ForeignKeysConflict, type PlanResult, type Session } from './session.ts';
-import { isSql, type StateMachine } from './state-machine.ts';
-import type { EntryPosition } from './transaction-state.ts';
+import {
+  lockedByLoad,
+  mixedForeignKeys,
+  refusalFrom,
+  refused,
+  tooLarge,
+  transactionEnded,
+  transactionForgotten,
+} from './refusals.ts';
+import { type EntryId, type Executed, isSql, type StateMachine } from './state-machine.ts';
 import type {
   CommittedEntry,
   ExecutedRequest,
@@ -45,32 +52,39 @@ const entryBytesMax = payloadBytesMax + 256 * 1024;
 /** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
 const pageCheckIntervalMs = 60_000;
 
-/** Reads that are not recorded are numbered from here, so they draw random numbers of their own. */
-const firstReadNumber = 2 ** 31;
+/** No transaction is open. */
+interface Idle {
+  readonly kind: 'idle';
+}
 
-/** An open interactive transaction. */
-interface HeldTransaction {
-  readonly begin: HeldBegin;
-  readonly job: Job;
-  /** The encoded commands of the steps that did more than read. */
-  readonly steps: Uint8Array[];
-  /** Opened by the first step. */
-  session: Session | undefined;
-  statements: number;
-  reads: number;
-  bytes: number;
+/** The open transaction holds these entries, and waits for Raft to commit them. */
+interface Replicating {
+  readonly kind: 'replicating';
+  readonly entries: readonly CommittedEntry[];
+}
+
+/** An interactive transaction has the writer to itself. */
+interface Holding {
+  readonly kind: 'holding';
+  readonly transaction: InteractiveTransaction;
+  readonly seed: Uint8Array;
   readonly startedCpuMs: number;
 }
 
+type State = Idle | Replicating | Holding;
+
+const idle: Idle = { kind: 'idle' };
+
+/** The request needs a transaction of its own, so it stays for the next batch. */
+const postponed = { kind: 'postponed' } as const;
+
 /** Executes requests ahead of the log. See `Writer` for the methods. */
 export class Leader {
+  readonly clusterClock: ClusterClock;
   readonly #machine: StateMachine;
   readonly #marker: Marker;
   readonly #clock: Clock;
-  readonly clusterClock: ClusterClock;
-  /** The entries that await their commit. */
-  #entries: CommittedEntry[] = [];
-  #held: HeldTransaction | undefined;
+  #state: State = idle;
   #pagesCheckedMs = Number.NEGATIVE_INFINITY;
 
   constructor(machine: StateMachine, marker: Marker, clock: Clock) {
@@ -81,323 +95,205 @@ export class Leader {
   }
 
   get isIdle(): boolean {
-    return this.#entries.length === 0 && this.#held === undefined;
+    return this.#state === idle;
   }
 
+  /** From `idle` to `replicating`, unless no request becomes an entry. */
   execute({ term, firstIndex, requests }: WriteBatch): readonly RequestResult[] {
-    const machine = this.#machine;
     invariant(this.isIdle, 'one batch is open at a time');
-    invariant(firstIndex === machine.position.index + 1, 'a batch follows the applied entries');
-    let nowMs = this.#clock.monotonicMs();
-    const deadlineMs = nowMs + batchMsMax;
+    invariant(firstIndex === this.#machine.position.index + 1, 'a batch follows the applied log');
+    const deadlineMs = this.#clock.monotonicMs() + batchMsMax;
+    const entries: CommittedEntry[] = [];
     const results: RequestResult[] = [];
     let entryBytes = 0;
     let outcomeBytes = 0;
     for (const request of requests) {
       if (entryBytes > 0 && entryBytes + request.command.length > batchBytesMax) break;
-      this.#marker.write(request.ticket);
-      const result = this.#executeRequest(request, {
-        index: firstIndex + this.#entries.length,
-        term,
-      });
-      if (result === undefined) break;
-      const startedMs = nowMs;
-      nowMs = this.#clock.monotonicMs();
-      results.push({ ...result, wallMs: Math.round(nowMs - startedMs) });
+      const startedMs = this.#clock.monotonicMs();
+      const entry = { index: firstIndex + entries.length, term };
+      const result = this.#attempt(request.ticket, entry.index, () =>
+        this.#executeRequest(request, entry),
+      );
+      if (result.kind === 'postponed') break;
+      const endedMs = this.#clock.monotonicMs();
+      results.push({ ...result, wallMs: Math.round(endedMs - startedMs) });
       if (result.kind === 'executed') {
+        entries.push(entryOf(entry, result, request.render));
         entryBytes += result.data.length;
         outcomeBytes += result.outcome.length;
-        if (!machine.txState.isOpen || machine.runner.needsReset) break;
+        if (!this.#machine.acceptsMoreEntries) break;
       }
-      if (outcomeBytes > batchOutcomesBytesMax || nowMs > deadlineMs) break;
+      if (outcomeBytes > batchOutcomesBytesMax || endedMs > deadlineMs) break;
     }
     this.#marker.write(0);
+    if (entries.length > 0) this.#state = { kind: 'replicating', entries };
     return results;
   }
 
-  /** Returns the batch's entries, for `StateMachine.apply` to commit. */
+  /** From `replicating` to `idle`. Returns the entries, for `StateMachine.apply` to commit. */
   takeEntries(): readonly CommittedEntry[] {
-    invariant(this.#held === undefined, 'an interactive transaction is finished before its commit');
-    if (this.#machine.options.oneByOne && this.#entries.length > 1) this.#machine.rollback();
-    return this.#entries.splice(0);
+    const state = this.#state;
+    invariant(state.kind !== 'holding', 'an interactive transaction is finished before its commit');
+    this.#state = idle;
+    const entries = state.kind === 'idle' ? [] : state.entries;
+    if (this.#machine.options.oneByOne && entries.length > 1) this.#machine.rollback();
+    return entries;
   }
 
   rollback(): void {
     if (this.isIdle) return;
-    this.#entries = [];
-    this.#held = undefined;
+    this.#state = idle;
     this.#machine.rollback();
   }
 
+  /** From `idle` to `holding`. */
   beginHeld(begin: HeldBegin): void {
     invariant(this.isIdle, 'an interactive transaction has the writer to itself');
-    const proposal = {
-      timeMs: begin.timeMs,
-      clusterTimeMs: this.clusterClock.nowMs(),
+    this.#state = {
+      kind: 'holding',
+      transaction: new InteractiveTransaction(this.#machine, begin),
       seed: begin.seed,
-      command: noBytes,
-    };
-    this.#held = {
-      begin,
-      job: this.#machine.commands.createJob(proposal, heldCommand(begin, [], '')),
-      steps: [],
-      session: undefined,
-      statements: 0,
-      reads: 0,
-      bytes: 0,
       startedCpuMs: this.#clock.cpuMs(),
     };
   }
 
-  stepHeld({ ticket, command: bytes, render }: HeldStep): StepResult {
-    return this.#whileHeld(ticket, (held): StepResult => {
-      const { txState, runner } = this.#machine;
-      const command = decodeCommand(bytes);
-      const { schemaIndex } = txState.position;
-      if (command.schemaIndex !== schemaIndex) return { kind: 'stale', schemaIndex };
-      const plan = planCommand(command, runner.texts, held.statements);
-      let result: PlanResult;
-      if (plan.units.every(isRead)) {
-        const reads = planCommand(command, runner.texts, firstReadNumber + held.reads);
-        held.reads += reads.units.length;
-        result = this.#sessionOf(held).read(reads, render);
-      } else {
-        held.bytes += bytes.length;
-        if (held.bytes > payloadBytesMax) throw tooLargeError();
-        result = this.#runStep(held, plan, render);
-        held.steps.push(bytes);
-        held.statements += plan.units.length;
-      }
-      const rolledBack = !txState.isOpen;
-      if (rolledBack) this.rollback();
-      return {
-        kind: 'ran',
-        json: Buffer.from(result.texts.join(',')),
-        failed: result.failure !== undefined,
-        rolledBack,
-        schemaPrefix: held.session?.prefix ?? [],
-      };
-    });
+  /** Stays in `holding`, unless the step is refused or rolls the transaction back. */
+  stepHeld(step: HeldStep): StepResult {
+    const result = this.#whileHolding(step.ticket, ({ transaction }) => transaction.step(step));
+    if (result.kind === 'ran' && result.rolledBack) this.rollback();
+    return result;
   }
 
-  finishHeld({
-    ticket,
-    term,
-    timeMs,
-    requestId,
-    idempotency,
-  }: HeldFinish): ExecutedRequest | RefusedRequest {
-    return this.#whileHeld(ticket, (held) => {
-      const machine = this.#machine;
-      const session = this.#sessionOf(held);
-      const command = {
-        ...heldCommand(held.begin, held.steps, requestId),
-        ...(idempotency && { idempotency }),
-      };
-      const proposal = {
-        timeMs,
-        clusterTimeMs: this.clusterClock.nowMs(),
-        seed: held.begin.seed,
-        command: encodeCommand(command),
-      };
-      const job = { ...held.job, command, proposal };
-      const position = { index: machine.position.index + 1, term };
-      this.#held = undefined;
-      if (machine.commands.knownOutcome(job) !== undefined) {
-        // Its idempotency key is taken, so the entry must change nothing.
-        machine.rollback();
-        return this.#buildEntry(
-          job,
-          position,
-          machine.execute(job, position, 0),
-          held.startedCpuMs,
-        );
-      }
-      const outcome = machine.commands.close(job, position, session, noResults);
-      machine.add(job, position);
-      return this.#buildEntry(job, position, outcome, held.startedCpuMs);
+  /** From `holding` to `replicating`, unless the commit is refused. */
+  finishHeld(finish: HeldFinish): ExecutedRequest | RefusedRequest {
+    const { ticket, term, timeMs, requestId, idempotency } = finish;
+    const machine = this.#machine;
+    const entry = { index: machine.position.index + 1, term };
+    const result = this.#whileHolding(ticket, ({ transaction, seed, startedCpuMs }) => {
+      const command = { ...transaction.command, requestId, ...(idempotency && { idempotency }) };
+      const proposal = this.#proposalOf({ timeMs, seed, command: encodeCommand(command) });
+      const known = machine.idempotency.knownOutcome(command, proposal.clusterTimeMs);
+      // If its idempotency key is taken, the entry must change nothing.
+      if (known !== undefined) machine.rollback();
+      const executed =
+        known === undefined
+          ? transaction.finish(entry, proposal, command)
+          : machine.execute(entry, proposal, command, 0);
+      invariant(executed.kind === 'executed', 'a known command runs no statement');
+      return this.#encode(proposal, executed, startedCpuMs);
     });
+    if (result.kind === 'executed') {
+      this.#state = { kind: 'replicating', entries: [entryOf(entry, result, 0)] };
+    }
+    return result;
   }
 
-  /** Returns undefined if the request must be the first of a batch. */
   #executeRequest(
     request: WriteRequest,
-    position: EntryPosition,
-  ): ExecutedRequest | StaleRequest | RefusedRequest | undefined {
+    entry: EntryId,
+  ): ExecutedRequest | StaleRequest | RefusedRequest | typeof postponed {
     const machine = this.#machine;
-    const { timeMs, seed, command, render } = request;
-    const proposal = { timeMs, clusterTimeMs: this.clusterClock.nowMs(), seed, command };
-    const isFirst = this.#entries.length === 0;
-    try {
-      if (command.length === 0) {
-        const barrier: CommittedEntry = { ...position, kind: 'barrier', data: noBytes, render: 0 };
-        machine.record(barrier);
-        this.#entries.push(barrier);
-        return { kind: 'executed', data: noBytes, outcome: noBytes };
-      }
-      if (!isSql(command)) {
-        if (!isFirst) return undefined;
-        const data = encodeProposal({ ...proposal, engine: machine.options.engineId });
-        this.#entries.push({ ...position, kind: 'command', data, render });
-        return { kind: 'executed', data, outcome: noBytes };
-      }
-      const startedCpuMs = this.#clock.cpuMs();
-      const job = machine.commands.createJob(proposal);
-      const { schemaIndex } = machine.txState.position;
-      // A load takes its lock in a batch of its own, so one check serves a whole batch.
-      const isLocked =
-        this.#entries.at(-1)?.kind !== 'command' &&
-        machine.loads.blocksWrites(proposal.clusterTimeMs);
-      if (isLocked) throw lockedByLoadError();
-      if (this.#mayBeForgotten(job)) throw forgottenError();
-      if (
-        job.command.schemaIndex !== schemaIndex &&
-        machine.commands.knownOutcome(job) === undefined
-      ) {
-        return { kind: 'stale', schemaIndex };
-      }
-      if (!isFirst && !machine.canJoin(job)) return undefined;
-      const outcome = this.#executeJob(job, position, render, isFirst);
-      return outcome && this.#buildEntry(job, position, outcome, startedCpuMs);
-    } catch (thrown) {
-      return this.#refuse(thrown, position.index);
+    if (request.command.length === 0) {
+      machine.record({ ...entry, kind: 'barrier', data: noBytes, render: 0 });
+      return { kind: 'executed', data: noBytes, outcome: noBytes };
     }
+    const proposal = this.#proposalOf(request);
+    if (!isSql(request.command)) {
+      // Maintenance and loads cannot be rolled back, so they run when their entry is committed.
+      if (machine.hasOpenEntries) return postponed;
+      return { kind: 'executed', data: encodeProposal(proposal), outcome: noBytes };
+    }
+    const startedCpuMs = this.#clock.cpuMs();
+    const command = decodeCommand(request.command);
+    const objection = this.#objectionTo(command, proposal.clusterTimeMs);
+    if (objection !== undefined) return objection;
+    const executed = machine.execute(entry, proposal, command, request.render);
+    if (executed.kind === 'needs-own-transaction') return postponed;
+    if (executed.kind === 'mixed-foreign-keys') return mixedForeignKeys;
+    const result = this.#encode(proposal, executed, startedCpuMs);
+    if (result.kind === 'refused') machine.discardFrom(entry.index);
+    return result;
   }
 
-  /** Whether the job asks about a transaction whose commit may have been evicted. */
-  #mayBeForgotten(job: Job): boolean {
-    const { user, interactive } = job.command;
-    return (
-      interactive !== undefined &&
-      this.#machine.commands.knownOutcome(job)?.kind === 'conflict' &&
-      this.#machine.txState.idempotency.hasEvictedAfter(user, transactionStartIndex(interactive.id))
-    );
+  /** Why a command must not be executed, if there is a reason. Followers do not check this. */
+  #objectionTo(command: Command, clusterTimeMs: number): StaleRequest | RefusedRequest | undefined {
+    const { loads, idempotency } = this.#machine;
+    const { schemaIndex } = this.#machine.position;
+    if (loads.blocksWrites(clusterTimeMs)) return lockedByLoad;
+    const { user, interactive } = command;
+    if (command.schemaIndex === schemaIndex && interactive === undefined) return undefined;
+    // A command with a known outcome runs no statement, so its schema does not matter.
+    const known = idempotency.knownOutcome(command, clusterTimeMs);
+    if (known === undefined && command.schemaIndex !== schemaIndex) {
+      return { kind: 'stale', schemaIndex };
+    }
+    const mayBeForgotten =
+      known?.kind === 'conflict' &&
+      idempotency.hasEvictedAfter(user, transactionStartIndex(interactive?.id ?? ''));
+    return mayBeForgotten ? transactionForgotten : undefined;
   }
 
-  /** An entry runs with foreign keys on or off throughout. If one does not fit, tries the other. */
-  #executeJob(
-    job: Job,
-    position: EntryPosition,
-    render: number,
-    isFirst: boolean,
-  ): Outcome | undefined {
-    for (;;) {
-      try {
-        return this.#machine.execute(job, position, render);
-      } catch (thrown) {
-        toggleForeignKeys(job, thrown);
-      }
-      this.#machine.discardFrom(position.index);
-      if (!isFirst) return undefined;
-      job.failures.clear();
-    }
-  }
-
-  #runStep(held: HeldTransaction, plan: Plan, render: number): PlanResult {
-    let earlierSteps: readonly Plan[] = [];
-    for (;;) {
-      try {
-        const session = this.#sessionOf(held);
-        // The earlier steps either have the same results as before, or conflict in their turn.
-        for (const step of earlierSteps) {
-          session.run(step, 0);
-          if (!this.#machine.txState.isOpen) throw mixedForeignKeysError();
-        }
-        return session.run(plan, render);
-      } catch (thrown) {
-        toggleForeignKeys(held.job, thrown);
-      }
-      this.#machine.rollback();
-      held.session = undefined;
-      const commandSoFar = heldCommand(held.begin, held.steps, '');
-      earlierSteps = this.#machine.commands.createJob(held.job.proposal, commandSoFar).plans;
-    }
-  }
-
-  #sessionOf(held: HeldTransaction): Session {
-    if (held.session === undefined) {
-      if (this.#machine.loads.blocksWrites(held.job.proposal.clusterTimeMs))
-        throw lockedByLoadError();
-      this.#machine.begin(held.job);
-      held.session = this.#machine.commands.open(held.job);
-    }
-    return held.session;
-  }
-
-  #whileHeld<Result>(
-    ticket: number,
-    work: (held: HeldTransaction) => Result,
-  ): Result | RefusedRequest {
-    const held = this.#held;
-    if (held === undefined) {
-      return refused('transaction_ended', 'the transaction was rolled back', 'Begin a new one.');
-    }
-    this.#marker.write(ticket);
-    try {
-      return work(held);
-    } catch (thrown) {
-      this.#held = undefined;
-      this.#entries = [];
-      return this.#refuse(thrown, 0);
-    } finally {
-      this.#marker.write(0);
-    }
-  }
-
-  /** Builds the entry for the job that has just finished. */
-  #buildEntry(
-    job: Job,
-    position: EntryPosition,
-    outcome: Outcome,
-    startedCpuMs: number,
-  ): ExecutedRequest {
-    const execution: Execution = {
-      digest: this.#machine.txState.chain.digest(),
-      cpuMs: Math.round(this.#clock.cpuMs() - startedCpuMs),
-      foreignKeys: job.foreignKeys,
-      failures: Array.from(job.failures, ([statement, error]) => ({ ...error, statement })),
-      stored: job.stored,
-    };
+  #proposalOf({ timeMs, seed, command }: Pick<Proposal, 'timeMs' | 'seed' | 'command'>): Proposal {
     const engine = this.#machine.options.engineId;
-    const data = encodeProposal({ ...job.proposal, engine, execution });
-    if (data.length > entryBytesMax) throw tooLargeError();
-    this.#entries.push({
-      index: position.index,
-      term: position.term,
-      kind: 'command',
-      data,
-      render: 0,
-    });
+    return { timeMs, clusterTimeMs: this.clusterClock.nowMs(), seed, engine, command };
+  }
+
+  /** Encodes the proposal together with what its execution found. */
+  #encode(
+    proposal: Proposal,
+    { execution, outcome }: Executed,
+    startedCpuMs: number,
+  ): ExecutedRequest | RefusedRequest {
+    const cpuMs = Math.round(this.#clock.cpuMs() - startedCpuMs);
+    const data = encodeProposal({ ...proposal, execution: { ...execution, cpuMs } });
+    if (data.length > entryBytesMax) return tooLarge;
     return { kind: 'executed', data, outcome: encodeOutcome(outcome) };
   }
 
+  /** Runs a call of the interactive transaction. A refusal ends the transaction. */
+  #whileHolding<Result extends { readonly kind: string }>(
+    ticket: number,
+    work: (state: Holding) => Result,
+  ): Result | RefusedRequest {
+    const state = this.#state;
+    if (state.kind !== 'holding') return transactionEnded;
+    const { loads, position } = this.#machine;
+    const result = this.#attempt(ticket, position.index + 1, () =>
+      loads.blocksWrites(this.clusterClock.nowMs()) ? lockedByLoad : work(state),
+    );
+    if (result.kind === 'refused') this.rollback();
+    this.#marker.write(0);
+    return result;
+  }
+
   /**
-   * Undoes the request that would have been entry `index`, and says why. An error that depends on
-   * the machine never enters the log, even if the statement caused it.
+   * Runs the work for what would be entry `index`, while the marker names its ticket. If it throws,
+   * it is undone and refused: an error that depends on the machine never enters the log.
    *
    * @throws CodedError `storage_failed` if the database file is damaged
    */
-  #refuse(thrown: unknown, index: number): RefusedRequest {
-    const error = thrown instanceof MachineError ? thrown : sqlErrorFrom(thrown);
-    if (error?.code === 'SQLITE_CORRUPT' || error?.code === 'SQLITE_NOTADB') {
-      // The check does not count against the request's time limit.
-      this.#marker.write(0);
-      this.#machine.txState.transactions.rollback();
-      if (!this.#hasIntactPages()) throw machineFault('the database cannot be written', error);
-    }
-    this.#machine.discardFrom(index);
-    if (thrown instanceof CodedError)
+  #attempt<Result>(ticket: number, index: number, work: () => Result): Result | RefusedRequest {
+    this.#marker.write(ticket);
+    try {
+      return work();
+    } catch (thrown) {
+      const error = thrown instanceof MachineError ? thrown : sqlErrorFrom(thrown);
+      const isCorrupt = error?.code === 'SQLITE_CORRUPT' || error?.code === 'SQLITE_NOTADB';
+      if (isCorrupt && !this.#hasIntactPages()) {
+        throw machineFault('the database cannot be written', error);
+      }
+      this.#machine.discardFrom(index);
+      if (error !== undefined) return refusalFrom(error);
+      if (!(thrown instanceof CodedError)) throw thrown;
       return refused(thrown.code, thrown.message, thrown.details.hint ?? '');
-    if (error === undefined) throw thrown;
-    const refusal = refusalByCode[error.code];
-    if (refusal !== undefined) return refusal;
-    const message = `the request could not be executed: ${error.message} (${error.code})`;
-    return isMachineError(error.code)
-      ? refused('storage_failed', message, "Check the leader's disk, then send the request again.")
-      : refused('statement_refused', message, 'Send its statements separately to find the cause.');
+    }
   }
 
+  /** Tells a damaged file from a stale index, which SQL can cause. */
   #hasIntactPages(): boolean {
+    // The check does not count against the request's time limit.
+    this.#marker.write(0);
+    this.#machine.transactions.rollback();
     if (this.#clock.monotonicMs() - this.#pagesCheckedMs < pageCheckIntervalMs) return true;
     const { dataDirectory, files } = this.#machine.options.effects;
     if (!hasIntactPages(currentDatabaseFiles(dataDirectory, files).database)) return false;
@@ -406,86 +302,15 @@ export class Leader {
   }
 }
 
-const heldCommand = (
-  begin: HeldBegin,
-  steps: readonly Uint8Array[],
-  requestId: string,
-): Command => {
-  const { id, user, timeMs, seed, foreignKeys } = begin;
-  return {
-    texts: [],
-    statements: [],
-    transaction: true,
-    schemaIndex: 0,
-    changesSchema: false,
-    user,
-    requestId,
-    interactive: { id, timeMs, seed, steps },
-    ...(foreignKeys === undefined ? {} : { foreignKeys }),
-  };
-};
-
-const refused = (code: ErrorCode, message: string, hint: string): RefusedRequest => ({
-  kind: 'refused',
-  code,
-  message,
-  hint,
+/** An entry that has no outcome yet gets it at the commit, in the format `render`. */
+const entryOf = (
+  { index, term }: EntryId,
+  { data, outcome }: ExecutedRequest,
+  render: number,
+): CommittedEntry => ({
+  index,
+  term,
+  kind: data.length === 0 ? 'barrier' : 'command',
+  data,
+  render: outcome.length === 0 ? render : 0,
 });
-
-const tooLargeError = (): CodedError =>
-  new CodedError('body_too_large', `the writes exceed one log entry (${payloadBytesMax} bytes)`, {
-    hint: 'Split them into several transactions.',
-  });
-
-const lockedByLoadError = (): CodedError =>
-  new CodedError(
-    'database_locked',
-    'the database is locked for writes while a SQL dump is loaded',
-    {
-      hint: 'Send the request again when the load has finished.',
-    },
-  );
-
-const forgottenError = (): CodedError =>
-  new CodedError(
-    'transaction_ended',
-    'the transaction is too old to tell whether it was committed',
-    {
-      hint: 'Query the data that it wrote.',
-    },
-  );
-
-const mixedForeignKeysError = (): CodedError =>
-  new CodedError(
-    'statement_refused',
-    'the request writes both while PRAGMA foreign_keys is ON and while it is OFF, and needs more than a check for new orphans (a cascade, for example); nothing was applied',
-    {
-      hint: 'Send the statements from PRAGMA foreign_keys=OFF up to PRAGMA foreign_keys=ON, both included, as a request of their own.',
-    },
-  );
-
-/** Prepares the next attempt after a conflict: from off to on, and from on to off with checks. */
-const toggleForeignKeys = (job: Job, thrown: unknown): void => {
-  if (!(thrown instanceof ForeignKeysConflict)) throw thrown;
-  if (job.needsKeysOff) throw mixedForeignKeysError();
-  job.needsKeysOff = job.foreignKeys;
-  job.foreignKeys = !job.foreignKeys;
-};
-
-const refusalByCode: Readonly<Record<string, RefusedRequest>> = {
-  SQLITE_NOMEM: refused(
-    'statement_too_expensive',
-    'a statement ran out of memory, or would make a value of 2 GiB or more',
-    'Process less data in one statement.',
-  ),
-  SQLITE_FULL: refused(
-    'disk_full',
-    'database or disk is full',
-    "Free space on the leader's disk. SQLite also reports this when an AUTOINCREMENT counter is used up.",
-  ),
-  SQLITE_CORRUPT: refused(
-    'statement_refused',
-    'a statement found an index that does not match its table',
-    'Run REINDEX, then send the request again.',
-  ),
-};

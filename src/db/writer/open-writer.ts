@@ -6,7 +6,7 @@ import { clearChanges } from '#db/changes/change-store.ts';
 import { type CaptureSettings, type OpenCapture, openCapture } from '#db/changes/open-capture.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
-import { createLoadTable, LoadStore } from '#db/load/load-store.ts';
+import { createLoadTable } from '#db/load/load-store.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { type ClusterSettings, openSettings } from '#db/storage/cluster-settings.ts';
@@ -53,7 +53,7 @@ import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
-import { createIdempotencyTables, IdempotencyStore } from './idempotency.ts';
+import { createIdempotencyTables } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
 import { StateMachine } from './state-machine.ts';
@@ -130,9 +130,9 @@ interface OpenGeneration {
   close(): void;
 }
 
-const usedBytesOf = (engine: Engine, store: PositionStore): number => {
+const usedBytesOf = (engine: Engine, { loads, idempotency }: StateMachine): number => {
   const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
-  const internalBytes = new LoadStore(engine, store).bytes + new IdempotencyStore(engine).bytes;
+  const internalBytes = loads.bytes + idempotency.bytes;
   return Math.max(
     0,
     pragma('page_count') * pragma('page_size') - reusableBytesOf(engine) - internalBytes,
@@ -174,7 +174,7 @@ const openGeneration = (
   const marker = new Marker(options.dataDirectory);
   marker.write(0);
   return {
-    usedBytes: () => usedBytesOf(engine, store),
+    usedBytes: () => usedBytesOf(engine, machine),
     reusableBytes: () => reusableBytesOf(engine),
     machine,
     leader: new Leader(machine, marker, options.clock),

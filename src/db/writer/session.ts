@@ -4,39 +4,58 @@
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
+import type { Command } from '#protocol/command.ts';
 import type { RecordedFailure } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { affectsAuthorization, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
-import { isRead, type Plan, type Unit } from './plan.ts';
+import type { KeyEnforcement } from './foreign-keys.ts';
+import type { RequestStatus } from './idempotency.ts';
+import { isRead, type ParsedCommand, type SingleStatement } from './parsed-command.ts';
 import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
-import type { Transactions } from './transaction-state.ts';
+import type { Transactions } from './transactions.ts';
+
+/** The failures that an entry records, by statement number. */
+export type Failures = Map<number, Omit<RecordedFailure, 'statement'>>;
 
 export interface SessionOptions {
-  /** `atomic`: the request has `transaction`. `interactive`: it consists of steps. */
-  readonly mode: 'autocommit' | 'atomic' | 'interactive';
-  /** PRAGMA foreign_keys at the start, as the user sees it. */
-  readonly foreignKeys: boolean;
-  /** See `Job.needsKeysOff`. */
-  readonly needsKeysOff: boolean;
+  readonly command: Command;
+  /** 'now' in milliseconds since 1970, and the source of randomness. */
+  readonly timeMs: number;
+  readonly seed: Uint8Array;
+  readonly keys: KeyEnforcement;
   /** The leader has executed the entry, so reads and checks that only it makes are skipped. */
   readonly isReplay: boolean;
-  /** Recorded failures by statement number. The session adds those that it finds. */
-  readonly failures: Map<number, Omit<RecordedFailure, 'statement'>>;
+  /** The session adds those that it finds. */
+  readonly failures: Failures;
 }
 
-/** What the statements of a plan did. */
-export interface PlanResult {
+/** What the statements of a request or a step did. */
+export interface SessionResult {
+  /**
+   * Unless they `finished`, the session is over and its work must be discarded.
+   * - `rolled-back`: a statement made SQLite roll the writer's transaction back, and is recorded.
+   * - `keys-conflict`: a write needs another `KeyEnforcement`, which takes a new transaction.
+   */
+  readonly ending: 'finished' | 'rolled-back' | 'keys-conflict';
   /** The elements of `results`. */
   readonly texts: readonly string[];
   /** The message of the last statement that failed; undefined if none did. */
   readonly failure: string | undefined;
 }
 
-/** A statement needs the other value of PRAGMA foreign_keys, which takes a new transaction. */
-export class ForeignKeysConflict extends Error {
-  override readonly name = 'ForeignKeysConflict';
+export const noResults: SessionResult = { ending: 'finished', texts: [], failure: undefined };
+
+/** The response to a request. */
+export interface SessionEnd {
+  /** The elements of `results`, comma separated. */
+  readonly results: string;
+  /** Why its transaction was rolled back at the end; otherwise empty. */
+  readonly error: string;
+  readonly status: RequestStatus;
 }
+
+const keysConflict = 'keys-conflict';
 
 /** A point to roll back to. */
 interface Level {
@@ -46,14 +65,14 @@ interface Level {
   readonly schemaChanged: boolean;
 }
 
-/** What to restore when an atomic plan fails. */
+/** What to restore when an atomic request or step fails. */
 interface RestorePoint {
   readonly level: Level;
   readonly levels: readonly Level[];
   readonly prefixLength: number;
 }
 
-export const foreignKeyError: SqlError = {
+const foreignKeyError: SqlError = {
   code: 'SQLITE_CONSTRAINT_FOREIGNKEY',
   message: 'FOREIGN KEY constraint failed',
 };
@@ -74,7 +93,11 @@ type Counters = Pick<StatementOutcome, 'lastInsertId' | 'rowsAffected'>;
 
 const noCounters: Counters = { lastInsertId: 0n, rowsAffected: 0 };
 
-const countersAfter = (before: Counters, { parsed, at }: Unit, outcome: Counters): Counters => {
+const countersAfter = (
+  before: Counters,
+  { parsed, at }: SingleStatement,
+  outcome: Counters,
+): Counters => {
   if (at === 0 || parsed?.verb === 'ROLLBACK') return outcome;
   if (parsed?.access !== 'write') return before;
   const lastInsertId = outcome.lastInsertId === 0n ? before.lastInsertId : outcome.lastInsertId;
@@ -83,12 +106,12 @@ const countersAfter = (before: Counters, { parsed, at }: Unit, outcome: Counters
 
 /** As in rqlite, a text such as `BEGIN; INSERT ...; COMMIT` reports the counters of its writes. */
 const resultOf = (
-  unit: Unit,
+  single: SingleStatement,
   outcome: StatementOutcome,
   counters: Counters,
   render: number,
 ): string =>
-  outcome.code === '' && unit.parsed?.access === 'connection'
+  outcome.code === '' && single.parsed?.access === 'connection'
     ? formatWriteResult(render, counters.lastInsertId, counters.rowsAffected, 0)
     : outcome.text;
 
@@ -99,7 +122,8 @@ export class Session {
   readonly #runner: StatementRunner;
   readonly #transactions: Transactions;
   readonly #options: SessionOptions;
-  /** Surrounds everything, except in autocommit mode. */
+  readonly #isInteractive: boolean;
+  /** Surrounds an atomic request or an interactive transaction. */
   readonly #outer: Level | undefined;
   /** The user's transaction and savepoints, outermost first. */
   #levels: Level[] = [];
@@ -107,7 +131,9 @@ export class Session {
   /** How many savepoints SQLite has open for this session. */
   #depth = 0;
   #prefix: ParsedStatement[] = [];
+  /** PRAGMA foreign_keys as the user sees it. */
   #foreignKeys: boolean;
+  #returnsRows = false;
   #schemaChanged = false;
   #schemaTouched = false;
   #hasDeferredAll = false;
@@ -117,8 +143,23 @@ export class Session {
     this.#runner = runner;
     this.#transactions = transactions;
     this.#options = options;
-    this.#foreignKeys = options.foreignKeys;
-    this.#outer = options.mode === 'autocommit' ? undefined : this.#openLevel();
+    const { interactive, transaction, foreignKeys } = options.command;
+    this.#isInteractive = interactive !== undefined;
+    this.#foreignKeys = foreignKeys ?? runner.keys.enforcedByDefault;
+    this.#outer = this.#isInteractive || transaction ? this.#openLevel() : undefined;
+  }
+
+  get keys(): KeyEnforcement {
+    return this.#options.keys;
+  }
+
+  get failures(): readonly RecordedFailure[] {
+    return Array.from(this.#options.failures, ([statement, error]) => ({ ...error, statement }));
+  }
+
+  /** A statement was a read or had RETURNING. */
+  get returnsRows(): boolean {
+    return this.#returnsRows;
   }
 
   /** A change of the schema or the statistics has succeeded and was not undone. */
@@ -131,116 +172,131 @@ export class Session {
     return this.#prefix.map(({ text }) => text);
   }
 
-  /**
-   * Executes a request or a step. If a statement makes SQLite roll the writer's transaction back,
-   * its failure is recorded and this returns at once: the caller starts over with a new session.
-   *
-   * @throws ForeignKeysConflict
-   */
-  run(plan: Plan, render: number): PlanResult {
-    const { units, command } = plan;
-    const { mode, failures } = this.#options;
-    this.#runner.startPlan(plan, mode === 'interactive');
-    if (command.transaction) this.#markRestore(mode === 'atomic' ? this.#outer : undefined);
+  /** Executes the request, or all steps of an interactive transaction. */
+  runAll(steps: readonly ParsedCommand[], render: number): SessionResult {
+    const { idempotency } = this.#options.command;
+    let result = noResults;
+    for (const step of steps) {
+      // The client of an interactive transaction has seen its results already.
+      result = this.run(step, this.#isInteractive ? 0 : (idempotency?.render ?? render));
+      if (result.ending !== 'finished') return result;
+    }
+    return this.#isInteractive ? noResults : result;
+  }
+
+  /** Executes a request or a step. */
+  run(command: ParsedCommand, render: number): SessionResult {
+    const { statements } = command;
+    this.#runner.startCommand(command, this.#isInteractive);
+    if (command.transaction) this.#markRestore(this.#isInteractive ? undefined : this.#outer);
     const texts: string[] = [];
     let failure: string | undefined;
     let counters = noCounters;
-    for (let at = 0, unit = units[0]; unit !== undefined; unit = units[at]) {
-      const merged = this.#runMerged(plan, at, render, texts);
-      at += Math.max(1, merged);
-      if (merged > 0) continue;
+    /** The rest of a text is skipped after a failure, as in sqlite3_exec(). */
+    let nextText = 0;
+    for (const [at, single] of statements.entries()) {
+      if (at < nextText) continue;
       const hadLevels = this.#levels.length > 0;
-      const outcome = this.#runUnit(unit, render);
+      const outcome = this.#runStatement(single, render);
+      if (outcome === keysConflict) return { ending: keysConflict, texts, failure };
+      this.#returnsRows ||= isRead(single) || single.parsed?.returning === true;
       this.chain.record(outcome.code, outcome.rowsAffected, outcome.lastInsertId);
-      counters = countersAfter(counters, unit, outcome);
-      if (render !== 0 && (outcome.code !== '' || unit.last)) {
-        texts.push(resultOf(unit, outcome, counters, render));
+      counters = countersAfter(counters, single, outcome);
+      if (render !== 0 && (outcome.code !== '' || single.last)) {
+        texts.push(resultOf(single, outcome, counters, render));
       }
       if (outcome.code === '') continue;
       failure = truncateMessage(outcome.message ?? '', 1);
-      const transactionAborted = !this.#transactions.open;
-      const { code, unprepared } = outcome;
-      if (transactionAborted || isRead(unit)) failures.set(unit.number, { code, message: failure });
-      else if (unprepared) failures.set(unit.number, { code, message: failure, unprepared });
-      if (transactionAborted) return { texts, failure };
+      this.#maybeRecord(single, outcome, failure);
+      if (!this.#transactions.open) return { ending: 'rolled-back', texts, failure };
       if (this.#restorePoint !== undefined) {
-        this.#undoPlan(this.#restorePoint);
+        this.#restore(this.#restorePoint);
         break;
       }
-      // As in sqlite3_exec(), the rest of the text is skipped.
-      const failedAt = at - 1;
-      while (units[at - 1]?.last === false) at += 1;
+      nextText = at - single.at + Math.max(1, single.cached.statements.length);
       const rolledBack = hadLevels && this.#levels.length === 0;
-      if (this.#mustStop(plan, units.slice(failedAt, at), rolledBack)) {
+      if (this.#mustStop(command, statements.slice(at, nextText), rolledBack)) {
         const text = formatErrorResult(render, notRunMessage, false);
-        for (const { last } of units.slice(at)) if (last && render !== 0) texts.push(text);
+        for (const { last } of statements.slice(nextText))
+          if (last && render !== 0) texts.push(text);
         break;
       }
     }
     this.#restorePoint = undefined;
     this.#releaseUnused();
-    return { texts, failure };
+    return { ending: 'finished', texts, failure };
   }
 
   /** Executes a read-only step. It leaves no trace in the session. */
-  read(plan: Plan, render: number): PlanResult {
-    this.#runner.startPlan(plan, true);
+  read(command: ParsedCommand, render: number): SessionResult {
+    this.#runner.startCommand(command, true);
     const texts: string[] = [];
     let failure: string | undefined;
-    let failedUnit: Unit | undefined;
-    for (const unit of plan.units) {
-      if (unit.statement === failedUnit?.statement) continue;
-      const outcome = this.#runRead(unit, render);
-      if (outcome.code !== '' || unit.last) texts.push(outcome.text);
+    let failed: SingleStatement | undefined;
+    for (const single of command.statements) {
+      if (single.element === failed?.element) continue;
+      const outcome = this.#runRead(single, render);
+      if (outcome.code !== '' || single.last) texts.push(outcome.text);
       if (outcome.code === '') continue;
-      [failedUnit, failure] = [unit, outcome.message];
-      if (plan.command.transaction || !this.#transactions.open) break;
+      [failed, failure] = [single, outcome.message];
+      if (command.transaction || !this.#transactions.open) break;
     }
-    return { texts, failure };
+    return { ending: this.#transactions.open ? 'finished' : 'rolled-back', texts, failure };
   }
 
-  /** Closes the connection. Returns the error for which its transaction was rolled back. */
-  end(): SqlError | undefined {
-    const level = this.#outer ?? this.#levels[0];
-    let error: SqlError | undefined;
-    if (level !== undefined) {
-      if (this.#levels.length > 0 && this.#options.mode !== 'interactive')
-        error = unfinishedTransactionError;
-      else if (this.#violatesKeys()) error = foreignKeyError;
-      if (error !== undefined) {
-        this.#rollBackTo(level);
-        this.chain.record(error.code, 0, 0n);
-      }
-      this.#transactions.nested(1).end(true);
-    }
+  /** Closes the connection, and completes the result of the request. */
+  end({ texts, failure }: SessionResult): SessionEnd {
+    const commitError = this.#endTransaction();
     this.#runner.resetPragmas();
+    // A failure usually is why COMMIT was never reached, and some clients show only this error.
+    const cause = failure === undefined ? '' : `${failure}; `;
+    const failedStatus = this.#options.command.transaction ? 'rolled-back' : 'failed';
+    return {
+      // As in rqlite, a failed COMMIT replaces the results.
+      results: commitError === foreignKeyError ? '' : texts.join(','),
+      error: commitError === undefined ? '' : cause + commitError.message,
+      status: failure === undefined && commitError === undefined ? 'succeeded' : failedStatus,
+    };
+  }
+
+  /** Records a failure that other nodes cannot, or need not, find by running the statement. */
+  #maybeRecord(
+    single: SingleStatement,
+    { code, unprepared }: StatementOutcome,
+    message: string,
+  ): void {
+    const { failures } = this.#options;
+    if (!this.#transactions.open || isRead(single)) failures.set(single.number, { code, message });
+    else if (unprepared) failures.set(single.number, { code, message, unprepared });
+  }
+
+  /** Returns the error for which the transaction was rolled back, if it was. */
+  #endTransaction(): SqlError | undefined {
+    const level = this.#outer ?? this.#levels[0];
+    if (level === undefined) return undefined;
+    let error: SqlError | undefined;
+    if (this.#levels.length > 0 && !this.#isInteractive) error = unfinishedTransactionError;
+    else if (this.#violatesKeys()) error = foreignKeyError;
+    if (error !== undefined) {
+      this.#rollBackTo(level);
+      this.chain.record(error.code, 0, 0n);
+    }
+    this.#transactions.nested(1).end(true);
     return error;
   }
 
-  /** Returns how many statements ran as one INSERT. */
-  #runMerged(plan: Plan, at: number, render: number, texts: string[]): number {
-    if (this.#schemaTouched || this.#hasDeferredAll || this.#keySettingDiffers) return 0;
-    const outcomes = this.#runner.runMerged(plan, at, render);
-    if (outcomes === undefined) return 0;
-    for (const { code, rowsAffected, lastInsertId, text } of outcomes) {
-      this.chain.record(code, rowsAffected, lastInsertId);
-      if (render !== 0) texts.push(text);
+  #runStatement(single: SingleStatement, render: number): StatementOutcome | typeof keysConflict {
+    const { parsed } = single;
+    if (parsed === undefined || (single.cached.refusal ?? parsed.refusal) !== undefined) {
+      return this.#runner.run(single, render);
     }
-    return outcomes.length;
-  }
-
-  #runUnit(unit: Unit, render: number): StatementOutcome {
-    const { parsed } = unit;
-    if (parsed === undefined || (unit.cached.refusal ?? parsed.refusal) !== undefined) {
-      return this.#runner.run(unit, render);
-    }
-    const recorded = this.#options.failures.get(unit.number);
-    let outcome: StatementOutcome;
-    if (isRead(unit)) {
+    const recorded = this.#options.failures.get(single.number);
+    let outcome: StatementOutcome | typeof keysConflict;
+    if (isRead(single)) {
       const isSkipped = this.#options.isReplay || recorded !== undefined;
       outcome = isSkipped
         ? this.#runner.report(render, recorded, true)
-        : this.#runRead(unit, render);
+        : this.#runRead(single, render);
     } else if (recorded?.unprepared === true) {
       this.#schemaTouched ||= touchesSchema(parsed);
       outcome = this.#runner.report(render, recorded);
@@ -249,8 +305,8 @@ export class Session {
       this.#runner.counters.set({ ...this.#runner.counters.read(), changes: 0n });
       outcome = this.#runner.report(render, recorded);
     } else if (parsed.access === 'connection') {
-      outcome = this.#runner.report(render, this.#runControl(unit, parsed));
-    } else outcome = this.#runWrite(unit, parsed, render);
+      outcome = this.#runner.report(render, this.#runControl(single, parsed));
+    } else outcome = this.#runWrite(single, parsed, render);
     // SQLite resets this pragma when a transaction ends, including an implicit one.
     if (this.#hasDeferredAll && this.#isAutocommit && parsed.pragma === undefined) {
       this.#runner.setPragma('defer_foreign_keys', false);
@@ -258,20 +314,26 @@ export class Session {
     return outcome;
   }
 
-  #runRead(unit: Unit, render: number): StatementOutcome {
+  #runRead(single: SingleStatement, render: number): StatementOutcome {
     const runner = this.#runner;
-    if (unit.parsed?.explained === true) {
+    if (single.parsed?.explained === true) {
       // EXPLAIN of a write sets changes().
-      return runner.counters.preserve(() => runner.run(unit, render));
+      return runner.counters.preserve(() => runner.run(single, render));
     }
-    if (unit.parsed?.pragma?.name !== 'foreign_keys') return runner.run(unit, render);
+    if (single.parsed?.pragma?.name !== 'foreign_keys') return runner.run(single, render);
     const cached = runner.texts.get(`SELECT ${Number(this.#foreignKeys)} AS foreign_keys`);
-    return runner.run({ ...unit, cached, parsed: cached.statements[0], at: 0 }, render);
+    return runner.run({ ...single, cached, parsed: cached.statements[0], at: 0 }, render);
   }
 
-  #runWrite(unit: Unit, parsed: ParsedStatement, render: number): StatementOutcome {
+  #runWrite(
+    single: SingleStatement,
+    parsed: ParsedStatement,
+    render: number,
+  ): StatementOutcome | typeof keysConflict {
     const runner = this.#runner;
-    const toCheck = this.#keySettingDiffers ? this.#tablesToCheck(parsed) : undefined;
+    const { failures } = this.#options;
+    const toCheck = this.#tablesToCheck(parsed);
+    if (toCheck === keysConflict) return keysConflict;
     const changesRows = parsed.access === 'write' || parsed.verb === 'DROP';
     const mayFailLate = this.#keysUnenforced || (this.#isAutocommit && this.#mayDeferKeys);
     const level = changesRows && mayFailLate ? this.#openLevel() : undefined;
@@ -279,9 +341,16 @@ export class Session {
     // TEMP objects and a needless IF NOT EXISTS leave other requests' authorizations valid.
     const mayChangeNothing = parsed.verb === 'CREATE' || parsed.verb === 'DROP';
     const version = mayChangeNothing ? runner.schemaVersion() : undefined;
-    let outcome = runner.run(unit, render);
+    let outcome = runner.run(single, render);
     if (!this.#transactions.open) return outcome;
-    if (level !== undefined && (this.#violatesKeys() || this.#leftOrphans(unit, toCheck))) {
+    if (level !== undefined && runner.keys.haveOrphans(toCheck)) {
+      // A deferred key might still be satisfied before COMMIT.
+      const mayBeDeferred = this.#hasDeferredAll || runner.keys.hasDeferred;
+      if (!this.#isAutocommit && mayBeDeferred) return keysConflict;
+      // Only the leader looks for orphans, so it records the failure for the other nodes.
+      failures.set(single.number, foreignKeyError);
+    }
+    if (level !== undefined && (this.#violatesKeys() || failures.has(single.number))) {
       this.#rollBackTo(level);
       runner.counters.set({ ...runner.counters.read(), changes: 0n });
       outcome = runner.report(render, foreignKeyError);
@@ -294,26 +363,13 @@ export class Session {
     return outcome;
   }
 
-  /** For a write under the other value of PRAGMA foreign_keys. @throws ForeignKeysConflict */
-  #tablesToCheck(parsed: ParsedStatement): readonly string[] | undefined {
-    const { isReplay, needsKeysOff } = this.#options;
-    if (isReplay || !this.#runner.dependsOnKeys(parsed)) return undefined;
-    const tables = needsKeysOff ? this.#runner.keys.tablesToCheck(parsed) : undefined;
-    if (tables === undefined) throw new ForeignKeysConflict();
-    return tables;
-  }
-
-  /** The leader looks for orphans, and records the failure for the other nodes. */
-  #leftOrphans({ number }: Unit, tables: readonly string[] | undefined): boolean {
-    const { keys } = this.#runner;
-    const { failures } = this.#options;
-    if (tables !== undefined && keys.haveOrphans(tables)) {
-      // A deferred key might still be satisfied before COMMIT.
-      const mayBeDeferred = !this.#isAutocommit && (this.#hasDeferredAll || keys.hasDeferred);
-      if (mayBeDeferred) throw new ForeignKeysConflict();
-      failures.set(number, foreignKeyError);
-    }
-    return failures.has(number);
+  /** The tables to search for orphans after a write, if the user has switched foreign keys. */
+  #tablesToCheck(parsed: ParsedStatement): readonly string[] | typeof keysConflict {
+    const { isReplay, keys } = this.#options;
+    const isSwitched = this.#foreignKeys !== this.#runner.keys.enforced;
+    if (!isSwitched || isReplay || !this.#runner.dependsOnKeys(parsed)) return [];
+    if (keys !== 'checked') return keysConflict;
+    return this.#runner.keys.tablesToCheck(parsed) ?? keysConflict;
   }
 
   /** Such a write runs and is undone on every node, because it can set `last_insert_rowid()`. */
@@ -322,11 +378,11 @@ export class Session {
   }
 
   /** Emulates transaction control or a request-scoped pragma, and returns its error. */
-  #runControl(unit: Unit, parsed: ParsedStatement): SqlError | undefined {
+  #runControl(single: SingleStatement, parsed: ParsedStatement): SqlError | undefined {
     const { pragma } = parsed;
     const restore = this.#restorePoint;
     if (pragma === undefined) {
-      const error = this.#runner.syntaxErrorOf(unit) ?? this.#controlTransaction(parsed);
+      const error = this.#runner.syntaxErrorOf(single) ?? this.#controlTransaction(parsed);
       if (error !== undefined) return error;
     } else {
       const isOn = isPragmaOn(pragma.argument ?? '');
@@ -361,15 +417,14 @@ export class Session {
       this.#levels.length = at + 1;
       return undefined;
     }
-    const isInteractive = this.#options.mode === 'interactive';
-    const isActive = isInteractive || this.#levels.length > 0;
+    const isActive = this.#isInteractive || this.#levels.length > 0;
     if (verb === 'BEGIN') {
       if (isActive) return sqlError('cannot start a transaction within a transaction');
       this.#levels.push(this.#openLevel());
       return undefined;
     }
     const action = verb === 'ROLLBACK' ? 'rollback' : 'commit';
-    if (isInteractive)
+    if (this.#isInteractive)
       return sqlError(`use the ${action} request to end an interactive transaction`);
     if (!isActive) return sqlError(`cannot ${action} - no transaction is active`);
     if (action === 'commit') return this.#release(0);
@@ -386,7 +441,7 @@ export class Session {
 
   #rollBackTransaction(): void {
     const [outermost] = this.#levels;
-    if (outermost === undefined || this.#options.mode === 'interactive') return;
+    if (outermost === undefined || this.#isInteractive) return;
     this.#rollBackTo(outermost);
     this.#levels = [];
     this.#releaseUnused();
@@ -401,7 +456,7 @@ export class Session {
     };
   }
 
-  #undoPlan({ level, levels, prefixLength }: RestorePoint): void {
+  #restore({ level, levels, prefixLength }: RestorePoint): void {
     this.#rollBackTo(level);
     this.#levels = [...levels];
     // Pragmas are not transactional.
@@ -435,10 +490,6 @@ export class Session {
     return this.#outer === undefined && this.#levels.length === 0;
   }
 
-  get #keySettingDiffers(): boolean {
-    return this.#foreignKeys !== this.#runner.keys.enforced;
-  }
-
   /** The user has turned foreign keys on, but the connection does not enforce them. */
   get #keysUnenforced(): boolean {
     return this.#foreignKeys && !this.#runner.keys.enforced;
@@ -458,20 +509,20 @@ export class Session {
    * DDL, pragmas and transaction control succeed, so later statements could now mean something
    * else.
    *
-   * @param unfinishedUnits the failed statement and the skipped rest of its text
+   * @param unfinished the failed statement and the skipped rest of its text
    * @param rolledBack the failure rolled the user's transaction back
    */
   #mustStop(
-    { command, units }: Plan,
-    unfinishedUnits: readonly Unit[],
+    { changesSchema, statements }: ParsedCommand,
+    unfinished: readonly SingleStatement[],
     rolledBack: boolean,
   ): boolean {
     const deviates =
       rolledBack ||
-      unfinishedUnits.some(({ parsed }) => parsed !== undefined && affectsAuthorization(parsed));
+      unfinished.some(({ parsed }) => parsed !== undefined && affectsAuthorization(parsed));
     if (!deviates) return false;
-    if (command.changesSchema) return true;
-    if (this.#options.mode === 'interactive' && this.#schemaTouched) return true;
-    return units.some(({ parsed }) => isRequestPragma(parsed));
+    if (changesSchema) return true;
+    if (this.#isInteractive && this.#schemaTouched) return true;
+    return statements.some(({ parsed }) => isRequestPragma(parsed));
   }
 }

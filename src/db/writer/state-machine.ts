@@ -1,40 +1,52 @@
 // Applies log entries to one database file, several in one SQLite transaction. The same log gives
 // the same database, wherever transactions end and restarts happen (docs/internals/write-path.md).
+// No transaction begins unless the file is where this writer left it, and none commits without its
+// position in the log.
 //
 // The outcome on the engine that executed an entry is the one that its client was told. If this
 // engine is another one and gets another outcome, it undoes the entry and stops before it.
 
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { haveSameArithmetic } from '#db/determinism/engine-fingerprint.ts';
+import { buildGeneration, loadGenerationName } from '#db/load/build-generation.ts';
+import { type LoadEnd, LoadStore } from '#db/load/load-store.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
-import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
+import { MachineError, machineFault, withMachineErrors } from '#db/sqlite/machine-errors.ts';
 import type { ResultLimits } from '#db/sqlite/results.ts';
 import { requireSettings } from '#db/storage/cluster-settings.ts';
-import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { type OutcomeMark, outcomeMarkStride } from '#db/storage/outcome-chain.ts';
+import { currentDatabaseFiles, type FileEffects } from '#db/storage/database-files.ts';
+import { makeCurrent } from '#db/storage/generations.ts';
+import { OutcomeChain, type OutcomeMark, outcomeMarkStride } from '#db/storage/outcome-chain.ts';
 import {
   configurationKey,
   maintenanceKey,
   type Position,
   type PositionStore,
 } from '#db/storage/position.ts';
+import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
+import type { Command } from '#protocol/command.ts';
+import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
-import { isLoadStep } from '#protocol/load-step.ts';
+import { decodeLoadStep, isLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
-import { decodeProposal, type Proposal } from '#protocol/proposal.ts';
+import { decodeProposal, type Execution, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/protobuf.ts';
+import { touchesSchema } from '#sql/statement-text.ts';
+import { enforcementAtFirstWrite, type KeyEnforcement, nextEnforcement } from './foreign-keys.ts';
+import { IdempotencyStore, storedOutcomeOf } from './idempotency.ts';
+import { type ParsedCommand, parseCommand } from './parsed-command.ts';
 import {
-  LoadApplier,
-  type LoadEffects,
-  switchGeneration,
-  withMachineErrors,
-} from './apply-load.ts';
-import { Commands, type Job } from './commands.ts';
+  type Failures,
+  noResults,
+  Session,
+  type SessionOptions,
+  type SessionResult,
+} from './session.ts';
 import { StatementRunner } from './statement-runner.ts';
-import { type EntryPosition, TransactionState } from './transaction-state.ts';
+import { Transactions } from './transactions.ts';
 import { vacuumGeneration } from './vacuum.ts';
 import type { AppliedBatch, BlockedEntry, CommittedEntry } from './writer.ts';
 
@@ -46,17 +58,36 @@ export interface StateMachineOptions {
   readonly functions: DeterministicFunctions;
   readonly epoch: number;
   readonly limits: ResultLimits;
-  readonly effects: LoadEffects;
+  readonly effects: FileEffects & { readonly dataDirectory: string };
   /** Each entry is committed by itself, as change capture requires. */
   readonly oneByOne: boolean;
   /** A monotonic clock, milliseconds. */
   readonly nowMs: () => number;
 }
 
-/** An entry in the open transaction. Barriers and configurations have no job. */
+/** Where an entry is in the log. */
+export type EntryId = Pick<CommittedEntry, 'index' | 'term'>;
+
+/** The command is now the last entry of the open transaction. */
+export interface Executed {
+  readonly kind: 'executed';
+  readonly outcome: Outcome;
+  /** What another node needs to repeat it. `cpuMs` is left to the caller. */
+  readonly execution: Execution;
+}
+
+/** After the last two, nothing has changed. */
+export type ExecuteResult =
+  | Executed
+  | { readonly kind: 'needs-own-transaction' }
+  | { readonly kind: 'mixed-foreign-keys' };
+
+/** An entry in the open transaction, with what it takes to apply it again after a rollback. */
 type OpenEntry =
-  | { readonly job: Job; readonly entry: EntryPosition }
-  | { readonly job?: undefined; readonly entry: CommittedEntry };
+  | { readonly entry: EntryId; readonly proposal: Proposal; readonly command: Command }
+  | { readonly entry: CommittedEntry };
+
+type EntryTimes = Pick<Position, 'timeMs' | 'clusterTimeMs'>;
 
 /** An outcome this short is returned even when the batch has used up its bytes. */
 const shortOutcomeBytes = 16 * 1024;
@@ -67,48 +98,63 @@ export const isSql = (command: Uint8Array): boolean =>
 
 /** The state machine of one database file. Unless noted, methods throw MachineError. */
 export class StateMachine {
-  readonly txState: TransactionState;
-  readonly runner: StatementRunner;
-  readonly commands: Commands;
-  readonly loads: LoadApplier;
   readonly options: StateMachineOptions;
+  readonly transactions: Transactions;
+  readonly runner: StatementRunner;
+  readonly idempotency: IdempotencyStore;
+  readonly loads: LoadStore;
   /** How often there was no disk space for a VACUUM. */
   vacuumsSkipped = 0;
   /** Once it is set, `apply` ignores its entries. */
   blocked: BlockedEntry | undefined;
+  #committed: Position;
+  /** The position within the open transaction. */
+  #open: Position;
   #openEntries: OpenEntry[] = [];
-  #replacedAt: Position | undefined;
+  /** Another file has become the database, and this state machine is finished. */
+  #isReplaced = false;
+  // For the next `AppliedBatch`:
   #marks: OutcomeMark[] = [];
   #mismatches: number[] = [];
   #outcomes: AppliedBatch['outcomes'][number][] = [];
   #outcomeBytes = 0;
 
   constructor(options: StateMachineOptions) {
-    const { engine, store, functions, limits, effects, nowMs } = options;
-    const txState = new TransactionState(engine, store, options.epoch);
-    const { transactions } = txState;
+    const { engine, store, functions, limits, nowMs } = options;
+    const transactions = new Transactions(engine);
     this.options = options;
-    this.txState = txState;
+    this.transactions = transactions;
     this.runner = new StatementRunner({ engine, transactions, functions, limits, nowMs });
-    this.commands = new Commands({ txState, runner: this.runner, functions, nowMs });
-    this.loads = new LoadApplier({ txState, engine, store, effects });
+    this.idempotency = new IdempotencyStore(engine);
+    this.loads = new LoadStore(engine, store);
+    this.#committed = store.read();
+    this.#open = this.#committed;
   }
 
   /** The committed position. */
   get position(): Position {
-    return this.#replacedAt ?? this.txState.committed;
+    return this.#committed;
+  }
+
+  get hasOpenEntries(): boolean {
+    return this.#openEntries.length > 0;
+  }
+
+  /** Whether the open transaction can take another entry. It cannot after a change of schema. */
+  get acceptsMoreEntries(): boolean {
+    return this.transactions.open && !this.runner.needsReset;
   }
 
   /**
-   * Applies entries and commits them, together with those that are open. It stops after an entry
-   * that replaces the database file, and before one that is blocked.
+   * Applies the entries that are not open yet, and commits all. It stops after an entry that
+   * replaces the database file, and before one that is blocked.
    *
    * @throws CodedError `storage_failed` or `disk_full` if the machine failed twice;
    *   `config_invalid` if the cluster's settings differ from this database's
    */
   apply(entries: readonly CommittedEntry[]): AppliedBatch {
     try {
-      this.#applyMissing(entries, this.options.oneByOne);
+      withMachineErrors(() => this.#applyMissing(entries, this.options.oneByOne));
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
       // One by one, so that everything before a failing entry is committed.
@@ -117,7 +163,7 @@ export class StateMachine {
         this.#applyMissing(entries, true);
       });
     }
-    const { index, term, schemaIndex, chain } = this.position;
+    const { index, term, schemaIndex, chain } = this.#committed;
     this.#outcomeBytes = 0;
     return {
       appliedIndex: index,
@@ -126,132 +172,154 @@ export class StateMachine {
       outcomeChain: chain,
       marks: this.#marks.splice(0),
       outcomes: this.#outcomes.splice(0),
-      replaced: this.#replacedAt !== undefined,
+      replaced: this.#isReplaced,
       mismatches: this.#mismatches.splice(0),
       blocked: this.blocked,
     };
   }
 
-  /** Commits a write that changes nothing, which restarts the WAL. @throws as `apply` */
-  commitNoOp(): void {
-    const { txState } = this;
-    this.#runOrFail(() => {
-      txState.begin();
-      // SQLite does not write a row that is replaced by itself.
-      txState.store.write({ ...txState.position, chain: Buffer.alloc(0) });
-      txState.commit();
-    });
-  }
-
-  /** Whether the job may share the open transaction with the entries before it. */
-  canJoin(job: Job): boolean {
-    return (
-      job.foreignKeys === this.runner.keys.enforced && !job.plans.some((plan) => plan.touchesSchema)
+  /**
+   * Executes a command as the next entry, without committing it. If the proposal has no
+   * `execution`, this is its first run, which may take several attempts.
+   */
+  execute(entry: EntryId, proposal: Proposal, command: Command, render: number): ExecuteResult {
+    const { execution } = proposal;
+    const steps = this.#stepsOf(command);
+    const failures: Failures = new Map(
+      execution?.failures.map((failure) => [failure.statement, failure]),
     );
-  }
-
-  /** Opens a transaction for the job, unless one is open. */
-  begin(job: Job): void {
-    if (this.txState.isOpen) return;
-    this.runner.enforceKeys(job.foreignKeys);
-    this.txState.begin();
-  }
-
-  /** Executes the next entry without committing it. @throws ForeignKeysConflict */
-  execute(job: Job, entry: EntryPosition, render: number): Outcome {
+    let keys = this.#initialEnforcement(command, steps, execution);
+    if (this.hasOpenEntries && !this.#canJoin(keys, steps))
+      return { kind: 'needs-own-transaction' };
+    const known = this.idempotency.knownOutcome(command, proposal.clusterTimeMs);
+    if (known !== undefined) return this.#skip(entry, proposal, command, keys, known);
+    const { timeMs, seed } = command.interactive ?? proposal;
+    const isReplay = execution !== undefined;
     for (;;) {
-      this.begin(job);
-      const failuresBefore = job.failures.size;
-      const outcome = this.commands.execute(job, entry, render);
-      if (outcome !== undefined) {
-        this.add(job, entry);
-        return outcome;
+      const startedMs = this.options.nowMs();
+      const failuresBefore = failures.size;
+      const session = this.openSession({ command, timeMs, seed, keys, failures, isReplay }, steps);
+      const result = session.runAll(steps, render);
+      if (result.ending === 'finished') {
+        const elapsedMs = this.options.nowMs() - startedMs;
+        return this.closeSession(entry, proposal, command, session, result, elapsedMs);
       }
-      invariant(
-        job.failures.size > failuresBefore,
-        'each lost transaction records another failure',
-      );
       this.discardFrom(entry.index);
+      if (result.ending === 'rolled-back') {
+        // The next attempt skips the statement that made SQLite roll back.
+        invariant(failures.size > failuresBefore, 'each lost transaction records another failure');
+        continue;
+      }
+      if (this.hasOpenEntries) return { kind: 'needs-own-transaction' };
+      const next = nextEnforcement[keys];
+      if (next === undefined) return { kind: 'mixed-foreign-keys' };
+      keys = next;
+      failures.clear();
     }
   }
 
-  /** Notes that a job has finished in the open transaction. */
-  add(job: Job, entry: EntryPosition): void {
-    job.isReplay = true;
-    this.#openEntries.push({ job, entry });
-    this.#recordMarkIfDue();
+  /** Opens the session of the next entry. `steps` are those that are known now. */
+  openSession(options: SessionOptions, steps: readonly ParsedCommand[]): Session {
+    const { runner } = this;
+    this.#begin(options.keys);
+    if (
+      options.command.interactive !== undefined ||
+      steps.some((step) => runner.seesCounters(step))
+    ) {
+      // This write gives last_insert_rowid() and changes() the same values on every replica.
+      this.options.store.write(this.#open);
+    }
+    this.options.functions.startEntry(options.timeMs, options.seed);
+    return new Session(runner, this.transactions, options);
+  }
+
+  /** Ends a session, remembers its outcome for retries, and makes it the next entry. */
+  closeSession(
+    entry: EntryId,
+    proposal: Proposal,
+    command: Command,
+    session: Session,
+    result: SessionResult = noResults,
+    elapsedMs = 0,
+  ): Executed {
+    const { results, error, status } = session.end(result);
+    let stored = proposal.execution?.stored;
+    if (command.idempotency !== undefined || command.interactive !== undefined) {
+      const outcome = stored ?? storedOutcomeOf(command, error, results);
+      // Only the leader runs reads, and the limits on rows and messages may differ by node.
+      if (status !== 'succeeded' || session.returnsRows) stored = outcome;
+      const { clusterTimeMs } = proposal;
+      this.idempotency.insert({ entry: entry.index, clusterTimeMs, command, status, outcome });
+    }
+    const execution: Execution = {
+      digest: session.chain.digest(),
+      cpuMs: 0,
+      foreignKeys: session.keys === 'on',
+      failures: session.failures,
+      stored,
+    };
+    this.#moveTo(this.#positionAfter(entry, proposal, session.chain, session.schemaChanged));
+    this.#openEntries.push({ entry, proposal: { ...proposal, execution }, command });
+    const json = Buffer.from(results);
+    const microseconds = Math.round(elapsedMs * 1000);
+    return { kind: 'executed', execution, outcome: { kind: 'results', json, error, microseconds } };
   }
 
   /** Applies a barrier or a configuration without committing it. */
   record(entry: CommittedEntry): void {
-    const { txState } = this;
-    if (!txState.isOpen) txState.begin();
-    txState.startEntry(entry);
+    this.#begin();
     if (entry.kind === 'configuration') {
-      txState.store.writeValue(configurationKey, this.#configurationFrom(entry.data));
+      this.options.store.writeValue(configurationKey, this.#configurationFrom(entry.data));
     }
-    txState.moveTo(txState.positionAfter(entry, txState.position, false));
+    this.#moveTo(this.#positionAfter(entry, this.#open, new OutcomeChain()));
     this.#openEntries.push({ entry });
-    this.#recordMarkIfDue();
   }
 
-  /** Discards entry `index`: rolls back, and executes the open entries before it again. */
+  /** Discards entry `index`: rolls back, and applies the open entries before it again. */
   discardFrom(index: number): void {
-    const finished = this.#openEntries.filter(({ entry }) => entry.index < index);
-    this.#rollBackTransaction();
-    for (const open of finished) {
-      if (open.job === undefined) this.record(open.entry);
-      else this.execute(open.job, open.entry, 0);
+    const earlier = this.#openEntries.filter(({ entry }) => entry.index < index);
+    this.transactions.rollback();
+    this.#open = this.#committed;
+    this.#openEntries = [];
+    this.#marks = this.#marks.filter((mark) => mark.index <= this.#committed.index);
+    this.runner.afterRollback(false);
+    this.runner.reset();
+    for (const open of earlier) {
+      if ('proposal' in open) {
+        const { kind } = this.execute(open.entry, open.proposal, open.command, 0);
+        invariant(kind === 'executed', 'entries that shared a transaction can do so again');
+      } else this.record(open.entry);
     }
   }
 
   /** Discards everything that is not committed. */
   rollback(): void {
-    this.#rollBackTransaction();
-    const last = this.position.index;
+    this.discardFrom(0);
+    const last = this.#committed.index;
     this.#outcomes = this.#outcomes.filter(({ index }) => index <= last);
     this.#mismatches = this.#mismatches.filter((index) => index <= last);
   }
 
-  #rollBackTransaction(): void {
-    this.txState.rollback();
-    this.#openEntries = [];
-    this.#marks = this.#marks.filter(({ index }) => index <= this.position.index);
-    this.runner.afterRollback(false);
-    this.runner.reset();
-  }
-
-  #commit(): void {
-    if (this.txState.isOpen && !this.txState.commit()) this.#mismatches.push(this.position.index);
-    this.#openEntries = [];
-    this.runner.reset();
-  }
-
-  #runOrFail(work: () => void): void {
-    try {
-      withMachineErrors(work);
-    } catch (thrown) {
-      if (!(thrown instanceof MachineError)) throw thrown;
-      this.txState.rollback();
-      throw machineFault(
-        `entry ${this.position.index + 1} cannot be applied on this machine`,
-        thrown,
-      );
-    }
+  /** Commits a write that changes nothing, which restarts the WAL. @throws as `apply` */
+  commitNoOp(): void {
+    this.#runOrFail(() => {
+      this.#begin();
+      // SQLite does not write a row that is replaced by itself.
+      this.options.store.write({ ...this.#open, chain: Buffer.alloc(0) });
+      this.#commit();
+    });
   }
 
   #applyMissing(entries: readonly CommittedEntry[], oneByOne: boolean): void {
-    withMachineErrors(() => {
-      for (const entry of entries) {
-        if (this.blocked !== undefined) break;
-        if (entry.index <= this.txState.position.index) continue;
-        if (entry.kind === 'command') this.#collectOutcome(entry, this.#applyProposal(entry));
-        else this.record(entry);
-        if (this.#replacedAt !== undefined) return;
-        if (oneByOne || this.runner.needsReset) this.#commit();
-      }
-      this.#commit();
-    });
+    for (const entry of entries) {
+      if (this.blocked !== undefined) break;
+      if (entry.index <= this.#open.index) continue;
+      if (entry.kind === 'command') this.#collectOutcome(entry, this.#applyProposal(entry));
+      else this.record(entry);
+      if (this.#isReplaced) return;
+      if (oneByOne || this.runner.needsReset) this.#commit();
+    }
+    this.#commit();
   }
 
   #applyProposal(entry: CommittedEntry): Outcome | undefined {
@@ -263,18 +331,16 @@ export class StateMachine {
     }
     if (!isSql(proposal.command)) {
       this.#commit();
-      const outcome = isMaintenance(proposal.command)
+      const problem = isMaintenance(proposal.command)
         ? this.#maintain(entry, proposal)
         : this.#load(entry, proposal);
-      this.#recordMarkIfDue();
-      if (this.#replacedAt === undefined) this.#commit();
-      return outcome;
+      if (!this.#isReplaced) this.#commit();
+      return { kind: 'results', json: noBytes, error: problem ?? '', microseconds: 0 };
     }
-    const job = this.commands.createJob(proposal);
-    if (!this.canJoin(job)) this.#commit();
-    const outcome = this.execute(job, entry, entry.render);
+    const command = decodeCommand(proposal.command);
+    const { outcome, execution } = this.#executeCommitted(entry, proposal, command, entry.render);
     const expected = proposal.execution?.digest;
-    if (expected === undefined || this.txState.chain.digest().equals(expected)) return outcome;
+    if (expected === undefined || Buffer.compare(execution.digest, expected) === 0) return outcome;
     if (this.#isFromOtherEngine(proposal))
       return this.#block(entry, proposal, 'gets another outcome');
     // One of the two databases has diverged, and the majority decides which.
@@ -286,69 +352,210 @@ export class StateMachine {
     return engine !== undefined && engine !== this.options.engineId;
   }
 
-  #block({ index }: CommittedEntry, { engine }: Proposal, difference: string): undefined {
+  #block({ index }: EntryId, { engine }: Proposal, difference: string): undefined {
     this.discardFrom(index);
     const reason = `was executed by engine ${engine}, and this node's engine ${this.options.engineId} ${difference}`;
     this.blocked = { index, reason };
   }
 
-  #load(entry: CommittedEntry, proposal: Proposal): Outcome | undefined {
-    const applied = this.loads.apply({ entry, proposal });
-    if (applied.kind === 'file-refused' && this.#isFromOtherEngine(proposal)) {
-      return this.#block(entry, proposal, 'refuses the file that it loads');
+  /** Like `execute`, but commits the open entries if they are in the way. */
+  #executeCommitted(
+    entry: EntryId,
+    proposal: Proposal,
+    command: Command,
+    render: number,
+  ): Executed {
+    let result = this.execute(entry, proposal, command, render);
+    if (result.kind === 'needs-own-transaction') {
+      this.#commit();
+      result = this.execute(entry, proposal, command, render);
     }
-    if (applied.kind === 'replaced') this.#replacedAt = applied.position;
-    return applied.outcome;
+    invariant(result.kind === 'executed', 'the leader has settled the foreign keys of an entry');
+    return result;
   }
 
-  #maintain(entry: CommittedEntry, proposal: Proposal): Outcome {
-    const { txState } = this;
+  /** The request, or the steps of an interactive transaction. */
+  #stepsOf(command: Command): readonly ParsedCommand[] {
+    let number = 0;
+    return (command.interactive?.steps?.map(decodeCommand) ?? [command]).map((step) => {
+      const parsed = parseCommand(step, this.runner.texts, number);
+      number += parsed.statements.length;
+      return parsed;
+    });
+  }
+
+  #initialEnforcement(
+    { foreignKeys = this.runner.keys.enforcedByDefault }: Command,
+    [first]: readonly ParsedCommand[],
+    execution: Execution | undefined,
+  ): KeyEnforcement {
+    if (execution !== undefined) return execution.foreignKeys ? 'on' : 'off';
+    return enforcementAtFirstWrite(first?.statements ?? [], foreignKeys);
+  }
+
+  #canJoin(keys: KeyEnforcement, steps: readonly ParsedCommand[]): boolean {
+    const changesSchema = steps.some(({ statements }) =>
+      statements.some(({ parsed }) => parsed !== undefined && touchesSchema(parsed)),
+    );
+    return (keys === 'on') === this.runner.keys.enforced && !changesSchema;
+  }
+
+  /** Makes an entry of a command whose outcome is known, without running its statements. */
+  #skip(
+    entry: EntryId,
+    proposal: Proposal,
+    command: Command,
+    keys: KeyEnforcement,
+    outcome: Outcome,
+  ): Executed {
+    this.#begin(keys);
+    const chain = chainOf(outcome.kind);
+    this.#moveTo(this.#positionAfter(entry, proposal, chain));
+    this.#openEntries.push({ entry, proposal, command });
+    const foreignKeys = keys === 'on';
+    const execution = {
+      digest: chain.digest(),
+      cpuMs: 0,
+      foreignKeys,
+      failures: [],
+      stored: undefined,
+    };
+    return { kind: 'executed', outcome, execution };
+  }
+
+  #maintain(entry: EntryId, proposal: Proposal): undefined {
     const kind = decodeMaintenance(proposal.command);
     if (kind === undefined) throw malformedMessage('maintenance of an unknown kind');
-    if (kind === 'optimize')
-      this.execute(this.commands.createJob(proposal, analyzeCommand), entry, 0);
-    else this.#vacuum(entry, proposal);
-    if (txState.isOpen) txState.store.writeValue(maintenanceKey(kind), proposal.timeMs);
-    return { kind: 'results', json: noBytes, error: '', microseconds: 0 };
+    if (kind === 'optimize') this.#executeCommitted(entry, proposal, analyzeCommand, 0);
+    else this.#vacuum(this.#positionAfter(entry, proposal, chainOf('')));
+    if (!this.#isReplaced) this.options.store.writeValue(maintenanceKey(kind), proposal.timeMs);
   }
 
-  #vacuum(entry: CommittedEntry, proposal: Proposal): void {
-    const { txState } = this;
+  #vacuum(position: Position): void {
     const { effects } = this.options;
-    txState.startEntry(entry);
-    txState.chain.record('', 0, 0n);
-    const position = txState.positionAfter(entry, proposal, false);
     const paths = currentDatabaseFiles(effects.dataDirectory, effects.files);
     const generation = vacuumGeneration({ ...effects, paths, position });
-    if (generation === undefined) {
-      // Without space for a second file, this replica keeps the first. The content is the same.
-      this.vacuumsSkipped += 1;
-      txState.begin();
-      txState.moveTo(position);
+    if (generation !== undefined) {
+      this.#switchTo(generation, position);
       return;
     }
-    switchGeneration(generation, effects);
-    this.#replacedAt = position;
+    // Without space for a second file, this replica keeps the first. The content is the same.
+    this.vacuumsSkipped += 1;
+    this.#begin();
+    this.#moveTo(position);
+  }
+
+  /** Applies a step of a load. Returns why it is refused, if it is. */
+  #load(entry: EntryId, proposal: Proposal): string | undefined {
+    const { loads } = this;
+    const { clusterTimeMs } = proposal;
+    const step = loadStepFrom(proposal.command);
+    this.#begin();
+    let problem: string | undefined;
+    if (step === undefined) problem = 'it cannot be read';
+    else if (step.kind !== 'database') problem = loads.applyStep(step, entry.index, clusterTimeMs);
+    else if (!loads.isFinished(step)) {
+      problem = loads.validate(step, clusterTimeMs) ?? this.#finishLoad(entry, proposal, step);
+    }
+    if (this.#isReplaced || this.blocked !== undefined) return undefined;
+    const chain = chainOf(problem === undefined ? '' : 'LOAD_REFUSED');
+    this.#moveTo(this.#positionAfter(entry, proposal, chain));
+    return problem;
+  }
+
+  /** Turns the chunks into the database. Returns why the file is refused, if it is. */
+  #finishLoad(entry: EntryId, proposal: Proposal, step: LoadEnd): string | undefined {
+    const { engine, effects } = this.options;
+    const position = this.#positionAfter(entry, proposal, chainOf(''), true);
+    const chunks = this.loads.chunks();
+    const problem = buildGeneration({ ...effects, engine, chunks, position, step });
+    if (problem === undefined) this.#switchTo(loadGenerationName(position), position);
+    // The file has passed the checks of its leader.
+    else if (this.#isFromOtherEngine(proposal))
+      this.#block(entry, proposal, 'refuses the file that it loads');
+    else this.loads.clear();
+    return problem;
+  }
+
+  /** @throws CodedError, because after a failure it is unknown which file is current */
+  #switchTo(generation: string, position: Position): void {
+    const { effects } = this.options;
+    this.transactions.rollback();
+    try {
+      withMachineErrors(() => makeCurrent(effects.dataDirectory, generation, effects));
+    } catch (thrown) {
+      if (!(thrown instanceof MachineError)) throw thrown;
+      throw machineFault('cannot switch to the new database file', thrown);
+    }
+    this.#moveTo(position);
+    this.#committed = position;
+    this.#isReplaced = true;
   }
 
   /** An entry that leaves a joint configuration has no member details, so the stored ones stay. */
   #configurationFrom(data: Uint8Array): Uint8Array {
+    const { store } = this.options;
     const next = decodeConfiguration(data);
-    requireSettings(this.txState.store, next.context);
-    const stored = this.txState.store.readValue(configurationKey);
+    requireSettings(store, next.context);
+    const stored = store.readValue(configurationKey);
     if (next.context.length > 0 || !(stored instanceof Uint8Array)) return data;
     return encodeConfiguration({ ...next, context: decodeConfiguration(stored).context });
   }
 
-  #recordMarkIfDue(): void {
-    const { index, chain } = this.#replacedAt ?? this.txState.position;
-    const isDue = index % outcomeMarkStride === 0 && this.#marks.at(-1)?.index !== index;
-    if (isDue) this.#marks.push({ index, chain });
+  /** Opens a transaction unless one is open. Fails if another writer has taken this file over. */
+  #begin(keys?: KeyEnforcement): void {
+    if (this.transactions.open) return;
+    if (keys !== undefined) this.runner.enforceKeys(keys === 'on');
+    this.transactions.begin();
+    const fence = this.options.store.readFence();
+    invariant(
+      fence.index === this.#committed.index && fence.epoch === this.options.epoch,
+      'the stored position matches the position in memory',
+    );
+  }
+
+  #commit(): void {
+    if (this.transactions.open) {
+      this.options.store.write(this.#open);
+      if (!this.transactions.commit()) this.#mismatches.push(this.#open.index);
+      this.#committed = this.#open;
+    }
+    this.#openEntries = [];
+    this.runner.reset();
+  }
+
+  #positionAfter(
+    { index, term }: EntryId,
+    { timeMs, clusterTimeMs }: EntryTimes,
+    outcomes: OutcomeChain,
+    schemaChanged = false,
+  ): Position {
+    invariant(index === this.#open.index + 1, 'entries are applied in order');
+    const schemaIndex = schemaChanged ? index : this.#open.schemaIndex;
+    const chain = outcomes.link(this.#open.chain, index);
+    return { index, term, timeMs, clusterTimeMs, schemaIndex, chain };
+  }
+
+  #moveTo(position: Position): void {
+    const { index, chain } = position;
+    this.#open = position;
+    if (index % outcomeMarkStride === 0) this.#marks.push({ index, chain });
+  }
+
+  #runOrFail(work: () => void): void {
+    try {
+      withMachineErrors(work);
+    } catch (thrown) {
+      if (!(thrown instanceof MachineError)) throw thrown;
+      this.transactions.rollback();
+      const action = `entry ${this.#committed.index + 1} cannot be applied on this machine`;
+      throw machineFault(action, thrown);
+    }
   }
 
   /** Each of a thousand entries may have megabytes of rows, so their total is bounded. */
   #collectOutcome({ index, render }: CommittedEntry, result: Outcome | undefined): void {
-    if (render === 0 || result === undefined) return;
+    if (render === 0 || result === undefined || this.blocked !== undefined) return;
     const outcome = encodeOutcome(result);
     if (outcome.length > shortOutcomeBytes) {
       if (this.#outcomeBytes + outcome.length > batchOutcomesBytesMax) return;
@@ -358,7 +565,24 @@ export class StateMachine {
   }
 }
 
-const analyzeCommand: Job['command'] = {
+/** The outcomes of an entry that runs no statement. `code` is '' for success. */
+const chainOf = (code: string): OutcomeChain => {
+  const chain = new OutcomeChain();
+  chain.record(code, 0, 0n);
+  return chain;
+};
+
+/** Undefined for malformed bytes, on every replica. */
+const loadStepFrom = (command: Uint8Array): LoadStep | undefined => {
+  try {
+    return decodeLoadStep(command);
+  } catch (thrown) {
+    if (thrown instanceof CodedError && thrown.code === 'bad_request') return undefined;
+    throw thrown;
+  }
+};
+
+const analyzeCommand: Command = {
   texts: ['ANALYZE'],
   statements: [{ text: 0, positional: [], named: [] }],
   transaction: true,

@@ -27,12 +27,7 @@ import {
   objectSeesCounters,
   schemaSeesCounters,
 } from '#db/sqlite/connection-counters.ts';
-import { explain } from '#db/sqlite/explain.ts';
-import {
-  ignoreStatementError,
-  runInternal,
-  statementErrorFrom,
-} from '#db/sqlite/machine-errors.ts';
+import { runInternal, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
 import {
   enforceByteLimit,
   formatEmptyResult,
@@ -52,11 +47,9 @@ import { isSchemaEdit } from '#sql/statement-class.ts';
 import { type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { ForeignKeys } from './foreign-keys.ts';
-import { MergedInserts } from './merged-inserts.ts';
-import type { Plan, Unit } from './plan.ts';
+import type { ParsedCommand, SingleStatement } from './parsed-command.ts';
 import { editSchema } from './schema-edit.ts';
-import type { Transactions } from './transaction-state.ts';
-import { writesLast } from './writes-last.ts';
+import type { Transactions } from './transactions.ts';
 
 /** The outcome of a statement. */
 export interface StatementOutcome {
@@ -91,7 +84,6 @@ export class StatementRunner {
   readonly #limits: ResultLimits;
   #bytesLeft = 0;
   readonly #nowMs: () => number;
-  readonly #mergedInserts: MergedInserts;
   readonly #addedObjects: AddedObjects;
   /**
    * Whether the schema has a virtual table. Those buffer rows until a savepoint or COMMIT, and
@@ -102,7 +94,7 @@ export class StatementRunner {
   #needsReset = false;
   /** The request-scoped pragmas that are on. All are off between entries. */
   readonly #pragmas = new Set<string>();
-  /** The plan is not atomic, so a failed statement must be undone here. */
+  /** The command is not atomic, so a failed statement must be undone here. */
   #undoesFailed = false;
   #keepsCounters = false;
   readonly #checkTriggerFired: () => boolean;
@@ -121,18 +113,16 @@ export class StatementRunner {
     this.#nowMs = nowMs;
     this.counters = new ConnectionCounters(engine);
     this.keys = new ForeignKeys(engine, this.counters);
-    this.#mergedInserts = new MergedInserts(engine, transactions);
     this.#addedObjects = new AddedObjects(engine);
     this.#checkTriggerFired = watchCheckTriggers(engine);
     this.#invalidateSchema();
   }
 
-  /** The results of a plan share one limit. `isStep`: later steps may ask for the counters. */
-  startPlan(plan: Plan, isStep: boolean): void {
-    this.#undoesFailed = !plan.command.transaction;
-    this.#keepsCounters = isStep || plan.callsCounters;
+  /** The results of a command share one limit. `isStep`: later steps may ask for the counters. */
+  startCommand({ transaction, statements }: ParsedCommand, isStep: boolean): void {
+    this.#undoesFailed = !transaction;
+    this.#keepsCounters = isStep || statements.some(({ cached }) => cached.callsCounters);
     this.#bytesLeft = this.#limits.bytesMax;
-    this.#mergedInserts.startCommand();
   }
 
   /** The transaction must end after the current entry, so that `reset` can reload the schema. */
@@ -200,7 +190,7 @@ export class StatementRunner {
   }
 
   /** Prepares transaction control without running it. */
-  syntaxErrorOf({ cached, at }: Unit): SqlError | undefined {
+  syntaxErrorOf({ cached, at }: SingleStatement): SqlError | undefined {
     try {
       this.texts.prepare(cached, at);
       return undefined;
@@ -227,18 +217,18 @@ export class StatementRunner {
     this.#seesCounters = schemaSeesCounters(engine) || engine.value(temporaryObjectsSql) !== null;
   }
 
-  /** Whether these could observe the counters of earlier commands; see connection-counters.ts. */
-  seesCounters(units: readonly Unit[]): boolean {
-    return this.#seesCounters || units.some(({ cached }) => cached.seesCounters);
+  /** Whether it could observe the counters of earlier commands; see connection-counters.ts. */
+  seesCounters({ statements }: ParsedCommand): boolean {
+    return this.#seesCounters || statements.some(({ cached }) => cached.seesCounters);
   }
 
   /**
-   * Runs one unit. `render` selects the result's format; 0 omits the result.
+   * Runs one statement. `render` selects the result's format; 0 omits the result.
    *
    * @throws MachineError
    */
-  run(unit: Unit, render: number): StatementOutcome {
-    const { cached, parsed, at } = unit;
+  run(single: SingleStatement, render: number): StatementOutcome {
+    const { cached, parsed, at } = single;
     const refusal = cached.refusal ?? parsed?.refusal;
     if (refusal !== undefined) return this.#failureOutcome(render, 'REFUSED', refusal.reason);
     // A comment, or nothing but semicolons.
@@ -252,8 +242,8 @@ export class StatementRunner {
       touchesSchema(parsed) && (parsed.verb === 'REINDEX' || createdKind(parsed) === 'INDEX');
     const alters = parsed.verb === 'ALTER' && !parsed.explained;
     // Before preparing, which may call a function to choose a plan.
-    this.#functions.startStatement(unit.number, buildsIndex || alters);
-    if (isSchemaEdit(parsed)) return this.#editSchema(unit, parsed, render);
+    this.#functions.startStatement(single.number, buildsIndex || alters);
+    if (isSchemaEdit(parsed)) return this.#editSchema(single, parsed, render);
     // The triggers are recreated whether or not ALTER succeeds.
     if (alters) dropTimeTriggers(this.#engine);
     let prepared: CachedStatement;
@@ -271,12 +261,9 @@ export class StatementRunner {
     }
     if (parsed.access === 'unknown')
       return this.#failureOutcome(render, 'REFUSED', 'unknown kind of statement');
-    const bound = bindParameters(parsed, unit.statement, unit.parameterOffset);
+    const bound = bindParameters(parsed, single.element, single.parameterOffset);
     if (bound.kind === 'error') return this.#failureOutcome(render, 'PARAMETERS', bound.message);
-    if (
-      parsed.access === 'write' &&
-      (this.#hasVirtualTables || this.#mayWritePartially(parsed, prepared))
-    ) {
+    if (parsed.access === 'write' && (this.#hasVirtualTables || this.#mayWritePartially(parsed))) {
       return this.#runInSavepoint(parsed, prepared, bound.bindings, render);
     }
     const mark = isPlainCreate(parsed) ? this.#addedObjects.mark() : undefined;
@@ -289,43 +276,16 @@ export class StatementRunner {
   }
 
   /**
-   * Runs several units as one INSERT (merged-inserts.ts). Returns undefined if none ran.
-   *
-   * @throws MachineError
-   */
-  runMerged(plan: Plan, from: number, render: number): readonly StatementOutcome[] | undefined {
-    // Undoing a merge would reload the in-memory state of the virtual tables or the schema.
-    if (this.#hasVirtualTables || plan.touchesSchema) return undefined;
-    const startedMs = this.#startedMs(render);
-    const rowids = this.#mergedInserts.run(plan.units, from, plan.units.length);
-    if (rowids === undefined) return undefined;
-    const seconds = this.#secondsSince(startedMs) / rowids.length;
-    return rowids.map((lastInsertId) => {
-      const text = render === 0 ? '' : formatWriteResult(render, lastInsertId, 1, seconds);
-      return { code: '', rowsAffected: 1, lastInsertId, text };
-    });
-  }
-
-  /**
    * Within a transaction, SQLite undoes a statement only for failures that it anticipated. A wrong
    * type in a STRICT table, malformed JSON or an overflowing sum can leave partial writes. The
    * rowid triggers make it anticipate failure for every INSERT, if all tables have them.
    */
-  #mayWritePartially(parsed: ParsedStatement, prepared: CachedStatement): boolean {
-    if (!this.#undoesFailed || prepared.writesLast === true) return false;
-    if (!this.#seesCounters && plainInsertStart.test(parsed.text)) return false;
-    prepared.runs += 1;
-    if (prepared.runs === runsBeforeAnalysis) {
-      // EXPLAIN of a write sets changes(), and replicas come here at different times.
-      prepared.writesLast = this.counters.preserve(() =>
-        ignoreStatementError(() => writesLast(explain(this.#engine, parsed))),
-      );
-    }
-    return true;
+  #mayWritePartially({ text }: ParsedStatement): boolean {
+    return this.#undoesFailed && (this.#seesCounters || !plainInsertStart.test(text));
   }
 
-  #editSchema(unit: Unit, parsed: ParsedStatement, render: number): StatementOutcome {
-    const bound = bindParameters(parsed, unit.statement, unit.parameterOffset);
+  #editSchema(single: SingleStatement, parsed: ParsedStatement, render: number): StatementOutcome {
+    const bound = bindParameters(parsed, single.element, single.parameterOffset);
     if (bound.kind === 'error') return this.#failureOutcome(render, 'PARAMETERS', bound.message);
     let rowsAffected: number;
     this.#transactions.statement.begin();
@@ -397,7 +357,6 @@ export class StatementRunner {
   #invalidateStatements(): void {
     this.keys.invalidateSchema();
     this.texts.invalidatePrepared();
-    this.#mergedInserts.invalidateSchema();
   }
 
   #runPrepared(
@@ -506,9 +465,6 @@ export class StatementRunner {
 type Effect = Pick<StatementOutcome, 'rowsAffected' | 'lastInsertId'>;
 
 const noEffect: Effect = { rowsAffected: 0, lastInsertId: 0n };
-
-/** Analyzing a program costs about as much as this many savepoints. */
-const runsBeforeAnalysis = 16;
 
 const plainInsertStart = /^\s*insert\s+into\s/i;
 

@@ -5,7 +5,7 @@ import { defineDeterministicFunctions } from '#db/determinism/deterministic-func
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { TextCache } from '#db/sqlite/text-cache.ts';
-import { planCommand } from '#db/writer/plan.ts';
+import { parseCommand } from '#db/writer/parsed-command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
@@ -37,14 +37,14 @@ export const applyNaively = (
   for (const { index, data } of entries) {
     if (!engine.inTransaction) engine.execute('BEGIN');
     const { timeMs, seed, command } = decodeProposal(data);
-    const { units } = planCommand(decodeCommand(command), texts);
+    const { statements } = parseCommand(decodeCommand(command), texts);
     functions.startEntry(timeMs, seed);
-    for (const { cached, at, statement, parameterOffset, number } of units) {
+    for (const { cached, at, element, parameterOffset, number } of statements) {
       const parsed = cached.statements[at];
       if (parsed === undefined || parsed.refusal !== undefined) continue;
       functions.startStatement(number);
       attempt(() => {
-        const bound = bindParameters(parsed, statement, parameterOffset);
+        const bound = bindParameters(parsed, element, parameterOffset);
         if (bound.kind === 'error') return;
         const prepared = texts.prepare(cached, at).statement;
         if (prepared.returnsRows) prepared.all(bound.bindings, true);

@@ -2,10 +2,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { openEngine } from '#db/sqlite/connection.ts';
-import { explain } from '#db/sqlite/explain.ts';
-import { writesLast } from '#db/writer/writes-last.ts';
-import { parseText } from '#sql/statement-text.ts';
 import {
   executeJson,
   queryJson,
@@ -60,37 +56,3 @@ for (const [where, schema] of [
     }
   });
 }
-
-test('only a single-row change that cannot fail after writing skips the savepoint', (t) => {
-  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
-  t.after(() => engine.close());
-  engine.execute(`${tableWithRows('STRICT').join(';')};
-    CREATE TABLE v(a); CREATE TRIGGER r AFTER UPDATE ON v BEGIN UPDATE t SET n = 'x'; END`);
-  const skipsSavepoint = (text: string): boolean =>
-    writesLast(explain(engine, parseText(text).statements[0] ?? assert.fail()));
-  for (const text of ['UPDATE t SET n = n + 1 WHERE id = ?', 'DELETE FROM t WHERE n = ?']) {
-    assert.ok(skipsSavepoint(text), text);
-  }
-  for (const text of [
-    ...failing,
-    'UPDATE t SET n = 1 WHERE id IN (?, ?)',
-    'UPDATE t SET n = 1 WHERE id = ? OR n = ?',
-    'UPDATE t SET n = 1 WHERE id = ? RETURNING abs(n)',
-    'UPDATE OR REPLACE t SET n = ? WHERE id = ?',
-    'UPDATE v SET a = 1 WHERE rowid = ?',
-  ]) {
-    assert.ok(!skipsSavepoint(text), text);
-  }
-});
-
-test('results do not depend on how often a statement has run', (t) => {
-  const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory);
-  executeJson(writer, tableWithRows('STRICT'));
-  const counting = ['UPDATE t SET j = 1', 'UPDATE t SET n = n + changes() * 100 WHERE id = 1'];
-  for (let run = 0; run < 40; run += 1) executeJson(writer, counting);
-  assert.match(
-    queryJson(readerIn(t, directory), ['SELECT n FROM t WHERE id = 1']),
-    /\[\[12010\]\]/,
-  );
-});

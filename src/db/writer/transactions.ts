@@ -1,5 +1,4 @@
-// The writer's transaction, and the log position that is stored with it. No transaction begins
-// unless the database is where this writer left it, and none commits without its position.
+// Transaction control and savepoints of the writer's connection.
 import {
   type Engine,
   type EngineStatement,
@@ -7,101 +6,9 @@ import {
   type SqlError,
 } from '#db/sqlite/connection.ts';
 import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
-import { OutcomeChain } from '#db/storage/outcome-chain.ts';
-import type { Position, PositionStore } from '#db/storage/position.ts';
-import { invariant } from '#invariant.ts';
-import { IdempotencyStore } from './idempotency.ts';
-import type { CommittedEntry } from './writer.ts';
-
-/** Where an entry is in the log. */
-export type EntryPosition = Pick<CommittedEntry, 'index' | 'term'>;
-
-/** The transaction state of one writer. */
-export class TransactionState {
-  readonly store: PositionStore;
-  readonly transactions: Transactions;
-  readonly idempotency: IdempotencyStore;
-  /** The outcomes of the current entry. */
-  chain = new OutcomeChain();
-  readonly #epoch: number;
-  #committed: Position;
-  #position: Position;
-
-  constructor(engine: Engine, store: PositionStore, epoch: number) {
-    this.store = store;
-    this.transactions = new Transactions(engine);
-    this.idempotency = new IdempotencyStore(engine);
-    this.#epoch = epoch;
-    this.#committed = store.read();
-    this.#position = this.#committed;
-  }
-
-  /** The position within the open transaction. */
-  get position(): Position {
-    return this.#position;
-  }
-
-  get committed(): Position {
-    return this.#committed;
-  }
-
-  get isOpen(): boolean {
-    return this.transactions.open;
-  }
-
-  /** @throws MachineError; InvariantError if another writer has taken this file over */
-  begin(): void {
-    this.transactions.begin();
-    const fence = this.store.readFence();
-    invariant(
-      fence.index === this.#committed.index && fence.epoch === this.#epoch,
-      'the stored position matches the position in memory',
-    );
-  }
-
-  /** Advances within the open transaction. */
-  moveTo(position: Position): void {
-    this.#position = position;
-  }
-
-  /** Stores the position and commits. Returns false if that had to be forced past a foreign key. */
-  commit(): boolean {
-    this.store.write(this.#position);
-    const isClean = this.transactions.commit();
-    this.#committed = this.#position;
-    return isClean;
-  }
-
-  rollback(): void {
-    this.transactions.rollback();
-    this.#position = this.#committed;
-  }
-
-  /** Makes `entry` the current one, with the outcomes that it has so far. */
-  startEntry(entry: EntryPosition, chain = new OutcomeChain()): void {
-    invariant(entry.index === this.#position.index + 1, 'entries are applied in order');
-    this.chain = chain;
-  }
-
-  /** The position after the current entry. */
-  positionAfter(
-    { index, term }: EntryPosition,
-    { timeMs, clusterTimeMs }: Pick<Position, 'timeMs' | 'clusterTimeMs'>,
-    schemaChanged: boolean,
-  ): Position {
-    return {
-      index,
-      term,
-      timeMs,
-      clusterTimeMs,
-      schemaIndex: schemaChanged ? index : this.#position.schemaIndex,
-      chain: this.chain.link(this.#position.chain, index),
-    };
-  }
-}
 
 /** A reusable savepoint. */
-export class Savepoint {
+class Savepoint {
   readonly #savepoint: EngineStatement;
   readonly #release: EngineStatement;
   readonly #rollbackTo: EngineStatement;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { noBindings, openEngine } from '#db/sqlite/connection.ts';
-import { Transactions } from '#db/writer/transaction-state.ts';
+import { Transactions } from '#db/writer/transactions.ts';
 
 for (const [kind, constraint, prelude] of [
   ['its declaration', 'DEFERRABLE INITIALLY DEFERRED', ''],

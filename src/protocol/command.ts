@@ -30,7 +30,7 @@ export interface Interactive {
   readonly id: string;
   /** The encoded Commands of its writing requests, in order. Absent in a check. */
   readonly steps?: readonly Uint8Array[];
-  /** The leader's clock at its start, in milliseconds since 1970. This is 'now' in its statements. */
+  /** The leader's clock at its start, in milliseconds. This is 'now' in its statements. */
   readonly timeMs: number;
   /** 16 bytes: random() and randomblob() in its statements. */
   readonly seed: Uint8Array;

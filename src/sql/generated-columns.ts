@@ -64,43 +64,17 @@ export const refuseBuiltins = (
   };
 };
 
-/** Such a value can be a REAL while the row is written and an INTEGER once it is stored. */
-const hasDependentAnyColumn = (text: string, tokens: readonly Token[]): boolean => {
-  const untyped = new Set(
-    definitionsOf(tokens)
-      .filter(([, type]) => nameOf(text, type) === 'any')
-      .map(([name]) => nameOf(text, name)),
-  );
-  if (untyped.size === 0) return false;
-  const columns = generatedColumnsOf(text);
-  const names = new Set(columns.map(({ name }) => name));
-  return columns.some(
-    ({ name, expression }) =>
-      untyped.has(name) && expression.some((token) => names.has(nameOf(text, token))),
-  );
-};
-
-/** The comment becomes part of the column's type when a preceding constraint is dropped. */
-const hasCommentBeforeAlways = (text: string, tokens: readonly Token[]): boolean =>
-  tokens.some(
+/** Such a comment becomes part of the column's type when a preceding constraint is dropped. */
+export const refuseCommentInGenerated = (parsed: ParsedStatement): Refusal | undefined => {
+  const { verb, text, tokens } = parsed;
+  if (createdKind(parsed) !== 'TABLE' && verb !== 'ALTER') return undefined;
+  const hasComment = tokens.some(
     (token, at) =>
       keywordOf(text, token) === 'ALWAYS' &&
       keywordOf(text, tokens[at - 1]) === 'GENERATED' &&
       text.slice(tokens[at - 1]?.end, token.start).trim() !== '',
   );
-
-/** Refuses generated columns whose value in an index could differ from that in the row. */
-export const refuseUnstableColumns = (parsed: ParsedStatement): Refusal | undefined => {
-  const { verb, text, tokens } = parsed;
-  const createsTable = createdKind(parsed) === 'TABLE';
-  if (!createsTable && verb !== 'ALTER') return undefined;
-  if (hasCommentBeforeAlways(text, tokens)) {
-    return { reason: 'a comment is not allowed within GENERATED ALWAYS', hint: 'move the comment' };
-  }
-  if (!createsTable || !hasDependentAnyColumn(text, tokens)) return undefined;
-  return {
-    reason:
-      'a generated column of type ANY depends on another generated column: SQLite would corrupt its indexes',
-    hint: 'give it another type',
-  };
+  return hasComment
+    ? { reason: 'a comment is not allowed within GENERATED ALWAYS', hint: 'move the comment' }
+    : undefined;
 };

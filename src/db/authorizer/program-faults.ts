@@ -1,10 +1,11 @@
-// Inspects bytecode for three patterns with which SQLite would corrupt a table or make replicas
-// differ: stale cursors, FTS5 cursor ids, and REPLACE on a computed partial index.
+// Finds statements whose bytecode would make replicas differ, or make SQLite misplace rows within a
+// table's b-tree. Such pages stop every writer, and fail snapshots and backups. A fault that can
+// only leave an index entry stale is not looked for: REINDEX repairs that.
 import { type Instruction, programsOf } from '#db/sqlite/explain.ts';
-import { generatedColumnsOf } from '#sql/generated-columns.ts';
+import { definitionsOf, generatedColumnsOf } from '#sql/generated-columns.ts';
 import { rowidNames } from '#sql/names.ts';
 import type { Refusal } from '#sql/statement-class.ts';
-import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
+import { keywordOf, nameOf, type Token, type TokenKind, tokensOf } from '#sql/tokenizer.ts';
 
 type Program = readonly Instruction[];
 
@@ -63,6 +64,8 @@ interface Fault extends Refusal {
 }
 
 const faults: readonly Fault[] = [
+  // INSERT INTO t(a) VALUES (1), (3) ON CONFLICT DO UPDATE ..., where the trigger deletes row 1.
+  // The rowid of row 3 is allocated on a cursor that the trigger has invalidated.
   {
     reason:
       'an upsert has a BEFORE UPDATE trigger, and triggers may delete or move rows of its table: SQLite would damage it',
@@ -78,6 +81,8 @@ const faults: readonly Fault[] = [
       ...program.flatMap(({ opcode, p1 }) => (opcode === 'Clear' ? [p1] : [])),
     ],
   },
+  // A trigger runs REPLACE INTO t, whose ON DELETE action leads to an INSERT INTO t. The new row is
+  // then stored at the position that was found before that INSERT.
   {
     reason:
       'a trigger replaces rows whose foreign keys may write to the same table: SQLite would damage it',
@@ -88,6 +93,8 @@ const faults: readonly Fault[] = [
         : tablesWith(program, allocatesRowid, writeAfterKeyAction(inserts(seekResultFlag))),
     modifiedRoots: (program) => tablesWith(program, inserts(0)),
   },
+  // UPDATE OR REPLACE t deletes the row's own parent, whose ON DELETE action updates the row. That
+  // can leave an entry without its row in any partial index; see `refuseComputedReplace`.
   {
     reason:
       'an UPDATE replaces rows whose foreign keys may update the same table: SQLite would corrupt its indexes',
@@ -167,35 +174,57 @@ export const usesCursorIds = (
 // stored. In the WHERE clause of a partial index, this silently leaves a stale entry. A REPLACE
 // that finds the entry corrupts the table, so REPLACE may not rely on any computed condition.
 
-const logicKeywords = new Set(['WHERE', 'AND', 'OR', 'NOT', 'IS', 'ISNULL', 'NOTNULL', 'BETWEEN']);
-const computationKeywords = new Set(['CAST', 'CASE', 'LIKE', 'GLOB', 'MATCH', 'REGEXP']);
+/** A plain condition joins comparisons of columns and literals with these. */
+const connectives = /^(?:WHERE|AND|OR|NOT|IS|ISNULL|NOTNULL|BETWEEN|IN|[<>=!])$/;
+const computations = /^(?:CAST|CASE|LIKE|GLOB|MATCH|REGEXP)$/;
+const literalKinds: readonly (TokenKind | undefined)[] = ['string', 'number', 'blob'];
 
-/** Token classes: `j` logic or comparison, `n` name, `v` literal, `i` IN, `x` computation. */
-const tokenClassOf = (sql: string, token: Token, unstable: ReadonlySet<string>): string => {
-  const [raw, keyword] = [sql.slice(token.start, token.end), keywordOf(sql, token)];
-  if (logicKeywords.has(keyword) || /^[<>=!]+$/.test(raw.replace(/<<|>>/, 'x'))) return 'j';
-  if (keyword === 'IN') return 'i';
-  if (/^[(),.-]$/.test(raw)) return raw;
-  if (token.kind === 'word' || token.kind === 'name') {
-    return computationKeywords.has(keyword) || unstable.has(nameOf(sql, token)) ? 'x' : 'n';
-  }
-  return ['string', 'number', 'blob'].includes(token.kind) ? 'v' : 'x';
-};
-
-/** Matches anything beyond comparing stored columns and literals. */
-const computationPattern = /x|n\(|\.v|[^j(,]-|-[^v]|i(?!\([-v,]*\))/;
-
-const hasComputedCondition = (sql: string, tableSql: string): boolean => {
-  const tokens = tokensOf(sql);
-  const where = tokens.findIndex((token) => keywordOf(sql, token) === 'WHERE');
-  if (where < 0) return false;
-  // A column that is added may take a name of the rowid.
-  const unstable = new Set([
+/** Names whose value may differ between the writing and the reading of a row. */
+const unstableColumns = (tableSql: string): ReadonlySet<string> => {
+  // A large integer default is rounded only when DROP COLUMN rewrites the rows.
+  const realDefaults = definitionsOf(tokensOf(tableSql)).filter((tokens) =>
+    /(?:real|floa|doub).*default/is.test(tableSql.slice(tokens[0]?.end, tokens.at(-1)?.end)),
+  );
+  return new Set([
+    // A column that is added may take a name of the rowid.
     ...rowidNames,
     ...generatedColumnsOf(tableSql).map(({ name }) => name),
+    ...realDefaults.map(([name]) => nameOf(tableSql, name)),
   ]);
-  const classes = tokens.slice(where).map((token) => tokenClassOf(sql, token, unstable));
-  return computationPattern.test(classes.join(''));
+};
+
+/** Whether the WHERE clause of an index does more than compare stable columns and literals. */
+const hasComputedCondition = (sql: string, tableSql: string): boolean => {
+  const tokens = tokensOf(sql);
+  const textAt = (at: number): string =>
+    sql.slice(tokens[at]?.start, tokens[at]?.end).toUpperCase();
+  const kindAt = (at: number): TokenKind | undefined => tokens[at]?.kind;
+  const isLiteral = (at: number): boolean => literalKinds.includes(kindAt(at));
+  const isSign = (at: number): boolean =>
+    textAt(at) === '-' &&
+    isLiteral(at + 1) &&
+    (connectives.test(textAt(at - 1)) || kindAt(at - 1) === 'open' || kindAt(at - 1) === 'comma');
+  const isLiteralList = (open: number): boolean => {
+    let at = open + 1;
+    while (isLiteral(at) || isSign(at) || kindAt(at) === 'comma') at += 1;
+    return kindAt(open) === 'open' && kindAt(at) === 'close';
+  };
+  const unstable = unstableColumns(tableSql);
+  const isPlain = (token: Token, at: number): boolean => {
+    if (textAt(at) === 'IN') return isLiteralList(at + 1);
+    // Each character of an operator is a token.
+    if (/^(?:<<|>>)$/.test(textAt(at) + textAt(at + 1))) return false;
+    if (connectives.test(textAt(at))) return true;
+    if (token.kind === 'word' || token.kind === 'name') {
+      const isCall = kindAt(at + 1) === 'open';
+      return !isCall && !computations.test(textAt(at)) && !unstable.has(nameOf(sql, token));
+    }
+    // After a dot, SQLite takes a string for the name of a column.
+    if (isLiteral(at)) return kindAt(at - 1) !== 'dot';
+    return isSign(at) || ['open', 'close', 'comma', 'dot'].includes(token.kind);
+  };
+  const where = tokens.findIndex((token) => keywordOf(sql, token) === 'WHERE');
+  return where >= 0 && tokens.some((token, at) => at > where && !isPlain(token, at));
 };
 
 /** Given rows of `root`, `sql` and `tableSql`, the root pages of indexes with a computed WHERE. */

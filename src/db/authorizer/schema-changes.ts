@@ -3,7 +3,7 @@
 import { hasRowids, isVirtual, type SchemaObject } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import { refuseBuiltins, refuseUnstableColumns } from '#sql/generated-columns.ts';
+import { refuseBuiltins, refuseCommentInGenerated } from '#sql/generated-columns.ts';
 import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
 import {
   argumentsOf,
@@ -18,7 +18,6 @@ import type { Refusal } from '#sql/statement-class.ts';
 import { type ParsedStatement, parseText, recordedError } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 import { parseFts4Arguments, parseVirtualTable } from '#sql/virtual-tables.ts';
-import { refuseJsonSubtype, refuseLargeRealDefault } from './column-faults.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import type { SchemaChange } from './request-state.ts';
 import { SchemaDb } from './schema-database.ts';
@@ -182,11 +181,7 @@ export const applySchemaChange = (
   const tableQuery = tableQueryOf(parsed);
   const textRefusal =
     refuseSchemaText(parsed) ??
-    (origin === 'request'
-      ? (refuseUnstableColumns(parsed) ??
-        refuseLargeRealDefault(parsed) ??
-        refuseJsonSubtype(schemaDb, parsed))
-      : undefined) ??
+    (origin === 'request' ? refuseCommentInGenerated(parsed) : undefined) ??
     refuseBuiltins(parsed, (name) => schemaDb.textOfTable(name)) ??
     (origin === 'snapshot' ? undefined : refuseVirtualText(parsed, origin === 'request')) ??
     (tableQuery && refuseTableQuery(schemaDb, tableQuery.select));

@@ -6,7 +6,7 @@ import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
-import { checkTables, findPageDamage } from '#db/snapshot/find-damage.ts';
+import { checkTable, checkTables, findPageDamage } from '#db/snapshot/find-damage.ts';
 import { readChunks } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import {
@@ -212,14 +212,27 @@ export const dropInternalTables = (path: string, keepStatistics: boolean): void 
   }
 };
 
-/** Indexes that cannot be compared with their table are built again. */
+/** Whether a table has a default, a generated column, or a partial or expression index. */
+const computesValuesSql = `SELECT 1 FROM temp.pragma_table_xinfo(:name)
+    WHERE hidden > 0 OR dflt_value IS NOT NULL
+  UNION ALL SELECT 1 FROM temp.pragma_index_list(:name) AS list, temp.pragma_index_xinfo(list.name)
+    WHERE partial OR cid = -2`;
+
+/**
+ * Builds the indexes of a table again if they cannot be compared with it, or if SQL can have left
+ * them stale: SQLite computes some values differently while it writes a row and afterwards.
+ */
 const checkIndexes = (path: string): void => {
-  const unchecked = withFunctions(path, true, checkTables).filter(
-    ({ finding }) => finding !== 'ok',
-  );
-  for (const { name, finding } of unchecked) {
-    if (finding !== undefined) throw invalidFileError(`it is damaged: ${finding}`);
-    withFunctions(path, false, (engine) => engine.execute(`REINDEX main.${quoteName(name)}`));
+  for (const { name, finding } of withFunctions(path, true, checkTables)) {
+    if (finding === 'ok') continue;
+    withFunctions(path, false, (engine) => {
+      const bindings = { anonymous: [], named: { name } };
+      const computesValues = engine.prepare(computesValuesSql).all(bindings, false).length > 0;
+      if (finding === undefined || computesValues)
+        engine.execute(`REINDEX main.${quoteName(name)}`);
+      const remaining = finding === undefined ? 'ok' : checkTable(engine, name);
+      if (remaining !== 'ok') throw invalidFileError(`it is damaged: ${remaining}`);
+    });
   }
 };
 

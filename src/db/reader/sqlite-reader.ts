@@ -1,17 +1,38 @@
 // Implements `Reader` on a connection to the current database generation. Its defences are
 // independent: token classification, occupied ATTACH slots, query_only and a read-only file.
+// A statement that changes anything is an error here, as it is in rqlite.
+
 import { Authorizer } from '#db/authorizer/authorizer.ts';
+import { bindParameters } from '#db/sqlite/bind-parameters.ts';
+import { type Bindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { explain, loopsOf } from '#db/sqlite/explain.ts';
+import { isMachineError } from '#db/sqlite/machine-errors.ts';
+import {
+  enforceByteLimit,
+  formatEmptyResult,
+  formatErrorResult,
+  PrecisionLossError,
+  ResultError,
+  type ResultLimits,
+  type ResultShape,
+  RowsEncoder,
+} from '#db/sqlite/results.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
+import { type CachedStatement, type CachedText, TextCache } from '#db/sqlite/text-cache.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { openQueryConnection, type QueryConnection } from '#db/storage/query-connection.ts';
+import { CodedError } from '#errors.ts';
 import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
+import type { Statement } from '#protocol/command.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import { isInternalName } from '#sql/statement-class.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { hashContent } from './content-hash.ts';
-import { QueryRunner } from './query.ts';
+import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
 import type { AuthorizeReply, ContentHash, Reader, ReadReply, ReadRequest } from './reader.ts';
 
 export interface ReaderOptions {
@@ -36,11 +57,54 @@ interface Snapshot {
   readonly sinceMs: number;
 }
 
+/**
+ * Thresholds for encoded-query.ts. A query must be frequent and large enough to repay the
+ * preparation, and fast enough to be run twice if encoding fails.
+ */
+const encodingThresholds = { runs: 3, rows: 32, msMax: 50 };
+
+const writeInQueryMessage = 'attempt to change database via query operation';
+
+/** A statement error. `running` distinguishes execution errors from preparation errors. */
+type Failure = { readonly message: string; readonly running: boolean };
+
+/** A statement that is ready to run. */
+type BoundStatement = {
+  readonly parsed: ParsedStatement;
+  readonly prepared: CachedStatement;
+  readonly shape: ResultShape;
+  readonly bindings: Bindings;
+};
+
+const spillError = 'SQLITE_IOERR_WRITE';
+
+/** File errors fail the request. Memory and lock errors fail only the statement. */
+const failsRequest = (code: string): boolean =>
+  isMachineError(code) &&
+  code !== spillError &&
+  !/^SQLITE_(NOMEM|BUSY|LOCKED|READONLY|FULL|INTERRUPT)/.test(code);
+
+const messageFrom = (thrown: unknown): string => {
+  if (thrown instanceof ResultError) return thrown.message;
+  const error = sqlErrorFrom(thrown);
+  if (error === undefined) throw thrown;
+  if (failsRequest(error.code)) {
+    throw new CodedError('storage_failed', `reading failed: ${error.message} (${error.code})`, {
+      hint: 'check the disk',
+      cause: thrown,
+    });
+  }
+  // A reader writes only temporary files.
+  if (error.code === spillError)
+    return 'the query needs too much temporary space (db.readTempBytes)';
+  return error.code.startsWith('SQLITE_READONLY') ? writeInQueryMessage : error.message;
+};
+
 class SqliteReader implements Reader {
   readonly #connection: QueryConnection;
   readonly #options: ReaderOptions;
   readonly #store: PositionStore;
-  readonly #queries: QueryRunner;
+  readonly #texts: TextCache;
   #checkedPreparations = -1;
   #isSharing = false;
   /** Left open by a read for the next one. */
@@ -53,11 +117,11 @@ class SqliteReader implements Reader {
     this.#connection = connection;
     this.#options = options;
     this.#store = new PositionStore(engine);
-    this.#queries = new QueryRunner(connection, () => options.clock.monotonicMs());
+    this.#texts = new TextCache(engine, (parsed) => connection.textOf(parsed));
   }
 
   authorize(request: AuthorizeRequest): AuthorizeReply {
-    this.#queries.garbage.count(request.texts);
+    this.#texts.garbage.count(request.texts);
     return this.#inSnapshot(({ schemaIndex }) => {
       const authorizer = this.#currentAuthorizer();
       const { indexLiterals } = authorizer;
@@ -69,17 +133,17 @@ class SqliteReader implements Reader {
     const startedMs = this.#options.clock.monotonicMs();
     try {
       const snapshot = this.#sharedSnapshot ?? this.#begin();
-      const { preparations } = this.#queries;
-      const { json, error } = this.#queries.run(request);
+      const { preparations } = this.#texts;
+      const json = this.#runAll(request);
       const endedMs = this.#options.clock.monotonicMs();
-      const hasPrepared = this.#queries.preparations !== preparations;
+      const hasPrepared = this.#texts.preparations !== preparations;
       const keepOpen = this.#isSharing && !hasPrepared && endedMs - snapshot.sinceMs < sharedMsMax;
       // Some errors end the transaction.
       if (keepOpen && this.#connection.engine.inTransaction) this.#sharedSnapshot = snapshot;
       else this.#end();
       const { appliedIndex, schemaIndex } = snapshot;
       const microseconds = Math.round((endedMs - startedMs) * 1000);
-      return { json, error, appliedIndex, schemaIndex, microseconds };
+      return { json, error: '', appliedIndex, schemaIndex, microseconds };
     } catch (thrown) {
       this.#end();
       throw thrown;
@@ -113,7 +177,7 @@ class SqliteReader implements Reader {
 
   isIntact(): boolean {
     // Only a newly prepared statement can have changed the connection.
-    const { preparations } = this.#queries;
+    const { preparations } = this.#texts;
     if (preparations === this.#checkedPreparations) {
       return this.#sharedSnapshot !== undefined || !this.#connection.engine.inTransaction;
     }
@@ -128,12 +192,167 @@ class SqliteReader implements Reader {
   }
 
   collectGarbage(): void {
-    this.#queries.garbage.maybeCollect(this.#options.collect);
+    this.#texts.garbage.maybeCollect(this.#options.collect);
   }
 
   close(): void {
     this.#authorizer?.close();
     this.#connection.engine.close();
+  }
+
+  /** The elements of `results`. @throws CodedError `storage_failed` */
+  #runAll(request: ReadRequest): Buffer {
+    const texts: string[] = [];
+    let bytesLeft = request.bytesMax;
+    for (const statement of request.statements) {
+      const source = request.texts[statement.text] ?? '';
+      if (source === '') continue;
+      const limits = { rowsMax: request.rowsMax, bytesMax: bytesLeft };
+      const fullText = this.#runStatement(source, statement, request.render, limits);
+      const text = enforceByteLimit(fullText, bytesLeft, request.render);
+      bytesLeft = Math.max(0, bytesLeft - Buffer.byteLength(text));
+      texts.push(text);
+    }
+    return Buffer.from(texts.join(','));
+  }
+
+  #runStatement(
+    source: string,
+    statement: Statement,
+    render: number,
+    limits: ResultLimits,
+  ): string {
+    const startedMs = this.#options.clock.monotonicMs();
+    const cached = this.#texts.get(source);
+    if (cached.refusal !== undefined) return formatErrorResult(render, cached.refusal.reason, true);
+    const ready = this.#prepareAll(cached, statement);
+    if (ready === undefined)
+      return formatEmptyResult(render, (this.#options.clock.monotonicMs() - startedMs) / 1000);
+    // The unified endpoint has no `rows` beside errors that came before the first row.
+    const unified = (render & renderBits.rows) !== 0;
+    if ('message' in ready)
+      return formatErrorResult(render, ready.message, ready.running || !unified);
+    try {
+      this.#countRun(ready);
+      const rows =
+        this.#encodedRows(ready, render, limits) ?? this.#readRows(ready, render, limits);
+      const ms = this.#options.clock.monotonicMs() - startedMs;
+      if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
+      return rows.finish(render, ms / 1000);
+    } catch (thrown) {
+      if (thrown instanceof ResultError) ready.prepared.wasTooLarge = true;
+      const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
+      return formatErrorResult(render, messageFrom(thrown), true, error?.code);
+    }
+  }
+
+  /** Every statement of the text has to be a query; the last one's rows are the result. */
+  #prepareAll(cached: CachedText, statement: Statement): BoundStatement | Failure | undefined {
+    let ready: BoundStatement | undefined;
+    let parameterOffset = 0;
+    for (const [at, parsed] of cached.statements.entries()) {
+      const next = this.#prepareStatement(cached, at, statement, parameterOffset);
+      if (next !== undefined && 'message' in next) return next;
+      ready = next ?? ready;
+      parameterOffset += parsed.parameters.length;
+    }
+    return ready;
+  }
+
+  #prepareStatement(
+    cached: CachedText,
+    at: number,
+    statement: Statement,
+    parameterOffset: number,
+  ): BoundStatement | Failure | undefined {
+    const parsed = cached.statements[at];
+    if (parsed === undefined || parsed.refusal !== undefined) {
+      return { message: parsed?.refusal?.reason ?? '', running: false };
+    }
+    // A read has one snapshot already, and the request-scoped pragmas only affect writes.
+    if (parsed.access === 'connection') return undefined;
+    if (parsed.verb === 'VACUUM') return { message: writeInQueryMessage, running: true };
+    let prepared: CachedStatement;
+    try {
+      prepared = this.#texts.prepare(cached, at);
+    } catch (thrown) {
+      return { message: messageFrom(thrown), running: false };
+    }
+    const { shape } = prepared;
+    if (parsed.verb === 'PRAGMA' && parsed.access === 'read' && shape === undefined)
+      return undefined;
+    // sqlite3_stmt_readonly() is false for EXPLAIN of a write and for some harmless pragmas, so our
+    // own classification decides for those.
+    const isReadOnly = parsed.explained || parsed.verb === 'PRAGMA' || prepared.statement.readonly;
+    if (parsed.access !== 'read' || !isReadOnly || shape === undefined) {
+      return { message: writeInQueryMessage, running: true };
+    }
+    const bound = bindParameters(parsed, statement, parameterOffset);
+    return bound.kind === 'error'
+      ? { message: bound.message, running: true }
+      : { parsed, prepared, shape, bindings: bound.bindings };
+  }
+
+  #tryEncoding(
+    { parsed, prepared, bindings }: BoundStatement,
+    rows: RowsEncoder,
+    ms: number,
+  ): void {
+    const { statement, runs } = prepared;
+    if (rows.count < encodingThresholds.rows || rows.count > encodedRowsMax || !rows.isPlain)
+      return;
+    if (runs < encodingThresholds.runs || ms > encodingThresholds.msMax) return;
+    prepared.encoded = 'unsupported';
+    if (parsed.explained || parsed.verb !== 'SELECT') return;
+    const query = { text: this.#connection.textOf(parsed), statement, bindings };
+    prepared.encoded = prepareEncoded(this.#connection.engine, query) ?? 'unsupported';
+  }
+
+  #encodedRows(
+    ready: BoundStatement,
+    render: number,
+    limits: ResultLimits,
+  ): RowsEncoder | undefined {
+    const { prepared, shape, bindings } = ready;
+    const statement = prepared.encoded;
+    if (typeof statement === 'string') return undefined;
+    const rows = new RowsEncoder(shape, render, limits);
+    if (!rows.isPlain) return undefined;
+    // Reset on success, so that a statement falls back at most once.
+    prepared.encoded = 'unsupported';
+    const encoded = readEncoded(statement, bindings, limits.bytesMax);
+    if (encoded === undefined || encoded.count > limits.rowsMax) return undefined;
+    prepared.encoded = statement;
+    rows.addEncoded(encoded.text, encoded.count);
+    return rows;
+  }
+
+  /** Reads integers as numbers first, and retries with bigints if precision was lost. */
+  #readRows(ready: BoundStatement, render: number, limits: ResultLimits): RowsEncoder {
+    const { shape } = ready;
+    const needsExact = shape.needsExact || (render & renderBits.hrana) !== 0;
+    if (needsExact) return this.#read(ready, new RowsEncoder(shape, render, limits), true);
+    try {
+      return this.#read(ready, new RowsEncoder(shape, render, limits, false), false);
+    } catch (thrown) {
+      if (!(thrown instanceof PrecisionLossError)) throw thrown;
+      return this.#read(ready, new RowsEncoder(shape, render, limits), true);
+    }
+  }
+
+  #read({ prepared, bindings }: BoundStatement, rows: RowsEncoder, exact: boolean): RowsEncoder {
+    const { statement, fewRows, wasTooLarge } = prepared;
+    // `all` is faster but its memory use is unbounded, so it is used only for few rows.
+    if (fewRows && !wasTooLarge) rows.addAll(statement.all(bindings, exact));
+    else for (const row of statement.iterate(bindings, exact)) rows.add(row);
+    return rows;
+  }
+
+  /** On the second run, checks whether the program is free of loops, like a lookup by key. */
+  #countRun({ parsed, prepared }: BoundStatement): void {
+    prepared.runs += 1;
+    if (prepared.runs !== 2 || parsed.explained || parsed.verb === 'PRAGMA') return;
+    prepared.fewRows = loopsOf(explain(this.#connection.engine, parsed)).length === 0;
   }
 
   #inSnapshot<Reply>(work: (snapshot: Snapshot) => Reply): Reply {
@@ -171,7 +390,7 @@ class SqliteReader implements Reader {
   #invalidateSchema(): void {
     this.#authorizer?.close();
     this.#authorizer = undefined;
-    this.#queries.invalidatePrepared();
+    this.#texts.invalidatePrepared();
     // SQLite detects schema changes by itself, but not new statistics.
     this.#connection.engine.reloadSchema();
   }

@@ -13,7 +13,7 @@ import {
 } from '#db/sqlite/connection.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
-import { definitionsOf, refuseUnstableColumns } from '#sql/generated-columns.ts';
+import { definitionsOf, refuseCommentInGenerated } from '#sql/generated-columns.ts';
 import { quoteString } from '#sql/names.ts';
 import { closingParenIndex, refuseSchemaText, tableConstraints } from '#sql/schema-rules.ts';
 import { type ParsedStatement, parseUserText } from '#sql/statement-text.ts';
@@ -72,7 +72,9 @@ const isSafeEdit = (name: string, before: string, after: string): boolean => {
   const [parsed] = parseUserText(after).statements;
   if (parsed?.text !== after.trimEnd() || parsed.tokens.some(({ kind }) => kind === 'illegal'))
     return false;
-  if ((parsed.refusal ?? refuseSchemaText(parsed) ?? refuseUnstableColumns(parsed)) !== undefined)
+  if (
+    (parsed.refusal ?? refuseSchemaText(parsed) ?? refuseCommentInGenerated(parsed)) !== undefined
+  )
     return false;
   return (
     fixedPartsOf(before) === fixedPartsOf(after) &&

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { applySteps, convertedBytes, fileOf, stepsOf } from '#test/db/load/support.ts';
 import {
   authorizeText,
   effects,
@@ -42,6 +43,15 @@ test('an upsert is refused if a BEFORE trigger may delete or move its row', (t) 
   }
 });
 
+test('without that refusal, the upsert would store rows out of order', (t) => {
+  const { directory } = setUp(t, [
+    `${table}; INSERT INTO t VALUES (1, 1, 0), (2, 2, 0)`,
+    trigger('BEFORE UPDATE ON t', 'DELETE FROM t WHERE id = old.id'),
+    upsert,
+  ]);
+  assert.match(queryJson(readerIn(t, directory), ['PRAGMA quick_check']), /out of order/);
+});
+
 test('an upsert is allowed if its triggers neither delete nor move rows of its table', (t) => {
   const { kindOf } = setUp(t, [
     table,
@@ -59,8 +69,6 @@ test('DDL that would use built-in functions or store inconsistent values is refu
     'ALTER TABLE g ADD CHECK (e > 1)',
     'ALTER TABLE g ALTER e SET NOT NULL',
     "CREATE VIRTUAL TABLE f USING fts5(a, b UNINDEXED, content='', contentless_u=1, l='1')",
-    `CREATE TABLE j(a, g CHECK (0 AND (WITH x AS (SELECT 1) SELECT 1)) AS (json_quote(a)) UNIQUE)`,
-    'CREATE TABLE s(a INT, g REAL AS (a), h ANY AS (g) STORED) STRICT',
     'ALTER TABLE t ADD g NOT NULL GENERATED/**/ALWAYS AS (1)',
   ]) {
     assert.equal(kindOf(text), 'refused', text);
@@ -136,7 +144,7 @@ test('a REPLACE is refused if its foreign key actions would invalidate its curso
   assert.equal(kindsWith('DELETE FROM u'), 'allowed allowed allowed allowed');
 });
 
-test('a cached DELETE that fails on a missing index entry is rolled back completely', (t) => {
+test('a DELETE that fails on a missing index entry is rolled back completely', (t) => {
   const { directory, writer } = setUp(t, [
     `${table}; CREATE INDEX i ON t(b); CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)`,
     trigger('AFTER DELETE ON c', 'UPDATE t SET b = 1'),
@@ -145,7 +153,6 @@ test('a cached DELETE that fails on a missing index entry is rolled back complet
     'DROP TABLE c; CREATE INDEX j ON t(a)',
   ]);
   const text = 'DELETE FROM t WHERE id = ?';
-  for (let run = 0; run < 20; run++) executeJson(writer, [[text, 7n]]);
   assert.match(executeJson(writer, [[text, 2n]]), /malformed/);
   const result = queryJson(readerIn(t, directory), ['SELECT id FROM t INDEXED BY j WHERE a = 1']);
   assert.match(result, /\[\[2\]\]/);
@@ -176,32 +183,21 @@ test('an UPDATE that replaces its own parent row is refused, even without trigge
   }
 });
 
-test('an added column is refused exactly if DROP COLUMN would corrupt its index', (t) => {
-  const largeInteger = '9007199254740993';
-  for (const column of [
-    ...[
-      largeInteger,
-      `-${largeInteger}`,
-      `' ${largeInteger}'`,
-      `"${largeInteger}"`,
-      '0x20000000000001',
-      '9_007_199_254_740_993',
-    ]
-      .concat(['(CAST(1e30 AS INT))', `(-x'${Buffer.from(largeInteger).toString('hex')}')`])
-      .concat([`${largeInteger}.0`, '3.14159265358979323846', '1e18', '-1', "'none'"])
-      .map((value) => `c REAL DEFAULT ${value}`),
-    `COLUMN c DOUBLE PRECISION NOT NULL DEFAULT ${largeInteger}`,
-    `c INTEGER CONSTRAINT really DEFAULT ${largeInteger}`,
-    `c FLOAT DEFAULT 1 CHECK (c < ${largeInteger})`,
+test('a backup can be restored although SQLite has left its indexes stale', (t) => {
+  for (const schema of [
+    "CREATE TABLE t(a); CREATE INDEX i ON t(json_quote(a)); INSERT INTO t VALUES (json('[1]'))",
+    `CREATE TABLE t(a, b, g AS (json_quote(a)) STORED UNIQUE);
+     INSERT INTO t VALUES (json('[1]'), 0); UPDATE t SET b = 1`,
+    `CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 1); ALTER TABLE t ADD c REAL DEFAULT ${2n ** 53n + 1n};
+     CREATE INDEX i ON t(c); ALTER TABLE t DROP b`,
   ]) {
-    const { directory, writer, kindOf } = setUp(t, [
-      'CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 1)',
-    ]);
-    const add = `ALTER TABLE t ADD ${column}`;
-    const kind = kindOf(add);
-    executeJson(writer, [add, 'CREATE INDEX i ON t(c)', 'ALTER TABLE t DROP b']);
-    const result = queryJson(readerIn(t, directory), ['PRAGMA integrity_check']);
-    assert.equal(kind, result.includes('missing from index') ? 'refused' : 'allowed', column);
+    assert.equal(setUp(t, []).kindOf(schema), 'allowed', schema);
+    const { directory, writer } = setUp(t, [schema]);
+    const check = () => queryJson(readerIn(t, directory), ['PRAGMA integrity_check']);
+    assert.match(check(), /missing from index/, schema);
+    const backup = convertedBytes(t, fileOf(t, schema));
+    assert.equal(applySteps(writer, stepsOf(backup)), '[]');
+    assert.match(check(), /\[\["ok"\]\]/, schema);
   }
 });
 
@@ -228,18 +224,22 @@ test('REPLACE is refused on a partial UNIQUE index with a computed condition', (
     "h LIKE '%.0'",
     'CAST(h AS TEXT) = t',
     'rowid > 1',
+    'r > 0',
+    'a << 1 > 0',
   ];
   const plain = [
     'h IS NOT NULL',
     "t = 'a' AND (a > -1 OR NOT s.a)",
     "t NOT IN ('a', 'b')",
     'a <> u',
+    'a != u AND a <= 3',
   ];
   for (const kind of ['STRICT', 'STRICT, WITHOUT ROWID']) {
     for (const where of [...computed, ...plain]) {
       if (where.includes('rowid') && kind.includes('ROWID')) continue;
       const { kindOf } = setUp(t, [
-        `CREATE TABLE s(id INTEGER PRIMARY KEY, a INT, g REAL AS (a), u INT, h ANY, t TEXT) ${kind};
+        `CREATE TABLE s(id INTEGER PRIMARY KEY, a INT, g REAL AS (a), u INT, h ANY, t TEXT,
+           r REAL DEFAULT 0) ${kind};
          CREATE INDEX listed ON s(a) WHERE a IN (101, 102, 103);
          CREATE TABLE u(a); ${trigger('AFTER INSERT ON u', replace)}`,
       ]);

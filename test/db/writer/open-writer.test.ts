@@ -114,6 +114,7 @@ test('state reports the applied position, also after a restart', (t) => {
       outcomes: [3],
       replaced: false,
       mismatches: [],
+      blocked: undefined,
     },
   );
   const expected = {

@@ -93,3 +93,11 @@ export class CodedError extends Error {
     this.details = details;
   }
 }
+
+/** The message of anything that was thrown. */
+export const messageOf = (error: unknown): string =>
+  error instanceof Error ? error.message : String(error);
+
+/** Returns a CodedError as it is, and gives any other error this code. */
+export const toCodedError = (error: unknown, code: ErrorCode = 'internal'): CodedError =>
+  error instanceof CodedError ? error : new CodedError(code, messageOf(error), { cause: error });

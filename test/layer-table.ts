@@ -98,6 +98,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
   { module: 'fast-json-stringify', only: ['http/'] },
   { module: 'pino', only: ['telemetry/'] },
+  { module: '@msgpack/msgpack', only: ['ipc/channel.ts'] },
   { module: '@bufbuild/', only: ['protocol/'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
   { module: 'ipaddr.js', only: ['auth/', 'certs-tool/'] },
@@ -137,7 +138,7 @@ export const moduleRules: readonly ModuleRule[] = [
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['cli/', 'certs-tool/'] },
   { module: 'node:os', only: ['io/', 'cli/', 'server/'] },
-  { module: 'node:v8', only: ['ipc/', 'io/', 'workers/'] },
+  { module: 'node:v8', only: ['io/'] },
   { module: 'node:vm', only: ['io/garbage-collector.ts'] },
   { module: 'node:readline', only: ['cli/', 'certs-tool/'] },
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },

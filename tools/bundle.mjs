@@ -113,9 +113,13 @@ const write = ({ path, contents }) => {
 
 const loader = readFileSync(join(root, 'tools', 'load-program.cjs'), 'utf8');
 
-/** A bundle is one function, which the loader calls. */
+/**
+ * A bundle is one function, which the loader calls. esbuild sets `module.exports` even if a program
+ * exports only types.
+ */
 const banner = `(function (require, programFile) {
 'use strict';
+const module = {};
 const programUrl = require('node:url').pathToFileURL(programFile);
 const programDirectory = require('node:path').dirname(programFile);`;
 

@@ -6,8 +6,22 @@ import { createBackup } from '#db/backup/create-backup.ts';
 import { createDump } from '#db/backup/create-dump.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { serveJob, toJobFailure } from '#ipc/job.ts';
-import { type BackupJob, beginBackup, nextChunk } from './backup-rpc.ts';
+import { serveJob } from '#ipc/job.ts';
+
+/** The data directory to back up, and the options. */
+export interface BackupRequest {
+  readonly directory: string;
+  /** A database file or SQL text. */
+  readonly format: 'file' | 'sql';
+  /** For `file`: omit free pages. */
+  readonly vacuum: boolean;
+  /** For `sql`: the tables to dump; empty for all. */
+  readonly tables: readonly string[];
+  /** Compress the output with gzip. */
+  readonly compress: boolean;
+  /** The name prefix of the process's temporary files. */
+  readonly prefix: string;
+}
 
 const chunkBytes = 1024 * 1024;
 
@@ -18,31 +32,13 @@ interface Chunks {
   close(): void;
 }
 
-/** The content after optional compression. */
-interface Output {
-  readonly bytes: number | undefined;
-  next(): Promise<Buffer | undefined>;
-  close(): void;
-}
-
-let output: Output | undefined;
-/** Awaited before exit, so that a copy in progress can be removed. */
-let opening: Promise<void> | undefined;
-
-const channel = serveJob(async () => {
-  await opening;
-  output?.close();
-});
-
-lowerPriority();
-
-const sourceOf = ({ directory, prefix }: BackupJob) => ({
+const sourceOf = ({ directory, prefix }: BackupRequest) => ({
   dataDirectory: directory,
   prefix,
   ...systemEffects,
 });
 
-const openFileChunks = async (request: BackupJob): Promise<Chunks> => {
+const openFileChunks = async (request: BackupRequest): Promise<Chunks> => {
   const backup = await createBackup(sourceOf(request), request.vacuum);
   let position = 0;
   return {
@@ -57,13 +53,7 @@ const openFileChunks = async (request: BackupJob): Promise<Chunks> => {
   };
 };
 
-const passThrough = (source: Chunks): Output => ({
-  bytes: source.bytes,
-  next: () => Promise.resolve(source.next()),
-  close: () => source.close(),
-});
-
-const compress = (source: Chunks): Output => {
+const compress = (source: Chunks) => {
   const gzip = gzipChunks(() => source.next());
   return {
     bytes: undefined,
@@ -75,33 +65,29 @@ const compress = (source: Chunks): Output => {
   };
 };
 
-const open = async (request: BackupJob): Promise<Output> => {
-  const source = await openUncompressed(request);
-  return request.compress ? compress(source) : passThrough(source);
-};
-
-const openUncompressed = async (request: BackupJob): Promise<Chunks> => {
+const openUncompressed = async (request: BackupRequest): Promise<Chunks> => {
   if (request.format === 'file') return openFileChunks(request);
   const dump = await createDump(sourceOf(request), request.tables);
   return { bytes: undefined, next: () => dump.next(), close: () => dump.close() };
 };
 
-channel.serve(beginBackup, (request, reply) => {
-  opening = open(request).then(
-    (opened) => {
-      output = opened;
-      reply({ kind: 'started', bytes: opened.bytes });
-    },
-    (error: unknown) => {
-      reply(toJobFailure(error));
-    },
-  );
-});
+/** Awaited before exit, so that a copy in progress can be removed. */
+let output: Promise<Chunks | ReturnType<typeof compress>> | undefined;
 
-channel.serve(nextChunk, (_request, reply) => {
-  const next = async (): Promise<Buffer | undefined> => output?.next();
-  next().then(
-    (bytes) => reply(bytes === undefined ? { kind: 'end' } : { kind: 'bytes', bytes }),
-    (error: unknown) => reply(toJobFailure(error)),
-  );
-});
+const service = {
+  /** Returns the total size, if it is known in advance. */
+  begin: async (request: BackupRequest): Promise<number | undefined> => {
+    output = openUncompressed(request).then((source) =>
+      request.compress ? compress(source) : source,
+    );
+    return (await output).bytes;
+  },
+
+  /** Undefined at the end. Chunks are requested one at a time, for backpressure. */
+  nextChunk: async (): Promise<Buffer | undefined> => (await output)?.next(),
+};
+
+export type BackupService = typeof service;
+
+lowerPriority();
+serveJob(service, async () => (await output?.catch(() => undefined))?.close());

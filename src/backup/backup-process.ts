@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { backupsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { type Job, startJob } from '#ipc/job.ts';
-import { type BackupRequest, beginBackup, nextChunk } from './backup-rpc.ts';
+import type { BackupRequest, BackupService } from './backup-main.ts';
 
 /** A backup that can be read once. */
 export interface Backup {
@@ -19,12 +19,12 @@ export interface Backup {
   readonly exited: Promise<unknown>;
 }
 
-async function* readChunks(job: Job): AsyncIterableIterator<Buffer> {
+async function* readChunks(job: Job<BackupService>): AsyncIterableIterator<Buffer> {
   try {
     for (;;) {
-      const chunk = await job.call(nextChunk, undefined);
-      if (chunk.kind === 'end') return;
-      yield chunk.bytes;
+      const chunk = await job.calls.nextChunk();
+      if (chunk === undefined) return;
+      yield chunk;
     }
   } finally {
     job.release();
@@ -49,12 +49,15 @@ const removeLeftovers = (dataDirectory: string, prefix: string): void => {
  *
  * @throws CodedError `disk_full`, `storage_failed`, `bad_request`, also during iteration
  */
-export const openBackup = async (request: BackupRequest): Promise<Backup> => {
-  const job = startJob(new URL('./backup-main.ts', import.meta.url), 'stockade-backup');
+export const openBackup = async (request: Omit<BackupRequest, 'prefix'>): Promise<Backup> => {
+  const job = startJob<BackupService>(
+    new URL('./backup-main.ts', import.meta.url),
+    'stockade-backup',
+  );
   const prefix = `${job.pid}-`;
   const exited = job.exited.then(() => removeLeftovers(request.directory, prefix));
   try {
-    const { bytes } = await job.call(beginBackup, { ...request, prefix });
+    const bytes = await job.calls.begin({ ...request, prefix });
     return { bytes, chunks: readChunks(job), release: job.release, exited };
   } catch (error) {
     job.release();

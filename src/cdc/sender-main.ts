@@ -1,22 +1,28 @@
 // The process that posts captured changes. It exits when the node closes its IPC channel. The next
 // sender resumes after the high-water mark.
 
+import type { WebhookSettings } from '#config/settings.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { systemEffects } from '#io/effects.ts';
-import { Channel } from '#ipc/channel.ts';
-import { pipeToParent } from '#ipc/child.ts';
-import { exitNow } from '#ipc/lifecycle.ts';
-import { frameBytesMax } from '#limits.ts';
-import { Sender } from './sender.ts';
-import { senderState, startSender } from './sender-rpc.ts';
+import { serveJob } from '#ipc/job.ts';
+import { Sender, type SenderState } from './sender.ts';
 import { WebhookClient } from './webhook-client.ts';
 
-const cancellation = new AbortController();
+interface SenderStart {
+  readonly directory: string;
+  /** Sent to the receiver as `node_id`. */
+  readonly node: string;
+  readonly webhook: WebhookSettings;
+}
 
-const channel = new Channel(pipeToParent(), { frameBytesMax, onClose: () => exitNow(0) });
+/** What the node serves. */
+export interface SenderEvents {
+  stateChanged(state: SenderState): void;
+}
 
-channel.serve(startSender, ({ directory, node, webhook }, reply) => {
-  try {
+const service = {
+  /** Starts posting. This process reads the secrets from their files itself. */
+  start: ({ directory, node, webhook }: SenderStart): void => {
     const { files, clock } = systemEffects;
     const client = new WebhookClient(webhook, files, () => clock.wallMs());
     let reader: ChangeReader | undefined;
@@ -25,19 +31,18 @@ channel.serve(startSender, ({ directory, node, webhook }, reply) => {
     const sender = new Sender({
       node,
       settings: webhook,
-      signal: cancellation.signal,
+      signal: new AbortController().signal,
       highWater: getReader()?.highWater() ?? 0,
       read: (after, bytesMax) => getReader()?.read({ after, bytesMax }),
       post: (body) => client.post(body),
       wait: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
-      onState: (state) => {
-        channel.notify(senderState, state);
-      },
+      onState: events.stateChanged,
     });
-    reply({ error: '' });
     // A rejection makes the process exit. The node logs that and starts another.
     void sender.run();
-  } catch (error) {
-    reply({ error: error instanceof Error ? error.message : String(error) });
-  }
-});
+  },
+};
+
+export type SenderService = typeof service;
+
+const events = serveJob(service).notifier<SenderEvents>();

@@ -6,7 +6,18 @@ import { isGap } from '#db/changes/change-event.ts';
 import type { ChangesPage, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
 import { readAheadBytesMax } from './limits.ts';
-import type { SenderState } from './sender-rpc.ts';
+
+/** The sender's progress. */
+export interface SenderState {
+  /** All changes up to this log index were delivered or filtered out. */
+  readonly highWater: number;
+  /** Totals since the process started. */
+  readonly sent: { readonly requests: number; readonly events: number };
+  readonly failures: number;
+  readonly consecutiveFailures: number;
+  /** The error of the last attempt; empty after a success. */
+  readonly problem: string;
+}
 
 export interface SenderOptions {
   readonly node: string;

@@ -2,23 +2,21 @@
 // broadcasts the last delivered index (the high-water mark), so that its successor can resume
 // there.
 
-import { fileURLToPath } from 'node:url';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { extraCaEnvironment } from '#config/process-environment.ts';
 import type { WebhookSettings } from '#config/settings.ts';
+import { messageOf } from '#errors.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
-import { Channel } from '#ipc/channel.ts';
-import { spawnChild } from '#ipc/child.ts';
-import { createChildCloser } from '#ipc/job.ts';
-import { frameBytesMax } from '#limits.ts';
+import { type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { failuresBeforeAlarm, restartDelayMs, senderGraceMs } from './limits.ts';
-import { type SenderState, senderState, startSender } from './sender-rpc.ts';
+import type { SenderState } from './sender.ts';
+import type { SenderEvents, SenderService } from './sender-main.ts';
 
 export interface WebhookOptions {
   readonly directory: string;
@@ -44,14 +42,10 @@ const broadcastTimeoutMs = 1000;
 /** The mark is sent as a little-endian 64-bit index. */
 const markBytes = 8;
 
-interface RunningSender {
-  readonly release: () => void;
-}
-
 export class Webhook {
   readonly #options: WebhookOptions;
   readonly #timer: NodeJS.Timeout | undefined;
-  #sender: RunningSender | undefined;
+  #sender: Job<SenderService> | undefined;
   #restartMs = 0;
   #highWater = 0;
   #state: SenderState | undefined;
@@ -154,34 +148,28 @@ export class Webhook {
   #startSender(): void {
     const { directory, self, webhook, log } = this.#options;
     if (webhook === undefined) return;
-    const child = spawnChild({
-      file: fileURLToPath(new URL('./sender-main.ts', import.meta.url)),
-      execArguments: ['--max-semi-space-size=2'],
-      title: 'stockade-cdc',
-      takesHandle: false,
-      shellLimits: 'ulimit -c 0',
-      environment: extraCaEnvironment(),
-    });
-    const channel = new Channel(child.stream, {
-      frameBytesMax,
-      onClose: () => {
-        if (this.#sender !== sender) return;
-        log.error('the webhook sender exited; restarting it');
-        this.#restartMs = this.#options.monotonicMs() + restartDelayMs;
-        this.#detachSender();
-      },
-    });
-    const sender = { release: createChildCloser(child, channel, senderGraceMs) };
-    this.#sender = sender;
-    channel.on(senderState, (state) => {
-      if (this.#sender === sender) this.#onState(state);
-    });
-    channel.call(startSender, { directory, node: self, webhook }, (response) => {
-      if (this.#sender !== sender || response.kind === 'gone' || response.reply.error === '')
-        return;
-      this.#options.alarms.raise('cdc_failed', `changes are not posted: ${response.reply.error}`);
+    const restartLater = (): void => {
       this.#restartMs = this.#options.monotonicMs() + restartDelayMs;
       this.#detachSender();
+    };
+    const sender = startJob<SenderService>(
+      new URL('./sender-main.ts', import.meta.url),
+      'stockade-cdc',
+      {
+        environment: extraCaEnvironment(),
+        cleanUpMs: senderGraceMs,
+        onLost: () => {
+          log.error('the webhook sender exited; restarting it');
+          restartLater();
+        },
+      },
+    );
+    this.#sender = sender;
+    sender.channel.serve<SenderEvents>({ stateChanged: (state) => this.#onState(state) });
+    sender.calls.start({ directory, node: self, webhook }).catch((error: unknown) => {
+      if (this.#sender !== sender) return;
+      this.#options.alarms.raise('cdc_failed', `changes are not posted: ${messageOf(error)}`);
+      restartLater();
       sender.release();
     });
   }

@@ -2,9 +2,10 @@
 // entry, apply pauses until the reader has opened a read transaction, then continues while it
 // hashes.
 import { databaseSizes } from '#db/storage/database-files.ts';
+import { messageOf } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import type { ReaderEvents, ReaderStart } from '#workers/reader/reader-main.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
-import { hashContent, type ReaderStart, snapshotOpen } from '#workers/reader/reader-rpc.ts';
 import type { HashResult } from './calls.ts';
 import { entryWaitMsMax, hashingWalBytesMax, hashMsMax, pauseMsMax, tickMs } from './limits.ts';
 
@@ -95,15 +96,18 @@ export class ContentHasher {
       clearTimeout(pauseTimer);
       resume();
     };
-    check.reader.channel.on(snapshotOpen, resumeApply);
-    check.reader.channel.call(hashContent, undefined, (response) => {
+    check.reader.channel.serve<Partial<ReaderEvents>>({ snapshotOpen: resumeApply });
+    const hashing = check.reader.calls.hashContent().then(
+      (content) =>
+        content.appliedIndex === index
+          ? { content, reason: '' }
+          : failure('the reader saw a different log index'),
+      (error: unknown) => failure(messageOf(error)),
+    );
+    void hashing.then((result) => {
       resumeApply();
       clearTimeout(deadline);
-      if (response.kind === 'gone') check.finish(failure('the reader exited'));
-      else if (response.reply.kind === 'failed') check.finish(failure(response.reply.reason));
-      else if (response.reply.content.appliedIndex !== index) {
-        check.finish(failure('the reader saw a different log index'));
-      } else check.finish({ content: response.reply.content, reason: '' });
+      check.finish(result);
     });
   }
 

@@ -1,24 +1,13 @@
-// RPC between the CLI and a local node over the admin socket. Only the owner of the data directory
-// can connect, so there is no further authentication.
+// What the CLI and a local node exchange over the admin socket. Only the owner of the data
+// directory can connect, so there is no further authentication.
 
-import type { DeniedRecord, MemberRecord } from '#protocol/member.ts';
-import { type ChannelCodec, emptyCodec, jsonCodec, type Method } from './channel.ts';
+import type { DeniedRecord } from '#protocol/member.ts';
 
-/** Large enough for a 1 MiB auth file encoded as JSON. */
+/** Large enough for a 1 MiB auth file. */
 export const adminFrameBytesMax = 4 * 1024 * 1024;
 
 /** The socket's name in the data directory. */
 export const adminSocketName = 'admin.sock';
-
-/** An error for the CLI to print. */
-export interface AdminFailure {
-  readonly kind: 'failed';
-  readonly code: string;
-  readonly message: string;
-  readonly hint: string;
-}
-
-export type AdminReply<Value> = { readonly kind: 'done'; readonly value: Value } | AdminFailure;
 
 /** One member as this node sees it. */
 export interface AdminMember {
@@ -94,33 +83,10 @@ export interface SignedCertificates {
   readonly clientCa: string;
 }
 
-const replyCodec = <Value>(): ChannelCodec<AdminReply<Value>> => jsonCodec<AdminReply<Value>>();
-
-export const adminStatus: Method<undefined, AdminReply<AdminStatus>> = {
-  kind: 1,
-  request: emptyCodec,
-  reply: replyCodec(),
-};
-
-/** Removes a member. Replies after the commit. */
-export const adminRemove: Method<{ readonly name: string }, AdminReply<null>> = {
-  kind: 2,
-  request: jsonCodec(),
-  reply: replyCodec(),
-};
-
-/** Opens grants, with this connection as their signer until it closes. Replies after the commit. */
-export const adminGrant: Method<
-  { readonly grants: readonly AdminGrant[]; readonly ttlMs: number },
-  AdminReply<AdminGrantResult>
-> = { kind: 3, request: jsonCodec(), reply: replyCodec() };
-
-/** Makes this connection the signer of open grants, after the node has restarted. */
-export const adminSignFor: Method<{ readonly names: readonly string[] }, AdminReply<null>> = {
-  kind: 4,
-  request: jsonCodec(),
-  reply: replyCodec(),
-};
+/** What `stockade admit` serves to the node. */
+export interface Signer {
+  sign(request: SignRequest): Promise<SignedCertificates>;
+}
 
 /** Additions to and removals from the deny list. */
 export interface AdminDeny {
@@ -129,13 +95,6 @@ export interface AdminDeny {
   readonly lift: readonly Pick<DeniedRecord, 'name' | 'serial' | 'issuer'>[];
   readonly reason: string;
 }
-
-/** Applies the changes, if any, and replies with the committed deny list. */
-export const adminDeny: Method<AdminDeny, AdminReply<readonly DeniedRecord[]>> = {
-  kind: 20,
-  request: jsonCodec(),
-  reply: replyCodec(),
-};
 
 /** A joining node whose certificate the operator issued offline. */
 export interface AdminOfflineJoin {
@@ -155,48 +114,8 @@ export interface AdminOfflineJoinResult {
   readonly clusterRecord: string;
 }
 
-/** Adds the node as a member. Idempotent. Replies after the commit. */
-export const adminAdmitOffline: Method<AdminOfflineJoin, AdminReply<AdminOfflineJoinResult>> = {
-  kind: 8,
-  request: jsonCodec(),
-  reply: replyCodec(),
-};
-
-/** Like {@link adminAdmitOffline}, for a node that has its certificates and configuration. */
-export const adminAdmitNode: Method<
-  { readonly member: MemberRecord; readonly readReplica: boolean },
-  AdminReply<null>
-> = { kind: 9, request: jsonCodec(), reply: replyCodec() };
-
-/** Node to signer. */
-export const signCertificates: Method<SignRequest, AdminReply<SignedCertificates>> = {
-  kind: 5,
-  request: jsonCodec(),
-  reply: replyCodec(),
-};
-
-/** Promotes a read replica to voter. Replies after the commit. */
-export const adminPromote: Method<{ readonly name: string }, AdminReply<null>> = {
-  kind: 6,
-  request: jsonCodec(),
-  reply: replyCodec(),
-};
-
-/** Transfers leadership to a voter (empty: any). Replies with the new leader. */
-export const adminTransfer: Method<
-  { readonly to: string },
-  AdminReply<{ readonly leader: string }>
-> = { kind: 7, request: jsonCodec(), reply: replyCodec() };
-
 /** Exists in the data directory of a node that uses replicated users. */
 export const replicatedUsersMarker = 'users.replicated';
-
-/** The users in force, as the text of an auth file; null with `auth.source: file`. */
-export const adminGetUsers: Method<undefined, AdminReply<{ readonly text: string } | null>> = {
-  kind: 30,
-  request: emptyCodec,
-  reply: replyCodec(),
-};
 
 export interface UsersChange {
   readonly text: string;
@@ -208,10 +127,3 @@ export interface UsersChanged {
   /** Members that have not confirmed that they enforce the change. */
   readonly unconfirmed: readonly string[];
 }
-
-/** Replaces the users of the cluster. Fails with `users_changed` if `basedOn` is stale. */
-export const adminSetUsers: Method<UsersChange, AdminReply<UsersChanged>> = {
-  kind: 31,
-  request: jsonCodec(),
-  reply: replyCodec(),
-};

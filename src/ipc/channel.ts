@@ -1,99 +1,119 @@
-// Typed RPC between two processes over a Link. A method has one reply; an event has none.
-import { deserialize, serialize } from 'node:v8';
-import { unreachable } from '#invariant.ts';
+// Typed RPC between two processes. Each end serves an object of methods, and calls those of the
+// other end through a proxy of that object's type, so "go to definition" on a call reaches its
+// handler.
+//
+// A method takes at most one argument. Arguments and results are plain data, sent as MessagePack:
+// properties that are undefined are omitted, and byte arrays arrive as views into a received chunk.
+// Copy one that is kept for long. Calls are sent at once and start in the order in which they were
+// made.
+import { decode, Encoder } from '@msgpack/msgpack';
+import { CodedError, type ErrorCode, type ErrorDetails, isErrorCode } from '#errors.ts';
 import { Slab } from '#io/slab.ts';
-import { type ByteStream, type Frame, Link, type LinkOptions } from './link.ts';
+import { type ByteStream, Link, type LinkOptions } from './link.ts';
 
 /**
- * Serializes one type. The result of `encode` is copied immediately. A slice of `bytes` retains the
- * whole received chunk, so `decode` must copy long-lived data.
+ * The methods of the other process. A call rejects with the handler's CodedError, or when the
+ * channel closes. In that case the handler may still have run.
  */
-export interface ChannelCodec<T> {
-  encode(value: T): Uint8Array;
-  decode(bytes: Buffer): T;
-}
-
-/** A request and its reply. `kind` is unique within the channel, 1 to 126. */
-export interface Method<Request, Reply> {
-  readonly kind: number;
-  readonly request: ChannelCodec<Request>;
-  readonly reply: ChannelCodec<Reply>;
-}
-
-/** A one-way message. `kind` is unique within the channel, 1 to 126. */
-export interface ChannelEvent<Value> {
-  readonly kind: number;
-  readonly value: ChannelCodec<Value>;
-}
-
-/** A reply, or `gone` if the channel closed. In that case the call may still have run. */
-export type CallResult<Reply> =
-  | { readonly kind: 'reply'; readonly reply: Reply }
-  | { readonly kind: 'gone' };
-
-/** Raw bytes. Decoding copies them, so they can outlive the handler. */
-export const bytesCodec: ChannelCodec<Uint8Array> = {
-  encode: (value) => value,
-  decode: (bytes) => Buffer.from(bytes),
+export type Remote<Service> = {
+  readonly [Name in keyof Service]: Service[Name] extends (
+    ...request: infer Request extends [unknown?]
+  ) => infer Reply
+    ? (...request: Request) => Promise<Awaited<Reply>>
+    : never;
 };
 
-/** An empty payload. */
-export const emptyCodec: ChannelCodec<undefined> = {
-  encode: () => Buffer.alloc(0),
-  decode: () => undefined,
+/** The same methods as one-way messages, which are dropped if the channel is closed. */
+export type Notifier<Service> = {
+  readonly [Name in keyof Service]: Service[Name] extends (
+    ...request: infer Request extends [unknown?]
+  ) => unknown
+    ? (...request: Request) => void
+    : never;
 };
 
-/** JSON, for infrequent messages such as startup and status. */
-export const jsonCodec = <T>(): ChannelCodec<T> => ({
-  encode: (value) => Buffer.from(JSON.stringify(value)),
-  decode: (bytes) => JSON.parse(bytes.toString('utf8')) as T,
-});
+/**
+ * A call that has arrived. `run` calls its handler, and queues the reply unless that is a promise.
+ */
+export type IncomingCall<Service> = {
+  [Name in keyof Service]: {
+    readonly method: Name;
+    readonly request: Service[Name] extends (request: infer Request) => unknown ? Request : never;
+    readonly run: () => void;
+  };
+}[keyof Service];
 
-/** The structured clone format, for messages that mix bytes with other values. */
-export const cloneCodec = <T>(): ChannelCodec<T> => ({
-  encode: serialize,
-  decode: (bytes) => deserialize(Buffer.from(bytes)) as T,
-});
-
-/** Upper bound on concurrent calls. */
-const slotsMax = 2 ** 20;
-/** Generations per slot. Slot and generation together fit in 31 bits. */
-const generationsMax = 2 ** 11;
-
-/** The bit of a frame's kind that marks a reply. */
-const replyBit = 0x80;
+export interface ServeOptions<Service> {
+  /** Decides when calls run. By default each runs as it arrives. */
+  readonly schedule?: (call: IncomingCall<Service>) => void;
+  /**
+   * Converts a handler's error for the caller. By default any but a CodedError ends this process.
+   */
+  readonly errorOf?: (error: unknown) => CodedError;
+}
 
 /** Settings of one end of an IPC channel. */
-export type ChannelOptions = Omit<LinkOptions, 'onFrame'>;
+export interface ChannelOptions extends Omit<LinkOptions, 'onFrame'> {
+  /** The error with which calls reject once the channel has closed. */
+  readonly closedError?: () => Error;
+}
 
-type Handler = (payload: Buffer, request: number) => void;
+interface Call {
+  /** Absent in a one-way message. */
+  readonly id?: number;
+  readonly method: string;
+  readonly request: unknown;
+}
+
+interface Reply {
+  readonly id: number;
+  readonly result?: unknown;
+  readonly error?: { readonly code: ErrorCode; readonly message: string } & ErrorDetails;
+}
+
+type PendingCall = Pick<PromiseWithResolvers<unknown>, 'resolve' | 'reject'>;
+
+const format = { ignoreUndefined: true, useBigInt64: true } as const;
+
+/** An encoder never shrinks its buffer, so it is replaced after a larger message. */
+const reusedBytesMax = 256 * 1024;
+let encoder = new Encoder(format);
+
+const requireCodedError = (error: unknown): CodedError => {
+  if (error instanceof CodedError) return error;
+  throw error;
+};
+
+/** An object whose every method calls `send`. It has no `then`, so that a promise can hold it. */
+const proxyOf = (send: (method: string, request: unknown) => unknown): unknown =>
+  new Proxy(Object.create(null) as Record<string, unknown>, {
+    get: (methods, name) => {
+      if (typeof name !== 'string' || name === 'then') return undefined;
+      methods[name] ??= (request: unknown) => send(name, request);
+      return methods[name];
+    },
+  });
 
 /** One end of an IPC channel. */
 export class Channel {
   readonly #link: Link;
-  readonly #handlers = new Map<number, Handler>();
-  readonly #pending = new Slab<(payload: Buffer | undefined) => void>();
-  /** The latest call number of each slot. */
-  readonly #callIds: number[] = [];
-  #generation = 0;
+  readonly #closedError: () => Error;
+  readonly #handlers = new Map<string, (call: Call) => void>();
+  /** The slot of a call is its ID. */
+  readonly #pending = new Slab<PendingCall>();
 
-  constructor(stream: ByteStream, options: ChannelOptions) {
+  constructor(stream: ByteStream, { closedError, ...options }: ChannelOptions) {
+    this.#closedError = closedError ?? (() => new Error('the other process has exited'));
     this.#link = new Link(stream, {
       ...options,
-      onFrame: (frame) => this.#dispatch(frame),
+      onFrame: (frame) => this.#receive(decode(frame, format) as Call | Reply),
       onClose: (reason) => {
-        this.#pending.forEach((done, slot) => {
-          this.#pending.take(slot);
-          done(undefined);
+        this.#pending.forEach((_call, id) => {
+          this.#pending.take(id)?.reject(this.#closedError());
         });
         options.onClose(reason);
       },
     });
-  }
-
-  /** Whether the channel is under backpressure. */
-  get blocked(): boolean {
-    return this.#link.blocked;
   }
 
   get closed(): boolean {
@@ -102,72 +122,33 @@ export class Channel {
 
   /** Whether messages are queued for the next flush. */
   get hasQueuedMessages(): boolean {
-    return this.#link.pendingBytes > 0;
+    return this.#link.hasQueuedFrames;
   }
 
-  /** The number of calls awaiting a reply. */
-  get callsInFlight(): number {
-    return this.#pending.size;
-  }
-
-  /** Registers a method handler, which must call `reply` exactly once. */
-  serve<Request, Reply>(
-    method: Method<Request, Reply>,
-    handler: (request: Request, reply: (value: Reply) => void) => void,
-  ): void {
-    this.#handlers.set(method.kind, (payload, request) => {
-      handler(method.request.decode(payload), (value) => {
-        this.#link.send(method.kind | replyBit, request, method.reply.encode(value));
+  /** Lets the other end call the methods of a plain object, in addition to those served so far. */
+  serve<Service extends object>(service: Service, options: ServeOptions<Service> = {}): void {
+    const { schedule = ({ run }) => run(), errorOf = requireCodedError } = options;
+    for (const [method, handler] of Object.entries(service)) {
+      this.#handlers.set(method, ({ id, request }) => {
+        const run = (): void => this.#run(id, () => handler(request), errorOf);
+        schedule({ method, request, run } as IncomingCall<Service>);
       });
-    });
-  }
-
-  /** Registers an event handler. */
-  on<Value>(event: ChannelEvent<Value>, handler: (value: Value) => void): void {
-    this.#handlers.set(event.kind, (payload) => handler(event.value.decode(payload)));
-  }
-
-  /** Calls a method. `done` runs once, asynchronously unless the link is already closed. */
-  call<Request, Reply>(
-    method: Method<Request, Reply>,
-    request: Request,
-    done: (result: CallResult<Reply>) => void,
-  ): void {
-    if (this.#link.closed) {
-      done({ kind: 'gone' });
-      return;
-    }
-    const slot = this.#pending.put((payload) => {
-      done(
-        payload === undefined
-          ? { kind: 'gone' }
-          : { kind: 'reply', reply: method.reply.decode(payload) },
-      );
-    });
-    this.#generation = (this.#generation + 1) % generationsMax;
-    const callId = this.#generation * slotsMax + slot + 1;
-    this.#callIds[slot] = callId;
-    this.#link.send(method.kind, callId, method.request.encode(request));
-  }
-
-  /** {@link call} as a promise. Rejects if the channel closes. */
-  async request<Request, Reply>(method: Method<Request, Reply>, request: Request): Promise<Reply> {
-    const result = await new Promise<CallResult<Reply>>((resolve) => {
-      this.call(method, request, resolve);
-    });
-    switch (result.kind) {
-      case 'reply':
-        return result.reply;
-      case 'gone':
-        throw new Error('the process at the other end of the pipe has exited');
-      default:
-        return unreachable(result);
     }
   }
 
-  /** Sends an event. */
-  notify<Value>(event: ChannelEvent<Value>, value: Value): void {
-    this.#link.send(event.kind, 0, event.value.encode(value));
+  /** The methods that the other end serves. */
+  remote<Service>(): Remote<Service> {
+    return proxyOf((method, request) => {
+      if (this.closed) return Promise.reject(this.#closedError());
+      const call = Promise.withResolvers<unknown>();
+      this.#send({ id: this.#pending.put(call), method, request });
+      return call.promise;
+    }) as Remote<Service>;
+  }
+
+  /** Like {@link remote}, without replies. */
+  notifier<Service>(): Notifier<Service> {
+    return proxyOf((method, request) => this.#send({ method, request })) as Notifier<Service>;
   }
 
   /** Writes queued messages now. Returns whether the pipe accepted everything. */
@@ -185,14 +166,44 @@ export class Channel {
     this.#link.close();
   }
 
-  #dispatch(frame: Frame): void {
-    if ((frame.kind & replyBit) !== 0) {
-      const slot = (frame.request - 1) % slotsMax;
-      // Ignore a duplicate reply whose slot has been reused.
-      if (this.#callIds[slot] !== frame.request) return;
-      this.#pending.take(slot)?.(frame.payload);
+  #send(message: Call | Reply): void {
+    const frame = encoder.encodeSharedRef(message);
+    this.#link.send(frame);
+    if (frame.length > reusedBytesMax) encoder = new Encoder(format);
+  }
+
+  #receive(message: Call | Reply): void {
+    if ('method' in message) {
+      const handler = this.#handlers.get(message.method);
+      if (handler !== undefined) handler(message);
+      else this.#sendError(message.id, new CodedError('not_ready', 'this call is not served now'));
       return;
     }
-    this.#handlers.get(frame.kind)?.(frame.payload, frame.request);
+    const call = this.#pending.take(message.id);
+    if (message.error === undefined) call?.resolve(message.result);
+    else {
+      const { code, message: text, ...details } = message.error;
+      call?.reject(new CodedError(isErrorCode(code) ? code : 'internal', text, details));
+    }
+  }
+
+  #run(id: number | undefined, handle: () => unknown, errorOf: typeof requireCodedError): void {
+    const succeed = (result: unknown): void => {
+      if (id !== undefined) this.#send({ id, result });
+    };
+    const fail = (error: unknown): void => this.#sendError(id, errorOf(error));
+    try {
+      const result = handle();
+      // Do not await a plain result: the process may block in SQLite before the next microtask.
+      if (result instanceof Promise) result.then(succeed, fail);
+      else succeed(result);
+    } catch (error) {
+      fail(error);
+    }
+  }
+
+  #sendError(id: number | undefined, { code, message, details }: CodedError): void {
+    if (id !== undefined)
+      this.#send({ id, error: { ...details, cause: undefined, code, message } });
   }
 }

@@ -1,15 +1,7 @@
 // Frames over a byte stream. All frames sent in one event loop turn share one write.
 //
-// Frame: [length of the rest u32 LE][kind u8][request u32 LE][payload]. `kind` identifies the
-// method or event. `request` matches a reply to its call, and is 0 for an event.
+// A frame is a payload after its length, a little-endian u32.
 import { InvariantError } from '#invariant.ts';
-
-/** A received message. `payload` is a slice of the received chunk; copy it to retain it. */
-export interface Frame {
-  readonly kind: number;
-  readonly request: number;
-  readonly payload: Buffer;
-}
 
 /** A socket or a child's pipe. */
 export interface ByteStream {
@@ -22,7 +14,6 @@ export interface ByteStream {
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
   on(event: 'close', listener: () => void): unknown;
   on(event: 'error', listener: (error: Error) => void): unknown;
-  on(event: 'drain', listener: () => void): unknown;
   destroy(): unknown;
 }
 
@@ -36,7 +27,8 @@ export interface LinkOptions {
   readonly gathers?: boolean;
   /** Close the link if a handler throws. For sockets that other programs can open. */
   readonly closesOnError?: boolean;
-  readonly onFrame: (frame: Frame) => void;
+  /** `payload` is a view into the received chunk. */
+  readonly onFrame: (payload: Buffer) => void;
   /** Called after all frames of a chunk were dispatched, so that replies can be batched. */
   readonly onBatchEnd?: () => void;
   /** Called once; `reason` is undefined for an orderly end. */
@@ -44,14 +36,12 @@ export interface LinkOptions {
 }
 
 const lengthBytes = 4;
-/** The length, kind and request fields. */
-const headerBytes = 9;
 const initialBytes = 64 * 1024;
 /** A buffer that grew beyond this size is released after the write. */
 const reusedBytesMax = 1024 * 1024;
 
-/** Limits of `gathers`: about 100 small commands, and a number of turns. */
-const gatheredBytesMax = 12 * 1024;
+/** Limits of `gathers`: about 100 small writes, and a number of turns. */
+const gatheredBytesMax = 24 * 1024;
 const gatheredTurnsMax = 32;
 /** A request is read in one turn and may be passed on at the end of the next. */
 const quietTurnsMax = 2;
@@ -68,8 +58,6 @@ export class Link {
   /** A full-size buffer for a partially received frame, and the bytes received so far. */
   #partialFrame: Buffer | undefined;
   #partialBytes = 0;
-  /** True while the stream signals backpressure. */
-  #blocked = false;
   /** The number of incomplete writes. */
   #pendingWrites = 0;
   #onDrained: (() => void) | undefined;
@@ -87,42 +75,25 @@ export class Link {
     });
     stream.on('error', (error) => this.#end(error));
     stream.on('close', () => this.#end(undefined));
-    stream.on('drain', () => {
-      this.#blocked = false;
-    });
     if (stream.destroyed === true) setImmediate(() => this.#end(undefined));
-  }
-
-  /** Backpressure: producers should wait while this is true. */
-  get blocked(): boolean {
-    return this.#blocked;
   }
 
   get closed(): boolean {
     return this.#closed;
   }
 
-  /** Bytes queued for the next flush. */
-  get pendingBytes(): number {
-    return this.#outLength;
+  /** Whether frames are queued for the next flush. */
+  get hasQueuedFrames(): boolean {
+    return this.#outLength > 0;
   }
 
-  /** Queues a frame whose payload is the concatenation of `parts`. */
-  send(kind: number, request: number, ...parts: readonly Uint8Array[]): void {
+  /** Queues a frame with a copy of `payload`. */
+  send(payload: Uint8Array): void {
     if (this.#closed) return;
-    let length = 5;
-    for (const part of parts) length += part.length;
-    let offset = this.#reserve(length + 4);
-    const out = this.#out;
-    out.writeUInt32LE(length, offset);
-    out[offset + 4] = kind;
-    out.writeUInt32LE(request, offset + 5);
-    offset += headerBytes;
-    for (const part of parts) {
-      out.set(part, offset);
-      offset += part.length;
-    }
-    this.#outLength = offset;
+    this.#reserve(lengthBytes + payload.length);
+    const offset = this.#out.writeUInt32LE(payload.length, this.#outLength);
+    this.#out.set(payload, offset);
+    this.#outLength = offset + payload.length;
     this.#scheduledFlush ??= setImmediate(this.#onTurnEnd, 1, 0, 0);
   }
 
@@ -143,7 +114,7 @@ export class Link {
     }
     this.#outLength = 0;
     this.#pendingWrites += 1;
-    if (!this.#stream.write(bytes, this.#onWritten)) this.#blocked = true;
+    this.#stream.write(bytes, this.#onWritten);
     return this.#stream.writableLength === 0;
   }
 
@@ -182,14 +153,13 @@ export class Link {
     this.#options.onClose(reason);
   }
 
-  #reserve(bytes: number): number {
+  #reserve(bytes: number): void {
     const offset = this.#outLength;
     if (offset + bytes > this.#out.length) {
       const grown = Buffer.allocUnsafeSlow(Math.max(this.#out.length * 2, offset + bytes));
       this.#out.copy(grown, 0, 0, offset);
       this.#out = grown;
     }
-    return offset;
   }
 
   #receive(chunk: Buffer): void {
@@ -228,20 +198,14 @@ export class Link {
     let offset = 0;
     while (bytes.length - offset >= lengthBytes) {
       const length = bytes.readUInt32LE(offset);
-      if (length < 5 || length > this.#options.frameBytesMax) {
+      if (length > this.#options.frameBytesMax) {
         this.#stream.destroy();
-        this.#end(
-          new Error(`a frame of ${length} bytes is outside 5..${this.#options.frameBytesMax}`),
-        );
+        this.#end(new Error(`a frame of ${length} bytes exceeds ${this.#options.frameBytesMax}`));
         return offset;
       }
       const end = offset + lengthBytes + length;
       if (end > bytes.length) return offset;
-      this.#options.onFrame({
-        kind: bytes[offset + 4] ?? 0,
-        request: bytes.readUInt32LE(offset + 5),
-        payload: bytes.subarray(offset + headerBytes, end),
-      });
+      this.#options.onFrame(bytes.subarray(offset + lengthBytes, end));
       if (this.#closed) return end;
       offset = end;
     }

@@ -1,5 +1,5 @@
 // Detects a stopped or hung child. Its pipe stays open, so it must be pinged.
-import type { Channel, Method } from './channel.ts';
+import type { Channel } from './channel.ts';
 
 const checkIntervalMs = 1000;
 
@@ -8,21 +8,20 @@ const checkIntervalMs = 1000;
  * Counting checks instead of time tolerates pauses of the whole machine.
  */
 export const watchLiveness = (
-  channel: Channel,
-  ping: Method<undefined, undefined>,
+  channel: Pick<Channel, 'closed'>,
+  ping: () => Promise<unknown>,
   checksMax: number,
   onSilent: () => void,
 ): void => {
   let checks = 0;
+  const reset = (): void => {
+    checks = 0;
+  };
   const timer = setInterval(() => {
     checks += 1;
     if (channel.closed || checks > checksMax) clearInterval(timer);
     if (channel.closed) return;
     if (checks > checksMax) onSilent();
-    else if (checks === 1) {
-      channel.call(ping, undefined, () => {
-        checks = 0;
-      });
-    }
+    else if (checks === 1) ping().then(reset, reset);
   }, checkIntervalMs).unref();
 };

@@ -3,6 +3,7 @@
 
 import type { AppliedBatch, BlockedEntry, CommittedEntry } from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
+import type { Remote } from '#ipc/channel.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
@@ -10,7 +11,10 @@ import { isMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts';
-import type { ApplyingWriter } from '#workers/writer/writer-process.ts';
+import type { WriterService } from '#workers/writer/writer-main.ts';
+import { onResult } from '#workers/writer/writer-process.ts';
+
+type ApplyingWriter = Pick<Remote<WriterService>, 'apply' | 'commit'>;
 
 /** A busy machine hashes, writes and checks a loaded file at about 10 MB/s. */
 const installBytesPerMs = 10_000;
@@ -253,14 +257,14 @@ export class ApplyFeed {
     };
     if (candidates === this.#executed) {
       this.#executed = undefined;
-      writer.commit(done);
+      onResult(writer.commit(), done);
       return;
     }
     const frame = entries.map((entry): CommittedEntry => {
       const { index, term, kind, data } = entry;
       return { index, term, kind, data, render: this.#events.renderOf(entry) };
     });
-    writer.apply(frame, done);
+    onResult(writer.apply(frame), done);
   }
 
   #block(blocked: BlockedEntry, batch: AppliedBatch, frame: readonly Entry[]): void {

@@ -19,7 +19,7 @@ import { membersOf } from '#raft/configuration.ts';
 import { createRaft, type Raft } from '#raft/raft.ts';
 import type { RaftStart } from '#raft/raft-state.ts';
 import { type Entry, indexZero, logIndex, nodeId, term, termZero } from '#raft/types.ts';
-import type { OpenWriter } from '#workers/writer/writer-process.ts';
+import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import { ClusterRecords } from './cluster-records.ts';
 import { planRaftStart, requireLogCoversDatabase } from './raft-start.ts';
 

@@ -8,7 +8,7 @@ import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import type { RaftStart } from '#raft/raft-state.ts';
 import { logIndex, type Term, term } from '#raft/types.ts';
-import type { OpenWriter } from '#workers/writer/writer-process.ts';
+import type { OpenWriter } from '#workers/writer/writer-main.ts';
 
 /** The core's initial state, and an append that must be durable before the core starts. */
 export interface StartPlan {

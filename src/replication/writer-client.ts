@@ -7,6 +7,7 @@ import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { encodeOutcome } from '#protocol/outcome.ts';
+import { slabAllocator } from '#protocol/slab-allocator.ts';
 import {
   refused,
   type WriteRefusal,
@@ -15,8 +16,14 @@ import {
 } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import type { WriterUsage } from '#workers/writer/watchdog.ts';
-import type { ExecutingWriter } from '#workers/writer/writer-process.ts';
+import { onResult, type WriterProcess } from '#workers/writer/writer-process.ts';
 import type { Batch, Execution, SequencedWriter, StepDone } from './sequencer.ts';
+
+/** The part of the writer process that a leader uses. */
+export interface ExecutingWriter extends Pick<WriterProcess, 'abandon'> {
+  readonly calls: Pick<WriterProcess['calls'], 'execute' | 'stepHeld' | 'finishHeld'>;
+  readonly notify: Pick<WriterProcess['notify'], 'beginHeld' | 'rollback'>;
+}
 
 export interface WriterClientOptions {
   readonly supervisor: {
@@ -52,11 +59,16 @@ const staleReply = (schemaIndex: number): WriteReply => ({
   outcome: encodeOutcome({ kind: 'schema-changed', schemaIndex }),
 });
 
+/** Entries stay in the node's cache, and must not retain the message that they came in. */
+const allocateEntry = slabAllocator();
+
 const executionFrom = (result: RequestResult): Execution => {
   const { wallMs } = result;
   if (result.kind === 'executed') {
     const outcome = result.outcome.length === 0 ? undefined : result.outcome;
-    return { kind: 'entry', data: result.data, outcome, wallMs };
+    const data = allocateEntry(result.data.length);
+    data.set(result.data);
+    return { kind: 'entry', data, outcome, wallMs };
   }
   const reply = result.kind === 'stale' ? staleReply(result.schemaIndex) : refusalFrom(result);
   return { kind: 'unlogged', reply, wallMs };
@@ -87,7 +99,7 @@ export class WriterClient implements SequencedWriter {
       command,
       render,
     }));
-    this.#writerForCall().execute({ term, firstIndex, requests }, (results) => {
+    onResult(this.#writerForCall().calls.execute({ term, firstIndex, requests }), (results) => {
       done(results.map(executionFrom));
     });
   }
@@ -102,12 +114,15 @@ export class WriterClient implements SequencedWriter {
       timeMs: this.#options.clock.wallMs(),
       seed: this.#nextSeed(),
     };
-    this.#writerForCall().beginHeld(foreignKeys === undefined ? begin : { ...begin, foreignKeys });
+    this.#writerForCall().notify.beginHeld(
+      foreignKeys === undefined ? begin : { ...begin, foreignKeys },
+    );
     queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: new Uint8Array(0) }));
   }
 
   run({ command, render }: WriteRequest, done: StepDone): void {
-    this.#writerForCall().stepHeld({ ticket: heldTicket, command, render }, (result) => {
+    const step = { ticket: heldTicket, command, render };
+    onResult(this.#writerForCall().calls.stepHeld(step), (result) => {
       if (result.kind === 'stale') done(staleReply(result.schemaIndex));
       else if (result.kind === 'refused') done(refusalFrom(result), refusalFrom(result));
       else {
@@ -130,8 +145,8 @@ export class WriterClient implements SequencedWriter {
       timeMs: this.#options.clock.wallMs(),
       requestId,
     };
-    this.#writerForCall().finishHeld(
-      idempotency === undefined ? finish : { ...finish, idempotency },
+    onResult(
+      this.#writerForCall().calls.finishHeld({ ...finish, ...(idempotency && { idempotency }) }),
       (result) => done([executionFrom({ ...result, wallMs: 0 })]),
     );
   }
@@ -141,7 +156,7 @@ export class WriterClient implements SequencedWriter {
   }
 
   rollback(): void {
-    this.#options.supervisor.current?.rollback();
+    this.#options.supervisor.current?.notify.rollback();
   }
 
   kill({ user, requestId }: WriteRequest, { code, message }: WriteRefusal): void {

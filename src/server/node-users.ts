@@ -22,17 +22,8 @@ import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import {
-  adminGetUsers,
-  adminSetUsers,
-  replicatedUsersMarker,
-  type UsersChange,
-  type UsersChanged,
-} from '#ipc/admin-rpc.ts';
-import type { Channel } from '#ipc/channel.ts';
-import type { AuditedRunner } from '#server/admin/admin-socket.ts';
+import { replicatedUsersMarker, type UsersChange, type UsersChanged } from '#ipc/admin-rpc.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
-import { recordAudit, reloadAuthFile } from '#server/api/node-rpc.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { RaftNode } from './raft-node.ts';
 
@@ -112,27 +103,9 @@ export class NodeUsers {
     void this.#applyCommitted();
   }
 
-  serveApiServer(channel: Channel): void {
-    channel.serve(reloadAuthFile, ({ requestId }, reply) => {
-      void this.#file.reload('API', requestId).then(reply);
-    });
-    channel.serve(recordAudit, (event, reply) => {
-      this.#options.audit.record([event], (durable) => reply({ durable }));
-    });
-  }
-
-  serveAdmin(channel: Channel, runAudited: AuditedRunner): void {
-    channel.serve(adminGetUsers, (_request, reply) => {
-      void this.#textToEdit().then((value) => reply({ kind: 'done', value }));
-    });
-    channel.serve(adminSetUsers, (change, reply) => {
-      runAudited('change users', reply, () => this.#replace(change));
-    });
-  }
-
   /** Reads the auth file now. */
-  reload(reason: string): Promise<UsersReply> {
-    return this.#file.reload(reason);
+  reload(reason: string, requestId?: string): Promise<UsersReply> {
+    return this.#file.reload(reason, requestId);
   }
 
   close(): void {
@@ -140,14 +113,16 @@ export class NodeUsers {
     this.#file.close();
   }
 
-  async #textToEdit(): Promise<{ readonly text: string } | null> {
-    if (this.#options.config.auth.source === 'file') return null;
+  /** The users in force, as the text of an auth file; undefined with `auth.source: file`. */
+  async textToEdit(): Promise<string | undefined> {
+    if (this.#options.config.auth.source === 'file') return undefined;
     // The first change overwrites the file, so it must include an edit made a moment ago.
     if (this.#replicated === undefined) await this.reload('stockade user');
-    return { text: this.#replicated ?? this.#file.text };
+    return this.#replicated ?? this.#file.text;
   }
 
-  async #replace({ text, basedOn }: UsersChange): Promise<UsersChanged> {
+  /** Replaces the users of the cluster. @throws CodedError `users_changed` if `basedOn` is stale */
+  async replace({ text, basedOn }: UsersChange): Promise<UsersChanged> {
     const { node, rules, effects } = this.#options;
     if (Buffer.byteLength(text) > textBytesMax) {
       throw new CodedError('auth_file_invalid', `the users exceed ${textBytesMax} bytes`, {

@@ -69,7 +69,7 @@ import type {
   Transport,
   TransportOptions,
 } from '#transport/transport.ts';
-import type { OpenWriter } from '#workers/writer/writer-process.ts';
+import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { BackgroundTasks } from './background-tasks.ts';
 import { Maintenance } from './maintenance.ts';
@@ -307,7 +307,7 @@ export class RaftNode {
         this.#schemaIndex = writer.started.schemaIndex;
         const appliedIndex = logIndex(writer.started.appliedIndex);
         this.checker.onWriterStarted(appliedIndex, writer.started.outcomeChain);
-        feed.attach(writer, appliedIndex);
+        feed.attach(writer.calls, appliedIndex);
         this.contact.applied(writer.started.appliedTerm);
         this.compactor.compactSuspectEntries(feed.settledIndex);
         this.#maybeReady();
@@ -620,11 +620,11 @@ export class RaftNode {
       raftLog: log,
       quota: new Quota({
         bytesMax: config.db.quotaBytes,
-        usedBytes: () => this.supervisor.current?.usedBytes(),
+        usedBytes: () => this.supervisor.current?.calls.usedBytes(),
         log: options.log,
       }),
       segmentBytes: config.raft.segmentBytes,
-      reusableBytes: () => this.supervisor.current?.reusableBytes(),
+      reusableBytes: () => this.supervisor.current?.calls.reusableBytes(),
       pendingAppend: () => this.driver.pendingAppend,
       whenWritable: (done) => whenWritable(config.node.data, done),
       giveUpLeadership: () => {

@@ -25,8 +25,8 @@ import type { NodeEffects } from '#io/effects.ts';
 import { type OpenAdmin, openAdmin } from '#server/admin/open-admin.ts';
 import { ApiServers } from '#server/api/api-servers.ts';
 import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.ts';
-import { type ApiServerStart, pushCertificates, pushDenied } from '#server/api/node-rpc.ts';
-import { serveApiServer } from '#server/api/node-service.ts';
+import type { ApiServerStart } from '#server/api/node-rpc.ts';
+import { createNodeService } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
 import { WaitingApi } from '#server/api/waiting-api.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
@@ -120,14 +120,10 @@ export class Server {
       start: apiSettings,
       handle: selfTest.then(() => handle),
       log,
-      view: () => node.view(),
       authText: () => users.text,
       denied: () => members.committed.denied,
       certificates: () => peerExpiries(material.current()),
-      onChannel: (channel) => {
-        serveApiServer(channel, node, permits);
-        users.serveApiServer(channel);
-      },
+      serviceFor: (channel) => createNodeService(channel, { node, users, audit, permits }),
       onBatchEnd: () => node.driver.drain(),
     });
     onFailure.defer(() => apiServers.stop(0));
@@ -138,7 +134,7 @@ export class Server {
     node.attachApiServers(apiServers, audit, users);
     members.watchDenied((denied) => {
       log.info({ audit: 'deny-list', denied: denied.length }, 'the deny list changed');
-      apiServers.broadcast(pushDenied, denied);
+      apiServers.broadcast((server) => server.setDenied(denied));
     });
 
     const certificates = watchPeerCertificates({
@@ -149,7 +145,7 @@ export class Server {
       ownKey: node.cluster.ownKey,
       registerKey: (key) => node.cluster.membership.registerKey(key),
       onReloaded: (expiries) => {
-        apiServers.broadcast(pushCertificates, expiries);
+        apiServers.broadcast((server) => server.setPeerExpiries(expiries));
         node.setPeersLater();
       },
     });

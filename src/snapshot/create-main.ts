@@ -5,37 +5,37 @@ import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/create-snapsh
 import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { serveJob } from '#ipc/job.ts';
-import { createSnapshotFile, errorMessage, readSnapshot } from './snapshot-rpc.ts';
+import { type ChunkRange, readRange, serveJob } from '#ipc/job.ts';
+
+/** The data directory to copy. With `checks`, the copy's pages are verified. */
+export interface SnapshotJob {
+  readonly directory: string;
+  readonly checks: boolean;
+}
 
 let directory: string | undefined;
 let snapshot: CreatedSnapshot | undefined;
 
-const channel = serveJob(() => {
-  snapshot?.close();
-  if (directory !== undefined) clearDirectory(snapshotsDirectory(directory), systemEffects.files);
-});
+const service = {
+  /** Creates a snapshot of the committed state. Called once per process. */
+  create: async (request: SnapshotJob) => {
+    directory = request.directory;
+    const { files, clock } = systemEffects;
+    snapshot = await createSnapshot({
+      dataDirectory: directory,
+      checks: request.checks,
+      files,
+      nowMs: () => clock.monotonicMs(),
+    });
+    return { offer: snapshot.offer, readMs: snapshot.readMs };
+  },
+  read: (range: ChunkRange) => readRange(snapshot, range),
+};
+
+export type CreateService = typeof service;
 
 lowerPriority();
-
-channel.serve(createSnapshotFile, (request, reply) => {
-  directory = request.directory;
-  const { files, clock } = systemEffects;
-  createSnapshot({
-    dataDirectory: directory,
-    checks: request.checks,
-    files,
-    nowMs: () => clock.monotonicMs(),
-  }).then(
-    (created) => {
-      snapshot = created;
-      reply({ kind: 'created', offer: created.offer, readMs: created.readMs });
-    },
-    (error: unknown) => reply({ kind: 'failed', reason: errorMessage(error) }),
-  );
-});
-
-channel.serve(readSnapshot, ({ position, bytes }, reply) => {
-  const chunk = Buffer.allocUnsafe(bytes);
-  reply(chunk.subarray(0, snapshot?.read(chunk, position) ?? 0));
+serveJob(service, () => {
+  snapshot?.close();
+  if (directory !== undefined) clearDirectory(snapshotsDirectory(directory), systemEffects.files);
 });

@@ -2,55 +2,36 @@
 // validated. It removes its temporary files and exits when the node releases it or dies.
 
 import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
+import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
-import {
-  discardReceived,
-  errorMessage,
-  finishReceive,
-  startReceive,
-  writeSnapshotChunk,
-} from './snapshot-rpc.ts';
+
+export interface ReceiveRequest {
+  readonly directory: string;
+  readonly cluster: string;
+  readonly offer: SnapshotOffer;
+}
 
 let snapshot: IncomingSnapshot | undefined;
 
-const channel = serveJob(() => snapshot?.clear());
-
-lowerPriority();
-
-/** Runs a step. `reason` is empty on success. */
-const runStep = (step: () => void): { readonly reason: string } => {
-  try {
-    step();
-    return { reason: '' };
-  } catch (error) {
-    return { reason: errorMessage(error) };
-  }
+const service = {
+  start: ({ directory, cluster, offer }: ReceiveRequest): void => {
+    const { files } = systemEffects;
+    snapshot = IncomingSnapshot.open({ dataDirectory: directory, offer, cluster, files });
+  },
+  write: (bytes: Uint8Array) => snapshot?.write(bytes),
+  /** Validates the complete snapshot and stores it as a generation that is not current yet. */
+  finish: () => {
+    invariant(snapshot !== undefined, 'a transfer is started first');
+    return snapshot.finish();
+  },
+  /** Removes that generation. */
+  discard: () => snapshot?.discard(),
 };
 
-channel.serve(startReceive, ({ directory, cluster, offer }, reply) => {
-  const { files } = systemEffects;
-  reply(
-    runStep(() => {
-      snapshot = IncomingSnapshot.open({ dataDirectory: directory, offer, cluster, files });
-    }),
-  );
-});
+export type ReceiveService = typeof service;
 
-channel.serve(writeSnapshotChunk, (bytes, reply) => {
-  reply(runStep(() => snapshot?.write(bytes)));
-});
-
-channel.serve(finishReceive, (_request, reply) => {
-  if (snapshot === undefined) return;
-  snapshot.finish().then(
-    (received) => reply({ kind: 'complete', ...received }),
-    (error: unknown) => reply({ kind: 'failed', reason: errorMessage(error) }),
-  );
-});
-
-channel.serve(discardReceived, (_request, reply) => {
-  snapshot?.discard();
-  reply(undefined);
-});
+lowerPriority();
+serveJob(service, () => snapshot?.clear());

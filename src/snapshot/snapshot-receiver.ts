@@ -1,8 +1,10 @@
 // Receives snapshots on a follower, one at a time. A child process validates each, and Raft decides
 // whether to restart the log after it. The database is replaced only once that decision is durable.
 // Meanwhile the node keeps voting and appending.
+
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
-import { type SnapshotOffer, snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
+import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
+import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { type Job, startJob } from '#ipc/job.ts';
@@ -14,14 +16,15 @@ import { logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#transport/transport.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
-import {
-  discardReceived,
-  finishReceive,
-  type ReceiveResult,
-  receiveStartTimeoutMs,
-  startReceive,
-  writeSnapshotChunk,
-} from './snapshot-rpc.ts';
+import type { ReceiveRequest, ReceiveService } from './receive-main.ts';
+
+/** Startup timeout of the receiving process, which blocks other snapshots while it runs. */
+export const receiveStartTimeoutMs = 60_000;
+
+/** The result of receiving and validating a snapshot. A reason is for the log and the peer. */
+type ReceiveResult =
+  | ({ readonly kind: 'complete' } & ReceivedSnapshot)
+  | { readonly kind: 'failed'; readonly reason: string };
 
 /** Lets a snapshot replace diverged data without changing the log. */
 export interface SnapshotRepairs {
@@ -224,10 +227,7 @@ export class SnapshotReceiver {
 const exitedReason = 'the process that receives the snapshot exited';
 const startTimeoutReason = 'the process that receives the snapshot did not start in time';
 
-export interface ReceiveProcessOptions {
-  readonly directory: string;
-  readonly cluster: string;
-  readonly offer: SnapshotOffer;
+export interface ReceiveProcessOptions extends ReceiveRequest {
   readonly incoming: IncomingSnapshot;
   /** Called once, when the snapshot is validated or has failed. */
   readonly onFinished: (result: ReceiveResult) => void;
@@ -237,7 +237,7 @@ export interface ReceiveProcessOptions {
 export class ReceiveProcess implements SnapshotSink {
   readonly exited: Promise<unknown>;
   readonly #options: ReceiveProcessOptions;
-  readonly #process: Job;
+  readonly #process: Job<ReceiveService>;
   #writtenBytes = 0;
   #finished = false;
 
@@ -251,30 +251,11 @@ export class ReceiveProcess implements SnapshotSink {
       },
     );
     this.exited = this.#process.exited;
-    const { directory, cluster, offer, incoming } = options;
-    const startTimer = setTimeout(
-      () => this.#fail(startTimeoutReason),
-      receiveStartTimeoutMs,
-    ).unref();
-    this.#process.channel.call(startReceive, { directory, cluster, offer }, (response) => {
-      clearTimeout(startTimer);
-      if (response.kind === 'gone') return;
-      if (response.reply.reason === '') incoming.accept(this);
-      else this.#fail(response.reply.reason);
-    });
+    this.#watch(this.#start());
   }
 
   onChunk(bytes: Buffer): void {
-    this.#process.channel.call(writeSnapshotChunk, bytes, (response) => {
-      if (response.kind === 'gone' || this.#finished) return;
-      if (response.reply.reason !== '') {
-        this.#fail(response.reply.reason);
-        return;
-      }
-      this.#writtenBytes += bytes.length;
-      this.#options.incoming.acknowledge(bytes.length);
-      if (this.#writtenBytes === this.#options.offer.bytes) this.#validate();
-    });
+    this.#watch(this.#write(bytes));
   }
 
   onClosed(reason: string): void {
@@ -283,7 +264,8 @@ export class ReceiveProcess implements SnapshotSink {
 
   /** Removes the generation, then stops the process. */
   discard(): void {
-    this.#process.channel.call(discardReceived, undefined, () => this.#process.release());
+    const { calls, release } = this.#process;
+    calls.discard().then(release, release);
   }
 
   /** Stops the process. A finished generation stays on disk. */
@@ -291,9 +273,29 @@ export class ReceiveProcess implements SnapshotSink {
     this.#process.release();
   }
 
-  #validate(): void {
-    this.#process.channel.call(finishReceive, undefined, (response) => {
-      if (response.kind === 'reply') this.#finish(response.reply);
+  async #start(): Promise<void> {
+    const { directory, cluster, offer, incoming } = this.#options;
+    const timer = setTimeout(() => this.#fail(startTimeoutReason), receiveStartTimeoutMs).unref();
+    await this.#process.calls
+      .start({ directory, cluster, offer })
+      .finally(() => clearTimeout(timer));
+    incoming.accept(this);
+  }
+
+  async #write(bytes: Buffer): Promise<void> {
+    await this.#process.calls.write(bytes);
+    if (this.#finished) return;
+    this.#writtenBytes += bytes.length;
+    this.#options.incoming.acknowledge(bytes.length);
+    if (this.#writtenBytes !== this.#options.offer.bytes) return;
+    this.#finish({ kind: 'complete', ...(await this.#process.calls.finish()) });
+  }
+
+  /** Fails the transfer if the process reports an error. `onLost` reports its exit. */
+  #watch(step: Promise<void>): void {
+    step.catch((error: unknown) => {
+      if (!(error instanceof CodedError)) throw error;
+      if (!this.#process.channel.closed) this.#fail(error.message);
     });
   }
 

@@ -1,24 +1,35 @@
 // Sends snapshots to followers whose next entry has been compacted away. Concurrent transfers share
 // one snapshot. A failure is reported to Raft after a pause, because Raft retries at once.
-import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
+
+import { type SnapshotOffer, snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
+import { messageOf } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { SnapshotSendResult, Transport } from '#transport/transport.ts';
-import {
-  alarmDurationMs,
-  alarmFromPauseMs,
-  type CreateResult,
-  createSnapshotFile,
-  createTimeoutMs,
-  outgoingSnapshotsMax,
-  readSnapshot,
-  retryFirstMs,
-  retryMaxMs,
-  type SnapshotJob,
-} from './snapshot-rpc.ts';
+import type { CreateService, SnapshotJob } from './create-main.ts';
+
+/** Concurrent outgoing transfers. Each costs the leader CPU and bandwidth. */
+const outgoingSnapshotsMax = 2;
+
+/** Long enough to create a snapshot of a very large database on a slow disk. */
+const createTimeoutMs = 30 * 60_000;
+
+/** Exponential backoff after a failed transfer, because each attempt copies the database. */
+const retryFirstMs = 1000;
+const retryMaxMs = 60_000;
+
+/** The third consecutive failure raises an alarm. */
+const alarmFromPauseMs = 4 * retryFirstMs;
+/** The alarm clears this long after the last failure, as the follower may be gone. */
+const alarmDurationMs = 10 * 60_000;
+
+/** A created snapshot is readable for as long as its process lives. */
+type CreateResult =
+  | { readonly kind: 'created'; readonly offer: SnapshotOffer }
+  | { readonly kind: 'failed'; readonly reason: string };
 
 export interface SnapshotSenderOptions {
   readonly directory: string;
@@ -192,7 +203,7 @@ class SnapshotSource {
   readonly creation: Promise<CreateResult>;
   /** Resolves when the process has exited and its files are removed. */
   readonly exited: Promise<unknown>;
-  #process: Job | undefined;
+  #process: Job<CreateService> | undefined;
   #released = false;
   readonly #log: Logger;
 
@@ -214,10 +225,7 @@ class SnapshotSource {
 
   /** A chunk of the snapshot; rejects if the process has exited. */
   read(position: number, bytes: number): Promise<Uint8Array> {
-    return (
-      this.#process?.channel.request(readSnapshot, { position, bytes }) ??
-      Promise.reject(releasedError)
-    );
+    return this.#process?.calls.read({ position, bytes }) ?? Promise.reject(releasedError);
   }
 
   /** Stops the process. Call it after the last transfer. */
@@ -226,15 +234,16 @@ class SnapshotSource {
     this.#process?.release();
   }
 
-  async #create({ channel }: Job, request: SnapshotJob): Promise<CreateResult> {
+  async #create({ calls }: Job<CreateService>, request: SnapshotJob): Promise<CreateResult> {
     const timer = setTimeout(() => this.release(), createTimeoutMs);
-    const created = await channel
-      .request(createSnapshotFile, request)
-      .catch((): CreateResult => ({ kind: 'failed', reason: 'the snapshot process exited' }));
-    clearTimeout(timer);
-    if (created.kind === 'created') {
-      this.#log.info({ ...created.offer, readMs: Math.round(created.readMs) }, 'snapshot created');
+    try {
+      const { offer, readMs } = await calls.create(request);
+      this.#log.info({ ...offer, readMs: Math.round(readMs) }, 'snapshot created');
+      return { kind: 'created', offer };
+    } catch (error) {
+      return { kind: 'failed', reason: messageOf(error) };
+    } finally {
+      clearTimeout(timer);
     }
-    return created;
   }
 }

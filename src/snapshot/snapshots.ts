@@ -14,7 +14,7 @@ import type { DriverEvents, RaftDriver } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, Transport } from '#transport/transport.ts';
-import type { OpenWriter } from '#workers/writer/writer-process.ts';
+import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { SnapshotReceiver, type SnapshotRepairs } from './snapshot-receiver.ts';
 import { SnapshotSender } from './snapshot-sender.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { toJobFailure } from '#ipc/job.ts';
+import { toJobError } from '#ipc/job.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 
 test('running out of space is disk_full, whether SQLite or a file write reports it', (t) => {
@@ -11,8 +11,8 @@ test('running out of space is disk_full, whether SQLite or a file write reports 
   t.after(() => database.close());
   database.exec('CREATE TABLE t(a); PRAGMA max_page_count = 2');
   const fill = (): unknown => database.exec('INSERT INTO t VALUES(zeroblob(100000))');
-  assert.throws(fill, (error) => toJobFailure(error).code === 'disk_full');
+  assert.throws(fill, (error) => toJobError(error).code === 'disk_full');
   const system = Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' });
-  assert.equal(toJobFailure(system).code, 'disk_full');
-  assert.equal(toJobFailure(new Error('anything else')).code, 'storage_failed');
+  assert.equal(toJobError(system).code, 'disk_full');
+  assert.equal(toJobError(new Error('anything else')).code, 'storage_failed');
 });

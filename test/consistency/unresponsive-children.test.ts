@@ -6,8 +6,11 @@ import { ContentHasher } from '#consistency/content-hasher.ts';
 import { hashingWalBytesMax, tickMs } from '#consistency/limits.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { ReceiveProcess, type ReceiveProcessOptions } from '#snapshot/snapshot-receiver.ts';
-import { receiveStartTimeoutMs } from '#snapshot/snapshot-rpc.ts';
+import {
+  ReceiveProcess,
+  type ReceiveProcessOptions,
+  receiveStartTimeoutMs,
+} from '#snapshot/snapshot-receiver.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 test('a snapshot is cancelled if its process does not become ready', async (t) => {

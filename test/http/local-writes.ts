@@ -6,7 +6,7 @@ import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { WritePath } from '#replication/write-path.ts';
-import type { ExecutingWriter } from '#workers/writer/writer-process.ts';
+import type { ExecutingWriter } from '#replication/writer-client.ts';
 
 /** `onApplied` is called before a batch's responses are sent. */
 export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch) => void) => {
@@ -15,13 +15,18 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
   const later = (step: () => void): void => {
     setImmediate(() => closed || step());
   };
+  const call = <Result>(step: () => Result) =>
+    new Promise<Result>((resolve) => later(() => resolve(step())));
   const current: ExecutingWriter = {
-    execute: (batch, done) =>
-      later(() => done(writer.execute(batch).map((one) => ({ ...one, wallMs: 0 })))),
-    beginHeld: (begin) => later(() => writer.beginHeld(begin)),
-    stepHeld: (step, done) => later(() => done(writer.stepHeld(step))),
-    finishHeld: (finish, done) => later(() => done(writer.finishHeld(finish))),
-    rollback: () => later(() => writer.rollback()),
+    calls: {
+      execute: (batch) => call(() => writer.execute(batch).map((one) => ({ ...one, wallMs: 0 }))),
+      stepHeld: (step) => call(() => writer.stepHeld(step)),
+      finishHeld: (finish) => call(() => writer.finishHeld(finish)),
+    },
+    notify: {
+      beginHeld: (begin) => later(() => writer.beginHeld(begin)),
+      rollback: () => later(() => writer.rollback()),
+    },
     abandon: () => assert.fail('a writer in this process cannot be killed'),
   };
   const writes: WritePath = new WritePath({

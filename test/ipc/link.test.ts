@@ -3,14 +3,8 @@ import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import {
-  bytesCodec,
-  Channel,
-  type ChannelEvent,
-  emptyCodec,
-  jsonCodec,
-  type Method,
-} from '#ipc/channel.ts';
+import { CodedError } from '#errors.ts';
+import { Channel } from '#ipc/channel.ts';
 import { Link } from '#ipc/link.ts';
 import { watchLiveness } from '#ipc/liveness.ts';
 
@@ -29,24 +23,16 @@ const socketPair = async (t: TestContext): Promise<[Socket, Socket]> => {
   return [left, right];
 };
 
-interface Received {
-  readonly kind: number;
-  readonly request: number;
-  readonly text: string;
-}
-
 const collectFrames = (
   socket: Socket,
   frameBytesMax: number,
-): { frames: Received[]; closed: Promise<Error | undefined>; batches: () => number } => {
-  const frames: Received[] = [];
+): { frames: string[]; closed: Promise<Error | undefined>; batches: () => number } => {
+  const frames: string[] = [];
   let batches = 0;
   const closed = new Promise<Error | undefined>((resolve) => {
     new Link(socket, {
       frameBytesMax,
-      onFrame: ({ kind, request, payload }) => {
-        frames.push({ kind, request, text: payload.toString() });
-      },
+      onFrame: (payload) => frames.push(payload.toString()),
       onBatchEnd: () => {
         batches += 1;
       },
@@ -75,14 +61,14 @@ test('frames sent in one turn arrive in order and leave in one write', async (t)
     ignore,
   );
   for (let request = 1; request <= 100; request++) {
-    link.send(7, request, Buffer.from('a'), Buffer.from(String(request)));
+    link.send(Buffer.from(`a${request}`));
   }
   await new Promise((resolve) => setImmediate(resolve));
   left.end();
   assert.equal(await closed, undefined);
   assert.equal(writes, 1);
   assert.equal(frames.length, 100);
-  assert.deepEqual(frames[41], { kind: 7, request: 42, text: 'a42' });
+  assert.deepEqual(frames[41], 'a42');
 });
 
 test('a frame that arrives byte by byte is reassembled', async (t) => {
@@ -90,24 +76,22 @@ test('a frame that arrives byte by byte is reassembled', async (t) => {
   right.setNoDelay(true);
   left.setNoDelay(true);
   const { frames, closed } = collectFrames(right, 1024);
-  const frame = Buffer.concat([Buffer.from([10, 0, 0, 0, 3, 9, 0, 0, 0]), Buffer.from('hello')]);
+  const frame = Buffer.concat([Buffer.from([5, 0, 0, 0]), Buffer.from('hello')]);
   for (const byte of frame) {
     await new Promise((resolve) => left.write(Buffer.from([byte]), resolve));
   }
   left.end();
   await closed;
-  assert.deepEqual(frames, [{ kind: 3, request: 9, text: 'hello' }]);
+  assert.deepEqual(frames, ['hello']);
 });
 
 test('large and small frames are reassembled across any chunk boundary', async () => {
   const sizes = [0, 1, 70_000, 3, 0, 200];
   const texts = sizes.map((size, at) => String(at).repeat(size));
   const encoded = Buffer.concat(
-    texts.map((text, at) => {
-      const header = Buffer.alloc(9);
-      header.writeUInt32LE(text.length + 5);
-      header[4] = at;
-      header.writeUInt32LE(at + 1, 5);
+    texts.map((text) => {
+      const header = Buffer.alloc(4);
+      header.writeUInt32LE(text.length);
       return Buffer.concat([header, Buffer.from(text)]);
     }),
   );
@@ -117,13 +101,12 @@ test('large and small frames are reassembled across any chunk boundary', async (
       write: () => true,
       destroy: () => {},
     });
-    const frames: Received[] = [];
+    const frames: string[] = [];
     let batches = 0;
     let batchedFrames = 0;
     new Link(stream, {
       frameBytesMax: 100_000,
-      onFrame: ({ kind, request, payload }) =>
-        frames.push({ kind, request, text: payload.toString() }),
+      onFrame: (payload) => frames.push(payload.toString()),
       onBatchEnd: () => {
         batches += 1;
         assert.ok(frames.length > batchedFrames, 'a batch has a frame');
@@ -134,11 +117,7 @@ test('large and small frames are reassembled across any chunk boundary', async (
     for (let at = 0; at < encoded.length; at += step) {
       stream.emit('data', encoded.subarray(at, at + step));
     }
-    assert.deepEqual(
-      frames,
-      texts.map((text, at) => ({ kind: at, request: at + 1, text })),
-      `cut every ${step} bytes`,
-    );
+    assert.deepEqual(frames, texts, `cut every ${step} bytes`);
     assert.equal(batchedFrames, frames.length);
     assert.ok(batches > 0);
   }
@@ -148,28 +127,9 @@ test('an oversized length closes the link before the payload is read', async (t)
   const [left, right] = await socketPair(t);
   const { frames, closed } = collectFrames(right, 1024);
   left.write(Buffer.from([0xff, 0xff, 0xff, 0xff, 1, 1, 0, 0, 0]));
-  assert.match(String((await closed)?.message), /4294967295 bytes is outside 5\.\.1024/);
+  assert.match(String((await closed)?.message), /4294967295 bytes exceeds 1024/);
   assert.equal(frames.length, 0);
 });
-
-test('a length shorter than the header closes the link', async (t) => {
-  const [left, right] = await socketPair(t);
-  const { closed } = collectFrames(right, 1024);
-  left.write(Buffer.from([4, 0, 0, 0, 1, 1, 0, 0, 0]));
-  assert.match(String((await closed)?.message), /a frame of 4 bytes/);
-});
-
-const double: Method<{ n: number }, { n: number }> = {
-  kind: 1,
-  request: jsonCodec(),
-  reply: jsonCodec(),
-};
-const neverReplies: Method<Uint8Array, Uint8Array> = {
-  kind: 2,
-  request: bytesCodec,
-  reply: bytesCodec,
-};
-const textEvent: ChannelEvent<string> = { kind: 3, value: jsonCodec() };
 
 const channelPair = async (t: TestContext): Promise<[Channel, Channel, Socket]> => {
   const [left, right] = await socketPair(t);
@@ -180,39 +140,63 @@ const channelPair = async (t: TestContext): Promise<[Channel, Channel, Socket]> 
 test('replies reach their callers in any order', async (t) => {
   const [caller, server] = await channelPair(t);
   const waiting: (() => void)[] = [];
-  server.serve(double, ({ n }, reply) => {
-    waiting.push(() => reply({ n: n * 2 }));
-    if (waiting.length === 3) for (const respond of waiting.reverse()) respond();
-  });
-  const responses = await Promise.all([1, 2, 3].map((n) => caller.request(double, { n })));
-  assert.deepEqual(responses, [{ n: 2 }, { n: 4 }, { n: 6 }]);
-  assert.equal(caller.callsInFlight, 0);
+  const service = {
+    double: (n: number) =>
+      new Promise<number>((reply) => {
+        waiting.push(() => reply(n * 2));
+        if (waiting.length === 3) for (const respond of waiting.reverse()) respond();
+      }),
+  };
+  server.serve(service);
+  const { double } = caller.remote<typeof service>();
+  assert.deepEqual(await Promise.all([1, 2, 3].map(double)), [2, 4, 6]);
 });
 
-test('events are delivered without a reply', async (t) => {
-  const [left, right] = await channelPair(t);
-  const delivered = new Promise<string>((resolve) => right.on(textEvent, resolve));
-  left.notify(textEvent, 'leader changed');
-  assert.equal(await delivered, 'leader changed');
+test('calls and one-way messages start in the order in which they were sent', async (t) => {
+  const [caller, server] = await channelPair(t);
+  const seen: number[] = [];
+  const service = { note: (n: number) => seen.push(n) };
+  server.serve(service);
+  const [calls, notify] = [caller.remote<typeof service>(), caller.notifier<typeof service>()];
+  void calls.note(1);
+  notify.note(2);
+  await calls.note(3);
+  assert.deepEqual(seen, [1, 2, 3]);
 });
 
-test('a call completes once, as gone, if the other side dies', async (t) => {
+test('numbers and bytes arrive exactly, and undefined properties are omitted', async (t) => {
+  const [caller, server] = await channelPair(t);
+  const service = { echo: (value: unknown) => value };
+  server.serve(service);
+  const { echo } = caller.remote<typeof service>();
+  const numbers = [Number.MAX_SAFE_INTEGER, 0.1, Number.POSITIVE_INFINITY, 2n ** 63n - 1n];
+  for (const value of [undefined, null, numbers, { bytes: Buffer.alloc(300_000, 1) }, '😀']) {
+    assert.deepEqual(await echo(value), value);
+  }
+  assert.deepEqual(await echo({ absent: undefined }), {});
+});
+
+test('a call rejects with the CodedError of its handler, or if it has none', async (t) => {
+  const [caller, server] = await channelPair(t);
+  const details = { hint: 'Try again.', applied: 'unknown' } as const;
+  const error = new CodedError('timeout', 'too slow', { ...details, cause: new Error('local') });
+  const service = { now: () => assert.fail(error), later: () => Promise.reject(error) };
+  server.serve(service);
+  const calls = caller.remote<typeof service & { toString(): string }>();
+  const expected = { name: 'CodedError', code: 'timeout', message: 'too slow', details };
+  await assert.rejects(calls.now(), expected);
+  await assert.rejects(calls.later(), expected);
+  await assert.rejects(calls.toString(), { code: 'not_ready' });
+});
+
+test('running and later calls reject if the other side dies', async (t) => {
   const [caller, server, socket] = await channelPair(t);
-  const arrived = new Promise<void>((resolve) => server.serve(neverReplies, () => resolve()));
-  const results: string[] = [];
-  const gone = new Promise<void>((resolve) => {
-    caller.call(neverReplies, Buffer.from('x'), ({ kind }) => {
-      results.push(kind);
-      resolve();
-    });
-  });
-  await arrived;
-  socket.destroy();
-  await gone;
-  assert.deepEqual(results, ['gone']);
+  const service = { hang: () => new Promise(() => socket.destroy()) };
+  server.serve(service);
+  const { hang } = caller.remote<typeof service>();
+  await assert.rejects(hang(), /has exited/);
   assert.equal(caller.closed, true);
-  caller.call(neverReplies, Buffer.from('y'), ({ kind }) => results.push(kind));
-  assert.deepEqual(results, ['gone', 'gone']);
+  await assert.rejects(hang(), /has exited/);
 });
 
 test('a gathering link flushes when idle, when full or after 32 turns', async () => {
@@ -223,7 +207,7 @@ test('a gathering link flushes when idle, when full or after 32 turns', async ()
     const stream = Object.assign(new EventEmitter(), { writableLength: 0, write, destroy() {} });
     const link = new Link(stream, { ...ignore, gathers: true });
     for (let turn = 0; turn < turns + 2; turn++) {
-      if (turn < turns) link.send(1, 0, Buffer.alloc(frameBytes - 9));
+      if (turn < turns) link.send(Buffer.alloc(frameBytes - 4));
       await new Promise((resolve) => setImmediate(resolve));
     }
     return batches;
@@ -231,31 +215,29 @@ test('a gathering link flushes when idle, when full or after 32 turns', async ()
   assert.deepEqual(await batchesOf(1, 100), [1]);
   assert.deepEqual(await batchesOf(10, 100), [10]);
   assert.deepEqual(await batchesOf(40, 100), [32, 8]);
-  assert.deepEqual(await batchesOf(7, 4096), [3, 3, 1]);
+  assert.deepEqual(await batchesOf(7, 8192), [3, 3, 1]);
 });
 
-test('a call on an already closed stream completes as gone', async (t) => {
+test('a call on an already closed stream rejects', async (t) => {
   const [left] = await socketPair(t);
   await once(left.destroy(), 'close');
   const channel = new Channel(left, { frameBytesMax: 1024, onClose: () => undefined });
-  const result = await new Promise((resolve) => {
-    channel.call({ kind: 1, request: bytesCodec, reply: bytesCodec }, Buffer.alloc(0), resolve);
-  });
-  assert.deepEqual(result, { kind: 'gone' });
+  await assert.rejects(channel.remote<{ ping(): void }>().ping(), /has exited/);
 });
 
 test('only an unresponsive child is reported, and only once', async (t) => {
   const [left, right] = await socketPair(t);
   const options = { frameBytesMax: 1024, onClose: () => undefined };
   const [node, child] = [new Channel(left, options), new Channel(right, options)];
-  const ping = { kind: 1, request: emptyCodec, reply: emptyCodec };
-  child.serve(ping, (_request, reply) => reply(undefined));
+  const service = { ping: () => undefined };
+  child.serve(service);
+  const { ping } = node.remote<typeof service>();
   t.mock.timers.enable({ apis: ['setInterval'] });
   const onSilent = t.mock.fn();
   watchLiveness(node, ping, 3, onSilent);
   for (let poll = 0; poll < 10; poll += 1) {
     t.mock.timers.tick(1000);
-    await node.request(ping, undefined);
+    await ping();
   }
   t.mock.timers.tick(3000);
   assert.equal(onSilent.mock.callCount(), 0);

@@ -78,7 +78,9 @@ const command: Command = {
 /** Tag 1000 with the value 1. */
 const unknownField = Buffer.from('c03e01', 'hex');
 
-/** Also checks that an unknown field is skipped, and that damage causes no error but `bad_request`. */
+/**
+ * Also checks that an unknown field is skipped, and that damage causes no error but `bad_request`.
+ */
 const assertRoundTrip = <T>(
   value: NoInfer<T>,
   encode: (value: T) => Buffer,

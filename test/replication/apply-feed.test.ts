@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { AppliedBatch, CommittedEntry } from '#db/writer/writer.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
@@ -9,7 +10,6 @@ import { encodeProposal } from '#protocol/proposal.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
 import { ApplyFeed } from '#replication/apply-feed.ts';
-import type { ApplyingWriter } from '#workers/writer/writer-process.ts';
 
 const mib = 1024 * 1024;
 
@@ -31,9 +31,11 @@ const createNode = (data: Uint8Array, nowMs = () => 0) => {
     onPaused: () => undefined,
     onFailed: assert.ifError,
   });
-  const sent: Parameters<ApplyingWriter['apply']>[] = [];
-  feed.attach({ apply: (...frame) => sent.push(frame), commit: () => assert.fail() }, logIndex(0));
-  const applyOne = (): void => {
+  const sent: [readonly CommittedEntry[], (batch: AppliedBatch) => void][] = [];
+  const apply = (entries: readonly CommittedEntry[]) =>
+    new Promise<AppliedBatch>((done) => sent.push([entries, done]));
+  feed.attach({ apply, commit: () => assert.fail() }, logIndex(0));
+  const applyOne = async (): Promise<void> => {
     const [entries, done] = sent.shift() ?? assert.fail();
     done({
       appliedIndex: entries.at(-1)?.index ?? 0,
@@ -45,6 +47,7 @@ const createNode = (data: Uint8Array, nowMs = () => 0) => {
       mismatches: [],
       replaced: false,
     });
+    await Promise.resolve();
   };
   return { feed, sent, applyOne };
 };
@@ -53,11 +56,11 @@ for (const [limit, bytes, inFlight] of [
   ['number', 10, writerFramesInFlightMax],
   ['bytes', mib, writerBytesInFlightMax / mib],
 ] as const) {
-  test(`entries in flight to an unresponsive writer are limited by ${limit}`, () => {
+  test(`entries in flight to an unresponsive writer are limited by ${limit}`, async () => {
     const { feed, sent, applyOne } = createNode(Buffer.alloc(bytes));
     feed.committed(logIndex(1000));
     assert.equal(sent.length, inFlight);
-    applyOne();
+    await applyOne();
     assert.deepEqual([feed.appliedIndex, sent.length], [1, inFlight]);
   });
 }

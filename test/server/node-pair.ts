@@ -16,8 +16,7 @@ import { Channel } from '#ipc/channel.ts';
 import { frameBytesMax } from '#limits.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
-import { propose } from '#server/api/node-rpc.ts';
-import { serveApiServer } from '#server/api/node-service.ts';
+import { createNodeService, type NodeService } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
 import { openRaftNode } from '#server/open-raft-node.ts';
 import { createLogger } from '#telemetry/logger.ts';
@@ -60,8 +59,10 @@ const openNode = async (path: string) => {
   });
   const [near, far] = duplexPair();
   const link = { frameBytesMax, onClose: () => undefined };
-  const apiServer = new Channel(near, link);
-  serveApiServer(new Channel(far, link), raftNode, new Permits());
+  const apiServer = new Channel(near, link).remote<NodeService>();
+  const channel = new Channel(far, link);
+  const unused = { users: { reload: () => assert.fail() }, audit: { record: () => assert.fail() } };
+  channel.serve(createNodeService(channel, { node: raftNode, permits: new Permits(), ...unused }));
   const signal = (what: NodeJS.Signals): void => {
     // The pid is 0 without a writer, which would signal the whole process group.
     if (supervisor.pid !== 0) process.kill(supervisor.pid, what);
@@ -74,7 +75,7 @@ const openNode = async (path: string) => {
     write: (text: string): Promise<ProposeReply> => {
       const authorized = { schemaIndex: raftNode.view().schemaIndex, changesSchema: false };
       const { command } = decodeProposal(commandEntry(0, [text], authorized).data);
-      return apiServer.request(propose, {
+      return apiServer.propose({
         command,
         render: 1,
         user: 'u',
@@ -87,12 +88,12 @@ const openNode = async (path: string) => {
     /** Pauses the writer before its next COMMIT, and freezes the clock to avoid a stall alarm. */
     halt: (): void => {
       frozenMs = monotonicMs();
-      const writer = supervisor.current ?? assert.fail();
+      const writer = supervisor.current?.calls ?? assert.fail();
       const { commit } = writer;
-      const stopFirst: typeof commit = (done) => {
+      const stopFirst: typeof commit = () => {
         Object.assign(writer, { commit });
         signal('SIGSTOP');
-        commit(done);
+        return commit();
       };
       Object.assign(writer, { commit: stopFirst });
     },

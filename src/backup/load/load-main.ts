@@ -3,41 +3,34 @@
 import { Upload } from '#db/load/upload.ts';
 import { setTempDirectory } from '#db/sqlite/connection.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
+import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
-import type { Method } from '#ipc/channel.ts';
-import { serveJob, toJobFailure } from '#ipc/job.ts';
-import { buildLoad, type LoadReply, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
+import { type ChunkRange, readRange, serveJob } from '#ipc/job.ts';
 
-let cleanUp = (): void => undefined;
+let started: Upload | undefined;
 
-const channel = serveJob(() => cleanUp());
+const upload = (): Upload => {
+  invariant(started !== undefined, 'a load is started first');
+  return started;
+};
 
-const serve = <Request, Value>(
-  method: Method<Request, LoadReply<Value>>,
-  work: (request: Request) => Value | Promise<Value>,
-): void =>
-  channel.serve(method, (request, reply) => {
-    new Promise<Value>((resolve) => resolve(work(request))).then(
-      (value) => reply({ kind: 'done', value }),
-      (error: unknown) => reply(toJobFailure(error)),
-    );
-  });
-
-serve(startLoad, (dataDirectory) => {
-  setTempDirectory(uploadsDirectory(dataDirectory));
-  const upload = new Upload({ dataDirectory, ...systemEffects });
-  cleanUp = () => upload.close();
-  serve(writeLoad, (bytes) => upload.write(bytes));
-  serve(planLoad, ({ replace }) => {
-    const plan = upload.plan(replace);
+const service = {
+  start: (dataDirectory: string): void => {
+    setTempDirectory(uploadsDirectory(dataDirectory));
+    started = new Upload({ dataDirectory, ...systemEffects });
+  },
+  write: (bytes: Uint8Array) => upload().write(bytes),
+  plan: ({ replace }: { readonly replace: boolean }) => {
+    const plan = upload().plan(replace);
     // A load that holds the write lock keeps its priority: other writes wait for it.
     if (plan.kind === 'replace') lowerPriority();
     return plan;
-  });
-  serve(buildLoad, () => upload.build(Date.now()));
-  channel.serve(readLoad, ({ position, bytes }, reply) => {
-    const chunk = Buffer.allocUnsafe(bytes);
-    reply(chunk.subarray(0, upload.read(chunk, position)));
-  });
-});
+  },
+  build: () => upload().build(Date.now()),
+  read: (range: ChunkRange) => readRange(upload(), range),
+};
+
+export type LoadService = typeof service;
+
+serveJob(service, () => started?.close());

@@ -2,17 +2,17 @@
 
 import { decompressIfGzip } from '#backup/fetch-backup.ts';
 import { clearDirectory, uploadsDirectory } from '#db/storage/generations.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, toCodedError } from '#errors.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
-import type { Method } from '#ipc/channel.ts';
 import { startJob } from '#ipc/job.ts';
 import { killIfOrphaned } from '#ipc/lifecycle.ts';
 import { loadBytesPerMsMin } from '#limits.ts';
 import type { LoadJob } from '#protocol/backend.ts';
-import { buildLoad, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
+import type { LoadService } from './load-main.ts';
 
 /** The base deadline of a call. Calls that process all the data get more, by size. */
 const stepDeadlineMs = 120_000;
+const timerMsMax = 2 ** 31 - 1;
 
 /** Removes the files of a killed process. If that fails, the next load tries again. */
 const clearUploads = (directory: string): void => {
@@ -32,37 +32,41 @@ const clearUploads = (directory: string): void => {
 export const openLoad = async (
   directory: string,
 ): Promise<LoadJob & { readonly exited: Promise<unknown> }> => {
-  const job = startJob(new URL('./load-main.ts', import.meta.url), 'stockade-load');
+  const job = startJob<LoadService>(new URL('./load-main.ts', import.meta.url), 'stockade-load');
   const exited = job.exited.then(() => clearUploads(directory));
-  const call = <Request, Reply extends object>(
-    method: Method<Request, Reply>,
-    request: Request,
-    bytes = 0,
-  ) =>
-    job
-      .call(method, request, stepDeadlineMs + bytes / loadBytesPerMsMin)
-      .catch((error: unknown) => {
-        if (!(error instanceof CodedError)) throw error;
-        throw new CodedError(error.code, error.message, { ...error.details, applied: 'no' });
-      });
+  /** Kills the process if the call takes too long for this amount of data. */
+  const inTime = async <Reply>(call: Promise<Reply>, bytes = 0): Promise<Reply> => {
+    const timer = setTimeout(
+      job.kill,
+      Math.min(stepDeadlineMs + bytes / loadBytesPerMsMin, timerMsMax),
+    );
+    try {
+      return await call;
+    } catch (error) {
+      const { code, message, details } = toCodedError(error);
+      throw new CodedError(code, message, { ...details, applied: 'no' });
+    } finally {
+      clearTimeout(timer);
+    }
+  };
   let workBytes = 0;
   const load: LoadJob = {
     receive: async (chunks, replace) => {
       for await (const chunk of joinIntoBlocks(decompressUpload(joinIntoBlocks(chunks)))) {
-        await call(writeLoad, chunk);
+        await inTime(job.calls.write(chunk));
         workBytes += chunk.length;
       }
-      const { value: plan } = await call(planLoad, { replace }, workBytes);
+      const plan = await inTime(job.calls.plan({ replace }), workBytes);
       if (plan.kind !== 'request') workBytes = plan.bytes;
       return plan;
     },
     build: async () => {
       killIfOrphaned(job);
-      const { value: file } = await call(buildLoad, undefined, workBytes);
+      const file = await inTime(job.calls.build(), workBytes);
       return {
         ...file,
         digest: Buffer.from(file.digest, 'hex'),
-        read: (position, bytes) => call(readLoad, { position, bytes }),
+        read: (position, bytes) => inTime(job.calls.read({ position, bytes })),
       };
     },
     release: async () => {
@@ -71,7 +75,7 @@ export const openLoad = async (
     },
   };
   try {
-    await call(startLoad, directory);
+    await inTime(job.calls.start(directory));
     return { ...load, exited };
   } catch (error) {
     // Wait for cleanup, because the next load uses the same directory.

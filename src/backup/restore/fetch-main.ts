@@ -4,37 +4,40 @@
 import { basename } from 'node:path';
 import { fetchBackup, fetchChunks } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
-import {
-  type BackupOrigin,
-  fetchRestoreFile,
-  type RestoreFileInfo,
-  readRestoreFile,
-} from '#backup/scheduled/scheduled-rpc.ts';
+import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
 import { newBackupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
 import { Upload } from '#db/load/upload.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openStream } from '#io/file-streams.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { serveJob, toJobFailure } from '#ipc/job.ts';
+import { type ChunkRange, readRange, serveJob } from '#ipc/job.ts';
+
+/** The source of a restore: a store or a local file. */
+export type BackupOrigin =
+  | { readonly kind: 'store'; readonly store: StoreSettings; readonly name: string | undefined }
+  | { readonly kind: 'file'; readonly path: string };
+
+/** A fetched and verified backup. */
+export interface RestoreFileInfo {
+  readonly name: string;
+  /** Content hash, hexadecimal. */
+  readonly content: string;
+  readonly rows: number;
+  /** The size and hexadecimal digest of the file to replicate. */
+  readonly bytes: number;
+  readonly digest: string;
+}
 
 const { files } = systemEffects;
 const cancellation = new AbortController();
 let upload: Upload | undefined;
-let work: Promise<void> = Promise.resolve();
-
-const channel = serveJob(async () => {
-  cancellation.abort();
-  await work;
-  upload?.close();
-});
-
-lowerPriority();
+let work: Promise<RestoreFileInfo> | undefined;
 
 const fetchToFile = async (
   origin: BackupOrigin,
   path: string,
-): Promise<Omit<RestoreFileInfo, 'kind' | 'bytes' | 'digest'>> => {
+): Promise<Omit<RestoreFileInfo, 'bytes' | 'digest'>> => {
   if (origin.kind === 'file') {
     await requireCompleteFile(origin.path);
     const { stream } = await openStream(origin.path);
@@ -60,18 +63,27 @@ const prepareFile = async (directory: string, origin: BackupOrigin): Promise<Res
     const { stream } = await openStream(path);
     for await (const chunk of stream) upload.write(chunk as Buffer);
     const { bytes, digest } = await upload.build(Date.now());
-    return { kind: 'fetched', ...content, bytes, digest };
+    return { ...content, bytes, digest };
   } finally {
     // A foreign database may be in WAL mode and leave auxiliary files.
     removeBackupFile(path, files);
   }
 };
 
-channel.serve(fetchRestoreFile, ({ directory, origin }, reply) => {
-  work = prepareFile(directory, origin).then(reply, (error: unknown) => reply(toJobFailure(error)));
-});
+const service = {
+  /** Store settings can contain credentials, so they are never command-line arguments. */
+  fetch: ({ directory, origin }: { readonly directory: string; readonly origin: BackupOrigin }) => {
+    work = prepareFile(directory, origin);
+    return work;
+  },
+  read: (range: ChunkRange) => readRange(upload, range),
+};
 
-channel.serve(readRestoreFile, ({ position, bytes }, reply) => {
-  const chunk = Buffer.allocUnsafe(bytes);
-  reply(chunk.subarray(0, upload?.read(chunk, position) ?? 0));
+export type FetchService = typeof service;
+
+lowerPriority();
+serveJob(service, async () => {
+  cancellation.abort();
+  await work?.catch(() => undefined);
+  upload?.close();
 });

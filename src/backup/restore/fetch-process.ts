@@ -1,15 +1,10 @@
 // Starts the process that fetches and verifies a backup, and exposes the result for replication.
 
-import {
-  type BackupOrigin,
-  fetchRestoreFile,
-  type RestoreFileInfo,
-  readRestoreFile,
-} from '#backup/scheduled/scheduled-rpc.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { startJob } from '#ipc/job.ts';
 import type { LoadableFile } from '#protocol/backend.ts';
+import type { BackupOrigin, FetchService, RestoreFileInfo } from './fetch-main.ts';
 
 /** A verified backup, readable until it is released. */
 export interface RestoreSource {
@@ -27,17 +22,21 @@ export const openRestoreSource = async (
   directory: string,
   origin: BackupOrigin,
 ): Promise<RestoreSource> => {
-  const job = startJob(new URL('./fetch-main.ts', import.meta.url), 'stockade-restore', {
-    environment: credentialEnvironment(processEnvironment()),
-  });
+  const job = startJob<FetchService>(
+    new URL('./fetch-main.ts', import.meta.url),
+    'stockade-restore',
+    {
+      environment: credentialEnvironment(processEnvironment()),
+    },
+  );
   const { release } = job;
   try {
-    const info = await job.call(fetchRestoreFile, { directory, origin });
+    const info = await job.calls.fetch({ directory, origin });
     const file: LoadableFile = {
       baseIndex: 0,
       bytes: info.bytes,
       digest: Buffer.from(info.digest, 'hex'),
-      read: (position, bytes) => job.call(readRestoreFile, { position, bytes }),
+      read: (position, bytes) => job.calls.read({ position, bytes }),
     };
     return { info, file, release };
   } catch (error) {

@@ -5,15 +5,15 @@ import { credentialEnvironment, readStoreSettings } from '#backup/store/open-sto
 import type { NodeConfig } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, toCodedError } from '#errors.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { type Job, jobFailureToError, startJob } from '#ipc/job.ts';
+import { type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { version } from '#version.ts';
-import { scheduledProgress, takeScheduledBackup } from './scheduled-rpc.ts';
+import type { ScheduledEvents, ScheduledService } from './scheduled-main.ts';
 import type { BackupProgress, BackupResult, BackupTask } from './take-backup.ts';
 
 /** A new leader lets its cluster settle first. */
@@ -56,7 +56,7 @@ export class ScheduledBackups {
   readonly #counts: Record<RunResult, number> = { stored: 0, unchanged: 0, failed: 0 };
   /** The monotonic time of the next attempt; undefined unless this node is the leader. */
   #nextAttemptMs: number | undefined;
-  #job: Job | undefined;
+  #job: Job<ScheduledService> | undefined;
   #jobStartMs = 0;
   #progress: BackupProgress | undefined;
   #consecutiveFailures = 0;
@@ -134,10 +134,10 @@ export class ScheduledBackups {
     this.#nextAttemptMs ??= now + settleMs;
     if (this.#job !== undefined) {
       if (now - this.#jobStartMs > backupMsMax) this.#job.release();
-    } else if (now >= this.#nextAttemptMs) this.#start(now);
+    } else if (now >= this.#nextAttemptMs) void this.#run(now);
   }
 
-  #start(now: number): void {
+  async #run(now: number): Promise<void> {
     const { task } = this.#options;
     this.#jobStartMs = now;
     let store: StoreSettings;
@@ -148,25 +148,25 @@ export class ScheduledBackups {
       return;
     }
     this.#storeDescription = describeStore(store);
-    const job = startJob(
+    const job = startJob<ScheduledService>(
       new URL('./scheduled-main.ts', import.meta.url),
       'stockade-scheduled-backup',
       { environment: credentialEnvironment(processEnvironment()) },
     );
     this.#job = job;
     this.#progress = undefined;
-    job.channel.on(scheduledProgress, (progress) => {
-      this.#progress = progress;
+    job.channel.serve<ScheduledEvents>({
+      progress: (progress) => {
+        this.#progress = progress;
+      },
     });
-    job.channel.call(takeScheduledBackup, { task, store }, (response) => {
-      job.release();
-      // A backup cancelled by a leader change is not a failure.
-      if (this.#job !== job) return;
-      this.#job = undefined;
-      if (response.kind === 'gone') this.#onFailure(new Error('the backup process exited'));
-      else if (response.reply.kind === 'failed') this.#onFailure(jobFailureToError(response.reply));
-      else this.#onSuccess(response.reply);
-    });
+    const result = await job.calls.take({ task, store }).catch(toCodedError);
+    job.release();
+    // A backup cancelled by a leader change is not a failure.
+    if (this.#job !== job) return;
+    this.#job = undefined;
+    if (result instanceof CodedError) this.#onFailure(result);
+    else this.#onSuccess(result);
   }
 
   #onSuccess(result: BackupResult): void {

@@ -1,29 +1,52 @@
 // The process that takes one scheduled backup. When its IPC channel closes, it aborts the upload,
 // removes its files and exits.
 
+import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { serveJob, toJobFailure } from '#ipc/job.ts';
-import { scheduledProgress, takeScheduledBackup } from './scheduled-rpc.ts';
-import { takeBackup } from './take-backup.ts';
+import { serveJob } from '#ipc/job.ts';
+import {
+  type BackupProgress,
+  type BackupResult,
+  type BackupTask,
+  takeBackup,
+} from './take-backup.ts';
+
+/** Store settings can contain credentials, so they are never command-line arguments. */
+interface BackupRequest {
+  readonly task: BackupTask;
+  readonly store: StoreSettings;
+}
+
+/** What the node serves. */
+export interface ScheduledEvents {
+  progress(progress: BackupProgress): void;
+}
 
 const cancellation = new AbortController();
-let work: Promise<void> = Promise.resolve();
+let work: Promise<BackupResult> | undefined;
 
-const channel = serveJob(() => {
-  cancellation.abort();
-  return work;
-});
+const run = async ({ task, store: settings }: BackupRequest): Promise<BackupResult> => {
+  const { recipients } = settings;
+  const store = await openStore(settings, systemEffects.files, cancellation.signal);
+  return takeBackup({ ...task, recipients }, store, systemEffects, node.progress).finally(() =>
+    store.close(),
+  );
+};
+
+const service = {
+  /** Takes a backup if one is due. Called once per process. */
+  take: (request: BackupRequest) => {
+    work = run(request);
+    return work;
+  },
+};
+
+export type ScheduledService = typeof service;
 
 lowerPriority();
-
-channel.serve(takeScheduledBackup, ({ task, store: settings }, reply) => {
-  work = openStore(settings, systemEffects.files, cancellation.signal)
-    .then((store) =>
-      takeBackup({ ...task, recipients: settings.recipients }, store, systemEffects, (progress) => {
-        if (!cancellation.signal.aborted) channel.notify(scheduledProgress, progress);
-      }).finally(() => store.close()),
-    )
-    .then(reply, (error: unknown) => reply(toJobFailure(error)));
-});
+const node = serveJob(service, () => {
+  cancellation.abort();
+  return work?.catch(() => undefined);
+}).notifier<ScheduledEvents>();

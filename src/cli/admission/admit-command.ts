@@ -3,7 +3,7 @@
 
 import { dirname, join, resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
-import { requestLocalNode } from '#cli/cluster/admin-client.ts';
+import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory, resolveDataDirectory } from '#cli/cluster/node-directory.ts';
 import { parseNodeName } from '#cli/options.ts';
 import { parseMemberArgument } from '#cluster/bootstrap/introduction.ts';
@@ -11,7 +11,7 @@ import { exitCodes } from '#command-line/exit-code.ts';
 import { listenForStop, report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { adminAdmitNode, adminSocketName } from '#ipc/admin-rpc.ts';
+import { adminSocketName } from '#ipc/admin-rpc.ts';
 import { openAuthority, readPassphraseOption } from './authority.ts';
 import { listDirectory } from './node-location.ts';
 import { admitOffline } from './offline-admit.ts';
@@ -46,7 +46,7 @@ export const admitCommand = admissionCommand('admit')
     }
     const readReplica = options.readReplica === true;
     if (member !== undefined) {
-      await requestLocalNode(options.data, adminAdmitNode, { member, readReplica });
+      await withLocalNode(options.data, (node) => node.admitNode({ member, readReplica }));
       process.stdout.write(`${member.name} is admitted; start it again\n`);
       return;
     }

@@ -1,12 +1,12 @@
 // Starts and supervises the node of `init --admit` and `join`. The node runs in a separate process,
 // so it never sees the CA keys or the join token.
-import { requestLocalNode } from '#cli/cluster/admin-client.ts';
+import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
 import { type NodeFiles, type SupervisedNode, superviseNode } from '#cli/up/supervise.ts';
 import { listenForStop, report, type StopRequest } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { openAppend } from '#io/file-system.ts';
-import { type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
+import type { AdminStatus } from '#ipc/admin-rpc.ts';
 import type { NodeAddresses } from './node-location.ts';
 
 const stopGraceMs = 15_000;
@@ -57,7 +57,7 @@ export const waitForNode = async (
 
 const fetchStatus = async (directory: NodeDirectory): Promise<AdminStatus | undefined> => {
   try {
-    return await requestLocalNode(directory.data, adminStatus, undefined);
+    return await withLocalNode(directory.data, (node) => node.status());
   } catch (error) {
     if (error instanceof CodedError && error.code === 'unreachable') return undefined;
     throw error;

@@ -19,12 +19,7 @@ import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import {
-  type AdminOfflineJoinResult,
-  adminAdmitOffline,
-  adminStatus,
-  type SignedCertificates,
-} from '#ipc/admin-rpc.ts';
+import type { AdminOfflineJoinResult, SignedCertificates } from '#ipc/admin-rpc.ts';
 import {
   openAuthority,
   type Passphrase,
@@ -61,7 +56,7 @@ export const admitOffline = async (path: string, options: OfflineAdmitOptions): 
   const sign = createSigner(options);
   const client = await openAdminClient(options.data);
   try {
-    const { cluster } = await client.request(adminStatus, undefined);
+    const { cluster } = await client.node.status();
     if (cluster !== request.cluster) {
       throw new CodedError(
         'config_invalid',
@@ -83,7 +78,7 @@ export const admitOffline = async (path: string, options: OfflineAdmitOptions): 
       );
     }
     const { name, storeId, peerAddress, apiUrl } = request;
-    const joinResult = await client.request(adminAdmitOffline, {
+    const joinResult = await client.node.admitOffline({
       name,
       storeId,
       peerAddress,

@@ -11,16 +11,13 @@ import { formatJoinToken } from '#cluster/join/token.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { durationIn } from '#command-line/parsers.ts';
 import { report, type StopRequest } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, messageOf } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
-import {
-  type AdminMember,
-  adminGrant,
-  adminSignFor,
-  adminStatus,
-  type SignedCertificates,
-  type SignRequest,
-  signCertificates,
+import type {
+  AdminMember,
+  SignedCertificates,
+  Signer as SignerService,
+  SignRequest,
 } from '#ipc/admin-rpc.ts';
 import {
   authorityPin,
@@ -105,7 +102,7 @@ const requireSameCluster = async (
   client: AdminClient,
   authority: AuthorityDirectory,
 ): Promise<void> => {
-  const { cluster } = await client.request(adminStatus, undefined);
+  const { cluster } = await client.node.status();
   if (cluster === authority.cluster) return;
   throw new CodedError(
     'config_invalid',
@@ -122,7 +119,7 @@ const registerGrants = async (
 ): Promise<number> => {
   const seeds = names.map((name) => ({ name, seed: randomBytes(seedBytes) }));
   signer.serve(client);
-  const { expiresMs, address } = await client.request(adminGrant, {
+  const { expiresMs, address } = await client.node.grant({
     ttlMs,
     grants: seeds.map(({ name, seed }) => ({
       name,
@@ -153,7 +150,7 @@ const reconnect = async (
   try {
     const newClient = await openAdminClient(data);
     signer.serve(newClient);
-    await newClient.request(adminSignFor, { names }).catch((error: unknown) => {
+    await newClient.node.signFor(names).catch((error: unknown) => {
       newClient.close();
       throw error;
     });
@@ -166,7 +163,7 @@ const reconnect = async (
 
 const fetchMembers = async (client: AdminClient): Promise<readonly AdminMember[]> => {
   try {
-    return (await client.request(adminStatus, undefined)).members;
+    return (await client.node.status()).members;
   } catch (error) {
     if (error instanceof CodedError && error.code === 'unreachable') return [];
     throw error;
@@ -183,17 +180,14 @@ class Signer {
   }
 
   serve(client: AdminClient): void {
-    client.channel.serve(signCertificates, (request, reply) => {
-      this.#queue = this.#queue.then(async () => {
-        try {
-          reply({ kind: 'done', value: await this.#sign(request, client) });
-        } catch (error) {
-          if (!(error instanceof CodedError)) throw error;
-          report(`${request.name} from ${request.from} is refused: ${error.message}`);
-          const { code, message, details } = error;
-          reply({ kind: 'failed', code, message, hint: details.hint ?? '' });
-        }
-      });
+    client.channel.serve<SignerService>({
+      sign: (request) => {
+        const signed = this.#queue.then(() => this.#sign(request, client));
+        this.#queue = signed.catch((error: unknown) => {
+          report(`${request.name} from ${request.from} is refused: ${messageOf(error)}`);
+        });
+        return signed;
+      },
     });
   }
 
@@ -205,7 +199,7 @@ class Signer {
         `${request.name} is not being admitted by this command`,
       );
     }
-    const { members } = await client.request(adminStatus, undefined);
+    const { members } = await client.node.status();
     const hosts = certifiedHosts(request, {
       named: this.#options.hosts,
       wasReached: true,

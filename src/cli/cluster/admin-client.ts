@@ -2,25 +2,23 @@
 
 import { connect } from 'node:net';
 import { join, relative } from 'node:path';
-import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
+import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
-import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
-import { Channel, type Method } from '#ipc/channel.ts';
+import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
+import { Channel, type Remote } from '#ipc/channel.ts';
+import type { AdminService } from '#server/admin/admin-service.ts';
 import { resolveDataDirectory } from './node-directory.ts';
 
 export interface AdminClient {
   readonly channel: Channel;
   /** Resolves when either side closes the connection. */
   readonly closed: Promise<void>;
-  /** @throws CodedError the node's error, or `unreachable` if the connection is lost */
-  request<Request, Value>(
-    method: Method<Request, AdminReply<Value>>,
-    request: Request,
-  ): Promise<Value>;
+  /** Calls reject with the node's CodedError, or with `unreachable` if the connection is lost. */
+  readonly node: Remote<AdminService>;
   close(): void;
 }
 
-const notRunningError = (directory: string, cause: unknown): CodedError =>
+const notRunningError = (directory: string, cause?: unknown): CodedError =>
   new CodedError('unreachable', `the node of ${directory} is not running`, {
     cause,
     hint: `Start it (stockade run --config ...), or name its directory with --data DIR.`,
@@ -45,53 +43,29 @@ export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
       );
     });
     socket.once('connect', () => {
-      let onClosed: () => void = () => undefined;
-      const closed = new Promise<void>((done) => {
-        onClosed = done;
-      });
+      const closed = Promise.withResolvers<void>();
       const channel = new Channel(socket, {
         frameBytesMax: adminFrameBytesMax,
-        onClose: () => onClosed(),
+        closedError: () => notRunningError(dataDirectory),
+        onClose: () => closed.resolve(),
       });
-      resolve({
-        channel,
-        closed,
-        request: (method, request) => send(channel, dataDirectory, method, request),
-        close: () => channel.close(),
-      });
+      const node = channel.remote<AdminService>();
+      resolve({ channel, closed: closed.promise, node, close: () => channel.close() });
     });
   });
 
-const send = async <Request, Value>(
-  channel: Channel,
-  directory: string,
-  method: Method<Request, AdminReply<Value>>,
-  request: Request,
-): Promise<Value> => {
-  const reply = await channel.request(method, request).catch((error: unknown) => {
-    throw notRunningError(directory, error);
-  });
-  if (reply.kind === 'done') return reply.value;
-  throw new CodedError(isErrorCode(reply.code) ? reply.code : 'internal', reply.message, {
-    ...(reply.hint === '' ? {} : { hint: reply.hint }),
-  });
-};
-
-const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorDescriptions, code);
-
 /**
- * Sends one request to the node of `--data`.
+ * Calls the node of `--data` over a connection of its own.
  *
- * @throws CodedError the node's error, or `unreachable`
+ * @throws CodedError the node's error, or as {@link openAdminClient}
  */
-export const requestLocalNode = async <Request, Value>(
+export const withLocalNode = async <Value>(
   data: string,
-  method: Method<Request, AdminReply<Value>>,
-  request: Request,
+  call: (node: Remote<AdminService>) => Promise<Value>,
 ): Promise<Value> => {
   const client = await openAdminClient(resolveDataDirectory(data));
   try {
-    return await client.request(method, request);
+    return await call(client.node);
   } finally {
     client.close();
   }

@@ -9,11 +9,11 @@ import { readDirectoryIdentity, readPublicText } from '#data-directory/node-file
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { type AdminDeny, adminDeny } from '#ipc/admin-rpc.ts';
+import type { AdminDeny } from '#ipc/admin-rpc.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, certificateIdOf } from '#tls/deny-list.ts';
-import { requestLocalNode } from './admin-client.ts';
+import { withLocalNode } from './admin-client.ts';
 import { resolveDataDirectory } from './node-directory.ts';
 
 /** Kept small, because every later configuration entry repeats the reason. */
@@ -121,11 +121,13 @@ export const denyCommand = new Command('deny')
         hint: 'For example: stockade deny n3, or --serial HEX, or --certificate FILE; --list alone shows the list',
       });
     }
-    const denyList = await requestLocalNode(data, adminDeny, {
-      deny: lift ? [] : targets,
-      lift: lift ? targets : [],
-      reason,
-    });
+    const denyList = await withLocalNode(data, (node) =>
+      node.deny({
+        deny: lift ? [] : targets,
+        lift: lift ? targets : [],
+        reason,
+      }),
+    );
     const lines = list
       ? denyList.map(formatDenial)
       : targets.map((target) => formatOutcome(target, lift));

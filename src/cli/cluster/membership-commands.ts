@@ -2,8 +2,7 @@
 // takes over leadership if a membership change requires it.
 import { Command } from '@commander-js/extra-typings';
 import { dataOption, parseNodeName } from '#cli/options.ts';
-import { adminPromote, adminRemove, adminTransfer } from '#ipc/admin-rpc.ts';
-import { requestLocalNode } from './admin-client.ts';
+import { withLocalNode } from './admin-client.ts';
 
 const promote = new Command('promote')
   .description('make a read replica a voter; run it on a voter')
@@ -11,7 +10,7 @@ const promote = new Command('promote')
   .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade promote r1')
   .action(async (name, { data }) => {
-    await requestLocalNode(data, adminPromote, { name });
+    await withLocalNode(data, (node) => node.promote(name));
     process.stdout.write(`${name} is now a voter\n`);
   });
 
@@ -21,7 +20,7 @@ const transfer = new Command('transfer')
   .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade transfer n2')
   .action(async (name, { data }) => {
-    const { leader } = await requestLocalNode(data, adminTransfer, { to: name ?? '' });
+    const leader = await withLocalNode(data, (node) => node.transfer(name ?? ''));
     process.stdout.write(`${leader} is the leader\n`);
   });
 
@@ -31,7 +30,7 @@ const remove = new Command('remove')
   .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade remove n3')
   .action(async (name, { data }) => {
-    await requestLocalNode(data, adminRemove, { name });
+    await withLocalNode(data, (node) => node.remove(name));
     process.stdout.write(
       `${name} is removed: its votes do not count and its key is refused permanently\n`,
     );

@@ -4,9 +4,9 @@ import { dataOption, jsonOption } from '#cli/options.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { isOutputClosed, listenForStop, type StopRequest } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
-import { type AdminMember, type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
+import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
 import { formatTable } from '#text/table.ts';
-import { requestLocalNode } from './admin-client.ts';
+import { withLocalNode } from './admin-client.ts';
 
 const watchIntervalMs = 1000;
 /** ANSI escape sequences for redrawing the screen. */
@@ -26,7 +26,7 @@ const statusView = (
     .addOption(dataOption)
     .action(async (options) => {
       const render = async (): Promise<string> => {
-        const status = await requestLocalNode(options.data, adminStatus, undefined);
+        const status = await withLocalNode(options.data, (node) => node.status());
         return options.json ? `${JSON.stringify(toJson(status))}\n` : toText(status);
       };
       if (options.watch) await watch(render, options.json === true);
@@ -120,7 +120,7 @@ const readyCommand = new Command('ready')
   .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade ready && echo serving')
   .action(async ({ data, json }) => {
-    const { name, ready, leader, alarms } = await requestLocalNode(data, adminStatus, undefined);
+    const { name, ready, leader, alarms } = await withLocalNode(data, (node) => node.status());
     if (json) process.stdout.write(`${JSON.stringify({ name, ready, leader })}\n`);
     else if (ready) process.stdout.write(`${name} is ready\n`);
     else {

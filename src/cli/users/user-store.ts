@@ -3,16 +3,11 @@ import { dirname, join } from 'node:path';
 import { usersDigest } from '#auth/auth-file.ts';
 import { bcryptCostOf } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
-import { requestLocalNode } from '#cli/cluster/admin-client.ts';
+import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import {
-  adminGetUsers,
-  adminSetUsers,
-  replicatedUsersMarker,
-  type UsersChange,
-} from '#ipc/admin-rpc.ts';
+import { replicatedUsersMarker, type UsersChange } from '#ipc/admin-rpc.ts';
 import {
   type AuthFileOptions,
   createAuthFile,
@@ -50,8 +45,8 @@ export const openUserStore = async (options: AuthFileOptions): Promise<UserStore
   if (options.file !== undefined && !isReplicated) return fileStore(path);
   for (const directory of directories) {
     try {
-      const users = await requestLocalNode(directory, adminGetUsers, undefined);
-      return users === null ? fileStore(path) : clusterStore(directory, users.text);
+      const users = await withLocalNode(directory, (node) => node.getUsers());
+      return users === undefined ? fileStore(path) : clusterStore(directory, users);
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
     }
@@ -98,7 +93,7 @@ const clusterStore = (directory: string, text: string): UserStore => ({
         const isConflict = error instanceof CodedError && error.code === 'users_changed';
         if (!isConflict || attempt === attemptsMax) throw error;
       }
-      before = (await requestLocalNode(directory, adminGetUsers, undefined))?.text ?? before;
+      before = (await withLocalNode(directory, (node) => node.getUsers())) ?? before;
     }
   },
   replace: (users) => commit(directory, { text: formatUsers(users.map(withHashedPassword)) }),
@@ -112,7 +107,7 @@ const withHashedPassword = (user: RawUser): RawUser => {
 };
 
 const commit = async (directory: string, change: UsersChange): Promise<void> => {
-  const { unconfirmed } = await requestLocalNode(directory, adminSetUsers, change);
+  const { unconfirmed } = await withLocalNode(directory, (node) => node.setUsers(change));
   if (unconfirmed.length === 0) return;
   process.stderr.write(
     `not yet in force on ${unconfirmed.join(', ')}: a node applies the change when it catches up, unless its auth.source is "file"\n`,

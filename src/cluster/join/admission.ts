@@ -16,13 +16,13 @@ import {
   nodeNameFrom,
   storeIdFrom,
 } from '#identity/names.ts';
-import {
-  type AdminGrant,
-  type AdminGrantResult,
-  type AdminOfflineJoin,
-  type AdminOfflineJoinResult,
-  type SignedCertificates,
-  signCertificates,
+import type {
+  AdminGrant,
+  AdminGrantResult,
+  AdminOfflineJoin,
+  AdminOfflineJoinResult,
+  SignedCertificates,
+  Signer,
 } from '#ipc/admin-rpc.ts';
 import type { Channel } from '#ipc/channel.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -272,32 +272,26 @@ export class Admission {
     { name, peerAddress, apiUrl }: MemberRecord,
   ): Promise<SignedCertificates> {
     const signer = this.#signers.get(name);
-    const reply = await signer
-      ?.request(signCertificates, {
-        name,
-        peerRequest: request.peerRequest,
-        httpsRequest: request.httpsRequest,
-        keyPin,
-        peerAddress,
-        apiUrl,
-        from,
-      })
-      .catch(() => undefined);
-    if (reply === undefined) {
+    const { peerRequest, httpsRequest } = request;
+    const signed = await signer
+      ?.remote<Signer>()
+      .sign({ name, peerRequest, httpsRequest, keyPin, peerAddress, apiUrl, from })
+      .catch((error: unknown) => {
+        if (!(error instanceof CodedError)) return undefined;
+        throw new CodedError('permission_denied', error.message, error.details);
+      });
+    if (signed === undefined) {
       throw new CodedError('not_ready', `the signer for ${name} has disconnected`, {
         hint: `Run this again on the machine with the CA key: stockade admit ${name}`,
       });
     }
-    if (reply.kind === 'failed') {
-      throw new CodedError('permission_denied', reply.message, { hint: reply.hint });
-    }
-    verifyCertificate(reply.value.peerCertificate, {
+    verifyCertificate(signed.peerCertificate, {
       cluster: this.#context.cluster,
       name: nodeNameFrom(name),
       keyPin,
       ca: this.#context.material().ca,
     });
-    return reply.value;
+    return signed;
   }
 }
 

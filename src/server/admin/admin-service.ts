@@ -1,24 +1,22 @@
-// The node's side of the admin socket methods (see admin-rpc.ts).
+// The methods that a node serves on its admin socket. Those that change the cluster return after
+// the commit.
 
 import type { Admission } from '#cluster/join/admission.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import type { ClusterId, NodeName } from '#identity/names.ts';
-import {
-  type AdminDeny,
-  type AdminMember,
-  adminAdmitNode,
-  adminAdmitOffline,
-  adminDeny,
-  adminGrant,
-  adminPromote,
-  adminRemove,
-  adminSignFor,
-  adminStatus,
-  adminTransfer,
+import type {
+  AdminDeny,
+  AdminGrant,
+  AdminMember,
+  AdminOfflineJoin,
+  AdminStatus,
+  UsersChange,
 } from '#ipc/admin-rpc.ts';
 import type { Channel } from '#ipc/channel.ts';
+import type { MemberRecord } from '#protocol/member.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
+import type { NodeUsers } from '#server/node-users.ts';
 import { version } from '#version.ts';
 import type { AuditedRunner } from './admin-socket.ts';
 
@@ -28,84 +26,87 @@ export interface AdminContext {
   readonly members: Members;
   readonly membership: MembershipChanges;
   readonly admission: Admission;
+  readonly users: NodeUsers;
   readonly runAudited: AuditedRunner;
   readonly view: () => ViewPush;
   /** Messages of the active alarms. */
   readonly alarms: () => readonly string[];
 }
 
-/** Registers the methods on one connection. */
-export const serveAdmin = (channel: Channel, context: AdminContext): void => {
-  const { membership, admission, runAudited } = context;
-  channel.serve(adminStatus, (_request, reply) => {
-    const { leader, ready, role, voter, term, commitIndex, appliedIndex } = context.view();
-    reply({
-      kind: 'done',
-      value: {
-        name: context.self,
-        cluster: context.cluster,
-        version,
-        role,
-        voter,
-        term,
-        commitIndex,
-        appliedIndex,
-        leader: leader?.name ?? '',
-        // As in /readyz, a node without a leader is not ready.
-        ready: ready && (leader !== undefined || role === 'leader'),
-        alarms: context.alarms(),
-        members: describeMembers(context),
-      },
-    });
-  });
-  channel.serve(adminRemove, ({ name }, reply) => {
-    runAudited(`remove ${name}`, reply, () =>
-      membership.request({ type: 'remove', name }).then(() => null),
-    );
-  });
-  channel.serve(adminPromote, ({ name }, reply) => {
-    runAudited(`promote ${name}`, reply, () =>
-      membership.request({ type: 'promote', name }).then(() => null),
-    );
-  });
-  channel.serve(adminTransfer, ({ to }, reply) => {
-    const transfer = () => membership.leadership.transfer(to).then((leader) => ({ leader }));
-    runAudited(`transfer ${to}`.trim(), reply, transfer);
-  });
-  channel.serve(adminDeny, ({ deny, lift, reason }, reply) => {
-    const action = `deny ${formatDenials(deny)} lift ${formatDenials(lift)}`;
-    const change = () => changeDenied(context, { deny, lift, reason });
-    runAudited(action, reply, () => change().then(() => context.members.committed.denied));
-  });
-  channel.serve(adminGrant, ({ grants, ttlMs }, reply) => {
-    const names = grants.map(({ name }) => name).join(', ');
-    runAudited(`admit ${names}`, reply, () => admission.grant(channel, grants, ttlMs));
-  });
-  channel.serve(adminAdmitOffline, (request, reply) => {
-    runAudited(`admit ${request.name} by file`, reply, () => admission.admitOffline(request));
-  });
-  channel.serve(adminAdmitNode, ({ member, readReplica }, reply) => {
-    runAudited(`admit ${member.name} with key ${member.keyPin}`, reply, () =>
-      admission.admitNode(member, readReplica).then(() => null),
-    );
-  });
-  channel.serve(adminSignFor, ({ names }, reply) => {
-    runAudited(`sign for ${names.join(', ')}`, reply, () =>
-      admission.signFor(channel, names).then(() => null),
-    );
-  });
+export type AdminService = ReturnType<typeof createAdminService>;
+
+/** The methods for one connection. */
+export const createAdminService = (channel: Channel, context: AdminContext) => {
+  const { members, membership, admission, users, runAudited } = context;
+  return {
+    status: () => describeNode(context),
+
+    remove: (name: string) =>
+      runAudited(`remove ${name}`, () => membership.request({ type: 'remove', name })),
+
+    /** Makes a read replica a voter. */
+    promote: (name: string) =>
+      runAudited(`promote ${name}`, () => membership.request({ type: 'promote', name })),
+
+    /** Transfers leadership to a voter (empty: any). Returns the new leader. */
+    transfer: (to: string) =>
+      runAudited(`transfer ${to}`.trim(), () => membership.leadership.transfer(to)),
+
+    /** Applies the changes, if any, and returns the committed deny list. */
+    deny: ({ deny, lift, reason }: AdminDeny) =>
+      runAudited(`deny ${formatDenials(deny)} lift ${formatDenials(lift)}`, async () => {
+        if (deny.length > 0) await membership.request({ type: 'deny', targets: deny, reason });
+        if (lift.length > 0) await membership.request({ type: 'lift', targets: lift });
+        return members.committed.denied;
+      }),
+
+    /** Opens grants, with this connection as their signer until it closes. */
+    grant: ({ grants, ttlMs }: { grants: readonly AdminGrant[]; ttlMs: number }) =>
+      runAudited(`admit ${grants.map(({ name }) => name).join(', ')}`, () =>
+        admission.grant(channel, grants, ttlMs),
+      ),
+
+    /** Makes this connection the signer of open grants, after the node has restarted. */
+    signFor: (names: readonly string[]) =>
+      runAudited(`sign for ${names.join(', ')}`, () => admission.signFor(channel, names)),
+
+    /** Adds a node as a member. Idempotent. */
+    admitOffline: (request: AdminOfflineJoin) =>
+      runAudited(`admit ${request.name} by file`, () => admission.admitOffline(request)),
+
+    /** Like `admitOffline`, for a node that has its certificates and configuration. */
+    admitNode: ({ member, readReplica }: { member: MemberRecord; readReplica: boolean }) =>
+      runAudited(`admit ${member.name} with key ${member.keyPin}`, () =>
+        admission.admitNode(member, readReplica),
+      ),
+
+    getUsers: () => users.textToEdit(),
+
+    setUsers: (change: UsersChange) => runAudited('change users', () => users.replace(change)),
+  };
+};
+
+const describeNode = (context: AdminContext): AdminStatus => {
+  const { leader, ready, role, voter, term, commitIndex, appliedIndex } = context.view();
+  return {
+    name: context.self,
+    cluster: context.cluster,
+    version,
+    role,
+    voter,
+    term,
+    commitIndex,
+    appliedIndex,
+    leader: leader?.name ?? '',
+    // As in /readyz, a node without a leader is not ready.
+    ready: ready && (leader !== undefined || role === 'leader'),
+    alarms: context.alarms(),
+    members: describeMembers(context),
+  };
 };
 
 const formatDenials = (denials: AdminDeny['deny']): string =>
   `[${denials.map(({ name, serial }) => (name === '' ? serial : name)).join(', ')}]`;
-
-const changeDenied = async (
-  { membership }: AdminContext,
-  { deny, lift, reason }: AdminDeny,
-): Promise<void> => {
-  if (deny.length > 0) await membership.request({ type: 'deny', targets: deny, reason });
-  if (lift.length > 0) await membership.request({ type: 'lift', targets: lift });
-};
 
 const describeMembers = ({ self, members, membership }: AdminContext): readonly AdminMember[] =>
   members.all.map(({ name, readReplica, keyPin, peerAddress, apiUrl }) => {

@@ -4,14 +4,9 @@
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import type { AuditLog } from '#audit/audit-log.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, toCodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import {
-  type AdminFailure,
-  type AdminReply,
-  adminFrameBytesMax,
-  adminSocketName,
-} from '#ipc/admin-rpc.ts';
+import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel } from '#ipc/channel.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { SocketPool } from '#transport/handshake-queue.ts';
@@ -28,14 +23,6 @@ const socketUmask = 0o177;
 export interface AdminSocket {
   close(): Promise<void>;
 }
-
-/** Converts an error for the CLI. */
-export const adminFailure = (error: unknown): AdminFailure => ({
-  kind: 'failed',
-  code: error instanceof CodedError ? error.code : 'internal',
-  message: error instanceof Error ? error.message : String(error),
-  hint: error instanceof CodedError ? (error.details.hint ?? '') : '',
-});
 
 /** Calls `serve` for each connection. Returns undefined if the path is too long for a socket. */
 export const openAdminSocket = async (
@@ -87,35 +74,26 @@ const listen = (server: Server, path: string): Promise<void> =>
     process.umask(previousUmask);
   });
 
-/** Runs a command between two audit records, and replies with its result or error. */
-export type AuditedRunner = <Value>(
-  action: string,
-  reply: (value: AdminReply<Value>) => void,
-  work: () => Promise<Value>,
-) => void;
+/** Runs a command between two audit records. */
+export type AuditedRunner = <Value>(action: string, work: () => Promise<Value>) => Promise<Value>;
 
 /** @param refuseOnFailure reject commands that cannot be audited (`audit.onFailure: refuse`) */
 export const createAuditedRunner =
   (audit: AuditLog, refuseOnFailure: boolean): AuditedRunner =>
-  (action, reply, work) => {
+  async (action, work) => {
     const fields = { by: 'socket', action };
-    audit.record([{ event: 'administration', ...fields }], (durable) => {
-      if (!durable && refuseOnFailure) {
-        reply(adminFailure(auditFailed));
-        return;
-      }
-      work().then(
-        (value) => {
-          audit.record([{ event: 'administered', ...fields }]);
-          reply({ kind: 'done', value });
-        },
-        (error: unknown) => {
-          const failure = adminFailure(error);
-          audit.record([{ event: 'administered', ...fields, code: failure.code }]);
-          reply(failure);
-        },
-      );
+    const isDurable = await new Promise<boolean>((resolve) => {
+      audit.record([{ event: 'administration', ...fields }], resolve);
     });
+    if (!isDurable && refuseOnFailure) throw auditFailed;
+    try {
+      const value = await work();
+      audit.record([{ event: 'administered', ...fields }]);
+      return value;
+    } catch (error) {
+      audit.record([{ event: 'administered', ...fields, code: toCodedError(error).code }]);
+      throw error;
+    }
   };
 
 const auditFailed = new CodedError('audit_failed', 'the audit log cannot be written', {

@@ -2,10 +2,11 @@
 
 import type { AuditLog } from '#audit/audit-log.ts';
 import { Admission } from '#cluster/join/admission.ts';
+import { toCodedError } from '#errors.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
-import { serveAdmin } from './admin-service.ts';
+import { createAdminService } from './admin-service.ts';
 import { createAuditedRunner, openAdminSocket } from './admin-socket.ts';
 
 export interface OpenAdmin {
@@ -33,17 +34,19 @@ export const openAdmin = async (
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
     const runAudited = createAuditedRunner(audit, config.audit.onFailure === 'refuse');
-    users.serveAdmin(channel, runAudited);
-    serveAdmin(channel, {
+    const service = createAdminService(channel, {
       self: identity.name,
       cluster: identity.cluster,
       members,
       membership,
       admission,
+      users,
       runAudited,
       view: () => node.view(),
       alarms: () => node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
     });
+    // A malformed request must not end the node.
+    channel.serve(service, { errorOf: toCodedError });
     return { onClose: () => admission.removeSigner(channel) };
   });
   return {

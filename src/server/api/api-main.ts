@@ -6,9 +6,10 @@ import { availableParallelism } from 'node:os';
 import { openAuth } from '#auth/auth.ts';
 import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
 import { openHttpsMaterial } from '#data-directory/tls-material.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, toCodedError } from '#errors.ts';
 import { type ApiServer, createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
+import { invariant } from '#invariant.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
 import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -19,6 +20,7 @@ import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
+import type { Sample } from '#telemetry/exposition.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
 import { ProcessMetrics, residentBytesOf, residentSamples } from '#telemetry/process-metrics.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
@@ -36,23 +38,8 @@ import { httpsServerOptions } from '#tls/tls-options.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 import { ApiServerBackend } from './node-client.ts';
-import {
-  type ApiServerStart,
-  type ApiServerStarted,
-  apiServerQueries,
-  drainApiServer,
-  killInApiServer,
-  pingApiServer,
-  pushCertificates,
-  pushDenied,
-  pushView,
-  recordAudit,
-  reloadApiServer,
-  replaceUsers,
-  sampleApiServer,
-  serveForwarded,
-  startApiServer,
-} from './node-rpc.ts';
+import type { ApiServerStart, ViewPush } from './node-rpc.ts';
+import type { NodeService } from './node-service.ts';
 
 /** Interval for closing connections with expired certificates. */
 const sweepIntervalMs = 1000;
@@ -68,16 +55,14 @@ const connectionsPerCollection = 128;
 
 interface RunningApiServer {
   readonly apiServer: ApiServer;
+  readonly backend: ApiServerBackend;
   readonly readers: ReaderPool;
+  readonly samples: () => readonly Sample[];
   readonly reload: () => string;
   readonly replaceUsers: (text: string) => UsersReply;
 }
 
-const openApiServer = async (
-  start: ApiServerStart,
-  channel: Channel,
-  log: Logger,
-): Promise<RunningApiServer> => {
+const openApiServer = async (start: ApiServerStart, log: Logger): Promise<RunningApiServer> => {
   const nowMs = (): number => systemClock.monotonicMs();
   const material = openHttpsMaterial(start, systemEffects);
   let { authText } = start;
@@ -105,7 +90,6 @@ const openApiServer = async (
   );
   new WalWatch(walBytes, readers, nowMs).start();
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
-  channel.on(pushView, (view) => backend.update(view, machineMs()));
   const getHttpsExpiries = (): readonly CertificateExpiry[] => httpsExpiries(material.current());
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
@@ -145,12 +129,7 @@ const openApiServer = async (
     onQueueFailure: (failure) => log.warn({ ...failure }, 'a queued write failed'),
     audit: {
       refuse: start.auditRefuses,
-      record: (event) =>
-        new Promise((resolve) => {
-          channel.call(recordAudit, event, (response) => {
-            resolve(response.kind === 'reply' && response.reply.durable);
-          });
-        }),
+      record: (event) => node.recordAudit(event).catch(() => false),
     },
     onDenied: (denial) => denials.warn(denial.code, denial, 'denied'),
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
@@ -175,16 +154,7 @@ const openApiServer = async (
   const expiryMonitor = new ExpiryMonitor(getHttpsExpiries, log, () => systemClock.wallMs());
   setInterval(() => expiryMonitor.poll(), expiryCheckIntervalMs).unref();
   expiryMonitor.poll();
-  channel.serve(serveForwarded, (request, reply) => {
-    void apiServer.serveForwarded(request).then(reply);
-  });
-  channel.serve(apiServerQueries, (_request, reply) => reply(apiServer.queries()));
-  channel.serve(killInApiServer, ({ id }, reply) => reply(apiServer.kill(id)));
   const metrics = new ProcessMetrics('api', systemEffects.files, nowMs);
-  channel.serve(sampleApiServer, (_request, reply) => {
-    const readersMemory = residentSamples('reader', readers.pids(), systemEffects.files);
-    reply([...apiServer.samples(), ...metrics.samples(), ...readersMemory]);
-  });
   await apiServer.listen(await listeningHandle).catch((cause: unknown) => {
     throw cause instanceof Error && 'code' in cause && cause.code === 'EADDRINUSE'
       ? new CodedError('address_in_use', "another program listens on the API's address", {
@@ -195,7 +165,13 @@ const openApiServer = async (
   });
   return {
     apiServer,
+    backend,
     readers,
+    samples: () => [
+      ...apiServer.samples(),
+      ...metrics.samples(),
+      ...residentSamples('reader', readers.pids(), systemEffects.files),
+    ],
     reload: () => {
       const certificate = watch.poll();
       const detail = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';
@@ -213,22 +189,65 @@ const openApiServer = async (
   };
 };
 
-const startFailure = (error: unknown): ApiServerStarted => {
-  const coded = error instanceof CodedError ? error : undefined;
-  return {
-    code: coded?.code ?? 'internal',
-    message: error instanceof Error ? error.message : String(error),
-    hint: coded?.details.hint ?? '',
-  };
-};
-
 // The handle is the first message, so a later listener would miss it.
 const listeningHandle = handleFromParent();
 
 let running: RunningApiServer | undefined;
-/** Both are pushed before `startApiServer`, so they are set before the first request. */
+/** Both are set before `start`, and so before the first request. */
 let peerExpiries: readonly CertificateExpiry[] = [];
 let denied: readonly DeniedRecord[] = [];
+
+const started = (): RunningApiServer => {
+  invariant(running !== undefined, 'the node calls only an API server that has started');
+  return running;
+};
+
+const service = {
+  /** Resolves once the server listens. */
+  start: async (start: ApiServerStart): Promise<void> => {
+    scheduleCodeCacheWrite();
+    setHeapGrowth(100);
+    shrinkHeapWhenIdle();
+    const log = createLogger(start.logLevel, start.logFormat, { node: start.name, part: 'api' });
+    running = await openApiServer(start, log).catch((error: unknown) => {
+      throw toCodedError(error);
+    });
+  },
+
+  /** Sent with every batch and every 20 ms. */
+  setView: (view: ViewPush) => started().backend.update(view, machineMs()),
+
+  setDenied: (list: readonly DeniedRecord[]): void => {
+    denied = list;
+    running?.apiServer.sweepCertificates();
+  },
+
+  setPeerExpiries: (expiries: readonly CertificateExpiry[]): void => {
+    peerExpiries = expiries;
+  },
+
+  /** Serves a follower's encoded ForwardRequest, and returns an encoded ForwardReply. */
+  serveForwarded: (request: Uint8Array) => started().apiServer.serveForwarded(request),
+
+  /** Replaces all users atomically with those of this auth file. An invalid one changes nothing. */
+  replaceUsers: (text: string) => started().replaceUsers(text),
+
+  /** Reloads certificates and describes what changed. */
+  reload: () => started().reload(),
+
+  ping: () => undefined,
+  samples: () => started().samples(),
+  queries: () => started().apiServer.queries(),
+  kill: (id: string) => started().apiServer.kill(id),
+
+  /** Refuses new requests, and resolves when the running ones have finished. */
+  drain: async (graceMs: number): Promise<void> => {
+    await started().apiServer.close(graceMs);
+    started().readers.close();
+  },
+};
+
+export type ApiService = typeof service;
 
 const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
@@ -236,52 +255,8 @@ const channel = new Channel(pipeToParent(), {
   gathers: availableParallelism() <= fewCoresMax,
   onClose: () => exitNow(0),
 });
+const node = channel.remote<NodeService>();
+channel.serve(service);
 
 // Readers exit when their pipe closes, but one that is busy in SQLite would not notice.
 process.on('exit', () => running?.readers.close());
-
-channel.on(pushDenied, (list) => {
-  denied = list;
-  running?.apiServer.sweepCertificates();
-});
-
-channel.on(pushCertificates, (expiries) => {
-  peerExpiries = expiries;
-});
-
-channel.serve(startApiServer, (start, reply) => {
-  scheduleCodeCacheWrite();
-  setHeapGrowth(100);
-  shrinkHeapWhenIdle();
-  const log = createLogger(start.logLevel, start.logFormat, {
-    node: start.name,
-    part: 'api',
-  });
-  openApiServer(start, channel, log).then(
-    (opened) => {
-      running = opened;
-      reply({ code: '', message: '', hint: '' });
-    },
-    (error: unknown) => {
-      reply(startFailure(error));
-    },
-  );
-});
-
-channel.serve(pingApiServer, (_request, reply) => reply(undefined));
-
-channel.serve(reloadApiServer, (_request, reply) => {
-  reply({ report: running?.reload() ?? 'not open' });
-});
-
-channel.serve(replaceUsers, ({ text }, reply) => {
-  reply(running?.replaceUsers(text) ?? { kind: 'kept', code: 'not_ready', message: 'not open' });
-});
-
-channel.serve(drainApiServer, ({ graceMs }, reply) => {
-  void (running?.apiServer.close(graceMs) ?? Promise.resolve()).then(() => {
-    running?.readers.close();
-    reply(undefined);
-    channel.flush();
-  });
-});

@@ -2,55 +2,77 @@
 // exit.
 
 import { availableParallelism } from 'node:os';
+import { fileURLToPath } from 'node:url';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
-import { invariant } from '#invariant.ts';
 import { closeOnFailure } from '#io/file-system.ts';
-import type { Channel, ChannelEvent } from '#ipc/channel.ts';
-import type { Child } from '#ipc/child.ts';
+import { Channel, type Notifier, type Remote } from '#ipc/channel.ts';
+import { type Child, spawnChild } from '#ipc/child.ts';
+import { watchLiveness } from '#ipc/liveness.ts';
+import { resultFrameBytesMax } from '#limits.ts';
+import type { DeniedRecord } from '#protocol/member.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
+import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { CallResponse } from '#transport/transport.ts';
-import {
-  type ApiServerProcess,
-  type ApiServerState,
-  spawnApiServer,
-  startApiServerProcess,
-} from './api-process.ts';
+import type { ApiService } from './api-main.ts';
 import type { ListeningHandle } from './listening-handle.ts';
-import {
-  type ApiServerStart,
-  apiServerQueries,
-  killInApiServer,
-  sampleApiServer,
-  serveForwarded,
-  type ViewPush,
-} from './node-rpc.ts';
+import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 
 const restartDelayMs = 200;
+/**
+ * Seconds without a ping reply before the process is killed. A hung API server on the leader blocks
+ * forwarded requests too.
+ */
+const missedPingsMax = 15;
+
 /** Half of the cores that the node and the writer leave free, between one and eight. */
 const apiServerCount = (cores: number): number =>
   Math.max(1, Math.min(8, Math.floor((cores - 2) / 2)));
 
-export interface ApiServersOptions extends ApiServerState {
+/** Limiting the young generation halves memory use under 256 clients, at the same CPU cost. */
+const semiSpaceMib = 8;
+
+/** Starts an API server process. It is idle until its `start` is called. */
+const spawnApiServer = (): Child =>
+  spawnChild({
+    file: fileURLToPath(new URL('./api-main.ts', import.meta.url)),
+    execArguments: [`--max-semi-space-size=${semiSpaceMib}`],
+    title: 'stockade-api-server',
+    takesHandle: true,
+    shellLimits: 'ulimit -c 0',
+  });
+
+export interface ApiServersOptions {
   readonly start: Omit<ApiServerStart, 'authText'>;
   /** The text of the current auth file. */
   readonly authText: () => string;
   /** Resolves to the bound socket when the servers may listen. */
   readonly handle: Promise<ListeningHandle>;
   readonly log: Logger;
-  /** Attaches the node's methods to a new API server's IPC channel. */
-  readonly onChannel: (channel: Channel) => void;
+  /** The cluster's deny list. */
+  readonly denied: () => readonly DeniedRecord[];
+  /** Expiry times of the peer certificates. */
+  readonly certificates: () => readonly CertificateExpiry[];
+  /** The node's methods for a new API server. */
+  readonly serviceFor: (channel: Channel) => object;
+  /** All messages of one read from a pipe were dispatched. */
   readonly onBatchEnd: () => void;
+}
+
+interface ApiServerProcess {
+  readonly child: Child;
+  readonly calls: Remote<ApiService>;
+  readonly notify: Notifier<ApiService>;
 }
 
 export class ApiServers {
   readonly #options: ApiServersOptions;
-  readonly #running: (ApiServerProcess | undefined)[];
-  /** By slot. Includes servers that are still starting, which must not miss a broadcast. */
-  readonly #channels = new Map<number, Channel>();
+  /** Includes servers that are still starting, which must not miss a broadcast. */
+  readonly #all = new Set<ApiServerProcess>();
+  #running: readonly ApiServerProcess[] = [];
   #next = 0;
   #stopped = false;
   /** Unexpected exits since startup. */
@@ -58,146 +80,153 @@ export class ApiServers {
 
   private constructor(options: ApiServersOptions) {
     this.#options = options;
-    this.#running = Array.from({ length: apiServerCount(availableParallelism()) }, () => undefined);
   }
 
   /** @throws CodedError when an API server cannot start: its settings, certificates or address */
   static async start(options: ApiServersOptions): Promise<ApiServers> {
     const apiServers = new ApiServers(options);
-    const children = apiServers.#running.map(spawnApiServer);
+    const count = apiServerCount(availableParallelism());
     await closeOnFailure(
       async () => {
         await apiServers.stop(0);
         // `stop` knows only the servers that have finished starting.
-        for (const child of children) child.kill();
+        for (const { child } of apiServers.#all) child.kill();
       },
-      async () => {
-        await Promise.all(children.map((child, slot) => apiServers.#startSlot(slot, child)));
-      },
+      () => Promise.all(Array.from({ length: count }, () => apiServers.#startServer())),
     );
     return apiServers;
   }
 
   /** Process ids of the running API servers. */
   get pids(): readonly number[] {
-    return this.#running.flatMap((apiServer) => (apiServer === undefined ? [] : [apiServer.pid]));
+    return this.#running.map(({ child }) => child.pid);
   }
 
   push(view: ViewPush): void {
-    for (const apiServer of this.#running) apiServer?.push(view);
+    for (const { notify } of this.#running) notify.setView(view);
   }
 
-  /** Sends an event to all servers, including those that are starting. */
-  broadcast<Value>(event: ChannelEvent<Value>, value: Value): void {
-    for (const channel of this.#channels.values()) channel.notify(event, value);
+  /** Notifies all servers, including those that are starting. */
+  broadcast(send: (server: Notifier<ApiService>) => void): void {
+    for (const { notify } of this.#all) send(notify);
   }
 
   /** Passes a follower's forwarded request to an API server, round robin. */
-  serveForwarded(request: Uint8Array, done: (response: CallResponse) => void): void {
-    const running = this.#running.filter((apiServer) => apiServer !== undefined);
-    const apiServer = running[this.#next % Math.max(1, running.length)];
+  serveForwarded(request: Uint8Array, respond: (response: CallResponse) => void): void {
     this.#next += 1;
-    if (apiServer === undefined) {
-      done('declined');
-      return;
-    }
-    apiServer.channel.call(serveForwarded, request, (response) => {
-      done(response.kind === 'reply' ? response.reply : 'lost');
-    });
+    const server = this.#running[this.#next % this.#running.length];
+    if (server === undefined) respond('declined');
+    else server.calls.serveForwarded(request).then(respond, () => respond('lost'));
   }
 
   /** Sends validated users to all API servers synchronously. Resolves when all have replied. */
   async replaceUsers(text: string): Promise<UsersReply> {
     // A server that exits meanwhile gets the current users when it restarts.
-    const replies = await Promise.all(
-      this.#running.map(async (apiServer) => apiServer?.replaceUsers(text).catch(() => undefined)),
-    );
-    const reply = replies.find((each) => each !== undefined);
+    const replies = await this.#callAll((server) => server.replaceUsers(text));
+    const [reply] = replies;
     if (reply === undefined) throw new CodedError('not_ready', 'no API server is running');
     if (reply.kind === 'kept') return reply;
-    const cutOffCounts = replies.map((each) => (each?.kind === 'reloaded' ? each.cutOff : 0));
+    const cutOffCounts = replies.map((each) => (each.kind === 'reloaded' ? each.cutOff : 0));
     return { ...reply, cutOff: cutOffCounts.reduce((sum, count) => sum + count, 0) };
   }
 
   /** Reloads certificates in every server and returns their reports. */
-  async reload(): Promise<readonly string[]> {
-    const running = this.#running.filter((apiServer) => apiServer !== undefined);
+  reload(): Promise<readonly string[]> {
     // A server that exits meanwhile reads the files when it restarts.
-    return Promise.all(
-      running.map((apiServer) => apiServer.reload().catch(() => 'this API server has exited')),
-    );
+    return this.#callAll((server) => server.reload());
   }
 
-  /** The metrics of each server. One that exits meanwhile is omitted. */
-  async samples(): Promise<readonly (readonly Sample[])[]> {
-    const running = this.#running.filter((apiServer) => apiServer !== undefined);
-    const pending = running.map(({ channel }) =>
-      channel.request(sampleApiServer, undefined).catch(() => []),
-    );
-    return Promise.all(pending);
+  /** The metrics of each server. */
+  samples(): Promise<readonly (readonly Sample[])[]> {
+    return this.#callAll((server) => server.samples());
   }
 
   /** The running requests of all servers. */
   async queries(): Promise<readonly RunningQuery[]> {
-    const running = this.#running.filter((apiServer) => apiServer !== undefined);
-    const pending = running.map(({ channel }) =>
-      channel.request(apiServerQueries, undefined).catch(() => []),
-    );
-    return (await Promise.all(pending)).flat();
+    return (await this.#callAll((server) => server.queries())).flat();
   }
 
   /** Asks every server to kill the request, and returns their results. */
-  async kill(id: string): Promise<readonly KillResult[]> {
-    const running = this.#running.filter((apiServer) => apiServer !== undefined);
-    return Promise.all(
-      running.map(({ channel }) =>
-        channel.request(killInApiServer, { id }).catch(() => 'unknown' as const),
-      ),
-    );
+  kill(id: string): Promise<readonly KillResult[]> {
+    return this.#callAll((server) => server.kill(id));
   }
 
-  /** Drains and stops all API servers. */
+  /** Waits up to `graceMs` for running requests, then kills all API servers. */
   async stop(graceMs: number): Promise<void> {
     this.#stopped = true;
-    const running = this.#running.filter((apiServer) => apiServer !== undefined);
-    await Promise.all(running.map((apiServer) => apiServer.stop(graceMs)));
+    const stopping = this.#running.map(async ({ child, calls }) => {
+      const timer = setTimeout(() => child.kill(), graceMs);
+      await calls.drain(graceMs).catch(() => undefined);
+      child.kill();
+      await child.exited;
+      clearTimeout(timer);
+    });
+    await Promise.all(stopping);
   }
 
-  async #startSlot(slot: number, child?: Child): Promise<void> {
-    invariant(slot < this.#running.length, 'an API server must have a slot');
-    const { start, authText, handle, onChannel, onBatchEnd } = this.#options;
-    const text = authText();
-    const apiServer = await startApiServerProcess(
-      { ...start, authText: text },
-      handle,
-      this.#options,
-      {
-        onChannel: (channel) => {
-          this.#channels.set(slot, channel);
-          onChannel(channel);
-        },
-        onBatchEnd,
-        onUnresponsive: () => this.#options.log.error('an API server is unresponsive; killing it'),
-        onLost: () => {
-          this.#running[slot] = undefined;
-          this.restarts += 1;
-          this.#options.log.error('an API server exited; restarting it');
-          this.#restartLater(slot);
-        },
-      },
-      child,
+  /** The replies of the running servers. One that exits meanwhile is omitted. */
+  async #callAll<Reply>(call: (server: Remote<ApiService>) => Promise<Reply>): Promise<Reply[]> {
+    const results = await Promise.allSettled(this.#running.map(({ calls }) => call(calls)));
+    return results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  }
+
+  /**
+   * @throws CodedError `config_invalid`, `address_in_use` and the like, as the API server reported
+   */
+  async #startServer(): Promise<void> {
+    const { start, handle, log, denied, certificates, serviceFor, onBatchEnd } = this.#options;
+    const child = spawnApiServer();
+    const channel = new Channel(child.stream, {
+      frameBytesMax: resultFrameBytesMax,
+      onBatchEnd,
+      closedError: () =>
+        new CodedError('internal', 'the API server process exited', {
+          hint: 'See its error earlier in the log.',
+        }),
+      onClose: () => this.#onExit(server),
+    });
+    channel.serve(serviceFor(channel));
+    const server: ApiServerProcess = { child, calls: channel.remote(), notify: channel.notifier() };
+    this.#all.add(server);
+    server.notify.setDenied(denied());
+    server.notify.setPeerExpiries(certificates());
+    const authText = this.#options.authText();
+    await closeOnFailure(
+      async () => child.kill(),
+      () =>
+        Promise.all([
+          server.calls.start({ ...start, authText }),
+          // The server listens as soon as it has the handle.
+          handle.then((bound) => child.process.send('listen', bound.forChild())),
+        ]),
     );
-    this.#running[slot] = apiServer;
-    // The server missed a reload while it was starting. If it exits now, `onLost` replaces it.
-    if (authText() !== text) await apiServer.replaceUsers(authText()).catch(() => undefined);
+    this.#running = [...this.#running, server];
+    watchLiveness(channel, server.calls.ping, missedPingsMax, () => {
+      log.error('an API server is unresponsive; killing it');
+      child.kill();
+    });
+    // The server missed a reload while it was starting. If it exits now, it is replaced.
+    const currentText = this.#options.authText();
+    if (currentText !== authText)
+      await server.calls.replaceUsers(currentText).catch(() => undefined);
   }
 
-  #restartLater(slot: number): void {
+  #onExit(server: ApiServerProcess): void {
+    this.#all.delete(server);
+    if (this.#stopped || !this.#running.includes(server)) return;
+    this.#running = this.#running.filter((other) => other !== server);
+    server.child.kill();
+    this.restarts += 1;
+    this.#options.log.error('an API server exited; restarting it');
+    this.#restartLater();
+  }
+
+  #restartLater(): void {
     setTimeout(() => {
       if (this.#stopped) return;
-      this.#startSlot(slot).catch((error: unknown) => {
+      this.#startServer().catch((error: unknown) => {
         this.#options.log.error({ err: error }, 'an API server cannot be started');
-        this.#restartLater(slot);
+        this.#restartLater();
       });
     }, restartDelayMs);
   }

@@ -6,36 +6,16 @@ import { type Applied, CodedError } from '#errors.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { singleFlight } from '#io/single-flight.ts';
 import { withTimeout } from '#io/timers.ts';
-import type { Channel } from '#ipc/channel.ts';
+import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { payloadBytesMax } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 import type { ReaderPool } from '#workers/reader/reader-pool.ts';
-import {
-  type ApiServerStart,
-  abandonQuery,
-  acquirePermit,
-  consistencyReport,
-  forward,
-  killQuery,
-  listQueries,
-  nodeMetrics,
-  nodeStatus,
-  type PermitKind,
-  probeNodes,
-  propose,
-  readIndex,
-  reapDisk,
-  releasePermit,
-  reloadAuthFile,
-  removeMember,
-  stepDown,
-  takeSnapshot,
-  transact,
-  type ViewPush,
-} from './node-rpc.ts';
+import type { ApiServerStart, ViewPush } from './node-rpc.ts';
+import type { NodeService } from './node-service.ts';
+import type { PermitKind } from './permits.ts';
 
 /** A running node pushes its view every 20 ms. */
 const nodeSilenceMs = 30_000;
@@ -72,7 +52,8 @@ interface IndexWaiter {
 export class ApiServerBackend implements Backend {
   view: NodeView;
   readonly electionMs: number;
-  readonly #channel: Channel;
+  readonly #node: Remote<NodeService>;
+  readonly #notify: Notifier<NodeService>;
   readonly #readers: ReaderPool;
   readonly #gate = new ReadGate();
   readonly #nowMs: () => number;
@@ -96,7 +77,8 @@ export class ApiServerBackend implements Backend {
     this.electionMs = electionMs;
     this.#directory = dataDirectory;
     this.#capturesChanges = capturesChanges;
-    this.#channel = channel;
+    this.#node = channel.remote();
+    this.#notify = channel.notifier();
     this.#readers = readers;
     this.#nowMs = nowMs;
     this.#viewAtMs = nowMs();
@@ -136,22 +118,18 @@ export class ApiServerBackend implements Backend {
 
   propose: Backend['propose'] = async (proposal) => {
     if (proposal.command.length > payloadBytesMax) return tooLarge;
-    return this.#whileNodeResponds(this.#channel.request(propose, proposal), 'unknown');
+    return this.#whileNodeResponds(this.#node.propose(proposal), 'unknown');
   };
 
   transact: Backend['transact'] = async (step) => {
     if (step.kind === 'run' && step.command.length > payloadBytesMax) return tooLarge;
     // Only a commit step can have changed data.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
-    return this.#whileNodeResponds(this.#channel.request(transact, step), applied);
+    return this.#whileNodeResponds(this.#node.transact(step), applied);
   };
 
   readIndex: Backend['readIndex'] = (kind, deadlineMs) =>
-    withTimeout(
-      this.#channel.request(readIndex, { kind }).catch(nodeLost),
-      deadlineMs,
-      timedOut('no'),
-    );
+    withTimeout(this.#node.readIndex(kind).catch(nodeLost), deadlineMs, timedOut('no'));
 
   whenApplied: Backend['whenApplied'] = async (index, deadlineMs) => {
     if (this.view.appliedIndex >= index) return true;
@@ -189,7 +167,7 @@ export class ApiServerBackend implements Backend {
     const { timeoutMs } = request;
     const encoded = encodeForwardRequest(request);
     if (encoded.length > payloadBytesMax) return tooLarge;
-    const call = this.#channel.request(forward, { deadlineMs: timeoutMs, request: encoded });
+    const call = this.#node.forward({ deadlineMs: timeoutMs, request: encoded });
     // Only the leader determines whether a `request` is read-only.
     const applied = request.kind === 'query' ? 'no' : 'unknown';
     const reply = await withTimeout(call.catch(nodeLost), timeoutMs, timedOut(applied));
@@ -212,25 +190,23 @@ export class ApiServerBackend implements Backend {
       openLoad(this.#directory),
     );
 
-  nodes: Backend['nodes'] = (replicas, timeoutMs) =>
-    this.#channel.request(probeNodes, { replicas, timeoutMs });
+  nodes: Backend['nodes'] = (replicas, timeoutMs) => this.#node.probeNodes({ replicas, timeoutMs });
 
-  stepDown: Backend['stepDown'] = (to, waitMs) => this.#channel.request(stepDown, { to, waitMs });
+  stepDown: Backend['stepDown'] = (to, waitMs) => this.#node.stepDown({ to, waitMs });
 
-  snapshot: Backend['snapshot'] = (trailing) => this.#channel.request(takeSnapshot, { trailing });
+  snapshot: Backend['snapshot'] = (trailing) => this.#node.snapshot(trailing);
   consistency: Backend['consistency'] = (check, waitMs) =>
-    this.#channel.request(consistencyReport, { check, waitMs });
-  removeMember: Backend['removeMember'] = (name) => this.#channel.request(removeMember, { name });
+    this.#node.consistency({ check, waitMs });
+  removeMember: Backend['removeMember'] = (name) => this.#node.removeMember(name);
 
-  reap: Backend['reap'] = () => this.#channel.request(reapDisk, undefined);
-  reloadUsers: Backend['reloadUsers'] = (requestId) =>
-    this.#channel.request(reloadAuthFile, { requestId });
+  reap: Backend['reap'] = () => this.#node.reap();
+  reloadUsers: Backend['reloadUsers'] = (requestId) => this.#node.reloadUsers(requestId);
 
-  metrics: Backend['metrics'] = singleFlight(() => this.#channel.request(nodeMetrics, undefined));
+  metrics: Backend['metrics'] = singleFlight(() => this.#node.metrics());
 
-  queries: Backend['queries'] = singleFlight(() => this.#channel.request(listQueries, undefined));
-  kill: Backend['kill'] = (id) => this.#channel.request(killQuery, { id });
-  abandon: Backend['abandon'] = (id) => this.#channel.notify(abandonQuery, { id });
+  queries: Backend['queries'] = singleFlight(() => this.#node.queries());
+  kill: Backend['kill'] = (id) => this.#node.kill(id);
+  abandon: Backend['abandon'] = (id) => this.#notify.abandon(id);
 
   get readers(): number {
     return this.#readers.pids().length;
@@ -240,7 +216,7 @@ export class ApiServerBackend implements Backend {
     return this.#readers.killed;
   }
 
-  status: Backend['status'] = singleFlight(() => this.#channel.request(nodeStatus, undefined));
+  status: Backend['status'] = singleFlight(() => this.#node.status());
 
   /** Runs `open` under a node-wide permit, which is held until the job's process exits. */
   async #withPermit<Job extends { readonly exited: Promise<unknown> }>(
@@ -248,9 +224,9 @@ export class ApiServerBackend implements Backend {
     busyMessage: string,
     open: () => Promise<Job>,
   ): Promise<Job> {
-    const { granted } = await this.#channel.request(acquirePermit, { kind });
-    if (!granted) throw new CodedError('queue_full', busyMessage, { applied: 'no' });
-    const release = (): void => this.#channel.notify(releasePermit, { kind });
+    const isGranted = await this.#node.acquirePermit(kind);
+    if (!isGranted) throw new CodedError('queue_full', busyMessage, { applied: 'no' });
+    const release = (): void => this.#notify.releasePermit(kind);
     try {
       const job = await open();
       void job.exited.then(release);

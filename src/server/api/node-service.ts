@@ -1,117 +1,131 @@
-// The node's side of the RPC methods that API servers call (see node-rpc.ts).
+// The methods that a node serves to its API servers.
 
+import type { AuditEvent } from '#audit/audit-event.ts';
+import type { AuditLog } from '#audit/audit-log.ts';
 import {
   abandonAtLeader,
   forwardToLeader,
   probeMembers,
   requestLeaderReadIndex,
 } from '#cluster/peers/peer-calls.ts';
-import { CodedError } from '#errors.ts';
-import type { RunningQuery } from '#http/backend.ts';
+import { CodedError, messageOf } from '#errors.ts';
+import type { BackendProposal, ReapReply, RunningQuery, SnapshotReply } from '#http/backend.ts';
 import type { Channel } from '#ipc/channel.ts';
 import type { BackendRefusal, DoneReply, ReadIndexReply } from '#protocol/backend.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
 import { collectMetrics } from '#server/metrics.ts';
+import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { collectStatus } from '#server/status.ts';
-import {
-  abandonQuery,
-  acquirePermit,
-  consistencyReport,
-  forward,
-  killQuery as killQueryMethod,
-  listQueries,
-  nodeMetrics,
-  nodeStatus,
-  probeNodes,
-  propose,
-  readIndex,
-  reapDisk,
-  releasePermit,
-  removeMember,
-  stepDown as stepDownMethod,
-  takeSnapshot,
-  transact,
-} from './node-rpc.ts';
-import type { Permits } from './permits.ts';
+import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
+import type { StepDownRequest } from './node-rpc.ts';
+import type { PermitKind, Permits } from './permits.ts';
 
-/** Attaches the node's methods to an API server's IPC channel. */
-export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permits): void => {
-  const { writes, rounds, peerCallsContext: calls } = node;
-  channel.serve(propose, (proposal, reply) => {
-    const refusal = node.writeRefusal(proposal.frees);
-    if (refusal === undefined) writes.submit(proposal, reply);
-    else reply(refusal);
-  });
-  channel.serve(transact, (step, reply) => {
-    const refusal =
-      step.kind === 'rollback' || 'baton' in step ? undefined : node.writeRefusal(false);
-    if (!node.isLeader) reply(notLeader);
-    else if (refusal === undefined) node.transactions.transact(step, reply);
-    else reply(refusal);
-  });
-  channel.serve(readIndex, ({ kind }, reply) => {
-    const { sequencer } = writes;
-    const onConfirmed = (result: ReadIndexReply | WriteReply): void => {
-      if (result.kind === 'refused') reply(result);
-      else reply({ kind: 'index', index: sequencer.readableIndex(result.index) });
-    };
-    if (kind === 'strong') sequencer.submitBarrier(onConfirmed);
-    else if (node.isLeader) rounds.request(onConfirmed);
-    else requestLeaderReadIndex(calls, reply);
-  });
-  channel.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
-  channel.on(abandonQuery, ({ id }) => abandonAtLeader(calls, id));
-  channel.serve(probeNodes, ({ replicas, timeoutMs }, reply) => {
-    void probeMembers(calls, replicas, timeoutMs).then(reply);
-  });
-  channel.serve(stepDownMethod, (request, reply) => {
-    void node.stepDown(request).then(reply);
-  });
-  channel.serve(takeSnapshot, ({ trailing }, reply) => {
+export interface NodeServiceParts {
+  readonly node: RaftNode;
+  readonly users: Pick<NodeUsers, 'reload'>;
+  readonly audit: Pick<AuditLog, 'record'>;
+  readonly permits: Permits;
+}
+
+export type NodeService = ReturnType<typeof createNodeService>;
+
+type LeaderReply = { readonly kind: 'reply'; readonly bytes: Buffer } | BackendRefusal;
+
+/** The methods for the API server at the other end of `channel`. */
+export const createNodeService = (
+  channel: Channel,
+  { node, users, audit, permits }: NodeServiceParts,
+) => ({
+  /** Replicates a command. */
+  propose: (proposal: BackendProposal) =>
+    new Promise<WriteReply>((reply) => {
+      const refusal = node.writeRefusal(proposal.frees);
+      if (refusal !== undefined) reply(refusal);
+      // The command waits in a queue, where it must not retain the chunk that it came in.
+      else node.writes.submit({ ...proposal, command: Buffer.from(proposal.command) }, reply);
+    }),
+
+  /** Runs a step of an interactive transaction. */
+  transact: (step: TransactionStep) =>
+    new Promise<TransactionReply>((reply) => {
+      const refusal =
+        step.kind === 'rollback' || 'baton' in step ? undefined : node.writeRefusal(false);
+      if (!node.isLeader) reply(notLeader);
+      else if (refusal === undefined) node.transactions.transact(step, reply);
+      else reply(refusal);
+    }),
+
+  /** The index that must be applied before a read. */
+  readIndex: (kind: 'linearizable' | 'strong') =>
+    new Promise<ReadIndexReply>((reply) => {
+      const { sequencer } = node.writes;
+      const onConfirmed = (result: ReadIndexReply | WriteReply): void => {
+        if (result.kind === 'refused') reply(result);
+        else reply({ kind: 'index', index: sequencer.readableIndex(result.index) });
+      };
+      if (kind === 'strong') sequencer.submitBarrier(onConfirmed);
+      else if (node.isLeader) node.rounds.request(onConfirmed);
+      else requestLeaderReadIndex(node.peerCallsContext, reply);
+    }),
+
+  /** Passes an encoded ForwardRequest to the leader, and returns its encoded ForwardReply. */
+  forward: (forward: { request: Uint8Array; deadlineMs: number }) =>
+    new Promise<LeaderReply>((reply) => forwardToLeader(node.peerCallsContext, forward, reply)),
+
+  /** The client of a forwarded query has disconnected. */
+  abandon: (id: string) => abandonAtLeader(node.peerCallsContext, id),
+
+  probeNodes: ({ replicas, timeoutMs }: { replicas: boolean; timeoutMs: number }) =>
+    probeMembers(node.peerCallsContext, replicas, timeoutMs),
+
+  stepDown: (request: StepDownRequest) => node.stepDown(request),
+
+  /** Syncs the database and compacts the log. */
+  snapshot: (trailing: number): Promise<SnapshotReply> =>
     node.compactor.snapshot(trailing).then(
-      (made) => reply({ kind: 'done', made }),
-      () => reply(refused('not_ready', 'the database is not open now; try again')),
-    );
-  });
-  channel.serve(removeMember, ({ name }, reply) => {
-    const { membership } = node.cluster;
-    membership.removeOnce(name).then(() => reply({ kind: 'done' }), replyWithError(reply));
-  });
-  channel.serve(reapDisk, (_request, reply) => {
-    node.supervisor
-      .reap()
-      .then((reaped) => reply({ kind: 'reaped', ...reaped }), replyWithError(reply));
-  });
-  channel.serve(acquirePermit, ({ kind }, reply) =>
-    reply({ granted: permits.acquire(channel, kind) }),
-  );
-  channel.on(releasePermit, ({ kind }) => permits.release(channel, kind));
-  channel.serve(nodeMetrics, (_request, reply) => void collectMetrics(node).then(reply));
-  channel.serve(consistencyReport, ({ check, waitMs }, reply) => {
-    void node.checker.report(check, waitMs).then(reply);
-  });
-  channel.serve(listQueries, (_request, reply) => {
-    void runningQueries(node).then(reply);
-  });
-  channel.serve(killQueryMethod, ({ id }, reply) => {
-    void killRunningQuery(id, node).then(reply);
-  });
-  channel.serve(nodeStatus, (_request, reply) => reply(collectStatus(node)));
-};
+      (made) => ({ kind: 'done', made }),
+      () => refused('not_ready', 'the database is not open now; try again'),
+    ),
 
-const replyWithError =
-  (reply: (refusal: BackendRefusal) => void) =>
-  (error: unknown): void => {
-    const message = error instanceof Error ? error.message : String(error);
-    if (!(error instanceof CodedError)) {
-      reply({ ...refused('internal', message), applied: 'unknown' });
-      return;
-    }
-    const { hint, applied = 'no' } = error.details;
-    const messageWithHint = hint === undefined ? message : `${message}. ${hint}`;
-    reply({ ...refused(error.code, messageWithHint), applied });
-  };
+  removeMember: (name: string): Promise<DoneReply> =>
+    node.cluster.membership.removeOnce(name).then(() => ({ kind: 'done' }), refusalFrom),
+
+  /** Deletes unused files. */
+  reap: (): Promise<ReapReply> =>
+    node.supervisor.reap().then((reaped) => ({ kind: 'reaped', ...reaped }), refusalFrom),
+
+  /** Compares replicas. `check` starts a content check and waits `waitMs`. */
+  consistency: ({ check, waitMs }: { check: boolean; waitMs: number }) =>
+    node.checker.report(check, waitMs),
+
+  acquirePermit: (kind: PermitKind) => permits.acquire(channel, kind),
+  releasePermit: (kind: PermitKind) => permits.release(channel, kind),
+
+  /** The node's part of /status. */
+  status: () => collectStatus(node),
+
+  /** The metrics of all processes. */
+  metrics: () => collectMetrics(node),
+
+  /** The requests of all API servers. */
+  queries: () => runningQueries(node),
+  kill: (id: string) => killRunningQuery(id, node),
+
+  /** Reads the auth file again, for all API servers. */
+  reloadUsers: (requestId: string) => users.reload('API', requestId),
+
+  /** Resolves to whether the record is durable. */
+  recordAudit: (event: AuditEvent) => new Promise<boolean>((reply) => audit.record([event], reply)),
+});
+
+const refusalFrom = (error: unknown): BackendRefusal => {
+  const message = messageOf(error);
+  if (!(error instanceof CodedError))
+    return { ...refused('internal', message), applied: 'unknown' };
+  const { hint, applied = 'no' } = error.details;
+  return { ...refused(error.code, hint === undefined ? message : `${message}. ${hint}`), applied };
+};
 
 const killedWrite: BackendRefusal = refused(
   'killed',

@@ -1,7 +1,8 @@
 // Limits concurrent backups and loads across all API servers of a node. Each needs a process, disk
 // space for a copy of the database, and disk bandwidth.
 import type { Channel } from '#ipc/channel.ts';
-import type { PermitKind } from './node-rpc.ts';
+
+export type PermitKind = 'backup' | 'load';
 
 /** Concurrent API requests of each kind. Scheduled backups need no permit. */
 export const permitsMax: Readonly<Record<PermitKind, number>> = { backup: 2, load: 1 };

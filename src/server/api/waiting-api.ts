@@ -4,20 +4,13 @@
 import type { AuditLog } from '#audit/audit-log.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
-import { machineMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import type { Channel } from '#ipc/channel.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import { ApiServers } from './api-servers.ts';
 import { bindAddress } from './listening-handle.ts';
-import {
-  type ApiServerStart,
-  nodeMetrics,
-  nodeStatus,
-  recordAudit,
-  type ViewPush,
-} from './node-rpc.ts';
+import type { ApiServerStart } from './node-rpc.ts';
+import type { NodeService } from './node-service.ts';
 
 /** Nodes that start together form their cluster within this time and never need these servers. */
 const startAfterMs = 2000;
@@ -30,24 +23,6 @@ interface WaitingApiOptions {
   readonly certificates: readonly CertificateExpiry[];
   readonly openAudit: () => AuditLog;
 }
-
-const emptyView = (): ViewPush => ({
-  role: 'follower',
-  voter: false,
-  term: 0,
-  leader: undefined,
-  commitIndex: 0,
-  appliedIndex: 0,
-  schemaIndex: 0,
-  inheritedIndex: 0,
-  leaderContactMs: Number.MAX_SAFE_INTEGER,
-  dataAgeMs: Number.MAX_SAFE_INTEGER,
-  ready: false,
-  quarantined: false,
-  catchingUp: false,
-  generation: 0,
-  atMs: machineMs(),
-});
 
 export class WaitingApi {
   readonly #options: WaitingApiOptions;
@@ -88,27 +63,33 @@ export class WaitingApi {
       start: { ...start, awaitsCluster: true },
       handle: Promise.resolve(handle),
       log,
-      view: emptyView,
       authText: () => authText,
       denied: () => [],
       certificates: () => certificates,
-      onChannel: (channel) => this.#serve(channel, audit),
+      serviceFor: () => this.#service(audit),
       onBatchEnd: () => undefined,
     });
     this.#resources.defer(() => servers.stop(0));
   }
 
-  #serve(channel: Channel, audit: AuditLog): void {
+  #service(audit: AuditLog): Partial<NodeService> {
     const { name, version } = this.#options.start;
-    channel.serve(recordAudit, (event, reply) => {
-      audit.record([event], (durable) => reply({ durable }));
-    });
-    channel.serve(nodeStatus, (_request, reply) => {
-      reply({ build: { version }, store: { node_id: name, ready: false }, waiting: this.#reason });
-    });
-    channel.serve(nodeMetrics, (_request, reply) => {
-      const restarts = { writer: 0, api: 0 };
-      reply({ proposalsInFlight: 0, alarms: [], samples: [], restarts, apiServers: [] });
-    });
+    const restarts = { writer: 0, api: 0 };
+    return {
+      recordAudit: (event) => new Promise((reply) => audit.record([event], reply)),
+      status: () => ({
+        build: { version },
+        store: { node_id: name, ready: false },
+        waiting: this.#reason,
+      }),
+      metrics: () =>
+        Promise.resolve({
+          proposalsInFlight: 0,
+          alarms: [],
+          samples: [],
+          restarts,
+          apiServers: [],
+        }),
+    };
   }
 }

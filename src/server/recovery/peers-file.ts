@@ -10,7 +10,7 @@ import type { NodeEffects } from '#io/effects.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { OpenWriter } from '#workers/writer/writer-process.ts';
+import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import { beginEpoch, planEpoch, type Survivor } from './new-epoch.ts';
 import { logDirectory, newestConfiguration, openStoppedLog } from './stopped-node.ts';
 

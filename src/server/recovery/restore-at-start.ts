@@ -3,8 +3,8 @@
 // is never overwritten.
 
 import { join } from 'node:path';
+import type { BackupOrigin } from '#backup/restore/fetch-main.ts';
 import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-process.ts';
-import type { BackupOrigin } from '#backup/scheduled/scheduled-rpc.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import type { Settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';

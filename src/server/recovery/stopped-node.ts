@@ -18,7 +18,7 @@ import type { ClusterRecord } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
 import { type Entry, type LogIndex, logIndex, type Term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
-import type { OpenWriter } from '#workers/writer/writer-process.ts';
+import type { OpenWriter } from '#workers/writer/writer-main.ts';
 
 /** Segment size during a repair. The node uses its own setting afterwards. */
 const segmentBytes = 16 * 1024 * 1024;

@@ -1,6 +1,5 @@
 // The jobs of the reader pool, their queues and their time limits.
 
-import type { Channel, Method } from '#ipc/channel.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { ReaderProcess } from './reader-process.ts';
@@ -23,9 +22,9 @@ export interface JobReport {
   readonly microseconds?: number;
 }
 
-export interface ReaderCall<Request, Reply> {
-  readonly method: Method<Request, Reply>;
-  readonly request: Request;
+export interface ReaderCall<Reply> {
+  /** Returns the promise of the call itself, so that replies are handled in order. */
+  readonly send: (reader: ReaderProcess['calls']) => Promise<Reply>;
   /** Omitted if the reply carries no report. */
   readonly reportOf?: (reply: Reply) => JobReport;
 }
@@ -40,18 +39,18 @@ export interface Job extends Requester {
   sinceMs: number;
   /** Time spent waiting for a WAL reset. */
   heldMs: number;
-  readonly send: (channel: Channel, onReply: (report: JobReport) => void) => void;
+  readonly send: (reader: ReaderProcess, onReply: (report: JobReport) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set on completion or refusal. Later replies are dropped. */
   isDone: boolean;
 }
 
 /** Creates a job whose deadline counts from `sinceMs`. `done` is called once, even on a resend. */
-export const createJob = <Request, Reply>(
+export const createJob = <Reply>(
   { user, requestId, texts = [] }: Requester,
   { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,
   sinceMs: number,
-  { method, request, reportOf }: ReaderCall<Request, Reply>,
+  { send, reportOf }: ReaderCall<Reply>,
   done: (reply: Reply | BackendRefusal) => void,
 ): Job => {
   const finish = (reply: Reply | BackendRefusal): void => {
@@ -69,12 +68,13 @@ export const createJob = <Request, Reply>(
     heldMs: 0,
     isDone: false,
     fail: finish,
-    send: (channel, onReply) => {
-      channel.call(method, request, (response) => {
-        if (response.kind === 'gone') return;
-        onReply(reportOf?.(response.reply) ?? { intact: true });
-        finish(response.reply);
-      });
+    send: (reader, onReply) => {
+      const onResult = (reply: Reply): void => {
+        onReply(reportOf?.(reply) ?? { intact: true });
+        finish(reply);
+      };
+      // If the reader exits, the pool fails its jobs or sends them again.
+      send(reader.calls).then(onResult, () => undefined);
     },
   };
   return job;

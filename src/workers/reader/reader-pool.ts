@@ -13,6 +13,7 @@ import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { HoldPolicy } from '#workers/writer/wal-watch.ts';
+import { decodeAuthorizations } from './authorization-json.ts';
 import { HeldReads } from './held-reads.ts';
 import {
   authorizeRunMsFor,
@@ -27,14 +28,8 @@ import {
   type Requester,
   waitingMax,
 } from './reader-jobs.ts';
+import type { ReaderRead, ReaderRows } from './reader-main.ts';
 import { startReaderProcess } from './reader-process.ts';
-import {
-  authorizeTexts,
-  type ReaderRead,
-  type ReaderRows,
-  readChanges,
-  runRead,
-} from './reader-rpc.ts';
 import {
   findUnusedReader,
   isSlow,
@@ -94,13 +89,19 @@ export class ReaderPool {
     this.#scheduler = new ReaderScheduler(this.#readers, options.readersMax);
   }
 
-  authorize(
+  async authorize(
     requester: Requester,
     request: AuthorizeRequest,
     deadlineMs: number,
   ): Promise<AuthorizeReply | BackendRefusal> {
     const runMs = authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]);
-    return this.#submit(requester, { deadlineMs, runMs }, { method: authorizeTexts, request });
+    const json = JSON.stringify(request);
+    const reply = await this.#submit(
+      requester,
+      { deadlineMs, runMs },
+      { send: (reader) => reader.authorize(json) },
+    );
+    return typeof reply === 'string' ? decodeAuthorizations(reply) : reply;
   }
 
   /** Reads captured changes; null when there are none. */
@@ -110,7 +111,7 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<ChangesPage | null | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    return this.#submit(requester, limits, { method: readChanges, request: range });
+    return this.#submit(requester, limits, { send: (reader) => reader.changes(range) });
   }
 
   read(
@@ -119,7 +120,11 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<ReaderRows | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    return this.#submit(requester, limits, { method: runRead, request, reportOf: (rows) => rows });
+    const { user, texts = [] } = requester;
+    return this.#submit(requester, limits, {
+      send: (reader) => reader.read({ ...request, user, texts }),
+      reportOf: (rows) => rows,
+    });
   }
 
   /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
@@ -171,10 +176,10 @@ export class ReaderPool {
     this.#failWaiting(refused('shutting_down', 'this node is stopping'));
   }
 
-  async #submit<Request, Reply>(
+  async #submit<Reply>(
     requester: Requester,
     limits: Pick<Job, 'deadlineMs' | 'runMs'>,
-    call: ReaderCall<Request, Reply>,
+    call: ReaderCall<Reply>,
   ): Promise<Reply | BackendRefusal> {
     const { user, signal } = requester;
     if (signal?.aborted === true) return cancelled;
@@ -262,7 +267,7 @@ export class ReaderPool {
     if (reader.inFlight.length === 0) reader.headSinceMs = sentMs;
     reader.inFlight.push({ job, moved: false });
     reader.backlogMs += expectedMs;
-    job.send(reader.process.channel, ({ intact, microseconds }) => {
+    job.send(reader.process, ({ intact, microseconds }) => {
       const now = this.#options.now();
       // Prefer the reader's own timing: replies arrive in batches.
       const ranMs = microseconds === undefined ? now - reader.headSinceMs : microseconds / 1000;

@@ -1,10 +1,11 @@
 // Starts a reader process under resource limits.
 
 import { fileURLToPath } from 'node:url';
-import { Channel } from '#ipc/channel.ts';
+import { messageOf } from '#errors.ts';
+import { Channel, type Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { readerTempBytesMax, resultFrameBytesMax } from '#limits.ts';
-import { type ReaderStart, readerFailed, startReader } from './reader-rpc.ts';
+import type { ReaderEvents, ReaderService, ReaderStart } from './reader-main.ts';
 
 const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
 
@@ -30,14 +31,15 @@ export interface ReaderProcessEvents {
   readonly onExit: (reason: string) => void;
 }
 
-/** A reader process; requests go over its IPC channel once it is ready. */
+/** A reader process; it takes calls once it is ready. */
 export interface ReaderProcess {
   readonly pid: number;
   readonly channel: Channel;
+  readonly calls: Remote<ReaderService>;
   kill(): void;
 }
 
-/** The process is idle until it receives `startReader`. */
+/** The process is idle until its `open` is called. */
 const spawnReader = (tempBytesMax: number): Child =>
   spawnChild({
     file: program,
@@ -73,14 +75,18 @@ export const startReaderProcess = (
     frameBytesMax: resultFrameBytesMax,
     onClose: () => terminate(() => events.onExit(reason)),
   });
-  channel.on(readerFailed, (failure) => {
-    reason = failure;
+  channel.serve<Pick<ReaderEvents, 'failed'>>({
+    failed: (failure) => {
+      reason = failure;
+    },
   });
-  channel.call(startReader, start, (response) => {
-    if (response.kind === 'gone') return;
-    clearTimeout(timer);
-    if (response.reply.error !== '') terminate(() => events.onFailed(response.reply.error));
-    else events.onReady();
-  });
-  return { pid: child.pid, channel, kill: () => terminate(() => undefined) };
+  const calls = channel.remote<ReaderService>();
+  calls.open(start).then(
+    () => {
+      clearTimeout(timer);
+      if (!hasExited) events.onReady();
+    },
+    (error: unknown) => terminate(() => events.onFailed(messageOf(error))),
+  );
+  return { pid: child.pid, channel, calls, kill: () => terminate(() => undefined) };
 };

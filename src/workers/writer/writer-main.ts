@@ -1,4 +1,4 @@
-// The writer process: opens the database, serves the node's messages in order, and exits when the
+// The writer process: opens the database, serves the node's calls in order, and exits when the
 // pipe closes. The node starts a spare one ahead of time, which opens nothing until it is told to.
 
 import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -10,130 +10,77 @@ import {
 } from '#db/storage/database-files.ts';
 import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
-import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
+import type {
+  AppliedBatch,
+  CommittedEntry,
+  HeldBegin,
+  HeldFinish,
+  HeldStep,
+  WriteBatch,
+  Writer,
+  WriterState,
+} from '#db/writer/writer.ts';
+import { CodedError, type ErrorCode, messageOf, toCodedError } from '#errors.ts';
+import { invariant } from '#invariant.ts';
 import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
 import { collectGarbage, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
-import { Channel, type Method } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import { createBackgroundCheckpointer } from './background-checkpoint.ts';
 import { captureSamples, maintenanceSamples, WriterMetrics } from './writer-metrics.ts';
-import {
-  applyEntries,
-  beginHeld,
-  captureFailed,
-  changesSent,
-  commitBatch,
-  createStartReply,
-  executeBatch,
-  finishHeld,
-  getDurableIndex,
-  getEngine,
-  getReusableBytes,
-  getUsedBytes,
-  reapDirectory,
-  removeLeftovers,
-  rollbackBatch,
-  startWriter,
-  stepHeld,
-  stopWriter,
-  type WriterFailure,
-  type WriterStart,
-  writerFailed,
-  writerSamples,
-} from './writer-rpc.ts';
+
+/** What a writer needs to open the database. */
+export interface WriterStart {
+  readonly directory: string;
+  readonly cluster: string;
+  /** The node's setting, which must match the cluster's. */
+  readonly foreignKeys: boolean;
+  /** Maximum size of retained changes. 0 disables capture. */
+  readonly changeBytes: number;
+  /** `db.maxRows` and `db.maxBytes`; their defaults unless given. */
+  readonly resultLimits?: { readonly rowsMax: number; readonly bytesMax: number };
+  /** The generation to switch to before opening, if any. */
+  readonly generation: string | undefined;
+}
+
+/** The state of the database when the writer opened it. */
+export interface OpenWriter extends Omit<WriterState, 'outcomeChain'> {
+  /** The name of the generation in use. */
+  readonly generation: string;
+  /** Hexadecimal. */
+  readonly outcomeChain: string;
+}
+
+/** What the node serves. */
+export interface WriterEvents {
+  /** A fatal error, after which the writer exits. */
+  failed(failure: { code: ErrorCode; message: string; hint: string }): void;
+  /** Changes could not be captured: the stream has a gap. */
+  captureFailed(reason: string): void;
+}
 
 let writer: Writer | undefined;
 let appliedIndex = 0;
+/** Later calls are ignored, because they depend on work that has failed or was closed. */
+let isExiting = false;
 
 const nowMs = (): number => systemEffects.clock.monotonicMs();
 const metrics = new WriterMetrics(nowMs);
 const processMetrics = new ProcessMetrics('writer', systemEffects.files, nowMs);
 
-const maintain = (): void => {
-  // Send replies first, so that no client waits for the checkpoint.
-  channel.flush();
-  withFaultHandling(() => {
-    if (writer !== undefined) metrics.maintain(writer);
-  });
-};
-// Reads that blocked a checkpoint may finish while no writes arrive.
-setInterval(maintain, checkpointRetryMs).unref();
-
-const channel = new Channel(pipeToParent(), {
-  frameBytesMax: resultFrameBytesMax,
-  onBatchEnd: () => channel.flush(),
-  onClose: () => {
-    writer?.close();
-    exitNow(0);
-  },
-});
-
-const diskHint = 'check the kernel log and the health of the disk';
-
-/** Converts a system call error. Undefined for any other error. */
-const diskFailureFrom = (error: unknown): WriterFailure | undefined => {
-  if (!(error instanceof Error && 'syscall' in error)) return undefined;
-  return {
-    code: isDiskFull(error) ? 'disk_full' : 'storage_failed',
-    message: `the disk of the database reported an error: ${systemErrorText(error)}`,
-    hint: diskHint,
-  };
-};
-
-const failureFrom = (error: unknown): WriterFailure => {
-  const sqlError = sqlErrorFrom(error);
-  if (sqlError !== undefined && isMachineError(sqlError.code)) {
-    return failureFrom(machineFault('the database cannot be written', sqlError));
-  }
-  if (error instanceof CodedError) {
-    return { code: error.code, message: error.message, hint: error.details.hint ?? '' };
-  }
-  const diskFailure = diskFailureFrom(error);
-  if (diskFailure !== undefined) return diskFailure;
-  const message = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  return { code: 'internal', message, hint: '' };
-};
-
-let isFailed = false;
-
-/**
- * Reports any error to the node and exits. Later messages are ignored, because they depend on the
- * work that failed.
- */
-const withFaultHandling = (work: () => void): void => {
-  if (isFailed) return;
-  try {
-    work();
-  } catch (error) {
-    isFailed = true;
-    channel.notify(writerFailed, failureFrom(error));
-    channel.flush();
-    setImmediate(() => exitNow(1));
-  }
-};
-
-const captureOptions = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
-  if (changeBytes === 0) return {};
-  const onProblem = (error: unknown): void => {
-    channel.notify(captureFailed, {
-      reason: error instanceof Error ? error.message : String(error),
-    });
-  };
-  return { changes: { retainedBytes: changeBytes, onProblem } };
-};
-
-channel.serve(startWriter, (start, reply) => {
-  scheduleCodeCacheWrite();
-  shrinkHeapWhenIdle();
-  try {
+/** The methods without a comment are those of `Writer`. */
+const service = {
+  /** The first call. */
+  open: (start: WriterStart): OpenWriter => {
+    scheduleCodeCacheWrite();
+    shrinkHeapWhenIdle();
     setTempDirectory(prepareSpillDirectory(start.directory, systemEffects.files));
-    const opened = openWriter({
+    writer = openWriter({
       dataDirectory: start.directory,
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
@@ -144,87 +91,135 @@ channel.serve(startWriter, (start, reply) => {
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,
     });
-    writer = opened;
-    appliedIndex = opened.state.appliedIndex;
-    reply(
-      createStartReply(
-        opened,
-        readCurrent(generationsDirectory(start.directory), systemEffects.files),
-      ),
-    );
-  } catch (error) {
-    const coded = error instanceof CodedError ? error : undefined;
-    reply({
-      kind: 'failed',
-      code: coded?.code ?? 'storage_failed',
-      message: error instanceof Error ? error.message : String(error),
-      hint: coded?.details.hint ?? '',
-      ...diskFailureFrom(error),
-    });
-  }
-  channel.flush();
-});
+    const { state } = writer;
+    appliedIndex = state.appliedIndex;
+    return {
+      ...state,
+      generation: readCurrent(generationsDirectory(start.directory), systemEffects.files),
+      outcomeChain: Buffer.from(state.outcomeChain).toString('hex'),
+    };
+  },
 
-/** Serves a method on the open database. `afterReply` runs after the reply. */
-const serve = <Request, Reply>(
-  method: Method<Request, Reply>,
-  work: (database: Writer, request: Request) => Reply,
-  afterReply?: () => void,
-): void => {
-  channel.serve(method, (request, reply) => {
-    withFaultHandling(() => {
-      // Earlier replies must not wait for this work, which may never end.
-      channel.flush();
-      if (writer !== undefined) reply(work(writer, request));
-    });
-    afterReply?.();
-  });
+  apply: (entries: readonly CommittedEntry[]) => measureCommit(() => database().apply(entries)),
+  execute: (batch: WriteBatch) => metrics.execute(() => database().execute(batch)),
+  commit: () => measureCommit(() => database().commit()),
+  rollback: () => database().rollback(),
+
+  beginHeld: (begin: HeldBegin) => database().beginHeld(begin),
+  stepHeld: (step: HeldStep) => database().stepHeld(step),
+  finishHeld: (finish: HeldFinish) => database().finishHeld(finish),
+
+  noteHighWater: (index: number) => database().noteHighWater(index),
+  durableIndex: () => database().durableIndex(),
+  usedBytes: () => database().usedBytes(),
+  reusableBytes: () => database().reusableBytes(),
+  engine: () => database().engine(),
+  reap: () => database().reap(),
+  removeLeftovers: (temporary: boolean) => database().removeLeftovers(temporary),
+
+  /** The metrics of this process. */
+  samples: () => [
+    ...metrics.samples(),
+    ...captureSamples(database().captured),
+    ...processMetrics.samples(),
+    ...maintenanceSamples(database().maintained()),
+  ],
+
+  /** Closes the database. The writer exits after replying. */
+  stop: (): void => {
+    database().close();
+    writer = undefined;
+    exitSoon(0);
+  },
 };
 
-const commit = (work: () => AppliedBatch): AppliedBatch => {
-  const batch = metrics.commit(appliedIndex, work);
+export type WriterService = typeof service;
+
+const database = (): Writer => {
+  invariant(writer !== undefined, 'the first call opens the database');
+  return writer;
+};
+
+const measureCommit = (commit: () => AppliedBatch): AppliedBatch => {
+  const batch = metrics.commit(appliedIndex, commit);
   appliedIndex = batch.appliedIndex;
   return batch;
 };
 
-serve(applyEntries, (database, entries) => commit(() => database.apply(entries)), maintain);
+const captureOptions = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
+  if (changeBytes === 0) return {};
+  const onProblem = (error: unknown): void => node.captureFailed(messageOf(error));
+  return { changes: { retainedBytes: changeBytes, onProblem } };
+};
 
-serve(executeBatch, (database, batch) => metrics.execute(() => database.execute(batch)));
-
-// On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
-serve(commitBatch, (database) => commit(() => database.commit()), maintain);
-channel.on(rollbackBatch, () => withFaultHandling(() => writer?.rollback()));
-
-channel.on(beginHeld, (begin) => withFaultHandling(() => writer?.beginHeld(begin)));
-serve(stepHeld, (database, step) => database.stepHeld(step));
-serve(finishHeld, (database, finish) => database.finishHeld(finish));
-
-channel.on(changesSent, ({ index }) => withFaultHandling(() => writer?.noteHighWater(index)));
-serve(getDurableIndex, (database) => ({ index: database.durableIndex() }));
-serve(getUsedBytes, (database) => database.usedBytes());
-serve(getReusableBytes, (database) => database.reusableBytes());
-serve(getEngine, (database) => ({ engine: database.engine() }));
-serve(reapDirectory, (database) => database.reap());
-
-channel.serve(writerSamples, (_request, reply) => {
-  const maintained = writer === undefined ? [] : maintenanceSamples(writer.maintained());
-  reply([
-    ...metrics.samples(),
-    ...captureSamples(writer?.captured),
-    ...processMetrics.samples(),
-    ...maintained,
-  ]);
-});
-
-channel.serve(removeLeftovers, ({ temporary }, reply) => {
-  withFaultHandling(() => writer?.removeLeftovers(temporary));
-  reply(undefined);
-});
-
-channel.serve(stopWriter, (_request, reply) => {
-  withFaultHandling(() => writer?.close());
-  writer = undefined;
-  reply(undefined);
+const maintain = (): void => {
+  if (writer === undefined || isExiting) return;
+  // Send replies first, so that no client waits for the checkpoint.
   channel.flush();
-  setImmediate(() => exitNow(0));
+  try {
+    metrics.maintain(writer);
+  } catch (error) {
+    fail(error);
+  }
+};
+
+const exitSoon = (code: number): void => {
+  isExiting = true;
+  setImmediate(() => exitNow(code));
+};
+
+/** Converts a system call error. Undefined for any other error. */
+const diskFailureFrom = (error: unknown): CodedError | undefined => {
+  if (!(error instanceof Error && 'syscall' in error)) return undefined;
+  return new CodedError(
+    isDiskFull(error) ? 'disk_full' : 'storage_failed',
+    `the disk of the database reported an error: ${systemErrorText(error)}`,
+    { hint: 'check the kernel log and the health of the disk' },
+  );
+};
+
+const failureFrom = (error: unknown): CodedError => {
+  const sqlError = sqlErrorFrom(error);
+  if (sqlError !== undefined && isMachineError(sqlError.code)) {
+    return machineFault('the database cannot be written', sqlError);
+  }
+  if (error instanceof CodedError) return error;
+  const stack = error instanceof Error ? error.stack : undefined;
+  return diskFailureFrom(error) ?? new CodedError('internal', stack ?? messageOf(error));
+};
+
+/** Any error after the database was opened is fatal: reports it to the node and exits. */
+const fail = (error: unknown): CodedError => {
+  if (writer === undefined) return diskFailureFrom(error) ?? toCodedError(error, 'storage_failed');
+  const failure = failureFrom(error);
+  node.failed({ code: failure.code, message: failure.message, hint: failure.details.hint ?? '' });
+  channel.flush();
+  exitSoon(1);
+  return failure;
+};
+
+const channel = new Channel(pipeToParent(), {
+  frameBytesMax: resultFrameBytesMax,
+  onBatchEnd: () => channel.flush(),
+  onClose: () => {
+    writer?.close();
+    exitNow(0);
+  },
 });
+const node = channel.notifier<WriterEvents>();
+
+channel.serve(service, {
+  errorOf: fail,
+  schedule: ({ method, run }) => {
+    if (isExiting) return;
+    // Earlier replies must not wait for this work, which may never end.
+    channel.flush();
+    run();
+    // On a busy leader this is the only moment without an open transaction, as a checkpoint
+    // requires.
+    if (method === 'apply' || method === 'commit') maintain();
+  },
+});
+
+// Reads that blocked a checkpoint may finish while no writes arrive.
+setInterval(maintain, checkpointRetryMs).unref();

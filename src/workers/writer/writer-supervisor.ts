@@ -12,8 +12,8 @@ import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { WriterUsage } from './watchdog.ts';
-import { type OpenWriter, spawnWriter, WriterProcess } from './writer-process.ts';
-import type { WriterStart } from './writer-rpc.ts';
+import type { OpenWriter, WriterStart } from './writer-main.ts';
+import { spawnWriter, WriterProcess } from './writer-process.ts';
 
 const pauseMsMin = 50;
 const pauseMsMax = 5000;
@@ -125,19 +125,21 @@ export class WriterSupervisor {
 
   /** The highest applied index that survives a power cut. Rejects while there is no writer. */
   durableIndex(): Promise<number> {
-    return this.#writer?.durableIndex() ?? Promise.reject(new Error('the writer is not running'));
+    return (
+      this.#writer?.calls.durableIndex() ?? Promise.reject(new Error('the writer is not running'))
+    );
   }
 
   /** Reports the webhook's progress. Dropped without a writer; the caller repeats it. */
   noteHighWater(index: number): void {
-    this.#writer?.noteHighWater(index);
+    this.#writer?.notify.noteHighWater(index);
   }
 
   /** The writer's metrics, or the previous ones if it is absent or busy. */
   async samples(): Promise<readonly Sample[]> {
     const writer = this.#writer;
     if (writer === undefined) return this.#samples;
-    const pending = writer.samples().then(
+    const pending = writer.calls.samples().then(
       (samples) => {
         this.#samples = samples;
       },
@@ -154,21 +156,21 @@ export class WriterSupervisor {
 
   /** Deletes unused generations and, with `temporary` (startup only), unfinished snapshots. */
   async removeLeftovers(temporary: boolean): Promise<void> {
-    await this.#writer?.removeLeftovers(temporary).catch((error: unknown) => {
+    await this.#writer?.calls.removeLeftovers(temporary).catch((error: unknown) => {
       this.#log.warn({ err: error }, 'leftovers in the data directory could not be removed');
     });
   }
 
   /** The fingerprint of the SQL engine. @throws CodedError `not_ready` without a writer */
   async engine(): Promise<string> {
-    const engine = await this.#writer?.engine().catch(() => undefined);
+    const engine = await this.#writer?.calls.engine().catch(() => undefined);
     if (engine !== undefined) return engine;
     throw new CodedError('not_ready', 'the writer exited while this node was starting');
   }
 
   /** Deletes unused files. @throws CodedError `not_ready` without a writer */
   async reap(): Promise<ReapResult> {
-    const reaped = await this.#writer?.reap().catch(() => undefined);
+    const reaped = await this.#writer?.calls.reap().catch(() => undefined);
     if (reaped !== undefined) return reaped;
     throw new CodedError('not_ready', 'the database is being opened', { hint: 'Try again.' });
   }

@@ -14,7 +14,6 @@ import {
   writerIn,
 } from '#test/db/support.ts';
 import { startReaderProcess } from '#workers/reader/reader-process.ts';
-import { hashContent, snapshotOpen } from '#workers/reader/reader-rpc.ts';
 
 /** Executes each statement as a separate command and hashes the database. */
 const hashAfter = (t: TestContext, statements: readonly TestStatement[]): ContentHash => {
@@ -161,16 +160,11 @@ test('a reader process returns the hash at its applied index while the writer is
   );
   t.after(() => reader.kill());
   await ready.promise;
-  const requestHash = async () => {
-    const response = await reader.channel.request(hashContent, undefined);
-    assert.ok(response.kind === 'content');
-    return response.content;
-  };
   const snapshots: number[] = [];
-  reader.channel.on(snapshotOpen, ({ appliedIndex }) => snapshots.push(appliedIndex));
-  assert.deepEqual(await requestHash(), before);
+  reader.channel.serve({ snapshotOpen: (appliedIndex: number) => snapshots.push(appliedIndex) });
+  assert.deepEqual(await reader.calls.hashContent(), before);
   executeJson(writer, ['UPDATE t SET b = 3']);
-  const after = await requestHash();
+  const after = await reader.calls.hashContent();
   assert.deepEqual(snapshots, [before.appliedIndex, after.appliedIndex]);
   assert.equal(after.appliedIndex, before.appliedIndex + 1);
   assert.equal(after.outcomeChain, Buffer.from(writer.state.outcomeChain).toString('hex'));

@@ -91,10 +91,10 @@ test('after a disk error the writer reports the entry and the cause, even with m
   };
   const writer = await WriterProcess.start(start, log, { onLost }, child);
   t.after(() => writer.kill());
-  writer.apply([commandEntry(1, ['CREATE TABLE t(a)'])], () => undefined);
+  writer.notify.apply([commandEntry(1, ['CREATE TABLE t(a)'])]);
   for (let index = 2; index < 400; index++) {
     const text = 'INSERT INTO t VALUES(randomblob(3000))';
-    writer.apply([commandEntry(index, [text], { schemaIndex: 1 })], () => undefined);
+    writer.notify.apply([commandEntry(index, [text], { schemaIndex: 1 })]);
   }
   assert.match(String(await lost), /entry \d+ cannot be applied on this machine: .*\(SQLITE_/);
 });

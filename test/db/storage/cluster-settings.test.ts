@@ -96,7 +96,7 @@ test('a settings mismatch stops the node instead of restarting the writer', asyn
   const fatal = new Promise((resolve) => {
     supervisor.attach({ onReady: () => undefined, onLost: () => undefined, onFatal: resolve });
   });
-  writer.apply([configuration(1, recordWithForeignKeys)], () => undefined);
+  writer.notify.apply([configuration(1, recordWithForeignKeys)]);
   assert.ok(isMismatchError(await fatal));
   assert.equal(supervisor.pid, 0);
 });

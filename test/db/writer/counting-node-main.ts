@@ -17,7 +17,7 @@ if (process.argv[3] === 'stop-writer') process.kill(writer.pid, 'SIGSTOP');
 const first = writer.started.appliedIndex + 1;
 for (let at = 0; at < frames; at++) {
   const from = first + at * entriesPerFrame;
-  writer.apply(countedEntries(from, from + entriesPerFrame - 1), () => undefined);
+  writer.notify.apply(countedEntries(from, from + entriesPerFrame - 1));
 }
 // Wait until the frames have been written to the pipe.
 setImmediate(() => {

@@ -88,7 +88,7 @@ test('repeated kills between COMMIT and the response apply each entry exactly on
     assert.equal(appliedIndex, appliedIn(database));
     for (let frame = 0; frame < framesPerRound; frame++) {
       const from = appliedIndex + 1 + frame * entriesPerFrame;
-      writer.apply(countedEntries(from, from + entriesPerFrame - 1), () => undefined);
+      writer.notify.apply(countedEntries(from, from + entriesPerFrame - 1));
     }
     // Send the frames. This process reads no response until the kill.
     await new Promise(setImmediate);
@@ -99,9 +99,7 @@ test('repeated kills between COMMIT and the response apply each entry exactly on
   }
   const last = await startWhenUnlocked(t, directory);
   const through = last.started.appliedIndex + 9;
-  const finished = new Promise((resolve) => {
-    last.apply(countedEntries(last.started.appliedIndex + 1, through), resolve);
-  });
+  const finished = last.calls.apply(countedEntries(last.started.appliedIndex + 1, through));
   assert.ok((await finished) !== undefined);
   assertEachOnce(database, through);
   assert.equal(chainIn(database), undisturbedChain(t, through));
@@ -114,8 +112,8 @@ test('entries sent together with an endless one get their response before it sta
     'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
   const poison = commandEntry(2, [`INSERT INTO counted(entry) ${endless}`], { schemaIndex: 1 });
   // Both leave in one write, as from a node that sends what is committed in one turn.
-  const responded = new Promise((resolve) => writer.apply(countedEntries(1, 1), resolve));
-  writer.apply([poison], () => undefined);
+  const responded = writer.calls.apply(countedEntries(1, 1));
+  writer.notify.apply([poison]);
   assert.ok((await responded) !== undefined);
 });
 
@@ -183,9 +181,7 @@ test('a paused writer holds its lock until its node dies, and nothing is applied
   const writer = await startWhenUnlocked(t, directory);
   const { appliedIndex } = writer.started;
   const through = appliedIndex + 100;
-  await new Promise((resolve) => {
-    writer.apply(countedEntries(appliedIndex + 1, through), resolve);
-  });
+  await writer.calls.apply(countedEntries(appliedIndex + 1, through));
   const database = inspectDatabase(directory);
   t.after(() => database.close());
   assertEachOnce(database, through);
@@ -202,9 +198,7 @@ test('a second server on one directory is refused until the first is killed', as
       error.code === 'data_directory_in_use' &&
       error.details.hint !== '',
   );
-  const batch = await new Promise((resolve) => {
-    first.apply(countedEntries(1, 10), resolve);
-  });
+  const batch = await first.calls.apply(countedEntries(1, 10));
   assert.ok(batch !== undefined);
   await first.kill();
   const second = await startWriter(t, directory);

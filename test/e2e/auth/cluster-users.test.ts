@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { adminStatus } from '#ipc/admin-rpc.ts';
 import { eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
@@ -148,7 +147,7 @@ test('USR-01 users survive a load, and reach a node through a snapshot', async (
   // The leader keeps the log for a follower until it has been silent for two election timeouts.
   await eventually('n3 counts as inactive', async () => {
     const client = await openAdminClient(join(cluster.data(0), 'data'));
-    const { members } = await client.request(adminStatus, undefined).finally(() => client.close());
+    const { members } = await client.node.status().finally(() => client.close());
     return (members[2]?.silentMs ?? 0) > 8000;
   });
   for (const at of [0, 1])

@@ -9,7 +9,6 @@ import { after, before, type TestContext, test } from 'node:test';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
-import { adminDeny } from '#ipc/admin-rpc.ts';
 import {
   Cluster,
   eventually,
@@ -50,7 +49,7 @@ const deny = (from: number, ...args: readonly string[]) =>
 const denyNow = async (from: number, name: string): Promise<void> => {
   const client = await openAdminClient(node(from).data);
   try {
-    await client.request(adminDeny, {
+    await client.node.deny({
       deny: [{ name, serial: '', issuer: '' }],
       lift: [],
       reason: 'stolen',

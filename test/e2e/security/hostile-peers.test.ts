@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import { encode } from '@msgpack/msgpack';
 import { loadSigningAuthority } from '#certs-tool/ca/directory.ts';
 import { issueNode } from '#certs-tool/pki/authority.ts';
 import { authorityMachine, noPassphrase, openAuthority } from '#cli/admission/authority.ts';
@@ -16,7 +17,6 @@ import { type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { recoveredMessage } from '#cluster/membership/members.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
-import { adminDeny } from '#ipc/admin-rpc.ts';
 import { term } from '#raft/types.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
@@ -137,12 +137,19 @@ test('PEER-06 PEER-07 a node joins during a flood from its own address, and the 
 
 test('PEER-06 idle connections and malformed requests on the admin socket do not block commands', async (t) => {
   const path = join(cluster.data(0), 'data', 'admin.sock');
-  for (const json of ['{hunter2', 'null', '{}']) {
-    const header = Buffer.from([5 + json.length, 0, 0, 0, adminDeny.kind, 1, 0, 0, 0]);
+  const calls = [
+    null,
+    {},
+    { id: 0, method: 'deny' },
+    { id: 0, method: 'deny', request: {} },
+    { id: 0, method: 'constructor' },
+  ];
+  for (const payload of [Buffer.from('{hunter2'), ...calls.map((call) => encode(call))]) {
+    const header = Buffer.from([payload.length, 0, 0, 0]);
     await once(
       connect(path)
         .resume()
-        .end(Buffer.concat([header, Buffer.from(json)])),
+        .end(Buffer.concat([header, payload])),
       'close',
     );
   }

@@ -14,7 +14,7 @@ import { spawnChild } from '#ipc/child.ts';
 import { frameBytesMax } from '#limits.ts';
 import { authorizeLog } from '#test/db/invariance/authorized-log.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
-import { applyEntries, startWriter, stopWriter } from '#workers/writer/writer-rpc.ts';
+import type { WriterService } from '#workers/writer/writer-main.ts';
 
 /** A writer's environment and restart schedule. */
 interface ApplyPlan {
@@ -223,23 +223,27 @@ const applyIn = async (
       environment,
     });
     const channel = new Channel(child.stream, { frameBytesMax, onClose: () => undefined });
-    const started = await channel.request(startWriter, {
-      directory,
-      cluster: 'c',
-      foreignKeys: false,
-      changeBytes: 0,
-      generation: undefined,
-    });
-    if (started.kind !== 'open') child.kill();
-    assert.equal(started.kind, 'open', JSON.stringify(started));
+    const writer = channel.remote<WriterService>();
+    await writer
+      .open({
+        directory,
+        cluster: 'c',
+        foreignKeys: false,
+        changeBytes: 0,
+        generation: undefined,
+      })
+      .catch((error: unknown) => {
+        child.kill();
+        throw error;
+      });
     const isKilled = starts % 2 === 1;
     for (let count = 0; count < restartEvery && from < entries.length; count += 1) {
-      const applied = await channel.request(applyEntries, entries.slice(from, from + batch));
+      const applied = await writer.apply(entries.slice(from, from + batch));
       from = applied.appliedIndex;
       chain = Buffer.from(applied.outcomeChain).toString('hex');
     }
     if (isKilled) child.kill();
-    else await channel.request(stopWriter, undefined);
+    else await writer.stop();
     await child.exited;
   }
   return `${chain}\n${contentIn(directory)}`;

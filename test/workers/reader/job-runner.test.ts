@@ -3,12 +3,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
-import { bytesCodec, Channel, emptyCodec, type Method } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { JobRunner } from '#workers/reader/job-runner.ts';
-
-const large: Method<undefined, Uint8Array> = { kind: 1, request: emptyCodec, reply: bytesCodec };
-const quick: Method<undefined, undefined> = { kind: 2, request: emptyCodec, reply: emptyCodec };
-const long: Method<undefined, undefined> = { kind: 3, request: emptyCodec, reply: emptyCodec };
 
 /** Larger than the kernel's socket buffer. */
 const largeBytes = 32 * 1024 * 1024;
@@ -32,24 +28,18 @@ test('a possibly slow job starts only after an earlier large reply is sent, and 
     work();
     done.push('end');
   });
-  const serve = <Reply>(method: Method<undefined, Reply>, name: string, response: Reply): void => {
-    reader.serve(method, (_request, reply) => {
+  const service = { large: () => Buffer.alloc(largeBytes), quick: () => 0, long: () => 0 };
+  reader.serve(service, {
+    schedule: ({ method, run }) => {
       const work = (): void => {
-        done.push(name);
-        reply(response);
+        done.push(method);
+        run();
       };
-      runner.enqueue(() => name !== 'long', work);
-    });
-  };
-  serve(large, 'large', Buffer.alloc(largeBytes));
-  serve(quick, 'quick', undefined);
-  serve(long, 'long', undefined);
-  const responses = [
-    apiServer.request(large, undefined),
-    apiServer.request(quick, undefined),
-    apiServer.request(long, undefined),
-    apiServer.request(quick, undefined),
-  ];
+      runner.enqueue(() => method !== 'long', work);
+    },
+  });
+  const calls = apiServer.remote<typeof service>();
+  const responses = [calls.large(), calls.quick(), calls.long(), calls.quick()];
   socket.pause();
   while (done.length < 2) await new Promise((resolve) => setImmediate(resolve));
   for (let turn = 0; turn < 100; turn++) await new Promise((resolve) => setImmediate(resolve));

@@ -17,8 +17,8 @@ import {
   type PooledReader,
   waitingMax,
 } from '#workers/reader/reader-jobs.ts';
+import type { ReaderRows } from '#workers/reader/reader-main.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import type { ReaderRows } from '#workers/reader/reader-rpc.ts';
 import { killReasonOf, ReaderScheduler } from '#workers/reader/reader-scheduler.ts';
 
 const endless =

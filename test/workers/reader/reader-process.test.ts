@@ -11,7 +11,6 @@ import { systemEffects } from '#io/effects.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
-import { runRead } from '#workers/reader/reader-rpc.ts';
 
 const directoryWithDatabase = (t: TestContext): string => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-reader-'));
@@ -60,8 +59,8 @@ test('a query spills to a directory that is private to the server', async (t) =>
     user: 'ada',
     requestId: 'r',
   });
-  const request = { render: 1, rowsMax: 10, bytesMax: 1000, command };
-  reader.channel.call(runRead, request, () => undefined);
+  const request = { render: 1, rowsMax: 10, bytesMax: 1000, command, user: 'ada', texts: [text] };
+  reader.calls.read(request).catch(() => undefined);
   const descriptors = `/proc/${reader.pid}/fd`;
   const opened = (): readonly string[] =>
     readdirSync(descriptors).flatMap((name) => {

@@ -82,14 +82,14 @@ test('killing the writer during a round neither loses nor repeats entries', asyn
     if (crash > 0) assert.deepEqual(contentOf(directory), expected(appliedIndex));
     if (crash === crashes) break;
     // Start with an empty WAL, so that only the thread writes to the database file.
-    await writer.reap();
+    await writer.calls.reap();
     const endRead = beginRead(directory);
-    await new Promise((done) => writer.apply(entriesAfter(appliedIndex, backlog), done));
+    await writer.calls.apply(entriesAfter(appliedIndex, backlog));
     acknowledgedIndex = appliedIndex + backlog;
     const { database } = currentDatabaseFiles(directory, effects.files);
     const changedNs = (): bigint => statSync(database, { bigint: true }).mtimeNs;
     const before = changedNs();
-    for (const entry of entriesAfter(acknowledgedIndex, 5)) writer.apply([entry], () => undefined);
+    for (const entry of entriesAfter(acknowledgedIndex, 5)) writer.notify.apply([entry]);
     await new Promise(setImmediate);
     endRead();
     while (changedNs() === before) process.hrtime();

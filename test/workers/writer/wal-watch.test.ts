@@ -9,7 +9,6 @@ import { systemEffects } from '#io/effects.ts';
 import { Replicas } from '#test/db/writer/support.ts';
 import { HeldReads } from '#workers/reader/held-reads.ts';
 import { createJob } from '#workers/reader/reader-jobs.ts';
-import { hashContent } from '#workers/reader/reader-rpc.ts';
 import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 
 const mib = 2 ** 20;
@@ -104,7 +103,7 @@ test('a long read is delayed by its own duration, up to ten seconds, and a slow 
   ] as const) {
     const held = new HeldReads();
     const requester = { user: 'ada', requestId: '', texts: ['report', 'lookup'] };
-    const call = { method: hashContent, request: undefined };
+    const call = { send: () => assert.fail() };
     const job = createJob(requester, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
     held.recordRun(job, ranMs);
     held.hold('long-texts', 0);

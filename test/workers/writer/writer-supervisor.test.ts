@@ -36,9 +36,7 @@ test('a restart counts as an installation only if the generation changed', async
     seed: seedOf(1),
     command: encodeMaintenance('vacuum'),
   });
-  await new Promise((resolve) => {
-    writer.apply([{ index: 1, term: 1, kind: 'command', data, render: 0 }], resolve);
-  });
+  await writer.calls.apply([{ index: 1, term: 1, kind: 'command', data, render: 0 }]);
   for (const writers of [2, 3]) {
     process.kill(supervisor.pid, 'SIGKILL');
     await until('a new writer is running', () => installCounts.length === writers);

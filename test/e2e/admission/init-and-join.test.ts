@@ -112,7 +112,7 @@ test('a follower removes a node whose disk is lost and admits its name again, wi
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
   // A busy machine may cause an election, but never a requested transfer.
   const logs = [0, 1].map((at) => readFileIfExists(join(cluster.data(at), 'node.log'))).join('');
-  assert.match(logs, /a voter requested a membership change/);
+  assert.match(logs, /a voter requested a cluster change/);
   assert.doesNotMatch(logs, /transferring leadership on request/);
 });
 

@@ -54,6 +54,7 @@ export const errorDescriptions = {
   file_permissions: 'A file or directory has an unsafe owner or mode.',
   address_in_use: 'Another program listens on this address.',
   recovery_refused: 'The recovery failed a safety check; nothing was changed.',
+  safety_check: 'The command would have caused harm; nothing was changed.',
   last_administrator: 'No administrator would remain; nothing was changed.',
   already_exists: 'The target already exists.',
   usage: 'The command line is invalid.',

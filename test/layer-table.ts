@@ -20,8 +20,6 @@ export const layers: readonly string[] = [
   'text',
   'identity',
   'json',
-  'command-line',
-  'certs-tool',
   'raft',
   'io',
   'sql',
@@ -55,6 +53,8 @@ export const layers: readonly string[] = [
   'backup',
   'http',
   'server',
+  'command-line',
+  'certs-tool',
   'cli',
 ];
 
@@ -87,12 +87,11 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:sqlite', only: ['db/'] },
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
-  { module: 'node-forge', only: ['certs-tool/'] },
+  { module: 'node-forge', only: ['tls/build-certificate.ts', 'certs-tool/'] },
   { module: 'node:timers/promises', only: ['http/', 'server/'] },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'lru-cache', only: impureLayers },
-  { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
   { module: 'ajv', only: ['json/', 'http/'] },
   { module: 'typebox', only: ['json/', ...impureLayers] },
   { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
@@ -101,10 +100,10 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: '@msgpack/msgpack', only: ['ipc/channel.ts'] },
   { module: '@bufbuild/', only: ['protocol/'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
-  { module: 'ipaddr.js', only: ['auth/', 'certs-tool/'] },
+  { module: 'ipaddr.js', only: ['auth/'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
-  // The disk. certs-tool runs without a node and has one file of its own for it.
-  { module: 'node:fs', only: ['io/', 'db/writer/marker.ts', 'certs-tool/'] },
+  // The disk. certs-tool reads only standard input itself.
+  { module: 'node:fs', only: ['io/', 'db/writer/marker.ts', 'certs-tool/commands/options.ts'] },
   { module: 'node:fs/promises', only: ['io/'] },
   // The network. TLS policy lives in tls; cli is an ordinary HTTPS client.
   { module: 'node:tls', only: ['tls/', 'transport/', 'cluster/', 'http/', 'cli/'] },

@@ -114,9 +114,9 @@ test('imports that violate a layer or module rule, or use ../, are reported', ()
     ['src/cli/x.ts', "import { open } from '#db/writer/open-writer.ts';"],
     ['src/http/console/x.js', "import { clock } from '#io/clock.ts';"],
     ['src/http/console/x.js', "import { left } from 'left-pad';"],
-    ['certs-tool/x.ts', "import { clock } from '#io/clock.ts';"],
-    ['certs-tool/x.ts', "import '#io/clock.ts';"],
-    ['certs-tool/x.ts', "type Clock = import('#io/clock.ts').Clock;"],
+    ['src/server/x.ts', "import { issue } from '#certs-tool/ca/directory.ts';"],
+    ['src/identity/x.ts', "import '#io/clock.ts';"],
+    ['src/identity/x.ts', "type Clock = import('#io/clock.ts').Clock;"],
   ] as const) {
     assert.equal(checkSource(path, text).length, 1, `${path}: ${text}`);
   }

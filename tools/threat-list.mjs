@@ -166,17 +166,7 @@ export const threats = [
     "the leader's certificate is stolen",
     'leadership is transferred and writes continue',
   ),
-  t(
-    'REV-05',
-    'a broken or forged revocation list',
-    'the certificate tool refuses it; nodes read none',
-  ),
-  t('REV-06', 'a replayed revocation list', 'CRL numbers must increase'),
-  t(
-    'REV-07',
-    'a list is about to expire',
-    'the deny-list never expires; lists are for other software',
-  ),
+  t('REV-07', 'a list is about to expire', 'the deny-list never expires'),
   t('REV-08', 'a list has expired', 'the deny-list never expires and forgets nothing'),
   t(
     'EXP-01',

@@ -1,19 +1,31 @@
 // The authority directory (docs/internals/formats/authority-directory.md) stores the certificate
-// and key of each CA generation, and records which generations issue and are trusted. It should be
-// kept off the servers.
+// and key of each CA generation, records which generations issue and are trusted, and keeps the
+// inventory. Server processes never open it.
 
+import { createPublicKey, type KeyObject, randomBytes, type X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
-import { SafetyCheckError } from '#certs-tool/messages.ts';
+import { ensureDirectory, exists, readText } from '#certs-tool/files.ts';
 import {
-  type Authority,
   type AuthorityKind,
   authorityIdentityOf,
+  authorityKinds,
+  createAuthority,
+  issueCertificate,
+  type KeyedCertificate,
 } from '#certs-tool/pki/authority.ts';
-import { isSealedKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
-import { type Machine, type NewFile, publicMode, secretMode } from '#certs-tool/system.ts';
-import { type ParsedCertificate, parseCertificate } from '#certs-tool/x509/certificate.ts';
+import { formatHolder, type Holder, profiles } from '#certs-tool/pki/holder.ts';
+import { altNamesOf, parseCertificate, parseCertificates } from '#certs-tool/pki/parse.ts';
+import { isSealedKey, sealKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
+import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFrom } from '#identity/names.ts';
+import { type ClusterId, clusterIdFrom, clusterIdFromBytes } from '#identity/names.ts';
+import { systemEffects } from '#io/effects.ts';
+import { publicFileMode, systemFiles } from '#io/file-system.ts';
+import { isProcessAlive } from '#io/proc.ts';
+import { replaceFiles, writeNewFile } from '#io/write-file-atomically.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
+import { isIssuedBy, keyPinOf } from '#tls/certificate.ts';
+import { type IssuedRecord, RecordFile, type RevokedRecord } from './inventory.ts';
 
 export interface AuthorityState {
   /** The generation that signs new certificates. */
@@ -22,252 +34,300 @@ export interface AuthorityState {
   readonly trusted: readonly number[];
   /** The highest generation ever created. */
   readonly latest: number;
-  /** The number of the last CRL, or 0. */
-  readonly crlNumber: number;
 }
 
-export interface AuthorityDirectory {
-  readonly path: string;
-  readonly cluster: ClusterId;
-  readonly states: Readonly<Partial<Record<AuthorityKind, AuthorityState>>>;
+/** The content of authority.json. */
+type StateFile = { readonly cluster: string } & Partial<Record<AuthorityKind, AuthorityState>>;
+
+export interface NewAuthorities {
+  /** Both by default. The client CA may be kept in a separate directory. */
+  readonly kinds?: readonly AuthorityKind[];
+  /** Defaults to the directory's existing cluster ID, or else a random one. */
+  readonly cluster?: ClusterId | undefined;
+  readonly days?: number | undefined;
+  /** Encrypts the keys. */
+  readonly passphrase?: string | undefined;
+}
+
+export interface IssueOptions {
+  /** Empty for a user. */
+  readonly hosts: readonly string[];
+  readonly days?: number | undefined;
 }
 
 const version = 1;
-const generationMax = 99_999;
 
-const statePath = (path: string): string => join(path, 'authority.json');
+/** Several processes may use a directory at once, so its state is read again for each call. */
+export class AuthorityDirectory {
+  readonly path: string;
+  readonly cluster: ClusterId;
+  readonly issued: RecordFile<IssuedRecord>;
+  readonly revoked: RecordFile<RevokedRecord>;
+  readonly #passphrase: string | undefined;
+  /** Unsealed keys by their sealed text, because unsealing takes half a second. */
+  readonly #unsealed = new Map<string, string>();
 
-export const certificatePath = (path: string, kind: AuthorityKind, generation: number): string =>
-  join(path, `${kind}-ca.g${generation}.crt`);
-export const keyPath = (path: string, kind: AuthorityKind, generation: number): string =>
-  join(path, `${kind}-ca.g${generation}.key`);
-/** The bundle of trusted CA certificates that is distributed to servers and clients. */
-export const trustPath = (path: string, kind: AuthorityKind): string => join(path, trustName(kind));
-export const trustName = (kind: AuthorityKind): string => `${kind}-ca.crt`;
-
-const isGeneration = (value: unknown): value is number =>
-  Number.isSafeInteger(value) && Number(value) >= 1 && Number(value) <= generationMax;
-
-const parseAuthorityState = (value: unknown): AuthorityState | undefined => {
-  if (typeof value !== 'object' || value === null) return undefined;
-  const { issuing, trusted, latest, crlNumber }: Record<string, unknown> = { ...value };
-  if (!isGeneration(issuing) || !isGeneration(latest) || !Array.isArray(trusted)) return undefined;
-  const generations = trusted.filter(isGeneration);
-  const valid = generations.length === trusted.length && generations.includes(issuing);
-  if (!valid || generations.length > 2 || !Number.isSafeInteger(crlNumber)) return undefined;
-  return { issuing, trusted: generations, latest, crlNumber: Number(crlNumber) };
-};
-
-const parseState = (path: string, text: string): AuthorityDirectory => {
-  const corruptError = new CodedError(
-    'config_invalid',
-    `${statePath(path)} is corrupt or has an unsupported version`,
-    {
-      hint: 'restore the file from a backup',
-    },
-  );
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    throw corruptError;
+  private constructor(path: string, cluster: ClusterId, passphrase: string | undefined) {
+    this.path = path;
+    this.cluster = cluster;
+    this.issued = new RecordFile(path, 'issued.jsonl');
+    this.revoked = new RecordFile(path, 'revoked.jsonl');
+    this.#passphrase = passphrase;
   }
-  if (typeof value !== 'object' || value === null) throw corruptError;
-  const { version: fileVersion, cluster, peer, client }: Record<string, unknown> = { ...value };
-  if (fileVersion !== version || typeof cluster !== 'string') throw corruptError;
-  const [peerState, clientState] = [peer, client].map(parseAuthorityState);
-  if ((peer !== undefined && !peerState) || (client !== undefined && !clientState))
-    throw corruptError;
-  return {
-    path,
-    cluster: clusterIdFrom(cluster),
-    states: {
-      ...(peerState === undefined ? {} : { peer: peerState }),
-      ...(clientState === undefined ? {} : { client: clientState }),
-    },
-  };
-};
 
-/** @throws CodedError `file_permissions` if other users can access the directory */
-export const requirePrivate = (path: string, { files }: Machine): void => {
-  if (((files.status(path)?.mode ?? 0) & 0o077) !== 0) {
-    throw new CodedError('file_permissions', `${path} is accessible to other users`, {
-      hint: `run \`chmod 700 ${path}\``,
-    });
-  }
-};
-
-export const isAuthorityDirectory = (path: string, { files }: Machine): boolean =>
-  files.status(path) !== undefined && files.status(statePath(path)) !== undefined;
-
-/**
- * Reads the state of an authority directory.
- *
- * @throws CodedError `config_invalid` if it is missing or corrupt, `file_permissions` if other
- *   users can access it
- */
-export const openAuthorityDirectory = (path: string, machine: Machine): AuthorityDirectory => {
-  const { files } = machine;
-  if (!isAuthorityDirectory(path, machine)) {
+  /**
+   * @param passphrase needed only to sign with an encrypted key
+   * @throws CodedError `config_invalid` if the directory is missing or corrupt, `file_permissions`
+   *   if other users can access it
+   */
+  static open(path: string, passphrase?: string): AuthorityDirectory {
+    const file = readStateFile(path);
+    if (file !== undefined) {
+      return new AuthorityDirectory(path, clusterIdFrom(file.cluster), passphrase);
+    }
     throw new CodedError('config_invalid', `${path} is not an authority directory`, {
       hint: "pass the cluster's authority directory with --authority DIR (`stockade init` creates it in the node directory); use `stockade-certs ca new` only for a new cluster",
     });
   }
-  requirePrivate(path, machine);
-  return parseState(path, files.readText(statePath(path)));
-};
 
-/**
- * The state of one CA.
- *
- * @throws CodedError `config_invalid` if the directory does not contain it
- */
-export const authorityState = (
-  directory: AuthorityDirectory,
-  kind: AuthorityKind,
-): AuthorityState => {
-  const state = directory.states[kind];
-  if (state !== undefined) return state;
-  throw new CodedError('config_invalid', `${directory.path} contains no ${kind} CA`, {
-    hint: `create it with \`stockade-certs ca new --kind ${kind}\`, or use another directory`,
+  /**
+   * Creates CAs. Input is validated before the directory is created.
+   *
+   * @throws CodedError `already_exists` if one of the CAs exists, `file_permissions`
+   */
+  static create(path: string, options: NewAuthorities): AuthorityDirectory {
+    const { kinds = authorityKinds, days, passphrase } = options;
+    const existing = readStateFile(path)?.cluster;
+    const cluster = clusterIdFrom(
+      options.cluster ?? existing ?? clusterIdFromBytes(randomBytes(16)),
+    );
+    const directory = new AuthorityDirectory(path, cluster, passphrase);
+    const created = kinds.map((kind) => ({ kind, ca: directory.#newGeneration(kind, 1, days) }));
+    ensureDirectory(path);
+    directory.withLock(() => {
+      const file = readStateFile(path) ?? { cluster };
+      if (file.cluster !== cluster || kinds.some((kind) => file[kind] !== undefined)) {
+        throw new CodedError('already_exists', `${path} has a CA of cluster ${file.cluster}`, {
+          hint: 'replace it with `stockade-certs rotate`, or choose another directory with --authority',
+        });
+      }
+      for (const { kind, ca } of created) directory.#writeGeneration(kind, 1, ca);
+      const state = { issuing: 1, trusted: [1], latest: 1 };
+      directory.saveStates(Object.fromEntries(kinds.map((kind) => [kind, state])));
+    });
+    return directory;
+  }
+
+  /** The CAs in this directory. */
+  kinds(): readonly AuthorityKind[] {
+    return authorityKinds.filter((kind) => readStateFile(this.path)?.[kind] !== undefined);
+  }
+
+  /** @throws CodedError `config_invalid` if the directory does not contain this CA */
+  state(kind: AuthorityKind): AuthorityState {
+    const state = readStateFile(this.path)?.[kind];
+    if (state !== undefined) return state;
+    throw new CodedError('config_invalid', `${this.path} contains no ${kind} CA`, {
+      hint: `create it with \`stockade-certs ca new --kind ${kind}\`, or use another directory`,
+    });
+  }
+
+  /** Saves the states of CAs and regenerates their trust files. The caller must hold the lock. */
+  saveStates(states: Omit<StateFile, 'cluster'>): void {
+    const file = { version, cluster: this.cluster, ...readStateFile(this.path), ...states };
+    const stateText = `${JSON.stringify(file, undefined, 2)}\n`;
+    const trustFiles = authorityKinds.flatMap((kind) => {
+      const state = states[kind];
+      if (state === undefined) return [];
+      const content = Buffer.from(this.trust(kind, state));
+      return [{ path: this.trustPath(kind), content, mode: publicFileMode }];
+    });
+    // The state is replaced first because the trust files can be rebuilt from it.
+    const stateFile = { path: statePath(this.path), content: Buffer.from(stateText) };
+    replaceFiles([stateFile, ...trustFiles], systemFiles);
+  }
+
+  /** The bundle of trusted CA certificates that is distributed to servers and clients. */
+  trustPath(kind: AuthorityKind): string {
+    return join(this.path, `${kind}-ca.crt`);
+  }
+
+  /** The trusted certificates of one CA as a PEM bundle, newest first. */
+  trust(kind: AuthorityKind, { trusted } = this.state(kind)): string {
+    return trusted
+      .toReversed()
+      .map((generation) => this.certificate(kind, generation))
+      .join('');
+  }
+
+  generationPath(kind: AuthorityKind, generation: number, extension: 'crt' | 'key'): string {
+    return join(this.path, `${kind}-ca.g${generation}.${extension}`);
+  }
+
+  /** The certificate of a generation, as PEM. */
+  certificate(kind: AuthorityKind, generation = this.state(kind).issuing): string {
+    return readText(this.generationPath(kind, generation, 'crt'));
+  }
+
+  /**
+   * The decrypted key of a generation, as PEM.
+   *
+   * @throws CodedError `certificate_invalid` if the passphrase is missing or wrong
+   */
+  key(kind: AuthorityKind, generation = this.state(kind).issuing): string {
+    const path = this.generationPath(kind, generation, 'key');
+    requireOwnerOnly(path);
+    const text = readPrivateText(path, systemFiles);
+    if (!isSealedKey(text)) return text;
+    if (this.#passphrase === undefined) {
+      throw new CodedError('certificate_invalid', 'the CA key is encrypted with a passphrase', {
+        hint: 'Give it with --passphrase-file FILE, or with --passphrase-file - on standard input.',
+      });
+    }
+    const key = this.#unsealed.get(text) ?? unsealKey(text, this.#passphrase);
+    this.#unsealed.set(text, key);
+    return key;
+  }
+
+  /** The generation of a CA that signed a certificate, even if it is retired. */
+  issuerOf(kind: AuthorityKind, certificate: X509Certificate): number | undefined {
+    const latest = readStateFile(this.path)?.[kind]?.latest ?? 0;
+    return Array.from({ length: latest }, (_, index) => latest - index).find((generation) =>
+      isIssuedBy(certificate, parseCertificate(this.certificate(kind, generation))),
+    );
+  }
+
+  /**
+   * Certifies a public key with the current generation of the holder's CA. The certificate is
+   * recorded before it is returned, so that every certificate can be revoked.
+   *
+   * @throws CodedError `certificate_invalid`, `config_invalid`
+   */
+  issue(holder: Holder, publicKey: KeyObject, { hosts, days }: IssueOptions): string {
+    const kind = profiles[holder.kind].ca;
+    const generation = this.state(kind).issuing;
+    const pem = issueCertificate(
+      { certificate: this.certificate(kind, generation), key: this.key(kind, generation) },
+      { cluster: this.cluster, holder, hosts, publicKey, nowMs: Date.now(), days },
+    );
+    const certificate = parseCertificate(pem);
+    this.issued.append({
+      serial: certificate.serialNumber.toLowerCase(),
+      holder: formatHolder(holder),
+      kind,
+      generation,
+      hosts: altNamesOf(certificate).hosts,
+      notAfter: certificate.validToDate.toISOString(),
+      keyPin: keyPinOf(certificate),
+    });
+    return pem;
+  }
+
+  /** Like {@link issue}, for a new key. */
+  issueWithKey(holder: Holder, options: IssueOptions): KeyedCertificate {
+    const key = newPrivateKey();
+    return { certificate: this.issue(holder, createPublicKey(key), options), key };
+  }
+
+  /** Creates the successor of a CA, which is trusted but does not issue yet. Needs the lock. */
+  addGeneration(kind: AuthorityKind, days?: number): void {
+    const { issuing, latest } = this.state(kind);
+    // The new key inherits the passphrase. Decrypting the old key proves that it was not mistyped.
+    this.key(kind);
+    this.#writeGeneration(kind, latest + 1, this.#newGeneration(kind, latest + 1, days));
+    this.saveStates({ [kind]: { issuing, trusted: [issuing, latest + 1], latest: latest + 1 } });
+  }
+
+  /**
+   * Runs `action` with the directory locked. A lock left by a dead process is taken over.
+   *
+   * @throws CodedError `safety_check` if another process holds the lock
+   */
+  withLock<Value>(action: () => Value): Value {
+    const path = join(this.path, 'lock');
+    if (exists(path)) {
+      const owner = Number(readText(path));
+      if (owner > 0 && isProcessAlive(owner)) {
+        throw new CodedError('safety_check', `${this.path} is locked by process ${owner}`, {
+          hint: `wait for it to finish; if it is another program, delete ${path}`,
+        });
+      }
+      systemFiles.remove(path);
+    }
+    writeNewFile({ path, content: Buffer.from(`${process.pid}\n`) }, systemEffects);
+    try {
+      return action();
+    } finally {
+      systemFiles.remove(path);
+    }
+  }
+
+  #newGeneration(kind: AuthorityKind, generation: number, days?: number): KeyedCertificate {
+    const identity = { kind, cluster: this.cluster, generation };
+    const { certificate, key } = createAuthority(identity, { nowMs: Date.now(), days });
+    if (this.#passphrase === undefined) return { certificate, key };
+    const sealed = sealKey(key, this.#passphrase);
+    this.#unsealed.set(sealed, key);
+    return { certificate, key: sealed };
+  }
+
+  /** Replaces unused files that an interrupted command left, but never a key that was used. */
+  #writeGeneration(kind: AuthorityKind, generation: number, ca: KeyedCertificate): void {
+    const keyPath = this.generationPath(kind, generation, 'key');
+    // Consult the trust file and the inventory, because the state file may be an old copy.
+    const trust = exists(this.trustPath(kind)) ? readText(this.trustPath(kind)) : '';
+    const isUsed = [
+      ...parseCertificates(trust).map(authorityIdentityOf),
+      ...this.issued.read(),
+    ].some((one) => one?.kind === kind && one.generation === generation);
+    if (isUsed && exists(keyPath)) {
+      throw new CodedError(
+        'already_exists',
+        `${keyPath} has been used but is not listed in authority.json`,
+        { hint: 'restore authority.json, or the whole directory, from the latest backup' },
+      );
+    }
+    const path = this.generationPath(kind, generation, 'crt');
+    replaceFiles(
+      [
+        { path: keyPath, content: Buffer.from(ca.key) },
+        { path, content: Buffer.from(ca.certificate), mode: publicFileMode },
+      ],
+      systemFiles,
+    );
+  }
+}
+
+const statePath = (directory: string): string => join(directory, 'authority.json');
+
+/** Stricter than for a node's keys: no group may have access, and a symbolic link is refused. */
+const requireOwnerOnly = (path: string): void => {
+  if (((systemFiles.status(path)?.mode ?? 0) & 0o077) === 0) return;
+  throw new CodedError('file_permissions', `${path} is accessible to other users, or is a link`, {
+    hint: `run \`chmod go= ${path}\`; replace the CA if its key may have been read`,
   });
 };
 
-const formatState = ({ cluster, states }: AuthorityDirectory): string =>
-  `${JSON.stringify({ version, cluster, ...states }, undefined, 2)}\n`;
+const isState = (state: AuthorityState | undefined): boolean =>
+  state === undefined ||
+  (Number.isSafeInteger(state.latest) &&
+    state.trusted.length <= 2 &&
+    state.trusted.includes(state.issuing) &&
+    state.trusted.every((generation) => generation >= 1 && generation <= state.latest));
 
-const readGenerationPem = (
-  { path }: AuthorityDirectory,
-  kind: AuthorityKind,
-  generation: number,
-  { files }: Machine,
-): string => files.readText(certificatePath(path, kind, generation));
-
-/** The trusted certificates of one CA as a PEM bundle, newest first. */
-export const readTrustBundle = (
-  directory: AuthorityDirectory,
-  kind: AuthorityKind,
-  machine: Machine,
-): string =>
-  authorityState(directory, kind)
-    .trusted.toReversed()
-    .map((generation) => readGenerationPem(directory, kind, generation, machine))
-    .join('');
-
-const trustFile = (
-  directory: AuthorityDirectory,
-  kind: AuthorityKind,
-  machine: Machine,
-): NewFile => ({
-  path: trustPath(directory.path, kind),
-  text: readTrustBundle(directory, kind, machine),
-  mode: publicMode,
-});
-
-/** Saves CA states and regenerates their trust files. */
-export const saveStates = (
-  directory: AuthorityDirectory,
-  states: AuthorityDirectory['states'],
-  machine: Machine,
-): AuthorityDirectory => {
-  const next = { ...directory, states: { ...directory.states, ...states } };
-  const changed = (['peer', 'client'] as const).filter((kind) => states[kind] !== undefined);
-  // The state is replaced first because the trust files can be rebuilt from it.
-  machine.files.replaceAll([
-    { path: statePath(directory.path), text: formatState(next), mode: secretMode },
-    ...changed.map((kind) => trustFile(next, kind, machine)),
-  ]);
-  return next;
-};
-
-export const saveState = (
-  directory: AuthorityDirectory,
-  kind: AuthorityKind,
-  state: AuthorityState,
-  machine: Machine,
-): AuthorityDirectory => saveStates(directory, { [kind]: state }, machine);
-
-/** Rebuilds a trust file that a crash left inconsistent with the state. */
-export const repairTrustFile = (
-  directory: AuthorityDirectory,
-  kind: AuthorityKind,
-  machine: Machine,
-): void => {
-  const { files } = machine;
-  const file = trustFile(directory, kind, machine);
-  const upToDate = files.status(file.path) !== undefined && files.readText(file.path) === file.text;
-  if (!upToDate) files.replace(file);
-};
-
-export const readGeneration = (
-  directory: AuthorityDirectory,
-  kind: AuthorityKind,
-  generation: number,
-  machine: Machine,
-): ParsedCertificate => parseCertificate(readGenerationPem(directory, kind, generation, machine));
-
-/**
- * Loads a generation's certificate and decrypted key.
- *
- * @param passphrase called only if the key is sealed
- * @throws CodedError `certificate_invalid` if the passphrase is wrong
- */
-export const loadSigningAuthority = (
-  directory: AuthorityDirectory,
-  kind: AuthorityKind,
-  generation: number,
-  passphrase: () => string,
-  machine: Machine,
-): Authority => {
-  const key = machine.files.readSecret(keyPath(directory.path, kind, generation));
-  return {
-    certificate: readGenerationPem(directory, kind, generation, machine),
-    key: isSealedKey(key) ? unsealKey(key, passphrase()) : key,
-  };
-};
-
-/** Finds the generation that signed a certificate, including retired generations. */
-export const findIssuer = (
-  cert: ParsedCertificate,
-  directory: AuthorityDirectory,
-  machine: Machine,
-): { readonly kind: AuthorityKind; readonly generation: number } | undefined => {
-  for (const kind of ['peer', 'client'] as const) {
-    for (let generation = directory.states[kind]?.latest ?? 0; generation > 0; generation--) {
-      const issuer = readGeneration(directory, kind, generation, machine);
-      const identity = authorityIdentityOf(issuer);
-      const matches = identity?.kind === kind && identity.generation === generation;
-      if (matches && cert.certificate.checkIssued(issuer.certificate)) {
-        if (cert.certificate.verify(issuer.certificate.publicKey)) return { kind, generation };
-      }
-    }
-  }
-  return undefined;
-};
-
-/**
- * Runs `action` with the directory locked, so that a CRL cannot miss a concurrent revocation. A
- * lock left by a dead process is taken over.
- *
- * @throws SafetyCheckError if another process holds the lock
- */
-export const withLock = <Value>(path: string, machine: Machine, action: () => Value): Value => {
-  const { files, isAlive, pid } = machine;
-  const lock = join(path, 'lock');
-  if (files.status(lock) !== undefined) {
-    const ownerPid = Number(files.readText(lock));
-    if (Number.isSafeInteger(ownerPid) && ownerPid > 0 && isAlive(ownerPid)) {
-      throw new SafetyCheckError(
-        `${path} is locked by process ${ownerPid}`,
-        'wait for it to finish and try again',
-      );
-    }
-    files.remove(lock);
-  }
-  files.createAll([{ path: lock, text: `${pid}\n`, mode: secretMode }]);
+const readStateFile = (directory: string): StateFile | undefined => {
+  requireOwnerOnly(directory);
+  const path = statePath(directory);
+  if (!exists(path)) return undefined;
+  const text = readPrivateText(path, systemFiles);
   try {
-    return action();
-  } finally {
-    files.remove(lock);
+    const file: StateFile & { version: unknown } = JSON.parse(text);
+    const isValid = typeof file.cluster === 'string' && isState(file.peer) && isState(file.client);
+    if (isValid && file.version === version) return file;
+  } catch {
+    // Reported below.
   }
+  throw new CodedError('config_invalid', `${path} is corrupt or has an unsupported version`, {
+    hint: 'restore the file from a backup',
+  });
 };

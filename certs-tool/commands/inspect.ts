@@ -1,162 +1,109 @@
-// `list` prints the inventory. `inspect` prints the contents of a PEM file without validating it.
+// `list` prints the inventory. `inspect` prints the contents of a PEM file.
 
-import { createPublicKey } from 'node:crypto';
-import { readIssued, readRevoked } from '#certs-tool/ca/inventory.ts';
-import { escapeUntrusted, formatDate, formatFields } from '#certs-tool/messages.ts';
-import { parseCrl } from '#certs-tool/pki/crl.ts';
+import { createPublicKey, type X509Certificate } from 'node:crypto';
+import { Command } from '@commander-js/extra-typings';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { readText } from '#certs-tool/files.ts';
 import { parseCsr } from '#certs-tool/pki/csr.ts';
 import { formatHolder, holderOf } from '#certs-tool/pki/holder.ts';
-import { parseCertificate } from '#certs-tool/x509/certificate.ts';
-import { encodePem, type PemBlock, parsePem } from '#certs-tool/x509/der.ts';
-import { keyPinOf, parsePrivateKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
-import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
+import {
+  altNamesOf,
+  commonNameOf,
+  escapeUntrusted,
+  parseCertificate,
+  parsePrivateKey,
+} from '#certs-tool/pki/parse.ts';
 import { CodedError } from '#errors.ts';
 import { formatTableLines } from '#text/table.ts';
-import { authorityOption, type Command, openSelectedAuthority } from './command.ts';
+import { keyPinOf, publicKeyPinOf, purpose } from '#tls/certificate.ts';
+import { authorityOption, jsonOption } from './options.ts';
+import { formatDate, formatFields, printReport } from './report.ts';
 
-export const list: Command = {
-  name: 'list',
-  parameters: '',
-  summary: 'list all issued certificates and their status',
-  example: 'list --json',
-  failure: 'cannot list certificates',
-  options: { authority: authorityOption },
-  run: (input, machine) => {
-    const directory = openSelectedAuthority(input, machine);
-    const revoked = new Set(readRevoked(directory, machine).map(({ serial }) => serial));
-    const now = machine.now();
-    const rows = readIssued(directory, machine).map((record) => {
-      const validity = record.notAfter <= now ? 'expired' : 'active';
+export const list = new Command('list')
+  .description('list all issued certificates and their status')
+  .addOption(authorityOption)
+  .addOption(jsonOption)
+  .action((options) => {
+    const directory = AuthorityDirectory.open(options.authority);
+    const revoked = new Set(directory.revoked.read().map(({ serial }) => serial));
+    const rows = directory.issued.read().map((record) => {
+      const validity = Date.parse(record.notAfter) <= Date.now() ? 'expired' : 'active';
       return { ...record, state: revoked.has(record.serial) ? 'revoked' : validity };
     });
-    return {
-      data: rows,
-      lines: formatTableLines(
-        rows.map((row) => [
-          row.serial,
-          row.state,
-          formatDate(row.notAfter),
-          `g${row.generation}`,
-          row.holder,
-        ]),
-      ),
-    };
-  },
-};
+    const table = rows.map(({ serial, state, notAfter, generation, holder }) => [
+      serial,
+      state,
+      formatDate(notAfter),
+      `g${generation}`,
+      holder,
+    ]);
+    printReport(options, { data: rows, lines: formatTableLines(table) });
+  });
 
-interface Section {
-  readonly heading: string;
-  readonly rows: Readonly<Record<string, string | undefined>>;
-}
+type Section = { readonly type: string } & Readonly<Record<string, string | undefined>>;
 
 const commaList = (texts: readonly string[]): string | undefined =>
-  texts.length === 0 ? undefined : texts.map(escapeUntrusted).join(', ');
+  texts.length === 0 ? undefined : escapeUntrusted(texts.join(', '));
 
-const purposeName = (oid: string): string => {
-  if (oid === oidServerAuth) return 'serverAuth';
-  return oid === oidClientAuth ? 'clientAuth' : oid;
-};
+const purposeName = (oid: string): string =>
+  Object.entries(purpose).find(([, value]) => value === oid)?.[0] ?? oid;
 
-const describeCertificate = (pem: string): Section => {
-  const cert = parseCertificate(pem);
-  const { extensions, subject, issuer } = cert;
-  const holder = holderOf(cert)?.holder;
-  const { pathLength } = extensions;
+/** The fields that certificates and requests have in common. */
+const describeSubject = (certificate: X509Certificate) => {
+  const { uris, hosts } = altNamesOf(certificate);
   return {
-    heading: 'certificate',
-    rows: {
-      holder: holder === undefined ? undefined : formatHolder(holder),
-      subject: escapeUntrusted(subject.commonName ?? ''),
-      issuer: escapeUntrusted(issuer.commonName ?? ''),
-      serial: cert.serial,
-      'valid from': formatDate(cert.notBefore),
-      'valid until': formatDate(cert.notAfter),
-      ca: extensions.authority ? `yes, path length ${pathLength ?? 'unbounded'}` : 'no',
-      'key usage': commaList(extensions.keyUsage),
-      purposes: commaList(extensions.purposes.map(purposeName)),
-      uri: commaList(extensions.uris),
-      hosts: commaList(extensions.hosts),
-      'key id': extensions.keyId,
-      'issuer key': extensions.authorityKeyId,
-      'key pin': keyPinOf(pem),
-    },
+    subject: escapeUntrusted(commonNameOf(certificate.subject)),
+    ca: certificate.ca ? 'yes' : 'no',
+    purposes: commaList((certificate.keyUsage ?? []).map(purposeName)),
+    uri: commaList(uris),
+    hosts: commaList(hosts),
+    'key pin': keyPinOf(certificate),
   };
 };
 
-const describeCsr = (block: PemBlock): Section => {
-  const { commonName, extensions, keyPin } = parseCsr(block.bytes);
+const describeCertificate = (certificate: X509Certificate): Section => {
+  const holder = holderOf(certificate);
   return {
-    heading: 'certificate request',
-    rows: {
-      subject: escapeUntrusted(commonName ?? ''),
-      ca: extensions.authority ? 'requested' : 'no',
-      uri: commaList(extensions.uris),
-      hosts: commaList(extensions.hosts),
-      'key pin': keyPin,
-    },
+    type: 'certificate',
+    holder: holder === undefined ? undefined : escapeUntrusted(formatHolder(holder)),
+    issuer: escapeUntrusted(commonNameOf(certificate.issuer)),
+    serial: certificate.serialNumber.toLowerCase(),
+    'valid from': formatDate(certificate.validFromDate),
+    'valid until': formatDate(certificate.validToDate),
+    ...describeSubject(certificate),
   };
 };
 
-const describeCrl = (block: PemBlock): Section => {
-  const crl = parseCrl(block);
-  return {
-    heading: 'revocation list',
-    rows: {
-      issuer: escapeUntrusted(crl.issuer.commonName ?? ''),
-      'issuer key': crl.authorityKeyId,
-      number: crl.number?.toString(),
-      'valid from': formatDate(crl.thisUpdate),
-      'valid until': formatDate(crl.nextUpdate),
-      revoked: commaList(crl.serials) ?? 'none',
-    },
-  };
-};
-
-const describeKey = (block: PemBlock): Section => {
-  const key = parsePrivateKey(encodePem(block.label, block.bytes));
-  return {
-    heading: 'private key (not shown)',
-    rows: { 'key pin': publicKeyPinOf(createPublicKey(key)) },
-  };
-};
-
-const describeBlock = (block: PemBlock): Section => {
-  switch (block.label) {
+const describeBlock = ([pem, label = '']: RegExpExecArray): Section => {
+  switch (label) {
     case 'CERTIFICATE':
-      return describeCertificate(encodePem(block.label, block.bytes));
+      return describeCertificate(parseCertificate(pem));
     case 'CERTIFICATE REQUEST':
-      return describeCsr(block);
-    case 'X509 CRL':
-      return describeCrl(block);
-    case 'PRIVATE KEY':
-      return describeKey(block);
+      return { type: 'certificate request', ...describeSubject(parseCsr(pem)) };
+    case 'PRIVATE KEY': {
+      const keyPin = publicKeyPinOf(createPublicKey(parsePrivateKey(pem)));
+      return { type: 'private key (not shown)', 'key pin': keyPin };
+    }
     case 'STOCKADE SEALED KEY':
-      return { heading: 'encrypted private key', rows: {} };
+      return { type: 'encrypted private key' };
     default:
-      return { heading: `${block.label.toLowerCase()} (unsupported)`, rows: {} };
+      return { type: `${label.toLowerCase()} (unsupported)` };
   }
 };
 
-export const inspect: Command = {
-  name: 'inspect',
-  parameters: 'FILE',
-  summary: 'show the contents of a certificate, CSR, CRL or key file',
-  example: 'inspect certs/n1/node.crt',
-  failure: 'cannot inspect the file',
-  argument: '<FILE>',
-  options: {},
-  run: (input, machine) => {
-    const [file = ''] = input.args;
-    const blocks = parsePem(machine.files.readText(file));
-    if (blocks.length === 0) {
+const pemBlock = /-----BEGIN ([A-Z0-9 ]{1,40})-----[^-]*-----END \1-----/g;
+
+export const inspect = new Command('inspect')
+  .description('show the contents of a certificate, CSR or key file')
+  .argument('<FILE>', 'a PEM file')
+  .addOption(jsonOption)
+  .action((file, options) => {
+    const sections = [...readText(file).matchAll(pemBlock)].map(describeBlock);
+    if (sections.length === 0) {
       throw new CodedError('certificate_invalid', `${file} contains no PEM data`, {
-        hint: 'specify a .crt, .csr, .crl or .key file',
+        hint: 'specify a .crt, .csr or .key file',
       });
     }
-    const sections = blocks.map(describeBlock);
-    return {
-      data: sections.map(({ heading, rows }) => ({ type: heading, ...rows })),
-      lines: sections.flatMap(({ heading, rows }) => formatFields(heading, rows)),
-    };
-  },
-};
+    const lines = sections.flatMap(({ type, ...rows }) => formatFields(type, rows));
+    printReport(options, { data: sections, lines });
+  });

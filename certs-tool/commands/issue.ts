@@ -1,266 +1,165 @@
 // `node`, `https` and `client` generate a key and issue its certificate. `csr` and `sign` do the
 // same in two steps, so that the key never leaves the machine that uses it.
-import { readTrustBundle } from '#certs-tool/ca/directory.ts';
-import {
-  createLeafFiles,
-  defaultDirectory,
-  issueAndRecord,
-  type LeafPaths,
-  leafPaths,
-  type RecordedCertificate,
-  refuseExistingLeaf,
-} from '#certs-tool/ca/issuance.ts';
-import { formatDate, formatFields } from '#certs-tool/messages.ts';
+import { createPublicKey, type KeyObject } from 'node:crypto';
+import { join } from 'node:path';
+import { Command, Option } from '@commander-js/extra-typings';
+import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { ensureDirectory, exists, holderPaths, readText } from '#certs-tool/files.ts';
 import { createCsr, validateCsr } from '#certs-tool/pki/csr.ts';
-import { authorityKindOf, formatHolder, type Holder, parseHolder } from '#certs-tool/pki/holder.ts';
-import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
-import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
+import { formatHolder, type Holder, parseHolder, profiles } from '#certs-tool/pki/holder.ts';
+import { parseHost } from '#certs-tool/pki/host.ts';
+import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
-import {
-  authorityOption,
-  type Command,
-  type CommandInput,
-  clusterOption,
-  createPassphraseReader,
-  daysOption,
-  hostOption,
-  openSelectedAuthority,
-  outOption,
-  parseClusterOption,
-  parseDaysOption,
-  passphraseOption,
-  type Report,
-  usageError,
-} from './command.ts';
+import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#identity/names.ts';
+import { systemEffects } from '#io/effects.ts';
+import { publicFileMode } from '#io/file-system.ts';
+import { writeNewFile } from '#io/write-file-atomically.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
+import { publicKeyPinOf } from '#tls/certificate.ts';
+import { jsonOption, openAuthority, type SigningOptions, signingCommand } from './options.ts';
+import { formatFields, issuedReport, printReport, type Report } from './report.ts';
 
-const issuedReport = (
-  holder: Holder,
-  paths: LeafPaths,
-  { key, cert, keyPin }: RecordedCertificate,
-  advice: readonly string[] = [],
-): Report => {
-  const summary = {
-    holder: formatHolder(holder),
-    certificate: paths.certificate,
-    ...(key === undefined ? {} : { key: paths.key }),
-    trust: paths.trust,
-    serial: cert.serial,
-    keyPin,
-    notAfter: cert.notAfter,
-  };
-  return {
-    data: summary,
-    lines: formatFields(summary.holder, {
-      certificate: summary.certificate,
-      key: summary.key,
-      trust: summary.trust,
-      serial: summary.serial,
-      'key pin': keyPin,
-      'valid until': formatDate(cert.notAfter),
-    }),
-    advice,
-  };
-};
+const outOption = new Option('--out <DIR>', 'output directory (default: certs/NAME)');
 
-const issue = (holder: Holder, input: CommandInput, machine: Machine): Report => {
-  const validDays = parseDaysOption(input);
-  const directory = openSelectedAuthority(input, machine);
-  const outDirectory = input.text('out') ?? defaultDirectory(holder);
-  const paths = leafPaths(outDirectory, holder);
-  machine.files.ensureDirectory(outDirectory);
-  refuseExistingLeaf(paths, true, machine);
-  const issued = issueAndRecord(
-    holder,
-    {
-      hosts: input.texts('host'),
-      validDays,
-      publicKey: undefined,
-      passphrase: createPassphraseReader(input, machine),
-    },
-    directory,
-    machine,
+/** Commander passes no previous value for the first `--host`, whatever its typings say. */
+const hostOption = () =>
+  new Option('--host <HOST>', 'DNS name or IP address (repeatable)').argParser(
+    (host, previous: readonly string[]): readonly string[] => [
+      ...(previous ?? []),
+      parseHost(host),
+    ],
   );
-  const trust = readTrustBundle(directory, authorityKindOf(holder), machine);
-  const advice = createLeafFiles(paths, { ...issued, trust }, machine);
-  return issuedReport(holder, paths, issued, advice);
+
+type IssueOptions = SigningOptions & { readonly out?: string; readonly host?: readonly string[] };
+
+/** Creates the output directory, and refuses to overwrite the files in `written`. */
+const prepareOutput = (
+  holder: Holder,
+  out: string | undefined,
+  written: readonly ('certificate' | 'key' | 'request')[],
+) => {
+  const directory = out ?? join('certs', holder.name);
+  ensureDirectory(directory);
+  const paths = holderPaths(directory, holder);
+  const existing = written.map((name) => paths[name]).find(exists);
+  if (existing === undefined) return paths;
+  throw new CodedError('already_exists', `${existing} already exists`, {
+    hint: 'choose another directory with --out; to replace a certificate, use `stockade-certs renew`',
+  });
 };
 
-const requireHosts = (input: CommandInput): readonly string[] => {
-  const hosts = input.texts('host');
-  if (hosts.length === 0) throw usageError('--host is required', input.command);
-  return hosts;
+const writeKey = (path: string, key: string): void =>
+  writeNewFile({ path, content: Buffer.from(key) }, systemEffects);
+
+const writePublic = (path: string, text: string): void =>
+  writeNewFile({ path, content: Buffer.from(text), mode: publicFileMode }, systemEffects);
+
+/** Issues and writes a certificate, for a new key unless one is given. Keeps a trust file. */
+const issue = (
+  directory: AuthorityDirectory,
+  holder: Holder,
+  { out, host: hosts = [], days }: IssueOptions,
+  publicKey?: KeyObject,
+): Report => {
+  const key = publicKey === undefined ? newPrivateKey() : '';
+  const paths = prepareOutput(holder, out, key === '' ? ['certificate'] : ['key', 'certificate']);
+  const certificate = directory.issue(holder, publicKey ?? createPublicKey(key), { hosts, days });
+  if (key !== '') writeKey(paths.key, key);
+  writePublic(paths.certificate, certificate);
+  const trust = directory.trust(profiles[holder.kind].ca);
+  if (!exists(paths.trust)) writePublic(paths.trust, trust);
+  const isTrustCurrent = readText(paths.trust) === trust;
+  const files = { certificate: paths.certificate, key: key === '' ? undefined : paths.key };
+  return {
+    ...issuedReport(formatHolder(holder), { ...files, trust: paths.trust }, certificate),
+    advice: isTrustCurrent
+      ? []
+      : [`kept the existing ${paths.trust}, which differs from the CA's trust file`],
+  };
 };
 
-const options = {
-  authority: authorityOption,
-  out: outOption,
-  'passphrase-file': passphraseOption,
-} as const;
+const issueWithKey = (holder: Holder, options: IssueOptions): void =>
+  printReport(options, issue(openAuthority(options), holder, options));
 
-export const node: Command = {
-  name: 'node',
-  parameters: 'NAME --host HOST ...',
-  summary: 'create a key and certificate for a node',
-  example: 'node n1 --host n1.example.com --host 10.0.0.1',
-  failure: 'no certificate was issued',
-  argument: '<NAME>',
-  options: { host: hostOption, days: daysOption('lifetime (default: 365, ±10%)'), ...options },
-  run: (input, machine) => {
-    requireHosts(input);
-    return issue({ kind: 'node', name: nodeNameFrom(input.args[0] ?? '') }, input, machine);
-  },
-};
+export const node = signingCommand('node', '365, ±10%')
+  .description('create a key and certificate for a node')
+  .argument('<NAME>', 'the name of the node', nodeNameFrom)
+  .addOption(hostOption().makeOptionMandatory())
+  .addOption(outOption)
+  .addHelpText('after', '\nExample: stockade-certs node n1 --host n1.example.com --host 10.0.0.1')
+  .action((name, options) => issueWithKey({ kind: 'node', name }, options));
 
-export const https: Command = {
-  name: 'https',
-  parameters: '--host HOST ...',
-  summary: 'create a key and certificate for an HTTPS server',
-  example: 'https --host n1.example.com --host 10.0.0.1 --out certs/n1',
-  failure: 'no certificate was issued',
-  options: {
-    host: { ...hostOption, help: 'DNS name or IP address that clients connect to (repeatable)' },
-    days: daysOption('lifetime (default: 365, ±10%)'),
-    ...options,
-    out: { ...outOption, help: 'output directory (default: certs/HOST, using the first host)' },
-  },
-  run: (input, machine) =>
-    issue(parseHolder(`https:${requireHosts(input)[0] ?? ''}`), input, machine),
-};
+export const https = signingCommand('https', '365, ±10%')
+  .description('create a key and certificate for an HTTPS server, named after its first host')
+  .addOption(hostOption().makeOptionMandatory())
+  .addOption(outOption)
+  .addHelpText('after', '\nExample: stockade-certs https --host n1.example.com --out certs/n1')
+  .action((options) => issueWithKey({ kind: 'https', name: options.host[0] ?? '' }, options));
 
-export const client: Command = {
-  name: 'client',
-  parameters: 'USER',
-  summary: 'create a key and certificate for a user',
-  example: 'client ada --days 7',
-  failure: 'no certificate was issued',
-  argument: '<USER>',
-  options: { days: daysOption('lifetime (default: 30, at most 90)'), ...options },
-  run: (input, machine) =>
-    issue({ kind: 'user', name: userNameFrom(input.args[0] ?? '') }, input, machine),
-};
+export const client = signingCommand('client', '30, at most 90')
+  .description('create a key and certificate for a user')
+  .argument('<USER>', 'the name of the user', userNameFrom)
+  .addOption(outOption)
+  .addHelpText('after', '\nExample: stockade-certs client ada --days 7')
+  .action((name, options) => issueWithKey({ kind: 'user', name }, options));
 
-const requireOption = <Value>(
-  value: Value | undefined,
-  option: string,
-  { command }: CommandInput,
-): Value => {
-  if (value !== undefined) return value;
-  throw usageError(`--${option} is required`, command);
-};
-
-export const csr: Command = {
-  name: 'csr',
-  parameters: 'HOLDER --cluster ID',
-  summary: 'create a key and a certificate signing request for node:NAME, user:NAME or https:HOST',
-  example: 'csr node:n2 --cluster 0123456789abcdef0123456789abcdef --host n2.example.com',
-  failure: 'cannot create the request',
-  argument: '<HOLDER>',
-  options: {
-    cluster: clusterOption,
-    host: { ...hostOption, help: 'host to request (repeatable)' },
-    key: { value: 'FILE', help: 'use this key instead of generating one' },
-    out: outOption,
-  },
-  run: (input, machine) => {
-    const holder = parseHolder(input.args[0] ?? '');
-    const cluster = requireOption(parseClusterOption(input), 'cluster', input);
-    const outDirectory = input.text('out') ?? defaultDirectory(holder);
-    const paths = leafPaths(outDirectory, holder);
-    const keyFile = input.text('key');
-    const { request, key } = createCsr({
-      cluster,
-      holder,
-      hosts: input.texts('host'),
-      ...(keyFile === undefined ? {} : { key: machine.files.readSecret(keyFile) }),
-    });
-    machine.files.ensureDirectory(outDirectory);
-    machine.files.createAll([
-      ...(keyFile === undefined ? [{ path: paths.key, text: key, mode: secretMode }] : []),
-      { path: paths.request, text: request, mode: publicMode },
-    ]);
-    const summary = {
-      holder: formatHolder(holder),
-      request: paths.request,
-      key: keyFile ?? paths.key,
-      keyPin: publicKeyPinOf(parsePublicKey(key)),
-    };
-    return {
-      data: summary,
-      lines: formatFields(summary.holder, {
-        request: summary.request,
-        key: summary.key,
-        'key pin': summary.keyPin,
-      }),
+export const csr = new Command('csr')
+  .description('create a key and a certificate signing request')
+  .argument('<HOLDER>', 'node:NAME, user:NAME or https:HOST', parseHolder)
+  .requiredOption('--cluster <ID>', 'cluster ID (32 hexadecimal digits)', clusterIdFrom)
+  .addOption(hostOption())
+  .option('--key <FILE>', 'use this key instead of generating one')
+  .addOption(outOption)
+  .addOption(jsonOption)
+  .addHelpText('after', '\nExample: stockade-certs csr node:n2 --cluster ID --host n2.example.com')
+  .action((holder, options) => {
+    const { cluster, host: hosts = [], key: keyFile } = options;
+    const key =
+      keyFile === undefined ? newPrivateKey() : readPrivateText(keyFile, systemEffects.files);
+    const request = createCsr(holder, cluster, hosts, key);
+    const paths = prepareOutput(holder, options.out, keyFile ? ['request'] : ['key', 'request']);
+    if (keyFile === undefined) writeKey(paths.key, key);
+    writePublic(paths.request, request);
+    const name = formatHolder(holder);
+    const files = { request: paths.request, key: keyFile ?? paths.key };
+    const keyPin = publicKeyPinOf(createPublicKey(key));
+    const hostOptions = hosts.map((host) => ` --host ${host}`).join('');
+    printReport(options, {
+      data: { holder: name, ...files, keyPin },
+      lines: formatFields(name, { ...files, 'key pin': keyPin }),
       advice: [
-        `next, on the machine with the CA: \`stockade-certs sign ${[
-          paths.request,
-          `--as ${summary.holder}`,
-          ...input.texts('host').map((host) => `--host ${host}`),
-        ].join(' ')}\``,
+        `next, on the machine with the CA: \`stockade-certs sign ${paths.request} --as ${name}${hostOptions}\``,
       ],
-    };
-  },
-};
+    });
+  });
 
-export const sign: Command = {
-  name: 'sign',
-  parameters: 'FILE --as HOLDER',
-  summary: 'issue a certificate for the key in a CSR; the name and hosts come from the options',
-  example: 'sign node.csr --as node:n2 --host n2.example.com --out certs/n2',
-  failure: 'no certificate was issued',
-  argument: '<FILE>',
-  options: {
-    as: { value: 'HOLDER', help: 'node:NAME, user:NAME or https:HOST' },
-    host: { ...hostOption, help: 'host to certify (repeatable)' },
-    days: daysOption('lifetime (default: 365 ±10%, 30 for users)'),
-    authority: authorityOption,
-    out: outOption,
-    'passphrase-file': passphraseOption,
-  },
-  run: (input, machine) => {
-    const [file = ''] = input.args;
-    const holder = parseHolder(requireOption(input.text('as'), 'as', input));
-    const directory = openSelectedAuthority(input, machine);
-    const hosts = input.texts('host');
-    if (holder.kind === 'node' && hosts.length === 0)
-      throw usageError('--host is required', input.command);
-    if (holder.kind === 'user' && hosts.length > 0) {
-      throw usageError('--host does not apply to user certificates', input.command);
+export const sign = signingCommand('sign', '365 ±10%, 30 for users')
+  .description('issue a certificate for the key in a CSR; the name and hosts come from the options')
+  .argument('<FILE>', 'the CSR')
+  .requiredOption('--as <HOLDER>', 'node:NAME, user:NAME or https:HOST', parseHolder)
+  .addOption(hostOption())
+  .addOption(outOption)
+  .addHelpText(
+    'after',
+    '\nExample: stockade-certs sign node.csr --as node:n2 --host n2.example.com',
+  )
+  .action((file, options, command) => {
+    const { as: holder, host: named = [] } = options;
+    if (holder.kind === 'node' && named.length === 0) command.error('--host is required');
+    if (holder.kind === 'user' && named.length > 0) {
+      command.error('--host does not apply to user certificates');
     }
-    const result = validateCsr(machine.files.readText(file), holder, directory.cluster);
-    if (result.kind === 'refused') {
-      throw new CodedError(
-        'certificate_invalid',
-        `the request is refused (${result.reason}): ${result.message}`,
-        {
-          hint: 'ask for a new request created with `stockade-certs csr`, and compare the key pins',
-        },
-      );
-    }
-    const outDirectory = input.text('out') ?? defaultDirectory(holder);
-    const paths = leafPaths(outDirectory, holder);
-    machine.files.ensureDirectory(outDirectory);
-    refuseExistingLeaf(paths, false, machine);
-    const issued = issueAndRecord(
-      holder,
-      {
-        hosts: holder.kind === 'https' ? [holder.name, ...hosts] : hosts,
-        validDays: parseDaysOption(input),
-        publicKey: result.publicKey,
-        passphrase: createPassphraseReader(input, machine),
-      },
+    const directory = openAuthority(options);
+    const requested = validateCsr(readText(file), holder, directory.cluster);
+    const host = holder.kind === 'https' ? [holder.name, ...named] : named;
+    const { advice = [], ...report } = issue(
       directory,
-      machine,
+      holder,
+      { ...options, host },
+      requested.publicKey,
     );
-    const trust = readTrustBundle(directory, authorityKindOf(holder), machine);
-    const certifiedHosts = issued.cert.extensions.hosts;
-    const ignoredHosts = result.hosts.filter((host) => !certifiedHosts.includes(host));
-    return issuedReport(holder, paths, issued, [
-      ...createLeafFiles(paths, { ...issued, trust }, machine),
-      ...(ignoredHosts.length === 0
-        ? []
-        : [`requested but not included in the certificate: ${ignoredHosts.join(', ')}`]),
-    ]);
-  },
-};
+    const ignored = requested.hosts.filter((one) => !host.includes(one)).join(', ');
+    const note =
+      ignored === '' ? [] : [`requested but not included in the certificate: ${ignored}`];
+    printReport(options, { ...report, advice: [...advice, ...note] });
+  });

@@ -1,182 +1,161 @@
 // `renew` replaces certificates in place, keeping the holder and hosts. It accepts expired
-// certificates and needs no running cluster, so it can recover a cluster after they expire.
+// certificates and needs no running cluster. `revoke` records that a certificate must not be
+// renewed; the deny list of the cluster is what blocks it.
 
-import { join, resolve } from 'node:path';
-import { type AuthorityDirectory, findIssuer } from '#certs-tool/ca/directory.ts';
-import { readRevoked } from '#certs-tool/ca/inventory.ts';
-import { issueAndRecord } from '#certs-tool/ca/issuance.ts';
-import { formatDate, formatFields, SafetyCheckError } from '#certs-tool/messages.ts';
-import { authorityKindOf, formatHolder, type Holder, holderOf } from '#certs-tool/pki/holder.ts';
-import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
-import { type ParsedCertificate, parseCertificate } from '#certs-tool/x509/certificate.ts';
+import { createPublicKey, type X509Certificate } from 'node:crypto';
+import { resolve } from 'node:path';
+import { Command, Option } from '@commander-js/extra-typings';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import type { IssuedRecord } from '#certs-tool/ca/inventory.ts';
+import { entriesOf, exists, keyPathOf, readText } from '#certs-tool/files.ts';
+import { formatHolder, holderOf, parseHolder, profiles } from '#certs-tool/pki/holder.ts';
+import { altNamesOf, parseCertificate } from '#certs-tool/pki/parse.ts';
 import { CodedError } from '#errors.ts';
-import {
-  authorityOption,
-  type Command,
-  type CommandInput,
-  createPassphraseReader,
-  daysOption,
-  openSelectedAuthority,
-  parseDaysOption,
-  passphraseOption,
-  type Report,
-  usageError,
-} from './command.ts';
+import { publicFileMode, systemFiles } from '#io/file-system.ts';
+import { replaceFiles } from '#io/write-file-atomically.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
+import { authorityOption, jsonOption, openAuthority, signingCommand } from './options.ts';
+import { formatDate, formatFields, issuedReport, printReport } from './report.ts';
+
+interface Leaf {
+  readonly path: string;
+  readonly current: X509Certificate;
+}
 
 /** The leaf certificates in a file or directory. */
-const readLeaves = (
-  path: string,
-  { files }: Machine,
-): { path: string; cert: ParsedCertificate }[] => {
-  const isDirectory = files.status(path)?.kind === 'directory';
-  const paths = isDirectory
-    ? files
-        .listDirectory(path)
-        .filter((name) => name.endsWith('.crt'))
-        .map((name) => join(path, name))
-    : [path];
-  const leaves = paths
-    .map((file) => ({ path: file, cert: parseCertificate(files.readText(file)) }))
-    .filter(({ cert }) => !cert.extensions.authority);
+const readLeaves = (path: string): readonly Leaf[] => {
+  const leaves = (entriesOf(path)?.filter((entry) => entry.endsWith('.crt')) ?? [path])
+    .map((file) => ({ path: file, current: parseCertificate(readText(file)) }))
+    .filter(({ current }) => !current.ca);
   if (leaves.length > 0) return leaves;
   throw new CodedError('config_invalid', `${path} contains no certificate to renew`, {
     hint: 'specify a leaf certificate or its directory; to replace a CA, use `stockade-certs rotate`',
   });
 };
 
-const requireRenewableHolder = (
-  path: string,
-  cert: ParsedCertificate,
+const planRenewal = (
+  { path, current }: Leaf,
   directory: AuthorityDirectory,
-  machine: Machine,
-): Holder => {
-  const subject = holderOf(cert);
-  const issuer = findIssuer(cert, directory, machine);
-  const isIssuedHere =
-    subject !== undefined &&
-    issuer?.kind === authorityKindOf(subject.holder) &&
-    (subject.cluster ?? directory.cluster) === directory.cluster;
-  if (!isIssuedHere) {
+  options: { readonly reuseKey?: true; readonly newKey?: true },
+) => {
+  const holder = holderOf(current);
+  if (holder === undefined || directory.issuerOf(profiles[holder.kind].ca, current) === undefined) {
     throw new CodedError('certificate_invalid', `${path} was not issued by ${directory.path}`, {
       hint: 'pass the directory of the issuing CA with --authority',
     });
   }
-  if (readRevoked(directory, machine).some(({ serial }) => serial === cert.serial)) {
-    throw new SafetyCheckError(
-      `${path} is revoked`,
-      'create a new key and certificate with `stockade-certs node`, `https` or `client`',
-    );
+  if (directory.revoked.read().some(({ serial }) => serial === serialOf(current))) {
+    throw new CodedError('safety_check', `${path} is revoked`, {
+      hint: 'create a new key and certificate with `stockade-certs node`, `https` or `client`',
+    });
   }
-  return subject.holder;
-};
-
-/** A node keeps its key because the cluster configuration pins it. */
-const keepsKey = (holder: Holder, input: CommandInput): boolean =>
-  input.flag('reuse-key') || holder.kind === 'node';
-
-const keyFileOf = (certificate: string): string => `${certificate.replace(/\.crt$/, '')}.key`;
-
-interface Renewal {
-  readonly path: string;
-  readonly cert: ParsedCertificate;
-  readonly holder: Holder;
-  readonly reuseKey: boolean;
-  readonly keyFile: string;
-}
-
-const planRenewal = (
-  { path, cert }: { path: string; cert: ParsedCertificate },
-  directory: AuthorityDirectory,
-  input: CommandInput,
-  machine: Machine,
-): Renewal => {
-  const holder = requireRenewableHolder(path, cert, directory, machine);
-  if (holder.kind === 'node' && input.flag('new-key')) {
-    throw new SafetyCheckError(
+  if (holder.kind === 'node' && options.newKey) {
+    throw new CodedError(
+      'safety_check',
       `the key of ${formatHolder(holder)} is pinned by its cluster and cannot be changed`,
-      `omit --new-key; to change the key, run \`stockade remove ${holder.name}\` and admit the node again`,
+      { hint: 'omit --new-key' },
     );
   }
-  const reuseKey = keepsKey(holder, input);
-  const keyFile = keyFileOf(path);
-  if (!reuseKey && machine.files.status(keyFile) === undefined) {
-    throw new SafetyCheckError(
+  const keepsKey = options.reuseKey === true || holder.kind === 'node';
+  if (!keepsKey && !exists(keyPathOf(path))) {
+    throw new CodedError(
+      'safety_check',
       `the key of ${path} is not in the same directory, so it cannot be replaced`,
-      'add --reuse-key to keep the key, or run `stockade-certs csr` on the machine that has it',
+      { hint: 'add --reuse-key to keep the key, or run `stockade-certs csr` where the key is' },
     );
   }
-  return { path, cert, holder, reuseKey, keyFile };
+  return { path, current, holder, key: keepsKey ? undefined : newPrivateKey() };
 };
 
-/** Deduplicates certificates that several arguments refer to. */
-const readUniqueLeaves = (paths: readonly string[], machine: Machine) => [
-  ...new Map(
-    paths.flatMap((path) => readLeaves(path, machine)).map((leaf) => [resolve(leaf.path), leaf]),
-  ).values(),
-];
+const serialOf = (certificate: X509Certificate): string => certificate.serialNumber.toLowerCase();
 
-const run = (input: CommandInput, machine: Machine): Report => {
-  if (input.flag('reuse-key') && input.flag('new-key')) {
-    throw usageError('--reuse-key and --new-key are mutually exclusive', input.command);
-  }
-  const directory = openSelectedAuthority(input, machine);
-  const passphrase = createPassphraseReader(input, machine);
-  const validDays = parseDaysOption(input);
-  // Validate and issue everything before replacing any file.
-  const leaves = readUniqueLeaves(input.args, machine).map((leaf) =>
-    planRenewal(leaf, directory, input, machine),
-  );
-  const issued = leaves.map((leaf) => {
-    const { holder, cert, reuseKey } = leaf;
-    const spki = cert.certificate.publicKey.export({ type: 'spki', format: 'pem' }).toString();
-    const publicKey = reuseKey ? spki : undefined;
-    const issueOptions = { hosts: cert.extensions.hosts, validDays, publicKey, passphrase };
-    return { leaf, ...issueAndRecord(holder, issueOptions, directory, machine) };
-  });
-  // Replace the key first: after a crash in between, the old certificate can be renewed again.
-  machine.files.replaceAll(
-    issued.flatMap(({ leaf, key, certificate }) => [
-      ...(key === undefined ? [] : [{ path: leaf.keyFile, text: key, mode: secretMode }]),
-      { path: leaf.path, text: certificate, mode: publicMode },
-    ]),
-  );
-  const renewals = issued.map(({ leaf, cert, keyPin }) => ({
-    holder: formatHolder(leaf.holder),
-    certificate: leaf.path,
-    key: leaf.reuseKey ? 'kept' : leaf.keyFile,
-    serial: cert.serial,
-    keyPin,
-    notAfter: cert.notAfter,
-  }));
-  return {
-    data: renewals,
-    lines: renewals.flatMap((renewal) =>
-      formatFields(renewal.holder, {
-        certificate: renewal.certificate,
-        key: renewal.key === 'kept' ? 'kept' : `${renewal.key} (new)`,
-        serial: renewal.serial,
-        'key pin': renewal.keyPin,
-        'valid until': formatDate(renewal.notAfter),
-      }),
+export const renew = signingCommand('renew', '365 ±10%, 30 for users')
+  .description('renew certificates in place, including expired ones')
+  .argument('<FILE|DIR...>', 'certificates, or their directories')
+  .option('--reuse-key', 'keep the existing key (always the case for nodes)')
+  .addOption(
+    new Option('--new-key', 'generate a new key (default for HTTPS servers and users)').conflicts(
+      'reuseKey',
     ),
-  };
+  )
+  .addHelpText('after', '\nExample: stockade-certs renew certs/n1')
+  .action((paths, options) => {
+    const directory = openAuthority(options);
+    // Several arguments may refer to one certificate.
+    const leaves = new Map(paths.flatMap(readLeaves).map((leaf) => [resolve(leaf.path), leaf]));
+    // Validate and issue everything before replacing any file.
+    const plans = [...leaves.values()].map((leaf) => planRenewal(leaf, directory, options));
+    const renewals = plans.map(({ path, current, holder, key }) => {
+      const publicKey = key === undefined ? current.publicKey : createPublicKey(key);
+      const { hosts } = altNamesOf(current);
+      const certificate = directory.issue(holder, publicKey, { hosts, days: options.days });
+      return { path, holder, key, certificate };
+    });
+    // Replace the key first: after a crash in between, the old certificate can be renewed again.
+    replaceFiles(
+      renewals.flatMap(({ path, key, certificate }) => [
+        ...(key === undefined ? [] : [{ path: keyPathOf(path), content: Buffer.from(key) }]),
+        { path, content: Buffer.from(certificate), mode: publicFileMode },
+      ]),
+      systemFiles,
+    );
+    const reports = renewals.map(({ path, holder, key, certificate }) => {
+      const files = { certificate: path, key: key === undefined ? 'kept' : keyPathOf(path) };
+      return issuedReport(formatHolder(holder), files, certificate);
+    });
+    printReport(options, {
+      data: reports.map(({ data }) => data),
+      lines: reports.flatMap(({ lines }) => lines),
+    });
+  });
+
+/** Finds certificates by serial number or file name, or all unexpired ones of a holder. */
+const findIssued = (selector: string, issued: readonly IssuedRecord[]): readonly IssuedRecord[] => {
+  const serial =
+    systemFiles.status(selector)?.kind === 'file'
+      ? serialOf(parseCertificate(readText(selector)))
+      : selector.toLowerCase().replaceAll(':', '');
+  if (/^[0-9a-f]{16,40}$/.test(serial)) return issued.filter((record) => record.serial === serial);
+  const holder = formatHolder(parseHolder(selector));
+  return issued.filter((one) => one.holder === holder && Date.parse(one.notAfter) > Date.now());
 };
 
-export const renew: Command = {
-  name: 'renew',
-  parameters: 'FILE|DIR ...',
-  summary: 'renew certificates in place, including expired ones',
-  example: 'renew certs/n1',
-  failure: 'nothing was renewed',
-  argument: '<FILE|DIR...>',
-  options: {
-    'reuse-key': {
-      help: 'keep the existing key (always the case for nodes)',
-    },
-    'new-key': { help: 'generate a new key (default for HTTPS servers and users)' },
-    days: daysOption('lifetime (default: 365 ±10%, 30 for users)'),
-    authority: authorityOption,
-    'passphrase-file': passphraseOption,
-  },
-  run,
+const blockingAdvice = ({ holder, serial }: IssuedRecord): readonly string[] => {
+  const [kind, name] = holder.split(':');
+  if (kind === 'https') return [];
+  const target = kind === 'node' ? name : `--serial ${serial}`;
+  return [`this does not block access; in a running cluster, run \`stockade deny ${target}\``];
 };
+
+export const revoke = new Command('revoke')
+  .description('record that certificates must not be renewed')
+  .argument('<HOLDER|SERIAL|FILE>', 'all certificates of a holder, or one by serial number or file')
+  .option('--reason <TEXT>', 'recorded with the revocation', 'unspecified')
+  .addOption(authorityOption)
+  .addOption(jsonOption)
+  .addHelpText('after', '\nExample: stockade-certs revoke user:ada --reason keyCompromise')
+  .action((selector, options) => {
+    const { reason } = options;
+    const directory = AuthorityDirectory.open(options.authority);
+    const found = findIssued(selector, directory.issued.read());
+    const earlier = new Map(directory.revoked.read().map((record) => [record.serial, record]));
+    const pending = found.filter(({ serial }) => !earlier.has(serial));
+    if (pending.length === 0) {
+      const revokedAt = earlier.get(found[0]?.serial ?? '')?.revokedAt;
+      const hint = 'list the issued certificates with `stockade-certs list`';
+      throw revokedAt === undefined
+        ? new CodedError('config_invalid', `no active certificate matches ${selector}`, { hint })
+        : new CodedError('safety_check', `${selector} was revoked on ${formatDate(revokedAt)}`);
+    }
+    const revokedAt = new Date().toISOString();
+    for (const { serial, holder, kind, generation } of pending) {
+      directory.revoked.append({ serial, holder, kind, generation, revokedAt, reason });
+    }
+    printReport(options, {
+      data: { revoked: pending.map(({ serial, holder }) => ({ serial, holder })), reason },
+      lines: pending.flatMap(({ holder, serial }) =>
+        formatFields(`${holder} revoked`, { serial, reason }),
+      ),
+      advice: [...new Set(pending.flatMap(blockingAdvice))],
+    });
+  });

@@ -1,8 +1,8 @@
-// The holder of a certificate, written as `node:n1`, `user:ada` or `https:n1.example.com`.
+// The holder of a certificate, written as `node:n1`, `user:ada` or `https:n1.example.com`, and the
+// profile of the certificates for each kind of holder.
 
-import type { ParsedCertificate } from '#certs-tool/x509/certificate.ts';
-import { parseHosts } from '#certs-tool/x509/host.ts';
-import { oidServerAuth } from '#certs-tool/x509/oid.ts';
+import type { X509Certificate } from 'node:crypto';
+import { isIP } from 'node:net';
 import { CodedError } from '#errors.ts';
 import { certificateUriOf, identityFromUri } from '#identity/certificate-uri.ts';
 import {
@@ -12,13 +12,33 @@ import {
   type UserName,
   userNameFrom,
 } from '#identity/names.ts';
-import type { AuthorityKind } from './authority.ts';
+import type { Extension } from '#tls/build-certificate.ts';
+import { purpose } from '#tls/certificate.ts';
+import { parseHost } from './host.ts';
+import { altNamesOf } from './parse.ts';
 
 /** An HTTPS server is named after its first host. */
 export type Holder =
   | { readonly kind: 'node'; readonly name: NodeName }
   | { readonly kind: 'user'; readonly name: UserName }
   | { readonly kind: 'https'; readonly name: string };
+
+/**
+ * The CA, extended key usages and lifetime of each kind. `jitter` is a random variation, as a
+ * fraction of the lifetime, so that certificates do not expire together. A user's short lifetime
+ * limits the damage of a leaked key that is never revoked.
+ */
+export const profiles = {
+  node: {
+    ca: 'peer',
+    purposes: ['serverAuth', 'clientAuth'],
+    days: 365,
+    daysMax: 825,
+    jitter: 0.1,
+  },
+  https: { ca: 'client', purposes: ['serverAuth'], days: 365, daysMax: 825, jitter: 0.1 },
+  user: { ca: 'client', purposes: ['clientAuth'], days: 30, daysMax: 90, jitter: 0 },
+} as const;
 
 export const formatHolder = ({ kind, name }: Holder): string => `${kind}:${name}`;
 
@@ -31,42 +51,40 @@ export const parseHolder = (text: string): Holder => {
   const [, kind, name = ''] = /^(node|user|https):(.+)$/.exec(text) ?? [];
   if (kind === 'node') return { kind, name: nodeNameFrom(name) };
   if (kind === 'user') return { kind, name: userNameFrom(name) };
-  if (kind === 'https') return { kind, name: parseHosts([name])[0]?.text ?? name };
+  if (kind === 'https') return { kind, name: parseHost(name) };
   throw new CodedError('usage', `invalid certificate holder ${JSON.stringify(text)}`, {
     hint: 'use node:NAME, user:NAME or https:HOST',
   });
 };
 
-/** The CA that issues this holder's certificates. */
-export const authorityKindOf = ({ kind }: Holder): AuthorityKind =>
-  kind === 'node' ? 'peer' : 'client';
-
 /** The identity URI in the holder's certificate. HTTPS servers have none. */
 export const holderUri = (holder: Holder, cluster: ClusterId): string | undefined =>
-  holder.kind === 'https' ? undefined : certificateUriOf(identityOf(holder, cluster));
+  holder.kind === 'https' ? undefined : certificateUriOf({ ...holder, cluster });
 
-const identityOf = (holder: Exclude<Holder, { kind: 'https' }>, cluster: ClusterId) =>
-  holder.kind === 'node'
-    ? ({ kind: 'node', cluster, name: holder.name } as const)
-    : ({ kind: 'user', cluster, name: holder.name } as const);
+/** The holder's identity URI followed by the hosts. The types are those of RFC 5280, 4.2.1.6. */
+export const altNamesExtension = (
+  holder: Holder,
+  cluster: ClusterId,
+  hosts: readonly string[],
+): Extension => {
+  const uri = holderUri(holder, cluster);
+  return {
+    name: 'subjectAltName',
+    altNames: [
+      ...(uri === undefined ? [] : [{ type: 6, value: uri }]),
+      ...hosts.map((host) => (isIP(host) === 0 ? { type: 2, value: host } : { type: 7, ip: host })),
+    ],
+  };
+};
 
 /** The holder and cluster of a certificate, or undefined if it is not a Stockade leaf. */
 export const holderOf = (
-  cert: ParsedCertificate,
-): { readonly holder: Holder; readonly cluster: ClusterId | undefined } | undefined => {
-  const { authority, uris, hosts, otherNames, purposes } = cert.extensions;
-  if (authority || otherNames > 0 || uris.length > 1) return undefined;
+  certificate: X509Certificate,
+): (Holder & { readonly cluster?: ClusterId }) | undefined => {
+  const { uris, hosts, hasOthers } = altNamesOf(certificate);
+  if (certificate.ca || hasOthers || uris.length > 1) return undefined;
   const [[uri], [host]] = [uris, hosts];
-  if (uri === undefined) {
-    return host !== undefined && purposes.includes(oidServerAuth)
-      ? { holder: { kind: 'https', name: host }, cluster: undefined }
-      : undefined;
-  }
-  const identity = identityFromUri(uri);
-  if (identity === undefined) return undefined;
-  const holder: Holder =
-    identity.kind === 'node'
-      ? { kind: 'node', name: identity.name }
-      : { kind: 'user', name: identity.name };
-  return { holder, cluster: identity.cluster };
+  if (uri !== undefined) return identityFromUri(uri);
+  const isServer = certificate.keyUsage?.includes(purpose.serverAuth) === true;
+  return isServer && host !== undefined ? { kind: 'https', name: host } : undefined;
 };

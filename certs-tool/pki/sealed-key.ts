@@ -5,11 +5,11 @@ import {
   createDecipheriv,
   createPrivateKey,
   type KeyObject,
+  randomBytes,
   scryptSync,
 } from 'node:crypto';
-import { encodePem, parsePem } from '#certs-tool/x509/der.ts';
-import type { RandomBytes } from '#certs-tool/x509/profile.ts';
 import { CodedError } from '#errors.ts';
+import { encodePem } from '#tls/build-certificate.ts';
 
 const label = 'STOCKADE SEALED KEY';
 const version = 1;
@@ -23,8 +23,8 @@ const tagBytes = 16;
 const scryptCost = { N: 2 ** 17, r: 8, p: 1, maxmem: 160 * 1024 * 1024 };
 
 /** The minimum follows ASVS 5 6.2.1. The maximum catches the use of a wrong file. */
-export const passphraseCharactersMin = 15;
-export const passphraseCharactersMax = 1024;
+const passphraseCharactersMin = 15;
+const passphraseCharactersMax = 1024;
 
 const passphraseBytes = (passphrase: string): Buffer => {
   const text = passphrase.normalize('NFC');
@@ -45,7 +45,7 @@ export const isSealedKey = (pem: string): boolean => pem.includes(`-----BEGIN ${
  *
  * @throws CodedError `config_invalid` if the passphrase is too short or too long
  */
-export const sealKey = (key: string, passphrase: string, randomBytes: RandomBytes): string => {
+export const sealKey = (key: string, passphrase: string): string => {
   const header = Buffer.concat([
     Uint8Array.of(version),
     randomBytes(saltBytes),
@@ -85,8 +85,8 @@ const decrypt = (bytes: Buffer, passphrase: string): KeyObject => {
  * @throws CodedError `certificate_invalid` if the passphrase is wrong or the key is corrupt
  */
 export const unsealKey = (sealed: string, passphrase: string): string => {
-  const bytes = parsePem(sealed).find((block) => block.label === label)?.bytes;
-  if (bytes === undefined || bytes.length <= 1 + saltBytes + nonceBytes + tagBytes) {
+  const bytes = Buffer.from(sealed.replace(/-----[^-]+-----/g, ''), 'base64');
+  if (bytes.length <= 1 + saltBytes + nonceBytes + tagBytes) {
     throw new CodedError('certificate_invalid', 'the sealed key is truncated');
   }
   if (bytes[0] !== version) {

@@ -8,20 +8,16 @@ import { basename, dirname, join } from 'node:path';
 import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import {
+  createDirectories,
   type FileSystem,
   isDiskFull,
   privateDirectoryMode,
   removeAll,
   systemErrorCode,
 } from '#io/file-system.ts';
-import { readProcFile, statFieldsOf } from '#io/proc.ts';
+import { isProcessAlive, readProcFile, statFieldsOf } from '#io/proc.ts';
 import type { Random } from '#io/random.ts';
 import { writeNewFile } from '#io/write-file-atomically.ts';
-
-/** The file mode for certificates. */
-export const publicMode = 0o644;
-/** The file mode for CA keys. */
-export const authorityMode = 0o400;
 
 export interface DirectoryEffects {
   readonly files: FileSystem;
@@ -66,12 +62,6 @@ export const createDirectoryAtomically = (
   } catch (error) {
     throw toCodedError(root, error);
   }
-};
-
-const createDirectories = (directory: string, files: FileSystem): void => {
-  if (files.status(directory) !== undefined) return;
-  createDirectories(dirname(directory), files);
-  files.createDirectory(directory);
 };
 
 const toCodedError = (root: string, error: unknown): unknown => {
@@ -152,7 +142,7 @@ const removeAbandoned = (root: string, files: FileSystem): void => {
     const path = join(parent, name);
     if (pid === '' || !isOwnDirectory(path, files)) continue;
     const isSameScope = scope === pidScopeOf(files);
-    if (isSameScope && isAlive(Number(pid))) {
+    if (isSameScope && isProcessAlive(Number(pid))) {
       report(`${path} is being created by process ${pid}`);
     } else if (isSameScope && isSafeParent(parent, files)) {
       removeTemporary(path, files);
@@ -190,16 +180,6 @@ const isSafeParent = (parent: string, files: FileSystem): boolean => {
   return (
     safeOwner && ((status.mode & groupOrOtherWriteBits) === 0 || (status.mode & stickyBit) !== 0)
   );
-};
-
-const isAlive = (pid: number): boolean => {
-  try {
-    process.kill(pid, 0);
-    return true;
-  } catch (error) {
-    // Only ESRCH proves that the process is gone. EPERM means that another user owns it.
-    return systemErrorCode(error) !== 'ESRCH';
-  }
 };
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;

@@ -29,6 +29,7 @@ export const exitCodeOf = (code: ErrorCode): number => {
     case 'timeout':
       return exitCodes.unreachable;
     case 'recovery_refused':
+    case 'safety_check':
     case 'already_exists':
     case 'last_administrator':
     case 'data_directory_foreign':

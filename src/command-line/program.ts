@@ -20,16 +20,20 @@ export const runProgram = async (
   };
   // The event loop may drain while the command still waits for something.
   process.once('beforeExit', failUnfinished);
+  throwUsageErrors(program);
   program.addHelpText('afterAll', exitCodesHelp);
   program.hook('preAction', (_, command) => requireOptionValues(command));
   try {
-    await dispatch(program, process.argv.slice(2));
+    const args = process.argv.slice(2);
+    // Commander's own `help` command does not reach nested commands.
+    const words = args[0] === 'help' ? [...args.slice(1), '--help'] : args;
+    await program.parseAsync(words, { from: 'user' });
   } catch (error) {
     if (error instanceof CommanderError) {
       // Commander has printed help or the version.
       process.exitCode = error.exitCode === 0 ? exitCodes.done : exitCodes.usage;
     } else {
-      const coded = error instanceof CodedError ? error : internalError(error);
+      const coded = toCodedError(error);
       printError(coded);
       process.exitCode = exitCodeOf(coded.code);
     }
@@ -37,19 +41,8 @@ export const runProgram = async (
   process.off('beforeExit', failUnfinished);
 };
 
-/** Parses `args` and runs the selected action. @throws CodedError `usage`, or the action's error */
-export const dispatch = async (
-  program: CommandUnknownOpts,
-  args: readonly string[],
-): Promise<void> => {
-  configure(program, program.name());
-  // Commander's own `help` command does not reach nested commands.
-  const words = args[0] === 'help' ? [...args.slice(1), '--help'] : args;
-  await program.parseAsync(words, { from: 'user' });
-};
-
 /** Makes a command and its subcommands throw usage errors, instead of printing them and exiting. */
-const configure = (command: CommandUnknownOpts, path: string): void => {
+export const throwUsageErrors = (command: CommandUnknownOpts, path = command.name()): void => {
   command
     .enablePositionalOptions()
     .helpCommand(false)
@@ -64,7 +57,8 @@ const configure = (command: CommandUnknownOpts, path: string): void => {
         .replace('\n(', ' (');
       throw new CodedError('usage', message, { hint: `See: ${path} --help` });
     });
-  for (const subcommand of command.commands) configure(subcommand, `${path} ${subcommand.name()}`);
+  for (const subcommand of command.commands)
+    throwUsageErrors(subcommand, `${path} ${subcommand.name()}`);
 };
 
 /**
@@ -78,7 +72,13 @@ const requireOptionValues = (command: CommandUnknownOpts): void => {
   }
 };
 
-const internalError = (error: unknown): CodedError => {
+export const toCodedError = (error: unknown): CodedError => {
+  if (error instanceof CodedError) return error;
+  if (error instanceof Error && 'syscall' in error && 'path' in error) {
+    return new CodedError('storage_failed', error.message, {
+      hint: 'Check the path, its permissions and the free disk space.',
+    });
+  }
   const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return new CodedError('internal', `internal error; please report it\n${text}`);
 };

@@ -49,11 +49,11 @@ const withFileErrors = <T>(path: string, read: () => T): T => {
 };
 
 /** Reads a file that may be world-readable, such as a certificate. */
-export const readPublicText = (path: string, files: FileSystem): string =>
+export const readPublicText = (path: string, files: FileSystem, bytesMax = fileBytesMax): string =>
   withFileErrors(path, () => {
     const file = files.open(path, 'read-through-link');
     try {
-      const content = Buffer.alloc(Math.min(file.status().bytes, fileBytesMax));
+      const content = Buffer.alloc(Math.min(file.status().bytes, bytesMax));
       return content.subarray(0, file.read(content, 0)).toString('utf8');
     } finally {
       file.close();

@@ -85,6 +85,7 @@ export const statusOf = (code: ErrorCode): number => {
     case 'audit_damaged':
     case 'address_in_use':
     case 'recovery_refused':
+    case 'safety_check':
     case 'already_exists':
     case 'last_administrator':
       return 500;

@@ -25,10 +25,12 @@ import {
   writevSync,
 } from 'node:fs';
 import { constants as systemConstants } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 
 /** The default file mode: owner only. */
 export const privateFileMode = 0o600;
+/** The file mode for certificates. */
+export const publicFileMode = 0o644;
 /** The default directory mode: owner only. */
 export const privateDirectoryMode = 0o700;
 
@@ -251,6 +253,13 @@ export const openAppend = (path: string): AppendFile => {
   const descriptor = openSync(path, flags, privateFileMode);
   fchmodSync(descriptor, privateFileMode);
   return { descriptor, close: () => closeSync(descriptor) };
+};
+
+/** Creates a directory and its missing parents, with mode 0700. */
+export const createDirectories = (directory: string, files: FileSystem): void => {
+  if (files.status(directory) !== undefined) return;
+  createDirectories(dirname(directory), files);
+  files.createDirectory(directory);
 };
 
 /** Removes `path` recursively, if it exists, without following symbolic links. */

@@ -3,7 +3,7 @@
 import { Buffer } from 'node:buffer';
 import { writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
-import { type FileSystem, systemFiles } from './file-system.ts';
+import { type FileSystem, systemErrorCode, systemFiles } from './file-system.ts';
 
 /** The largest file read is /proc/PID/status, at about 1,500 bytes. */
 const procBytesMax = 8192;
@@ -74,4 +74,13 @@ export const lowerPriority = (): void => {
   const [, , , session] = statFieldsOf(process.pid, systemFiles);
   if (Number(session) !== process.pid) return;
   ignoreErrors(() => writeFileSync('/proc/self/autogroup', String(niceness), { flag: 'r+' }));
+};
+
+export const isProcessAlive = (pid: number): boolean => {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    // Only ESRCH proves that the process is gone. EPERM means that another user owns it.
+    return systemErrorCode(error) !== 'ESRCH';
+  }
 };

@@ -56,13 +56,47 @@ export const writeNewFile = (write: AtomicWrite, effects: AtomicWriteEffects): v
   files.syncDirectory(dirname(write.path));
 };
 
+/** Where {@link replaceFiles} keeps the new content of `path` until it is renamed. */
+export const pendingPathOf = (path: string): string => `${path}.new`;
+
+/**
+ * Creates or replaces files that belong together. All are written before the first is renamed, so
+ * after a crash each has either its new content or that content in its pending path.
+ */
+export const replaceFiles = (writes: readonly AtomicWrite[], files: FileSystem): void => {
+  const syncDirectories = (): void => {
+    for (const directory of new Set(writes.map(({ path }) => dirname(path)))) {
+      files.syncDirectory(directory);
+    }
+  };
+  const written: string[] = [];
+  try {
+    for (const write of writes) {
+      const pending = pendingPathOf(write.path);
+      if (files.status(pending) !== undefined) files.remove(pending);
+      written.push(writeSynced(pending, write, files));
+    }
+  } catch (error) {
+    for (const path of written) files.remove(path);
+    throw error;
+  }
+  syncDirectories();
+  for (const { path } of writes) files.rename(pendingPathOf(path), path);
+  syncDirectories();
+};
+
 /** Writes and syncs a temporary file next to `path`. Returns its path. */
-const writeTemporary = (
-  { path, content, mode = privateFileMode }: AtomicWrite,
-  { files, random }: AtomicWriteEffects,
-): string => {
+const writeTemporary = (write: AtomicWrite, { files, random }: AtomicWriteEffects): string => {
   const suffix = Buffer.from(random.bytes(nameBytes)).toString('hex');
-  const temporary = join(dirname(path), `.${basename(path)}.${suffix}.tmp`);
+  const name = `.${basename(write.path)}.${suffix}.tmp`;
+  return writeSynced(join(dirname(write.path), name), write, files);
+};
+
+const writeSynced = (
+  temporary: string,
+  { content, mode = privateFileMode }: AtomicWrite,
+  files: FileSystem,
+): string => {
   const file = files.create(temporary, mode);
   try {
     file.write([content], 0);

@@ -1,7 +1,7 @@
 // Certificate checks that OpenSSL leaves to the application. By itself it accepts a client
 // certificate without an extended key usage, a leaf that is a CA, and any number of names.
 
-import { hash, X509Certificate } from 'node:crypto';
+import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { type CertificateIdentity, identityFromUri } from '#identity/certificate-uri.ts';
 
@@ -45,8 +45,10 @@ export const isIssuedBy = (certificate: X509Certificate, issuer: X509Certificate
   issuer.ca && certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 
 /** SHA-256 of the public key (SPKI) in lower-case hexadecimal, as stored in member records. */
-export const keyPinOf = (certificate: X509Certificate): string =>
-  hash('sha256', certificate.publicKey.export({ type: 'spki', format: 'der' }), 'hex');
+export const publicKeyPinOf = (key: KeyObject): string =>
+  hash('sha256', key.export({ type: 'spki', format: 'der' }), 'hex');
+
+export const keyPinOf = ({ publicKey }: X509Certificate): string => publicKeyPinOf(publicKey);
 
 /** Milliseconds since 1970 after which the certificate is expired. */
 export const notAfterMsOf = (certificate: X509Certificate): number =>

@@ -240,6 +240,15 @@ export const peerCertificateIdentity = (pem: string): CertificateIdentity => {
 };
 
 /**
+ * Validates a certificate, its key and its chain to a CA in `ca`.
+ * @throws CodedError `certificate_invalid`
+ */
+export const checkIssuedMaterial = (material: PeerMaterial, label: string, nowMs: number): void => {
+  const chain = validateChain(material.certificate, material.key, label, nowMs);
+  requireChain(chain, validateAuthorities(material.ca, `the CA file of ${label}`, nowMs), label);
+};
+
+/**
  * Validates the peer port's material.
  * @throws CodedError `certificate_invalid`
  */
@@ -248,9 +257,7 @@ export const checkPeerMaterial = (
   expected: ExpectedNode,
   nowMs: number,
 ): void => {
-  const label = 'the peer certificate';
-  const chain = validateChain(material.certificate, material.key, label, nowMs);
-  requireChain(chain, validateAuthorities(material.ca, 'the peer CA file', nowMs), label);
+  checkIssuedMaterial(material, 'the peer certificate', nowMs);
   const { kind, cluster, name } = peerCertificateIdentity(material.certificate);
   if (kind === 'node' && cluster === expected.cluster && name === expected.name) return;
   throw certificateError(

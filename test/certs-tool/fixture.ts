@@ -5,8 +5,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { createAuthority } from '#certs-tool/pki/authority.ts';
 import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#identity/names.ts';
+import { createAuthority } from '#test/tls/test-pki.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 export const otherCluster = clusterIdFrom('fedcba9876543210fedcba9876543210');
@@ -14,9 +14,6 @@ export const n1 = nodeNameFrom('n1');
 export const ada = userNameFrom('ada');
 
 export const now = new Date('2026-06-01T12:00:00.789Z');
-
-/** Deterministic bytes that select a jitter just above zero. */
-export const fixedBytes = (size: number): Uint8Array => new Uint8Array(size).fill(0x80);
 
 export const peerCa = createAuthority({ kind: 'peer', cluster, now });
 export const clientCa = createAuthority({ kind: 'client', cluster, now });

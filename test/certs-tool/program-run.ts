@@ -1,58 +1,63 @@
-// Runs the program in-process in a temporary directory, with a settable clock and deterministic
-// randomness.
+// Runs the program in this process, in a temporary directory, with a settable clock and no jitter.
 import assert from 'node:assert/strict';
-import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { TestContext } from 'node:test';
-import { runProgram } from '#certs-tool/program.ts';
-import { diskFiles, type Machine } from '#certs-tool/system.ts';
+import { CommanderError } from '@commander-js/extra-typings';
+import { program } from '#certs-tool/program.ts';
+import { exitCodeOf } from '#command-line/exit-code.ts';
+import { throwUsageErrors, toCodedError } from '#command-line/program.ts';
+import type { CodedError } from '#errors.ts';
 import { temporaryDirectory } from './fixture.ts';
 
 export interface RunResult {
   readonly exit: number;
   readonly out: readonly string[];
   readonly err: readonly string[];
+  readonly error: CodedError | undefined;
 }
 
 export interface Workspace {
   readonly run: (...args: readonly string[]) => RunResult;
   /** Runs a command that must succeed and returns its JSON output. */
   readonly json: (...args: readonly string[]) => unknown;
-  readonly machine: Machine;
   now: Date;
-  standardInput: string;
 }
 
-const countingBytes = (): Machine['randomBytes'] => {
-  let count = 0;
-  return (size) => {
-    count += 1;
-    return createHash('sha512').update(String(count)).digest().subarray(0, size);
-  };
-};
+throwUsageErrors(program);
 
 /** Changes the working directory, so tests that use it cannot run concurrently. */
 export const createWorkspace = (context: TestContext): Workspace => {
   const previousDirectory = process.cwd();
   process.chdir(temporaryDirectory(context));
   context.after(() => process.chdir(previousDirectory));
-  const machine: Machine = {
-    files: diskFiles,
-    now: () => workspace.now,
-    randomBytes: countingBytes(),
-    standardInput: () => workspace.standardInput,
-    isAlive: (pid) => pid === 4711,
-    pid: 42,
-  };
+  context.mock.method(Math, 'random', () => 0.5);
+  context.mock.timers.enable({ apis: ['Date'] });
   const run = (...args: readonly string[]): RunResult => {
-    const [out, err]: [string[], string[]] = [[], []];
-    const exit = runProgram(args, {
-      machine,
-      version: '1.2.3',
-      out: (line) => out.push(line),
-      err: (line) => err.push(line),
-    });
-    return { exit, out, err };
+    context.mock.timers.setTime(workspace.now.getTime());
+    const output = { stdout: '', stderr: '' };
+    const mocks = (['stdout', 'stderr'] as const).map((stream) =>
+      context.mock.method(process[stream], 'write', (text: string) => {
+        output[stream] += text;
+        return true;
+      }),
+    );
+    let error: CodedError | undefined;
+    try {
+      program.parse(args, { from: 'user' });
+    } catch (thrown) {
+      if (!(thrown instanceof CommanderError)) error = toCodedError(thrown);
+    }
+    for (const { mock } of mocks) mock.restore();
+    const exit = error === undefined ? Number(process.exitCode ?? 0) : exitCodeOf(error.code);
+    process.exitCode = undefined;
+    const linesOf = (text: string): string[] => text.split('\n').slice(0, -1);
+    const errorLines = [error?.message, error?.details.hint].filter((line) => line !== undefined);
+    return {
+      exit,
+      out: linesOf(output.stdout),
+      err: [...linesOf(output.stderr), ...errorLines],
+      error,
+    };
   };
   const workspace: Workspace = {
     run,
@@ -61,9 +66,7 @@ export const createWorkspace = (context: TestContext): Workspace => {
       if (exit !== 0) throw new Error(err.join('\n'));
       return JSON.parse(out.join('\n'));
     },
-    machine,
     now: new Date('2026-06-01T12:00:00Z'),
-    standardInput: '',
   };
   return workspace;
 };
@@ -81,16 +84,15 @@ export const workspaceWithNode = (context: TestContext): Workspace => {
 
 /** Runs a command that must fail and returns its exit code and error. */
 export const runFailing = (workspace: Workspace, ...args: readonly string[]) => {
-  const { exit, err } = workspace.run(...args, '--json');
-  const { error }: { error?: { code: string; message: string } } = JSON.parse(err.join('\n'));
+  const { exit, error } = workspace.run(...args);
   return { exit, code: error?.code, message: error?.message ?? '' };
 };
 
-/** The problem codes that `verify` reports for a directory. */
-export const verifyProblems = (workspace: Workspace, directory: string): string[] => {
+/** The problems that `verify` reports for a directory, one per line. */
+export const verifyProblems = (workspace: Workspace, directory: string): string => {
   const { exit, out } = workspace.run('verify', directory, '--json');
-  const findings: { problems: { code: string }[] }[] = JSON.parse(out.join('\n'));
-  const codes = findings.flatMap(({ problems }) => problems.map(({ code }) => code));
-  assert.equal(exit, codes.length === 0 ? 0 : 1);
-  return codes.sort();
+  const findings: { problem?: string }[] = JSON.parse(out.join('\n'));
+  const problems = findings.flatMap(({ problem }) => problem ?? []);
+  assert.equal(exit, problems.length === 0 ? 0 : 1);
+  return problems.join('\n');
 };

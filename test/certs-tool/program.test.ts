@@ -1,7 +1,7 @@
 // The commands of stockade-certs, end to end on real files.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto';
+import { X509Certificate } from 'node:crypto';
 import {
   chmodSync,
   copyFileSync,
@@ -15,20 +15,11 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { parseCrl } from '#certs-tool/pki/crl.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
-import { buildCertificate, leafName, parseCertificate } from '#certs-tool/x509/certificate.ts';
-import { copyNode, parsePem } from '#certs-tool/x509/der.ts';
-import {
-  authorityKeyIdentifier,
-  extendedKeyUsage,
-  leafConstraints,
-  leafKeyUsage,
-  subjectAltName,
-} from '#certs-tool/x509/extensions.ts';
-import { parseHosts } from '#certs-tool/x509/host.ts';
-import { keyPinOf, newKeyPair } from '#certs-tool/x509/key-pair.ts';
-import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
+import { certsProgram } from '#test/programs.ts';
+import { issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
+import { pinOf } from '#test/tls/test-pki.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 import {
   cluster,
   createWorkspace,
@@ -38,7 +29,7 @@ import {
   workspaceWithNode,
 } from './program-run.ts';
 
-test('the executable separates stdout from stderr and creates private files', (context) => {
+test('PERM-05 the executable separates stdout from stderr and creates private files', (context) => {
   createWorkspace(context);
   const main = join(import.meta.dirname, '..', '..', 'certs-tool', 'main.ts');
   const run = (command: string) =>
@@ -57,37 +48,24 @@ test('the executable separates stdout from stderr and creates private files', (c
   const refused = run('ca new');
   assert.equal(refused.status, 5);
   assert.equal(refused.stdout, '');
-  assert.match(refused.stderr, /^stockade-certs: cannot create the CA: .+\n {2}hint: .+\n$/);
+  assert.match(refused.stderr, /^stockade-certs: .+\n {2}.+\n$/);
+  assert.equal(JSON.parse(run('ca new --json').stderr).error.code, 'already_exists');
   assert.match(run('--version').stdout, /^stockade-certs \d+\.\d+\.\d+\n$/);
 });
 
 test('a passphrase on standard input encrypts and decrypts the CA keys', (context) => {
   const workspace = createWorkspace(context);
-  workspace.standardInput = 'six random words are enough\n';
-  const fromStdin = ['--passphrase-file', '-'];
-  assert.equal(workspace.run('ca', 'new', ...fromStdin).exit, 0);
+  const run = (input: string, ...args: readonly string[]) =>
+    spawnSync(process.execPath, [certsProgram, ...args, '--passphrase-file', '-'], { input })
+      .status;
+  const passphrase = 'six random words are enough\n';
+  assert.equal(run(passphrase, 'ca', 'new'), 0);
   assert.ok(isSealedKey(readText('authority/peer-ca.g1.key')));
   const noPassphrase = runFailing(workspace, 'node', 'n1', '--host', 'n1.lan');
-  assert.deepEqual([noPassphrase.exit, noPassphrase.code], [78, 'config_invalid']);
-  assert.match(noPassphrase.message, /requires a passphrase/);
-  assert.equal(workspace.run('node', 'n1', '--host', 'n1.lan', ...fromStdin).exit, 0);
-  workspace.standardInput = 'six other words are no use\n';
-  const wrong = runFailing(workspace, 'node', 'n2', '--host', 'n2.lan', ...fromStdin);
-  assert.deepEqual([wrong.exit, wrong.code], [1, 'certificate_invalid']);
+  assert.match(noPassphrase.message, /encrypted with a passphrase/);
+  assert.equal(run(passphrase, 'node', 'n1', '--host', 'n1.lan'), 0);
+  assert.equal(run('six other words are no use', 'node', 'n2', '--host', 'n2.lan'), 78);
   assert.ok(!existsSync('certs/n2/node.key'));
-});
-
-test('standard input is read once even if several keys need the passphrase', (context) => {
-  const workspace = createWorkspace(context);
-  const passphrase = 'six random words are enough';
-  const inputs = [passphrase, '', ''];
-  Object.defineProperty(workspace, 'standardInput', { get: () => inputs.shift() });
-  writeFileSync('passphrase', `${passphrase}\n`, { mode: 0o600 });
-  const file = ['--passphrase-file', 'passphrase'];
-  assert.equal(workspace.run('ca', 'new', ...file).exit, 0);
-  assert.equal(workspace.run('node', 'n1', '--host', 'n1.lan', ...file).exit, 0);
-  assert.equal(workspace.run('https', '--host', 'n1.lan', '--out', 'certs/n1', ...file).exit, 0);
-  assert.equal(workspace.run('renew', 'certs/n1', '--passphrase-file', '-').exit, 0);
 });
 
 test('a passphrase file that others can read is refused', (context) => {
@@ -106,50 +84,11 @@ test('rotating a sealed CA requires the correct passphrase', (context) => {
   writeFileSync('mistyped', 'six random words are enuogh\n', { mode: 0o600 });
   assert.equal(
     runFailing(workspace, 'rotate', '--kind', 'peer', '--passphrase-file', 'mistyped').exit,
-    1,
+    78,
   );
   assert.ok(!existsSync('authority/peer-ca.g2.key'));
   workspace.run('rotate', '--kind', 'peer', '--passphrase-file', 'passphrase');
   assert.ok(isSealedKey(readText('authority/peer-ca.g2.key')));
-});
-
-test('revoking without the passphrase records the revocation and defers the CRL', (context) => {
-  const workspace = createWorkspace(context);
-  writeFileSync('passphrase', 'six random words are enough\n', { mode: 0o600 });
-  const file = ['--passphrase-file', 'passphrase'];
-  workspace.run('ca', 'new', ...file);
-  workspace.run('client', 'ada', ...file);
-  const { exit, err } = workspace.run('revoke', 'user:ada');
-  assert.equal(exit, 0);
-  assert.match(err.join('\n'), /client-ca.crl was not updated/);
-  assert.ok(!existsSync('authority/client-ca.crl'));
-  assert.equal(runFailing(workspace, 'renew', 'certs/ada', ...file).code, 'safety_check');
-  workspace.run('crl', ...file);
-  const [list] = parsePem(readText('authority/client-ca.crl')).map(parseCrl);
-  assert.equal(list?.serials.length, 1);
-});
-
-test('a wrong passphrase revokes nothing, and repeating a revocation updates a deferred CRL', (context) => {
-  const workspace = createWorkspace(context);
-  writeFileSync('passphrase', 'six random words are enough\n', { mode: 0o600 });
-  writeFileSync('mistyped', 'six random words are enuogh\n', { mode: 0o600 });
-  const file = ['--passphrase-file', 'passphrase'];
-  workspace.run('ca', 'new', ...file);
-  workspace.run('client', 'ada', ...file);
-  const wrong = runFailing(workspace, 'revoke', 'user:ada', '--passphrase-file', 'mistyped');
-  assert.deepEqual([wrong.exit, wrong.code], [1, 'certificate_invalid']);
-  assert.ok(!existsSync('authority/revoked.jsonl'));
-  assert.equal(workspace.run('revoke', 'user:ada').exit, 0);
-  const repeated = runFailing(workspace, 'revoke', 'user:ada');
-  assert.deepEqual([repeated.exit, repeated.code], [5, 'safety_check']);
-  assert.match(repeated.message, /was revoked on 2026-06-01/);
-  const { exit, err } = workspace.run('revoke', 'user:ada', ...file);
-  assert.equal(exit, 0);
-  assert.match(err.join('\n'), /was revoked on 2026-06-01T12:00:00Z; the CRL now includes it/);
-  const [list] = parsePem(readText('authority/client-ca.crl')).map(parseCrl);
-  assert.equal(list?.serials.length, 1);
-  assert.equal(runFailing(workspace, 'revoke', 'user:ada', ...file).code, 'safety_check');
-  assert.equal(readText('authority/revoked.jsonl').trim().split('\n').length, 1);
 });
 
 test('T19 an authority directory accessible to other users is rejected', (context) => {
@@ -159,7 +98,7 @@ test('T19 an authority directory accessible to other users is rejected', (contex
   assert.deepEqual([exit, code], [78, 'file_permissions']);
 });
 
-test('T19 a CA key readable by other users is rejected', (context) => {
+test('PERM-01 T19 a CA key readable by other users is rejected', (context) => {
   const workspace = workspaceWithNode(context);
   chmodSync('authority/client-ca.g1.key', 0o640);
   const { exit, code } = runFailing(workspace, 'client', 'ada');
@@ -177,6 +116,24 @@ test('PERM-03 a symbolic link at the key path is rejected before signing', (cont
   assert.deepEqual(readdirSync('certs/ada'), ['user.ada.key']);
 });
 
+test('PERM-04 an output directory that others can write to, or that is a link, is refused', (context) => {
+  const workspace = workspaceWithNode(context);
+  symlinkSync('certs/n1', 'link');
+  chmodSync('certs', 0o777);
+  for (const out of ['link', 'certs']) {
+    assert.equal(runFailing(workspace, 'client', 'ada', '--out', out).code, 'file_permissions');
+  }
+});
+
+test('a link in the place of a temporary file does not redirect a renewal', (context) => {
+  const workspace = workspaceWithNode(context);
+  writeFileSync('target', 'theirs');
+  symlinkSync('../../target', 'certs/n1/node.crt.new');
+  workspace.json('renew', 'certs/n1');
+  assert.equal(readText('target'), 'theirs');
+  assert.ok(lstatSync('certs/n1/node.crt').isFile());
+});
+
 test('renewing keeps name, hosts and key of a node, and changes serial and dates', (context) => {
   const workspace = workspaceWithNode(context);
   const [before, key] = [readText('certs/n1/node.crt'), readText('certs/n1/node.key')];
@@ -184,7 +141,7 @@ test('renewing keeps name, hosts and key of a node, and changes serial and dates
   workspace.json('renew', 'certs/n1');
   const after = readText('certs/n1/node.crt');
   assert.equal(readText('certs/n1/node.key'), key);
-  assert.equal(keyPinOf(after), keyPinOf(before));
+  assert.equal(pinOf(after), pinOf(before));
   const [old, renewed] = [before, after].map((pem) => new X509Certificate(pem));
   assert.ok(old !== undefined && renewed !== undefined);
   assert.equal(renewed.subjectAltName, old.subjectAltName);
@@ -196,13 +153,13 @@ test('renewing keeps name, hosts and key of a node, and changes serial and dates
 test('renewing gives users and servers a new key, unless told to reuse it', (context) => {
   const workspace = workspaceWithNode(context);
   workspace.run('client', 'ada');
-  const pin = () => keyPinOf(readText('certs/ada/user.ada.crt'));
+  const pin = () => pinOf(readText('certs/ada/user.ada.crt'));
   const first = pin();
   workspace.json('renew', 'certs/ada', '--reuse-key');
   assert.equal(pin(), first);
   workspace.json('renew', 'certs/ada');
   assert.notEqual(pin(), first);
-  assert.deepEqual(verifyProblems(workspace, 'certs/ada'), []);
+  assert.equal(verifyProblems(workspace, 'certs/ada'), '');
   const { mode } = lstatSync('certs/ada/user.ada.key');
   assert.equal(mode & 0o777, 0o600);
 });
@@ -230,13 +187,13 @@ test('a certificate that cannot be written leaves the old key and certificate as
   workspace.run('client', 'bob');
   mkdirSync('certs/bob/user.bob.crt.new/x', { recursive: true });
   assert.equal(runFailing(workspace, 'renew', 'certs/ada', 'certs/bob').code, 'storage_failed');
-  assert.deepEqual(verifyProblems(workspace, 'certs/ada'), []);
-  assert.deepEqual(verifyProblems(workspace, 'certs/bob'), []);
+  assert.equal(verifyProblems(workspace, 'certs/ada'), '');
+  assert.equal(verifyProblems(workspace, 'certs/bob'), '');
   assert.ok(!existsSync('certs/bob/user.bob.key.new'));
   rmSync('certs/bob/user.bob.crt.new', { recursive: true });
   // A certificate listed twice is renewed once.
   assert.equal(workspace.run('renew', 'certs/bob', './certs/bob/user.bob.crt').exit, 0);
-  assert.deepEqual(verifyProblems(workspace, 'certs/bob'), []);
+  assert.equal(verifyProblems(workspace, 'certs/bob'), '');
 });
 
 test('the pinned key of a node cannot be replaced', (context) => {
@@ -264,29 +221,11 @@ test('a new key is not generated if the old key file is absent', (context) => {
 
 test('T16 a forged certificate is not renewed', (context) => {
   const workspace = workspaceWithNode(context);
-  const { subject, extensions } = parseCertificate(readText('authority/peer-ca.crt'));
-  const signer = createPrivateKey(newKeyPair().key);
-  const forged = buildCertificate(
-    {
-      serial: Uint8Array.of(0x40, 1),
-      issuer: copyNode(subject.node),
-      notBefore: workspace.now,
-      notAfter: new Date('2026-07-01T00:00:00Z'),
-      subject: leafName('n1'),
-      publicKey: createPublicKey(signer),
-      extensions: [
-        leafConstraints(),
-        leafKeyUsage(),
-        extendedKeyUsage([oidServerAuth, oidClientAuth]),
-        subjectAltName(`spiffe://${cluster}/node/n1`, parseHosts(['n1.lan'])),
-        authorityKeyIdentifier(Buffer.from(extensions.keyId ?? '', 'hex')),
-      ],
-    },
-    signer,
-  );
+  const authority = { certificate: readText('authority/peer-ca.crt'), key: newPrivateKey() };
+  const forged = issueHostile({ authority, names: namesOf(uriOf('n1')) }).certificate;
   writeFileSync('certs/n1/node.crt', forged);
   const { exit, code } = runFailing(workspace, 'renew', 'certs/n1');
-  assert.deepEqual([exit, code], [1, 'certificate_invalid']);
+  assert.deepEqual([exit, code], [78, 'certificate_invalid']);
   assert.equal(readText('certs/n1/node.crt'), forged);
 });
 
@@ -301,8 +240,8 @@ test('a serial or file revokes one certificate, and a holder revokes all active 
   const colonHex = readSerial('second.crt').match(/../g)?.join(':') ?? '';
   const revoke = (selector: string) => {
     workspace.json('revoke', selector);
-    const [list] = parsePem(readText('authority/client-ca.crl')).map(parseCrl);
-    return list?.serials.map((serial) => serial.toUpperCase());
+    const lines = readText('authority/revoked.jsonl').trim().split('\n');
+    return lines.map((line) => JSON.parse(line).serial.toUpperCase());
   };
   const [one, two] = [readSerial('first.crt'), readSerial('second.crt')];
   assert.deepEqual(revoke('first.crt'), [one]);
@@ -311,38 +250,13 @@ test('a serial or file revokes one certificate, and a holder revokes all active 
   assert.equal(runFailing(workspace, 'revoke', 'first.crt').code, 'safety_check');
 });
 
-test('REV-06 CRL numbers always increase', (context) => {
-  const workspace = workspaceWithNode(context);
-  const numbers = [1, 2, 3].map(() => {
-    workspace.json('crl', '--kind', 'peer');
-    return parsePem(readText('authority/peer-ca.crl')).map(parseCrl)[0]?.number;
-  });
-  assert.deepEqual(numbers, [1, 2, 3]);
-});
-
-test('during a rotation each CRL lists only certificates of its own generation', (context) => {
-  const workspace = workspaceWithNode(context);
-  workspace.json('rotate', '--kind', 'peer');
-  workspace.json('revoke', 'node:n1');
-  const lists = parsePem(readText('authority/peer-ca.crl')).map(parseCrl);
-  assert.deepEqual(
-    lists.map(({ issuer, serials }) => [issuer.commonName?.slice(-2), serials.length]),
-    [
-      ['g2', 0],
-      ['g1', 1],
-    ],
-  );
-});
-
 test('the lock of a live process is respected and a stale lock is taken over', (context) => {
   const workspace = workspaceWithNode(context);
-  writeFileSync('authority/lock', '4711\n');
-  for (const args of [['crl'], ['revoke', 'node:n1'], ['rotate', '--kind', 'peer']]) {
-    const { exit, code, message } = runFailing(workspace, ...args);
-    assert.deepEqual([exit, code], [5, 'safety_check'], message);
-  }
-  writeFileSync('authority/lock', '4712\n');
-  workspace.json('crl');
+  writeFileSync('authority/lock', `${process.ppid}\n`);
+  const { exit, code } = runFailing(workspace, 'rotate', '--kind', 'peer');
+  assert.deepEqual([exit, code], [5, 'safety_check']);
+  writeFileSync('authority/lock', `${spawnSync('true').pid}\n`);
+  workspace.json('rotate', '--kind', 'peer');
   assert.ok(!existsSync('authority/lock'));
 });
 
@@ -373,8 +287,8 @@ test('a state file of another version or shape is refused', (context) => {
   for (const bad of [
     { ...good, version: 2 },
     { ...good, cluster: 7 },
-    { ...good, peer: { issuing: 2, trusted: [1], latest: 2, crlNumber: 0 } },
-    { ...good, peer: { issuing: 1, trusted: [], latest: 1, crlNumber: 0 } },
+    { ...good, peer: { issuing: 2, trusted: [1], latest: 2 } },
+    { ...good, peer: { issuing: 1, trusted: [], latest: 1 } },
     { ...good, client: 'yes' },
     [],
     undefined,

@@ -11,7 +11,7 @@ const directory = join(import.meta.dirname, 'scripts');
 const program = '$ stockade-certs';
 
 const mask = (line: string): string =>
-  line.replace(/\b[0-9a-f]{64}\b/g, 'KEY-PIN').replace(/\b[0-9a-f]{40}\b/g, 'KEY-ID');
+  line.replace(/\b[0-9a-f]{64}\b/g, 'KEY-PIN').replace(/\b[0-9a-f]{32}\b/g, 'ID');
 
 const prefixLines = (prefix: string, lines: readonly string[]): string[] =>
   lines.map((line) => mask(`${prefix}${line}`).trimEnd());

@@ -6,7 +6,7 @@ import { existsSync, openSync } from 'node:fs';
 import { test } from 'node:test';
 import { Command } from '@commander-js/extra-typings';
 import { commands } from '#cli/commands.ts';
-import { dispatch } from '#command-line/program.ts';
+import { throwUsageErrors } from '#command-line/program.ts';
 import { CodedError } from '#errors.ts';
 import { stockadeProgram } from '../programs.ts';
 
@@ -15,13 +15,15 @@ const environment = { PATH: '/usr/bin:/bin' };
 
 const program = new Command('stockade');
 for (const command of commands) program.addCommand(command);
+throwUsageErrors(program);
+const dispatch = (args: readonly string[]) => program.parseAsync(args, { from: 'user' });
 
 const run = (...args: readonly string[]) =>
   spawnSync(process.execPath, [...options, ...args], { encoding: 'utf8', env: environment });
 
 test('unexpected arguments are rejected, so `ready n2` cannot report on the wrong node', async () => {
   for (const name of ['check', 'nodes', 'ready', 'snapshot', 'status', 'up', 'user list']) {
-    await assert.rejects(dispatch(program, [...name.split(' '), 'n2']), {
+    await assert.rejects(dispatch([...name.split(' '), 'n2']), {
       code: 'usage',
       message: /too many arguments/,
     });
@@ -31,7 +33,7 @@ test('unexpected arguments are rejected, so `ready n2` cannot report on the wron
 test('an invalid node name is a usage error', async () => {
   for (const name of ['remove', 'promote', 'transfer', 'deny']) {
     await assert.rejects(
-      dispatch(program, [name, '../n2']),
+      dispatch([name, '../n2']),
       (error) =>
         error instanceof CodedError && error.code === 'usage' && /"\.\.\/n2"/.test(error.message),
       name,
@@ -40,7 +42,7 @@ test('an invalid node name is a usage error', async () => {
 });
 
 test('an unknown option is reported without its value, which may be a secret', async () => {
-  await assert.rejects(dispatch(program, ['status', "--password=it's=secret"]), {
+  await assert.rejects(dispatch(['status', "--password=it's=secret"]), {
     code: 'usage',
     message: "unknown option '--password'",
   });

@@ -11,12 +11,14 @@ import { parseAuthFile } from '#auth/auth-file.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { commands } from '#cli/commands.ts';
 import { exitCodeOf } from '#command-line/exit-code.ts';
-import { dispatch } from '#command-line/program.ts';
+import { throwUsageErrors } from '#command-line/program.ts';
 import { CodedError } from '#errors.ts';
 import { timeoutMs } from '#test/e2e/support/cluster.ts';
 
 const program = new Command('stockade');
 for (const command of commands) program.addCommand(command);
+throwUsageErrors(program);
+const dispatch = (args: readonly string[]) => program.parseAsync(args, { from: 'user' });
 
 const goodPassword = 'a password long enough';
 const root = { username: 'root', password: hashPassword(goodPassword, 10), perms: ['all'] };
@@ -43,7 +45,7 @@ const run = async (args: readonly string[]): Promise<CommandResult> => {
     }),
   );
   try {
-    await dispatch(program, args);
+    await dispatch(args);
     return { code: 0, ...output };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;

@@ -5,10 +5,10 @@ import { Agent, get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { createAuthority, issueUser } from '#certs-tool/pki/authority.ts';
 import type { UserField } from '#identity/certificate-uri.ts';
 import { userNameFrom } from '#identity/names.ts';
 import { opensslPki } from '#test/tls/openssl-pki.ts';
+import { createAuthority, issueUser } from '#test/tls/test-pki.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import {

@@ -13,7 +13,6 @@ import type { AuditEvent } from '#audit/audit-event.ts';
 import { type Auth, openAuth } from '#auth/auth.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
-import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
 import { type ApiServer, type ApiServerOptions, createApiServer } from '#http/api-server.ts';
 import type { Denial } from '#http/plugins/auth.ts';
 import { clusterIdFrom } from '#identity/names.ts';
@@ -21,6 +20,7 @@ import { bodyBytesMax, resultBytesMax, rowsMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { queueDefaults } from '#test/config/support.ts';
+import { createAuthority, issueHttps } from '#test/tls/test-pki.ts';
 import { findUndocumented } from './documented.ts';
 import { LocalBackend } from './local-backend.ts';
 

@@ -5,14 +5,14 @@ import { X509Certificate } from 'node:crypto';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { createServer as createTls, type TlsOptions } from 'node:tls';
-import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
-import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { joinCluster } from '#cluster/join/join-client.ts';
 import { encodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import { createClaim } from '#test/e2e/support/hostile-joining-node.ts';
+import { oidClientAuth, oidServerAuth } from '#test/tls/der.ts';
 import { cluster } from '#test/tls/hostile-certificates.ts';
 import { openNode, peerCa, until } from '#test/transport/nodes.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { frameOf } from '#transport/frame-link.ts';
@@ -66,7 +66,7 @@ const dialerKinds: readonly DialerKind[] = [
     name: 'a joining node',
     alpn: 'stockade-join/1',
     dial: async (port) => {
-      const { key } = newKeyPair();
+      const key = newPrivateKey();
       const name = nodeNameFrom('n9');
       const identity = { kind: 'node', cluster, name } as const;
       const certificate = selfSignedCertificate({

@@ -1,16 +1,19 @@
 // Leaf certificates with one defect each, for testing all listeners and dialers.
-import { createAuthority } from '#certs-tool/pki/authority.ts';
+
+import { nodeNameFrom } from '#identity/names.ts';
 import {
   bitString,
   type DerValue,
   encodeDer,
   objectIdentifier,
   octetString,
+  oidClientAuth,
+  oidKeyUsage,
+  oidServerAuth,
   sequence,
-} from '#certs-tool/x509/der.ts';
-import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
-import { oidClientAuth, oidKeyUsage, oidServerAuth } from '#certs-tool/x509/oid.ts';
-import { nodeNameFrom } from '#identity/names.ts';
+} from '#test/tls/der.ts';
+import { createAuthority } from '#test/tls/test-pki.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import {
   type Changes,
@@ -62,7 +65,7 @@ const otherAuthority = ({ authority }: LeafTemplate, generation: number): typeof
   createAuthority({ kind: authority === peerCa ? 'peer' : 'client', cluster, generation });
 
 const selfSigned = (): Leaf => {
-  const { key } = newKeyPair();
+  const key = newPrivateKey();
   const identity = { kind: 'node', cluster, name: nodeNameFrom('n2') } as const;
   const claim = { identity, commonName: 'n2', key, nowMs: Date.now() };
   return { key, certificate: selfSignedCertificate(claim) };

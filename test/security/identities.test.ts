@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
-import { createAuthority, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
 import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { type RouteInfo, routes } from '#test/http/route-list.ts';
@@ -17,6 +16,7 @@ import {
   testCluster,
   testUsers,
 } from '#test/http/test-api-server.ts';
+import { createAuthority, issueNode, issueUser } from '#test/tls/test-pki.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 
 interface Identity {

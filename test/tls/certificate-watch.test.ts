@@ -1,12 +1,9 @@
 // Expiry logging and certificate reloading in a running node.
 import assert from 'node:assert/strict';
-import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { withKey } from '#cluster/membership/membership-records.ts';
 import { OwnKey } from '#cluster/peers/own-key.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
@@ -14,6 +11,7 @@ import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
+import { createAuthority, issueNode, pinOf } from '#test/tls/test-pki.ts';
 import { ExpiryMonitor } from '#tls/certificate-expiry.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import { MaterialWatch, reloadableMaterial } from '#tls/reloadable-material.ts';
@@ -93,10 +91,7 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
   const authority = createAuthority({ kind: 'peer', cluster });
   const request = { authority, cluster, name: nodeNameFrom('n1'), hosts: ['127.0.0.1'] };
   const [first, other] = [issueNode(request), issueNode(request)];
-  const publicKey = new X509Certificate(first.certificate).publicKey
-    .export({ type: 'spki', format: 'pem' })
-    .toString();
-  const renewed = { ...issueNode({ ...request, publicKey }), key: first.key };
+  const renewed = issueNode({ ...request, key: first.key });
   const materialOf = ({ certificate, key }: { certificate: string; key: string }) => ({
     certificate,
     key,
@@ -105,7 +100,7 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
   let files = materialOf(first);
   const directory = mkdtempSync(join(tmpdir(), 'stockade-key-'));
   context.after(() => rmSync(directory, { recursive: true }));
-  const [oldPin, newPin] = [keyPinOf(first.certificate), keyPinOf(other.certificate)];
+  const [oldPin, newPin] = [pinOf(first.certificate), pinOf(other.certificate)];
   const member = { name: 'n1', keyPin: oldPin, storeId: '', peerAddress: '', apiUrl: '' };
   const initial: ClusterRecord = { ...noClusterRecord, members: [member] };
   let record = initial;
@@ -141,7 +136,7 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
   const third = issueNode(request);
   const signersOfThird = (data: string) => {
     const restarted = new OwnKey('n1', data, materialOf(third), systemEffects);
-    return formerKeyPins(restarted.history, 'n1', keyPinOf(third.certificate));
+    return formerKeyPins(restarted.history, 'n1', pinOf(third.certificate));
   };
   assert.deepEqual(signersOfThird(directory).slice(1), [newPin, oldPin]);
   assert.deepEqual(signersOfThird(directory).slice(1), [newPin, oldPin]);

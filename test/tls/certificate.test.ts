@@ -1,9 +1,9 @@
 // Validation of the Host header.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import { testCluster as cluster } from '#test/http/test-api-server.ts';
+import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
 import { knownHosts } from '#tls/certificate.ts';
 
 const authority = createAuthority({ kind: 'peer', cluster });

@@ -1,11 +1,11 @@
 // Matching of deny-list entries.
 import assert from 'node:assert/strict';
-import { X509Certificate } from 'node:crypto';
+import { hash, X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
-import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { parseCertificate } from '#certs-tool/x509/certificate.ts';
+import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
+import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
 import { canonicalSerial, certificateIdOf, findDenial } from '#tls/deny-list.ts';
 import { cluster } from './hostile-certificates.ts';
 
@@ -23,8 +23,11 @@ const denial = (fields: Partial<DeniedRecord>): readonly DeniedRecord[] => [
 
 test('REV-01 a certificate is matched by serial number and issuer', () => {
   const view = parseCertificate(certificate);
-  assert.equal(certificateId.serial, view.serial.toUpperCase());
-  assert.equal(certificateId.issuer, parseCertificate(authority.certificate).extensions.keyId);
+  assert.equal(certificateId.serial, view.serialNumber);
+  // The key identifier of RFC 7093, 2.
+  const { publicKey } = parseCertificate(authority.certificate);
+  const point = publicKey.export({ type: 'spki', format: 'der' }).subarray(-65);
+  assert.equal(certificateId.issuer, hash('sha256', point).slice(0, 40));
   assert.ok(findDenial(denial({ serial: certificateId.serial }), certificateId));
   assert.ok(findDenial(denial({ ...certificateId }), certificateId));
   assert.equal(

@@ -7,40 +7,34 @@ import {
   type KeyObject,
   randomBytes,
 } from 'node:crypto';
-import { type Authority, createAuthority } from '#certs-tool/pki/authority.ts';
+import { clusterIdFrom } from '#identity/names.ts';
 import {
-  leafName,
-  parseCertificate,
-  signatureAlgorithm,
-  signDer,
-} from '#certs-tool/x509/certificate.ts';
-import {
-  copyNode,
+  authorityConstraints,
+  authorityKeyUsage,
   type DerValue,
   encodeDer,
-  encodePem,
+  extendedKeyUsage,
+  leafConstraints,
+  leafKeyUsage,
+  leafName,
   objectIdentifier,
   octetString,
-  parseDer,
+  oidClientAuth,
+  oidServerAuth,
+  oidSubjectAltName,
+  publicKeyInfo,
   sequence,
+  signDer,
   smallInteger,
+  subjectAltName,
+  subjectOf,
   tagged,
   taggedBytes,
   time,
   unsignedInteger,
-} from '#certs-tool/x509/der.ts';
-import {
-  authorityConstraints,
-  authorityKeyUsage,
-  extendedKeyUsage,
-  leafConstraints,
-  leafKeyUsage,
-  subjectAltName,
-  taggedExtensions,
-} from '#certs-tool/x509/extensions.ts';
-import { parseHosts } from '#certs-tool/x509/host.ts';
-import { oidClientAuth, oidServerAuth, oidSubjectAltName } from '#certs-tool/x509/oid.ts';
-import { clusterIdFrom } from '#identity/names.ts';
+} from '#test/tls/der.ts';
+import { type Authority, createAuthority } from '#test/tls/test-pki.ts';
+import { ecdsaWithSha256, encodePem } from '#tls/build-certificate.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 export const peerCa = createAuthority({ kind: 'peer', cluster });
@@ -84,7 +78,7 @@ export const urisOf = (...uris: readonly string[]): DerValue =>
 
 /** Names of a certificate: this URI and the loopback address. */
 export const namesOf = (uri: string | undefined): DerValue =>
-  subjectAltName(uri, parseHosts(['127.0.0.1', 'localhost']));
+  subjectAltName(uri, ['127.0.0.1', 'localhost']);
 
 export const issueHostile = (changes: Changes = {}): Leaf => {
   const { authority = peerCa, purposes = [oidServerAuth, oidClientAuth] } = changes;
@@ -99,12 +93,12 @@ export const issueHostile = (changes: Changes = {}): Leaf => {
   const toBeSigned = sequence(
     tagged(0, smallInteger(2)),
     unsignedInteger(changes.serial ?? Uint8Array.of(0x41, ...randomBytes(15))),
-    signatureAlgorithm(),
-    copyNode(parseCertificate(authority.certificate).subject.node),
+    ecdsaWithSha256,
+    subjectOf(authority.certificate),
     sequence(time(changes.notBefore ?? daysFromNow(-1)), time(changes.notAfter ?? daysFromNow(1))),
     leafName(changes.subject ?? 'n2'),
-    copyNode(parseDer(publicKey.export({ type: 'spki', format: 'der' }))),
-    taggedExtensions(3, extensions),
+    publicKeyInfo(publicKey),
+    tagged(3, sequence(...extensions)),
   );
   return {
     certificate: encodePem('CERTIFICATE', signDer(toBeSigned, createPrivateKey(authority.key))),

@@ -1,12 +1,11 @@
 // Validation of certificates, keys and CA files.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
-import { authorityKeyUsage, leafKeyUsage } from '#certs-tool/x509/extensions.ts';
-import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
-import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
+import { authorityKeyUsage, leafKeyUsage, oidClientAuth, oidServerAuth } from '#test/tls/der.ts';
+import { createAuthority, issueHttps } from '#test/tls/test-pki.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 import { expiryStateOf, httpsExpiries, peerExpiries } from '#tls/certificate-expiry.ts';
 import {
   checkHttpsMaterial,
@@ -57,7 +56,7 @@ test('material from stockade-certs is accepted', () => {
 });
 
 test('TLS-26 a key that belongs to another certificate is refused', () => {
-  assert.match(peerRefusal({ ...materialOf(), key: newKeyPair().key }), /does not belong/);
+  assert.match(peerRefusal({ ...materialOf(), key: newPrivateKey() }), /does not belong/);
   assert.match(peerRefusal({ ...materialOf(), key: 'no key' }), /key .* cannot be read/);
 });
 
@@ -86,7 +85,10 @@ test('TLS-20 a certificate issued by a leaf is refused', () => {
 test('TLS-22 a CA file with only expired CAs, or with a leaf, is refused', () => {
   const nowMs = Date.now() + 20 * 365 * dayMs;
   const future = { notBefore: new Date(nowMs - dayMs), notAfter: new Date(nowMs + dayMs) };
-  assert.match(peerRefusal(materialOf(future), nowMs), /the peer CA file expired/);
+  assert.match(
+    peerRefusal(materialOf(future), nowMs),
+    /the CA file of the peer certificate expired/,
+  );
   const mixed = peerCa.certificate + issueHostile().certificate;
   assert.match(peerRefusal({ ...materialOf(), ca: mixed }), /not a CA/);
 });

@@ -2,9 +2,8 @@
 import assert from 'node:assert/strict';
 import { hash, X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
-import { leafKeyUsage } from '#certs-tool/x509/extensions.ts';
-import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { nodeNameFrom } from '#identity/names.ts';
+import { leafKeyUsage, oidClientAuth, oidServerAuth } from '#test/tls/der.ts';
 import { peerIdentityOf, userIdentityOf } from '#tls/peer-identity.ts';
 import {
   type Changes,

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConnectionOptions, TlsOptions } from 'node:tls';
-import { createAuthority, issueHttps, issueUser } from '#certs-tool/pki/authority.ts';
 import { userNameFrom } from '#identity/names.ts';
+import { createAuthority, issueHttps, issueUser } from '#test/tls/test-pki.ts';
 import {
   httpsServerOptions,
   type PeerMaterial,

@@ -1,10 +1,10 @@
 // Transports for tests, with real certificates and TLS on loopback. Each records what it receives.
 
 import { hash } from 'node:crypto';
-import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { clusterIdFrom, type NodeName, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import type { Append, Heartbeat, Message } from '#raft/message.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
+import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { CallReply, PeerPolicy, Transport, TransportOptions } from '#transport/transport.ts';

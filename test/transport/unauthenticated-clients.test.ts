@@ -3,17 +3,18 @@ import assert from 'node:assert/strict';
 import { type AddressInfo, connect as connectPlain, createServer as createPlain } from 'node:net';
 import { test } from 'node:test';
 import { type ConnectionOptions, createServer } from 'node:tls';
-import { createAuthority } from '#certs-tool/pki/authority.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import {
   bitString,
   type DerValue,
   encodeDer,
   objectIdentifier,
   octetString,
+  oidClientAuth,
+  oidKeyUsage,
+  oidServerAuth,
   sequence,
-} from '#certs-tool/x509/der.ts';
-import { oidClientAuth, oidKeyUsage, oidServerAuth } from '#certs-tool/x509/oid.ts';
-import { nodeNameFrom } from '#identity/names.ts';
+} from '#test/tls/der.ts';
 import {
   type Changes,
   daysFromNow,
@@ -21,6 +22,7 @@ import {
   namesOf,
   uriOf,
 } from '#test/tls/hostile-certificates.ts';
+import { createAuthority } from '#test/tls/test-pki.ts';
 import { foreignCertificate } from '#tls/self-signed-certificate.ts';
 import { type PeerMaterial, peerServerOptions } from '#tls/tls-options.ts';
 import { dialAs } from './fake-peer.ts';

@@ -3,6 +3,7 @@
 
 import { dirname, join, resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory, resolveDataDirectory } from '#cli/cluster/node-directory.ts';
 import { parseNodeName } from '#cli/options.ts';
@@ -12,7 +13,7 @@ import { listenForStop, report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { adminSocketName } from '#ipc/admin-rpc.ts';
-import { openAuthority, readPassphraseOption } from './authority.ts';
+import { readPassphraseOption } from './authority.ts';
 import { listDirectory } from './node-location.ts';
 import { admitOffline } from './offline-admit.ts';
 import { admissionCommand, admitJoiningNodes } from './online-admit.ts';
@@ -64,13 +65,12 @@ export const admitCommand = admissionCommand('admit')
     const stop = listenForStop();
     const missing = await admitJoiningNodes({
       data: paths.data,
-      authority: openAuthority(authority),
+      authority: AuthorityDirectory.open(authority, passphrase),
       names: [...new Set(names)].map(parseNodeName),
       hosts: options.hosts ?? [],
       readReplica,
       ttlMs: options.ttl,
       confirm: options.confirm === true,
-      passphrase,
       stop,
     });
     if (missing.length === 0) return;

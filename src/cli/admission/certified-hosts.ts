@@ -3,7 +3,7 @@
 
 import { isIPv6 } from 'node:net';
 import { Option } from '@commander-js/extra-typings';
-import { parseHosts } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/pki/host.ts';
 import { splitList } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
 import type { MemberRecord } from '#protocol/member.ts';

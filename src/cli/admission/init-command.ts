@@ -2,6 +2,7 @@
 // prints a join command for each name, and issues their certificates.
 
 import { resolve } from 'node:path';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
 import { splitList } from '#command-line/parsers.ts';
@@ -9,7 +10,7 @@ import { listenForStop, report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { openAuthority, readPassphraseOption } from './authority.ts';
+import { readPassphraseOption } from './authority.ts';
 import { nodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { runUntilStopped, startNodeProcess, stopNodeProcess, waitForNode } from './node-process.ts';
 import { admissionCommand, admitJoiningNodes } from './online-admit.ts';
@@ -63,7 +64,7 @@ export const initCommand = admissionCommand('init')
       const status = await waitForNode(node, directory, stop, ({ ready }) => ready);
       if (status === undefined) return;
       report(`${name} serves https://${addresses.httpAddress}; its log is ${directory.log}`);
-      const authority = openAuthority(directory.authority);
+      const authority = AuthorityDirectory.open(directory.authority, passphrase);
       const missing = await admitJoiningNodes({
         data: directory.data,
         authority,
@@ -72,7 +73,6 @@ export const initCommand = admissionCommand('init')
         readReplica: false,
         ttlMs: options.ttl,
         confirm: options.confirm === true,
-        passphrase,
         stop,
       });
       if (!stop.isRequested()) {

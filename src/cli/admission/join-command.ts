@@ -1,10 +1,10 @@
 // `stockade join`: joins a cluster with a token, then starts and supervises the node. Private keys
 // are generated here and never leave this machine.
 
+import { createPublicKey } from 'node:crypto';
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { Command } from '@commander-js/extra-typings';
-import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { dataOption, httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
 import { type JoinResult, joinCluster } from '#cluster/join/join-client.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
@@ -17,6 +17,7 @@ import { clusterIdFrom } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
+import { publicKeyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
@@ -150,7 +151,9 @@ const becomeMember = async (
   const nowMs = systemClock.wallMs();
   const identity = { kind: 'node', cluster, name } as const;
   const certificate = selfSignedCertificate({ identity, commonName: name, key: peerKey, nowMs });
-  report(`key fingerprint of this node: ${fingerprintOf(publicKeyPinOf(parsePublicKey(peerKey)))}`);
+  report(
+    `key fingerprint of this node: ${fingerprintOf(publicKeyPinOf(createPublicKey(peerKey)))}`,
+  );
   const probe = cryptoRandom.bytes(probeBytes);
   // Check that the API port is free, to avoid adding a member that cannot start.
   const api = { ...addresses.httpListen, what: 'port of the API', option: '--http-port' };

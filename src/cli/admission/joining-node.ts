@@ -4,12 +4,10 @@
 
 import { join } from 'node:path';
 import { createCsr } from '#certs-tool/pki/csr.ts';
-import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import {
   createDirectoryAtomically,
   createTextWriter,
   type DirectoryEffects,
-  publicMode,
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
@@ -25,9 +23,10 @@ import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { type ClusterId, type NodeName, type StoreId, storeIdFrom } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
-import { systemErrorCode } from '#io/file-system.ts';
+import { publicFileMode, systemErrorCode } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 import { checkHttpsMaterial, checkPeerMaterial } from '#tls/material.ts';
 import { listDirectory, type NodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { formatMemberConfig } from './prepare-first-node.ts';
@@ -90,8 +89,8 @@ const populateDirectory = (
   const { files, random } = effects;
   const write = createTextWriter(effects);
   for (const path of [directory.certs, directory.data]) files.createDirectory(path);
-  write(keyPath(directory, 'peer'), newKeyPair().key);
-  write(keyPath(directory, 'https'), newKeyPair().key);
+  write(keyPath(directory, 'peer'), newPrivateKey());
+  write(keyPath(directory, 'https'), newPrivateKey());
   const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
   const { name, cluster } = joiningNode;
   write(
@@ -114,10 +113,10 @@ export const completeJoiningDirectory = (
       effects,
     );
   try {
-    write(join(directory.certs, 'peer.crt'), response.peerCertificate, publicMode);
-    write(join(directory.certs, 'peer-ca.crt'), response.peerCa, publicMode);
-    write(join(directory.certs, 'https.crt'), response.httpsCertificate, publicMode);
-    write(join(directory.certs, 'client-ca.crt'), response.clientCa, publicMode);
+    write(join(directory.certs, 'peer.crt'), response.peerCertificate, publicFileMode);
+    write(join(directory.certs, 'peer-ca.crt'), response.peerCa, publicFileMode);
+    write(join(directory.certs, 'https.crt'), response.httpsCertificate, publicFileMode);
+    write(join(directory.certs, 'client-ca.crt'), response.clientCa, publicFileMode);
     write(directory.auth, response.authFile);
     const { members } = decodeClusterRecord(response.clusterRecord);
     const voters = members.filter(({ readReplica }) => readReplica !== true);
@@ -146,18 +145,8 @@ export const createJoinCsrs = (
   { host, peerHosts, httpsHosts }: NodeAddresses,
   { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): { readonly peerRequest: string; readonly httpsRequest: string } => ({
-  peerRequest: createCsr({
-    cluster,
-    holder: { kind: 'node', name },
-    hosts: peerHosts,
-    key: peerKey,
-  }).request,
-  httpsRequest: createCsr({
-    cluster,
-    holder: { kind: 'https', name: host },
-    hosts: httpsHosts,
-    key: httpsKey,
-  }).request,
+  peerRequest: createCsr({ kind: 'node', name }, cluster, peerHosts, peerKey),
+  httpsRequest: createCsr({ kind: 'https', name: host }, cluster, httpsHosts, httpsKey),
 });
 
 /**

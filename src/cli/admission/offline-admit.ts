@@ -2,8 +2,9 @@
 // it. Certificates are either issued with the local CA keys or supplied by the operator.
 
 import { join, resolve } from 'node:path';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
-import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
+import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import {
   formatOfflineAdmission,
@@ -20,13 +21,8 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { AdminOfflineJoinResult, SignedCertificates } from '#ipc/admin-rpc.ts';
-import {
-  openAuthority,
-  type Passphrase,
-  requireNoRotation,
-  requireSingleTrustedCa,
-  signJoiningNode,
-} from './authority.ts';
+import { keyPinOf, publicKeyPinOf } from '#tls/certificate.ts';
+import { requireNoRotation, signJoiningNode } from './authority.ts';
 import { certifiedHosts } from './certified-hosts.ts';
 import { confirmFingerprint, fingerprintOf } from './confirmation.ts';
 
@@ -34,7 +30,7 @@ export interface OfflineAdmitOptions {
   /** The local node's data directory. */
   readonly data: string;
   readonly authority: string;
-  readonly passphrase: Passphrase | undefined;
+  readonly passphrase: string | undefined;
   /** A directory with certificates that are already issued. */
   readonly certificates?: string;
   readonly out?: string;
@@ -70,7 +66,7 @@ export const admitOffline = async (path: string, options: OfflineAdmitOptions): 
     report(`its key fingerprint: ${fingerprintOf(keyPin)}; compare it with the one on its screen`);
     if (options.confirm) await confirmFingerprint({ name: request.name, keyPin });
     const certificates = sign(request, keyPin);
-    if (pinOf(certificates.peerCertificate) !== keyPin) {
+    if (keyPinOf(parseCertificate(certificates.peerCertificate)) !== keyPin) {
       throw new CodedError(
         'certificate_invalid',
         `the certificate is for another key than the one in ${path}`,
@@ -106,15 +102,15 @@ const createSigner = (options: OfflineAdmitOptions): Sign => {
     const certificates = readCertificates(resolve(options.certificates));
     return () => certificates;
   }
-  const authority = openAuthority(options.authority);
-  requireNoRotation(authority);
+  const authority = AuthorityDirectory.open(options.authority, options.passphrase);
+  requireNoRotation((kind) => authority.trust(kind));
   return (request, keyPin) => {
     const hosts = certifiedHosts(request, {
       named: options.hosts ?? [],
       wasReached: false,
       members: [],
     });
-    return signJoiningNode(authority, { ...request, keyPin }, hosts, options.passphrase);
+    return signJoiningNode(authority, { ...request, keyPin }, hosts);
   };
 };
 
@@ -143,35 +139,21 @@ const tryReadAdmission = (path: string): OfflineAdmission | undefined => {
  */
 const requestedPin = (request: OfflineRequest): string => {
   const holder = { kind: 'node', name: nodeNameFrom(request.name) } as const;
-  const validation = validateCsr(request.peerRequest, holder, clusterIdFrom(request.cluster));
-  if (validation.kind === 'accepted') return validation.keyPin;
-  throw new CodedError(
-    'certificate_invalid',
-    `the request of ${request.name} is refused (${validation.reason}): ${validation.message}`,
-    { hint: 'The request was not created by "stockade join", or was modified. Create it again.' },
+  return publicKeyPinOf(
+    validateCsr(request.peerRequest, holder, clusterIdFrom(request.cluster)).publicKey,
   );
-};
-
-const pinOf = (certificate: string): string => {
-  try {
-    return keyPinOf(certificate);
-  } catch {
-    return 'none: it cannot be read';
-  }
 };
 
 /** Reads the output of `stockade-certs sign`. */
 const readCertificates = (directory: string): SignedCertificates => {
   const read = (file: string): string => readPublicText(join(directory, file), systemFiles);
-  const certificates = {
+  requireNoRotation((kind) => read(`${kind}-ca.crt`));
+  return {
     peerCertificate: read('node.crt'),
     peerCa: read('peer-ca.crt'),
     httpsCertificate: read('https.crt'),
     clientCa: read('client-ca.crt'),
   };
-  requireSingleTrustedCa('peer', certificates.peerCa);
-  requireSingleTrustedCa('client', certificates.clientCa);
-  return certificates;
 };
 
 const writeAdmission = (

@@ -2,9 +2,9 @@
 // and a request file. `--certificate` reads the admission file and validates it like an online join
 // response. No private key leaves this machine.
 
+import { createPublicKey } from 'node:crypto';
 import { join } from 'node:path';
-import { parsePublicKey, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
-import { type DirectoryEffects, publicMode } from '#cli/atomic-directory.ts';
+import type { DirectoryEffects } from '#cli/atomic-directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import {
   formatOfflineRequest,
@@ -17,8 +17,10 @@ import { identityFileName, parseIdentity } from '#data-directory/identity-file.t
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
+import { publicFileMode } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { publicKeyPinOf } from '#tls/certificate.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
@@ -34,7 +36,7 @@ import { startMember } from './node-process.ts';
 
 const requestFile = (root: string, name: string): string => join(root, `${name}.request`);
 
-const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(parsePublicKey(peerKey));
+const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(createPublicKey(peerKey));
 
 /**
  * Creates the directory and the request file.
@@ -51,7 +53,7 @@ export const prepareOfflineJoin = (
   const joining = openJoiningDirectory(root, joiningNode, effects);
   const requests = createJoinCsrs(joiningNode, addresses, joining);
   const write = (path: string, text: string): void =>
-    writeFileAtomically({ path, content: Buffer.from(text), mode: publicMode }, effects);
+    writeFileAtomically({ path, content: Buffer.from(text), mode: publicFileMode }, effects);
   const request: OfflineRequest = {
     ...joiningNode,
     storeId: joining.store,

@@ -4,6 +4,8 @@
 import { randomBytes } from 'node:crypto';
 import { Command, Option } from '@commander-js/extra-typings';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { passphraseOption } from '#certs-tool/commands/options.ts';
+import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
 import { dataOption } from '#cli/options.ts';
 import { deriveGrantKey } from '#cluster/join/grant-key.ts';
@@ -19,14 +21,8 @@ import type {
   Signer as SignerService,
   SignRequest,
 } from '#ipc/admin-rpc.ts';
-import {
-  authorityPin,
-  type Passphrase,
-  passphraseOption,
-  requireKeys,
-  requireNoRotation,
-  signJoiningNode,
-} from './authority.ts';
+import { keyPinOf } from '#tls/certificate.ts';
+import { requireNoRotation, signJoiningNode } from './authority.ts';
 import { certifiedHosts, hostsOption } from './certified-hosts.ts';
 import { confirmFingerprint } from './confirmation.ts';
 
@@ -59,8 +55,6 @@ export interface AdmitOptions {
   readonly ttlMs: number;
   /** Ask the operator to compare key fingerprints before signing. */
   readonly confirm: boolean;
-  /** Decrypts the CA keys. */
-  readonly passphrase: Passphrase | undefined;
   readonly stop: StopRequest;
 }
 
@@ -70,9 +64,10 @@ export interface AdmitOptions {
  * @throws CodedError the local node's error, or `unreachable` if it is not running
  */
 export const admitJoiningNodes = async (options: AdmitOptions): Promise<readonly string[]> => {
-  const { data, authority, names, passphrase } = options;
-  requireNoRotation(authority);
-  requireKeys(authority, passphrase);
+  const { data, authority, names } = options;
+  requireNoRotation((kind) => authority.trust(kind));
+  // Reports a wrong passphrase before any token is printed.
+  for (const kind of authority.kinds()) authority.key(kind);
   const signer = new Signer(options);
   let client = await openAdminClient(data);
   try {
@@ -127,7 +122,7 @@ const registerGrants = async (
       readReplica,
     })),
   });
-  const caPin = authorityPin(authority);
+  const caPin = keyPinOf(parseCertificate(authority.certificate('peer')));
   for (const { name, seed } of seeds) {
     const { cluster } = authority;
     const token = formatJoinToken({ name, cluster, caPin, seed, expiresMs, addresses: [address] });
@@ -192,7 +187,7 @@ class Signer {
   }
 
   async #sign(request: SignRequest, client: AdminClient): Promise<SignedCertificates> {
-    const { names, authority, confirm, passphrase } = this.#options;
+    const { names, authority, confirm } = this.#options;
     if (!names.some((name) => name === request.name)) {
       throw new CodedError(
         'permission_denied',
@@ -207,6 +202,6 @@ class Signer {
     });
     report(`${request.name} asks to join from ${request.from}, as ${hosts.join(', ')}`);
     if (confirm) await confirmFingerprint(request);
-    return signJoiningNode(authority, request, hosts, passphrase);
+    return signJoiningNode(authority, request, hosts);
   }
 }

@@ -2,15 +2,14 @@
 // the configuration and the initial membership.
 
 import { join } from 'node:path';
-import { readTrustBundle } from '#certs-tool/ca/directory.ts';
-import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
-import { issueAndRecord, type RecordedCertificate } from '#certs-tool/ca/issuance.ts';
-import type { Holder } from '#certs-tool/pki/holder.ts';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { authorityKinds, type KeyedCertificate } from '#certs-tool/pki/authority.ts';
+import { parseCertificate } from '#certs-tool/pki/parse.ts';
+import type { WriteText } from '#cli/atomic-directory.ts';
 import {
   createDirectoryAtomically,
   createTextWriter,
   type DirectoryEffects,
-  publicMode,
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { adminName, createAdministrator, formatNodeConfig } from '#cli/initial-files.ts';
@@ -23,7 +22,8 @@ import {
 } from '#data-directory/identity-file.ts';
 import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
-import { authorityMachine, noPassphrase, type Passphrase } from './authority.ts';
+import { publicFileMode } from '#io/file-system.ts';
+import { keyPinOf } from '#tls/certificate.ts';
 import type { NodeAddresses } from './node-location.ts';
 
 const storeIdBytes = 16;
@@ -33,7 +33,7 @@ export interface FirstNode {
   readonly addresses: NodeAddresses;
   readonly foreignKeys: boolean;
   /** Encrypts the CA keys, if given. */
-  readonly passphrase: Passphrase | undefined;
+  readonly passphrase: string | undefined;
 }
 
 /**
@@ -62,42 +62,17 @@ const populateDirectory = (
   const { name, addresses, passphrase } = node;
   const { files, random } = effects;
   const write = createTextWriter(effects);
-  const authority = createAuthorityDirectory(
-    {
-      path: directory.authority,
-      kinds: ['peer', 'client'],
-      ...(passphrase === undefined ? {} : { passphrase: passphrase() }),
-    },
-    authorityMachine,
-  );
-  const issue = (holder: Holder, hosts: readonly string[]): RecordedCertificate => {
-    const issueOptions = {
-      validDays: undefined,
-      publicKey: undefined,
-      passphrase: passphrase ?? noPassphrase,
-    };
-    return issueAndRecord(holder, { ...issueOptions, hosts }, authority, authorityMachine);
-  };
-  const writePair = (base: string, { certificate, key }: RecordedCertificate): void => {
-    invariant(key !== undefined, 'a key must be generated when no public key is supplied');
-    write(`${base}.crt`, certificate, publicMode);
-    write(`${base}.key`, key);
-  };
-  const peer = issue({ kind: 'node', name }, addresses.peerHosts);
+  const authority = AuthorityDirectory.create(directory.authority, { passphrase });
   files.createDirectory(directory.certs);
-  writePair(join(directory.certs, 'peer'), peer);
-  writePair(
-    join(directory.certs, 'https'),
-    issue({ kind: 'https', name: addresses.host }, addresses.httpsHosts),
-  );
-  for (const kind of ['peer', 'client'] as const) {
-    const path = join(directory.certs, `${kind}-ca.crt`);
-    write(path, readTrustBundle(authority, kind, authorityMachine), publicMode);
-  }
+  const keyPin = writeNodeCertificates(directory.certs, name, addresses, authority, write);
   const admin = createAdministrator(random);
   write(directory.adminPassword, `${admin.password}\n`);
   write(directory.auth, admin.authFile);
-  writePair(join(directory.root, 'admin'), issue({ kind: 'user', name: adminName }, []));
+  writePair(
+    join(directory.root, 'admin'),
+    authority.issueWithKey({ kind: 'user', name: adminName }, { hosts: [] }),
+    write,
+  );
   write(directory.config, formatMemberConfig('stockade init', name, addresses, node.foreignKeys));
   const { cluster } = authority;
   const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
@@ -109,12 +84,36 @@ const populateDirectory = (
   const member = {
     name,
     storeId: store,
-    keyPin: peer.keyPin,
+    keyPin,
     peerAddress: addresses.peerAddress,
     apiUrl: `https://${addresses.httpAddress}`,
   };
   write(join(directory.data, bootstrapFileName), formatMemberList([member]));
   return cluster;
+};
+
+/** Writes `base`.crt and `base`.key. */
+export const writePair = (base: string, pair: KeyedCertificate, write: WriteText): void => {
+  write(`${base}.crt`, pair.certificate, publicFileMode);
+  write(`${base}.key`, pair.key);
+};
+
+/** Writes a node's keys, certificates and trust files, and returns the pin of its peer key. */
+export const writeNodeCertificates = (
+  certs: string,
+  name: NodeName,
+  { host, peerHosts, httpsHosts }: Pick<NodeAddresses, 'host' | 'peerHosts' | 'httpsHosts'>,
+  authority: AuthorityDirectory,
+  write: WriteText,
+): string => {
+  const peer = authority.issueWithKey({ kind: 'node', name }, { hosts: peerHosts });
+  writePair(join(certs, 'peer'), peer, write);
+  const https = authority.issueWithKey({ kind: 'https', name: host }, { hosts: httpsHosts });
+  writePair(join(certs, 'https'), https, write);
+  for (const kind of authorityKinds) {
+    write(join(certs, `${kind}-ca.crt`), authority.trust(kind), publicFileMode);
+  }
+  return keyPinOf(parseCertificate(peer.certificate));
 };
 
 /** The node.yaml that `init` and `join` write. */

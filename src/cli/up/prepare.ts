@@ -3,22 +3,10 @@
 
 import { join } from 'node:path';
 import { newToken } from '#auth/credentials.ts';
-import {
-  type AuthorityDirectory,
-  loadSigningAuthority,
-  readTrustBundle,
-} from '#certs-tool/ca/directory.ts';
-import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
-import { issueAndRecord, type RecordedCertificate } from '#certs-tool/ca/issuance.ts';
-import type { Holder } from '#certs-tool/pki/holder.ts';
-import { authorityMachine, noPassphrase } from '#cli/admission/authority.ts';
-import {
-  authorityMode,
-  createDirectoryAtomically,
-  createTextWriter,
-  publicMode,
-  type WriteText,
-} from '#cli/atomic-directory.ts';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { loopbackHosts } from '#cli/admission/certified-hosts.ts';
+import { writeNodeCertificates, writePair } from '#cli/admission/prepare-first-node.ts';
+import { createDirectoryAtomically, createTextWriter } from '#cli/atomic-directory.ts';
 import { adminName, createAdministrator, formatNodeConfig } from '#cli/initial-files.ts';
 import {
   bootstrapFileName,
@@ -27,15 +15,13 @@ import {
   identityFileName,
   seedsFileName,
 } from '#data-directory/identity-file.ts';
-import { type ClusterId, clusterIdFromBytes, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
-import { invariant } from '#invariant.ts';
+import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { publicFileMode } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { formatManifest, type NodeLayout, type UpLayout, upLayout } from './layout.ts';
-
-const loopbackHosts: readonly string[] = ['127.0.0.1', 'localhost'];
 
 export interface PrepareOptions {
   readonly root: string;
@@ -60,30 +46,12 @@ export const prepareDirectory = (options: PrepareOptions): void => {
 const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
   const { files, random, progress } = options;
   const write = createTextWriter(options);
-  const cluster = clusterIdFromBytes(random.bytes(16));
 
   progress('creating two certificate authorities');
-  const authority = createAuthorities(layout.authority, cluster, write);
-  write(layout.peerCa, readTrustBundle(authority, 'peer', authorityMachine), publicMode);
-  write(layout.httpsCa, readTrustBundle(authority, 'client', authorityMachine), publicMode);
-  const writePair = (
-    certificate: string,
-    key: string,
-    holder: Holder,
-    subjectHosts = loopbackHosts,
-  ): RecordedCertificate => {
-    const issueOptions = { validDays: undefined, publicKey: undefined, passphrase: noPassphrase };
-    const issued = issueAndRecord(
-      holder,
-      { ...issueOptions, hosts: subjectHosts },
-      authority,
-      authorityMachine,
-    );
-    invariant(issued.key !== undefined, 'a key must be generated when no public key is supplied');
-    write(certificate, issued.certificate, publicMode);
-    write(key, issued.key);
-    return issued;
-  };
+  const authority = AuthorityDirectory.create(layout.authority, {});
+  const { cluster } = authority;
+  write(layout.peerCa, authority.trust('peer'), publicFileMode);
+  write(layout.httpsCa, authority.trust('client'), publicFileMode);
 
   progress('creating the administrator');
   const application = createApplicationUser(random);
@@ -91,7 +59,8 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
   write(layout.applicationToken, `${application.token}\n`);
   write(layout.adminPassword, `${password}\n`);
   write(layout.auth, authFile);
-  writePair(layout.adminCertificate, layout.adminKey, { kind: 'user', name: adminName }, []);
+  const admin = authority.issueWithKey({ kind: 'user', name: adminName }, { hosts: [] });
+  writePair(join(layout.root, 'admin'), admin, write);
 
   const members = layout.nodes.map((node): MemberRecord => {
     progress(`creating the certificates of ${node.name}`);
@@ -99,14 +68,8 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
     const store = storeIdFrom(Buffer.from(random.bytes(16)).toString('hex'));
     for (const directory of [node.directory, node.certs, node.data])
       files.createDirectory(directory);
-    const pathOf = (file: string): string => join(node.certs, file);
-    const { keyPin } = writePair(pathOf('peer.crt'), pathOf('peer.key'), { kind: 'node', name });
-    const https = { kind: 'https', name: 'localhost' } as const;
-    writePair(pathOf('https.crt'), pathOf('https.key'), https);
-    for (const kind of ['peer', 'client'] as const) {
-      const trust = readTrustBundle(authority, kind, authorityMachine);
-      write(pathOf(`${kind}-ca.crt`), trust, publicMode);
-    }
+    const hosts = { host: '127.0.0.1', peerHosts: loopbackHosts, httpsHosts: loopbackHosts };
+    const keyPin = writeNodeCertificates(node.certs, name, hosts, authority, write);
     write(node.config, formatConfig(node));
     write(
       join(node.data, identityFileName),
@@ -131,24 +94,6 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
     layout.manifest,
     formatManifest({ nodes: layout.nodes.length, portBase: options.portBase }),
   );
-};
-
-/**
- * Creates both CAs in the layout of `stockade-certs`. Each key is also written under a name without
- * a generation number, for external scripts.
- */
-const createAuthorities = (
-  path: string,
-  cluster: ClusterId,
-  write: WriteText,
-): AuthorityDirectory => {
-  const kinds = ['peer', 'client'] as const;
-  const directory = createAuthorityDirectory({ path, kinds, cluster }, authorityMachine);
-  for (const kind of kinds) {
-    const { key } = loadSigningAuthority(directory, kind, 1, noPassphrase, authorityMachine);
-    write(join(path, `${kind}-ca.key`), key, authorityMode);
-  }
-  return directory;
 };
 
 const tokenLifetimeMs = 365 * 86_400_000;

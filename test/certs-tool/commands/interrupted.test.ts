@@ -33,12 +33,13 @@ const blockStateFile = (): (() => void) => {
 
 test('a CA that was created but not recorded is recreated on retry', (context) => {
   const workspace = createWorkspace(context);
+  mkdirSync('authority', { mode: 0o700 });
   const unblock = blockStateFile();
   assert.equal(runFailing(workspace, 'ca', 'new').code, 'storage_failed');
   unblock();
   workspace.json('ca', 'new');
   workspace.json('node', 'n1', '--host', 'n1.lan');
-  assert.deepEqual(verifyProblems(workspace, 'certs/n1'), []);
+  assert.equal(verifyProblems(workspace, 'certs/n1'), '');
   const unblockAgain = blockStateFile();
   assert.equal(runFailing(workspace, 'rotate', '--kind', 'peer').code, 'storage_failed');
   const [state, leftoverKey] = ['authority/authority.json', 'authority/peer-ca.g2.key'].map(

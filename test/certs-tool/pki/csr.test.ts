@@ -9,50 +9,47 @@ import {
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { issueNode } from '#certs-tool/pki/authority.ts';
 import { createCsr, validateCsr } from '#certs-tool/pki/csr.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
-import { leafName, parseCertificate, signDer } from '#certs-tool/x509/certificate.ts';
-import {
-  bitString,
-  booleanTrue,
-  copyNode,
-  type DerValue,
-  encodeDer,
-  encodePem,
-  objectIdentifier,
-  octetString,
-  parseDer,
-  sequence,
-  setOf,
-  smallInteger,
-  tagged,
-  taggedBytes,
-} from '#certs-tool/x509/der.ts';
-import {
-  authorityConstraints,
-  authorityKeyUsage,
-  subjectAltName,
-} from '#certs-tool/x509/extensions.ts';
-import { newKeyPair, publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
-import { oidExtensionRequest, oidSubjectAltName } from '#certs-tool/x509/oid.ts';
+import { CodedError } from '#errors.ts';
 import {
   ada,
   cluster,
   n1,
-  now,
   openssl,
   otherCluster,
   peerCa,
   temporaryDirectory,
   withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
+import {
+  authorityConstraints,
+  authorityKeyUsage,
+  bitString,
+  booleanTrue,
+  type DerValue,
+  encodeDer,
+  leafName,
+  objectIdentifier,
+  octetString,
+  oidExtensionRequest,
+  oidSubjectAltName,
+  publicKeyInfo,
+  sequence,
+  setOf,
+  signDer,
+  smallInteger,
+  subjectAltName,
+  tagged,
+  taggedBytes,
+} from '#test/tls/der.ts';
+import { encodePem, newPrivateKey } from '#tls/build-certificate.ts';
 import 'reflect-metadata';
 import * as peculiar from '@peculiar/x509';
 
 const holder: Holder = { kind: 'node', name: n1 };
 const ownUri = `spiffe://${cluster}/node/n1`;
-const { key } = newKeyPair();
+const key = newPrivateKey();
 const privateKey = createPrivateKey(key);
 
 interface Parts {
@@ -85,29 +82,39 @@ const uris = (...texts: readonly string[]): DerValue =>
     octetString(encodeDer(sequence(...texts.map((text) => taggedBytes(6, Buffer.from(text)))))),
   );
 
-const reasonOf = (pem: string): string => {
-  const validation = validateCsr(pem, holder, cluster);
-  return validation.kind === 'refused' ? validation.reason : 'accepted';
+const reasons = {
+  too_large: /larger than/,
+  malformed: /malformed|exactly one PEM/,
+  key_type: /not an ECDSA P-256 key/,
+  bad_signature: /not signed by its own key/,
+  asks_for_authority: /requests CA rights/,
+  two_uris: /more than one identity/,
+  other_name: /another holder|unsupported type of name|common name/,
 };
 
-test('a valid CSR is accepted and only its key reaches the certificate', () => {
-  const created = createCsr({ cluster, holder, hosts: ['evil.example', '10.6.6.6'] });
-  const validation = validateCsr(created.request, holder, cluster);
-  assert.ok(validation.kind === 'accepted');
-  assert.deepEqual(validation.hosts, ['evil.example', '10.6.6.6']);
-  const { publicKey } = validation;
-  const hosts = ['n1.lan'];
-  const issued = issueNode({ authority: peerCa, cluster, name: n1, hosts, now, publicKey });
-  const cert = parseCertificate(issued.certificate);
-  assert.ok(cert.certificate.checkPrivateKey(createPrivateKey(created.key)));
-  assert.deepEqual(cert.extensions.hosts, ['n1.lan']);
-  assert.deepEqual(cert.extensions.uris, [ownUri]);
+const reasonOf = (pem: string): string => {
+  try {
+    validateCsr(pem, holder, cluster);
+    return 'accepted';
+  } catch (error) {
+    assert.ok(error instanceof CodedError, String(error));
+    return (
+      Object.entries(reasons).find(([, text]) => text.test(error.message))?.[0] ?? error.message
+    );
+  }
+};
+
+test('a valid CSR yields its key, and its hosts for display', () => {
+  const hosts = ['evil.example', '10.6.6.6'];
+  const validation = validateCsr(createCsr(holder, cluster, hosts, key), holder, cluster);
+  assert.deepEqual(validation.hosts, hosts);
+  assert.ok(validation.publicKey.equals(createPublicKey(key)));
 });
 
 test('openssl and @peculiar/x509 verify the signature of a CSR', {
   skip: withoutOpenssl,
 }, async (context) => {
-  const { request } = createCsr({ cluster, holder, hosts: ['n1.lan'], key });
+  const request = createCsr(holder, cluster, ['n1.lan'], key);
   const path = join(temporaryDirectory(context), 'request.csr');
   writeFileSync(path, request);
   const { text, status } = openssl('req', '-in', path, '-verify', '-noout', '-text');
@@ -146,16 +153,14 @@ test('T13 a request for another name, kind or cluster is refused', () => {
     `spiffe://${otherCluster}/node/n1`,
     `${ownUri}/`,
     `${ownUri}?`,
+    `${ownUri}\u0007`,
     'https://n1',
     '',
   ]) {
     assert.equal(reasonOf(forge({ extensions: [uris(uri)] })), 'other_name', uri);
   }
   assert.equal(reasonOf(forge({ subject: leafName('n2') })), 'other_name');
-  assert.equal(
-    reasonOf(createCsr({ cluster, holder: { kind: 'user', name: ada }, hosts: [], key }).request),
-    'other_name',
-  );
+  assert.equal(reasonOf(createCsr({ kind: 'user', name: ada }, cluster, [], key)), 'other_name');
 });
 
 test('a CSR with an email address or another unsupported name is rejected', () => {
@@ -167,7 +172,7 @@ test('a CSR with an email address or another unsupported name is rejected', () =
 });
 
 test('a request that another key has signed is refused', () => {
-  const signer = createPrivateKey(newKeyPair().key);
+  const signer = createPrivateKey(newPrivateKey());
   assert.equal(reasonOf(forge({ signer })), 'bad_signature');
 });
 
@@ -186,11 +191,11 @@ test('TLS-23 a key that is not ECDSA on P-256 is refused', () => {
     generateKeyPairSync('ed25519'),
   ];
   for (const { publicKey } of keys) {
-    const keyInfo = copyNode(parseDer(publicKey.export({ type: 'spki', format: 'der' })));
+    const keyInfo = publicKeyInfo(publicKey);
     assert.equal(reasonOf(forge({ keyInfo })), 'key_type');
   }
   const unknown = sequence(sequence(objectIdentifier('1.2.3')), bitString(new Uint8Array(32)));
-  assert.equal(reasonOf(forge({ keyInfo: unknown })), 'key_type');
+  assert.equal(reasonOf(forge({ keyInfo: unknown })), 'malformed');
 });
 
 test('TLS-23 an RSA CSR is rejected for its key type', {
@@ -217,7 +222,6 @@ test('anything but a single well-formed CSR is rejected as malformed', () => {
     setOf(sequence(uris(ownUri))),
   );
   const duplicated = sequence(uris(ownUri), uris(ownUri));
-  const unprintable = uris(`${ownUri}\u0007`);
   for (const [message, pem] of [
     ['empty', ''],
     ['prose', 'hello'],
@@ -229,7 +233,6 @@ test('anything but a single well-formed CSR is rejected as malformed', () => {
       'an extension twice',
       forge({ attributes: [sequence(objectIdentifier(oidExtensionRequest), setOf(duplicated))] }),
     ],
-    ['a name with a control character', forge({ extensions: [unprintable] })],
     [
       'no attributes',
       encodePem('CERTIFICATE REQUEST', signDer(sequence(smallInteger(0)), privateKey)),

@@ -4,12 +4,10 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
-import { createAuthority, issueHttps, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
-import { createRevocationList } from '#certs-tool/pki/crl.ts';
-import { parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { certificateUriOf } from '#identity/certificate-uri.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import { ada, cluster, n1 } from '#test/certs-tool/fixture.ts';
+import { createAuthority, issueHttps, issueNode, issueUser } from '#test/tls/test-pki.ts';
 
 const peerCa = createAuthority({ kind: 'peer', cluster });
 const clientCa = createAuthority({ kind: 'client', cluster });
@@ -30,7 +28,6 @@ interface HandshakeOptions {
   readonly serverCa: string;
   readonly client: Credentials;
   readonly clientCa: string;
-  readonly crl?: string;
 }
 
 interface Outcome {
@@ -54,7 +51,6 @@ const errorOf = (error: Error, socket: TLSSocket): string =>
 const handshake = async (options: HandshakeOptions): Promise<Outcome> => {
   const listener = createServer({
     ...contextOf(options.server, options.serverCa),
-    ...(options.crl === undefined ? {} : { crl: options.crl }),
     requestCert: true,
     rejectUnauthorized: true,
   });
@@ -169,28 +165,4 @@ test('ROLL-01 certificates of both CAs are accepted while both are trusted', asy
     });
     assert.equal(rejection, undefined);
   }
-});
-
-test('REV-01 a server with the CRL rejects only the revoked certificate', async () => {
-  const crl = createRevocationList({
-    authority: peerCa,
-    kind: 'peer',
-    cluster,
-    number: 1,
-    revoked: [
-      {
-        serial: parseCertificate(dialer.certificate).serial,
-        revokedAt: new Date(),
-        reason: 'keyCompromise',
-      },
-    ],
-  });
-  const options = {
-    server,
-    serverCa: peerCa.certificate,
-    clientCa: peerCa.certificate,
-    crl,
-  };
-  assert.equal((await handshake({ ...options, client: dialer })).rejection, 'CERT_REVOKED');
-  assert.equal((await handshake({ ...options, client: node(n2) })).rejection, undefined);
 });

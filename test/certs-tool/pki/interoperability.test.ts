@@ -4,7 +4,6 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { createAuthority, issueHttps, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
 import {
   ada,
   cluster,
@@ -13,6 +12,8 @@ import {
   temporaryDirectory,
   withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
+import { createAuthority, issueHttps, issueNode, issueUser } from '#test/tls/test-pki.ts';
+import { foreignCertificate } from '#tls/self-signed-certificate.ts';
 import 'reflect-metadata';
 import * as peculiar from '@peculiar/x509';
 
@@ -51,6 +52,23 @@ const writeFiles = (context: TestContext, texts: Readonly<Record<string, string>
   for (const [name, text] of Object.entries(texts)) writeFileSync(pathOf(name), text);
   return pathOf;
 };
+
+test('openssl -x509_strict accepts both CAs', { skip: withoutOpenssl }, (context) => {
+  for (const { certificate } of [peerCa, clientCa]) {
+    const ca = writeFiles(context, { certificate })('certificate');
+    const { status, text } = openssl('verify', '-x509_strict', '-check_ss_sig', '-CAfile', ca, ca);
+    assert.equal(status, 0, text);
+  }
+});
+
+test('openssl -x509_strict accepts the self-signed certificate of a joining node', {
+  skip: withoutOpenssl,
+}, (context) => {
+  const { certificate } = foreignCertificate({ kind: 'node', cluster, name: n1 }, Date.now());
+  const own = writeFiles(context, { certificate })('certificate');
+  const { status, text } = openssl('verify', '-x509_strict', '-check_ss_sig', '-CAfile', own, own);
+  assert.equal(status, 0, text);
+});
 
 for (const { kind, certificate, issuer, other, purposes, wrongPurposes } of leaves) {
   test(`openssl -x509_strict accepts a ${kind} certificate for its purposes alone`, {

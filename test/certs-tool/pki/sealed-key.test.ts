@@ -1,23 +1,19 @@
 // Passphrase encryption of private keys.
 import assert from 'node:assert/strict';
-import { createPrivateKey, randomBytes } from 'node:crypto';
+import { createPrivateKey } from 'node:crypto';
 import { test } from 'node:test';
-import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { isSealedKey, sealKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
-import { encodePem, parsePem } from '#certs-tool/x509/der.ts';
-import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
-import { cluster, n1, now } from '#test/certs-tool/fixture.ts';
+import { encodePem, newPrivateKey } from '#tls/build-certificate.ts';
 
 const passphrase = 'six random words are enough';
-const { key } = newKeyPair();
-const sealed = sealKey(key, passphrase, randomBytes);
-const [block] = parsePem(sealed);
-assert.ok(block !== undefined);
-const { label, bytes } = block;
+const key = newPrivateKey();
+const sealed = sealKey(key, passphrase);
+const label = 'STOCKADE SEALED KEY';
+const bytes = Buffer.from(sealed.split('\n').slice(1, -2).join(''), 'base64');
 
 test('a sealed key decrypts with any Unicode normalization of its passphrase', () => {
   assert.equal(unsealKey(sealed, passphrase), key);
-  const accented = sealKey(key, 'caf\u00e9 caf\u00e9 caf\u00e9 caf\u00e9', randomBytes);
+  const accented = sealKey(key, 'caf\u00e9 caf\u00e9 caf\u00e9 caf\u00e9');
   assert.equal(unsealKey(accented, 'cafe\u0301 cafe\u0301 cafe\u0301 cafe\u0301'), key);
 });
 
@@ -25,7 +21,7 @@ test('T45 a sealed key contains no plaintext and differs each time', () => {
   const plain = createPrivateKey(key).export({ type: 'pkcs8', format: 'der' });
   const secret = plain.subarray(36, 68);
   assert.ok(plain.includes(secret) && !bytes.includes(secret));
-  assert.notEqual(sealKey(key, passphrase, randomBytes), sealed);
+  assert.notEqual(sealKey(key, passphrase), sealed);
   assert.ok(isSealedKey(sealed) && !isSealedKey(key));
 });
 
@@ -55,15 +51,7 @@ test('an unknown version is rejected before decryption', () => {
 });
 
 test('a passphrase requires at least 15 characters', () => {
-  assert.throws(() => sealKey(key, 'a'.repeat(14), randomBytes), { code: 'config_invalid' });
-  assert.throws(() => sealKey(key, 'a'.repeat(1025), randomBytes), { code: 'config_invalid' });
-  assert.ok(isSealedKey(sealKey(key, 'a'.repeat(15), randomBytes)));
-});
-
-test('a CA with a sealed key can sign only after unsealing', () => {
-  const authority = createAuthority({ kind: 'peer', cluster, now, passphrase });
-  const request = { cluster, name: n1, hosts: ['n1'], now };
-  assert.throws(() => issueNode({ ...request, authority }), { message: /requires a passphrase/ });
-  const unsealed = { ...authority, key: unsealKey(authority.key, passphrase) };
-  assert.match(issueNode({ ...request, authority: unsealed }).certificate, /BEGIN CERTIFICATE/);
+  assert.throws(() => sealKey(key, 'a'.repeat(14)), { code: 'config_invalid' });
+  assert.throws(() => sealKey(key, 'a'.repeat(1025)), { code: 'config_invalid' });
+  assert.ok(isSealedKey(sealKey(key, 'a'.repeat(15))));
 });

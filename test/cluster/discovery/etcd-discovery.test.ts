@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
-import { createAuthority } from '#certs-tool/pki/authority.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { etcdDiscovery } from '#cluster/discovery/etcd-discovery.ts';
 import { requestStore, type StoreAccess } from '#cluster/discovery/json-request.ts';
 import { clusterIdFromBytes } from '#identity/names.ts';
+import { createAuthority } from '#test/tls/test-pki.ts';
 import { EtcdServer, hasEtcd } from './etcd-server.ts';
 
 const skip = hasEtcd() ? false : 'etcd is not installed (Debian: etcd-server)';

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { type AddressInfo, connect as connectPlain, createServer, type Socket } from 'node:net';
 import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
-import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { type JoinListener, openJoinListener } from '#cluster/join/join-listener.ts';
 import { decodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
 import { probeResponse, requireReachable, serveProbe } from '#cluster/join/reachability-check.ts';
 import { joinRequestBytesMax } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
+import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { frameOf } from '#transport/frame-link.ts';
@@ -21,7 +21,7 @@ const name = nodeNameFrom('n1');
 const pair = issueNode({ authority, cluster, name, hosts: ['127.0.0.1'] });
 const material = { certificate: pair.certificate, key: pair.key, ca: authority.certificate };
 
-const { key } = newKeyPair();
+const key = newPrivateKey();
 const joinerMaterial = {
   key,
   certificate: selfSignedCertificate({

@@ -5,20 +5,6 @@ import { createPrivateKey, createPublicKey } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { leafName, signDer } from '#certs-tool/x509/certificate.ts';
-import {
-  type DerValue,
-  encodePem,
-  objectIdentifier,
-  sequence,
-  setOf,
-  smallInteger,
-  tagged,
-} from '#certs-tool/x509/der.ts';
-import { authorityConstraints, subjectAltName } from '#certs-tool/x509/extensions.ts';
-import { publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
-import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { formatJoinToken, type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
@@ -32,7 +18,23 @@ import {
   openHostileConnection,
   signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
+import {
+  authorityConstraints,
+  type DerValue,
+  leafName,
+  objectIdentifier,
+  oidExtensionRequest,
+  publicKeyInfo,
+  sequence,
+  setOf,
+  signDer,
+  smallInteger,
+  subjectAltName,
+  tagged,
+} from '#test/tls/der.ts';
+import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
+import { encodePem } from '#tls/build-certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 

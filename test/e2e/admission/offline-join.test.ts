@@ -151,8 +151,12 @@ test('ID-04 a modified or forged request is refused and adds no member', async (
     admit(copyWithFields(file, scratchPath('altered'), fields), out);
   const second = JSON.parse(readFileSync(requestPath(1, 'n2'), 'utf8')) as { storeId: string };
   const otherName = await tryAltered({ name: 'n5' });
-  assertRefused(otherName, 78, /the request of n5 is refused \(other_name\)/);
-  assertRefused(await tryAltered({ cluster: 'f'.repeat(32) }), 78, /the request of n4 is refused/);
+  assertRefused(
+    otherName,
+    78,
+    /the request is refused: it requests the identity of another holder/,
+  );
+  assertRefused(await tryAltered({ cluster: 'f'.repeat(32) }), 78, /the request is refused/);
   assert.equal((await prepare(5, 'n5', 'f'.repeat(32))).code, 0);
   assertRefused(
     await admit(requestPath(5, 'n5'), out),
@@ -162,7 +166,7 @@ test('ID-04 a modified or forged request is refused and adds no member', async (
   assertRefused(
     await tryAltered({ peerRequest: 'x' }),
     78,
-    /the request of n4 is refused \(malformed\)/,
+    /the request is refused: expected exactly one PEM/,
   );
   assertRefused(
     await tryAltered({ peerAddress: 'nowhere' }),

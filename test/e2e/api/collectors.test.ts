@@ -8,11 +8,11 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { issueUser } from '#certs-tool/pki/authority.ts';
 import { clusterIdFrom, userNameFrom } from '#identity/names.ts';
 import { formatYaml, parseYaml } from '#io/yaml-text.ts';
 import { families } from '#telemetry/families.ts';
 import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
+import { issueUser } from '#test/tls/test-pki.ts';
 
 const prometheus = '/usr/bin/prometheus';
 const promtool = '/usr/bin/promtool';
@@ -157,7 +157,7 @@ const addMetricsUsers = async (directory: string): Promise<void> => {
   writeFileSync(join(directory, 'token'), await createToken('by-token'), { mode: 0o600 });
   const authority = {
     certificate: readFileSync(cluster.file.ca, 'utf8'),
-    key: readFileSync(join(cluster.file.authority, 'client-ca.key'), 'utf8'),
+    key: readFileSync(join(cluster.file.authority, 'client-ca.g1.key'), 'utf8'),
   };
   const { json } = await cluster.request(0, '/status');
   const id = clusterIdFrom((json as { store: { cluster_id: string } }).store.cluster_id);

@@ -115,7 +115,7 @@ test('a single node works, and its secrets are private', async (t) => {
   assert.equal(mode(file.admin.passwordFile), '600');
   assert.equal(mode(file.admin.key), '600');
   assert.equal(mode(file.auth), '600');
-  assert.equal(mode(join(file.authority, 'peer-ca.key')), '400');
+  assert.equal(mode(join(file.authority, 'peer-ca.g1.key')), '600');
   assert.equal(mode(file.nodes[0]?.data ?? ''), '700');
   assert.match(readFileSync(file.auth, 'utf8'), /\$2[aby]\$12\$/);
   assert.doesNotMatch(readFileSync(file.auth, 'utf8'), new RegExp(cluster.password));

@@ -7,11 +7,11 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { certsProgram } from '#test/programs.ts';
+import { oidServerAuth } from '#test/tls/der.ts';
 import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
 
 /** The initial lifetime of the expiring certificates. */

@@ -9,9 +9,7 @@ import { PassThrough } from 'node:stream';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { encode } from '@msgpack/msgpack';
-import { loadSigningAuthority } from '#certs-tool/ca/directory.ts';
-import { issueNode } from '#certs-tool/pki/authority.ts';
-import { authorityMachine, noPassphrase, openAuthority } from '#cli/admission/authority.ts';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { recoveredMessage } from '#cluster/membership/members.ts';
@@ -27,6 +25,7 @@ import {
   signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { issueNode } from '#test/tls/test-pki.ts';
 import { fakePeerOn } from '#test/transport/fake-peer.ts';
 import { heartbeat, openNode, until } from '#test/transport/nodes.ts';
 import { joinAlpn, peerAlpn, peerDialOptions } from '#tls/tls-options.ts';
@@ -159,8 +158,8 @@ test('PEER-06 idle connections and malformed requests on the admin socket do not
 });
 
 test('PEER-02 a certificate that was never admitted cannot stop a node', async () => {
-  const directory = openAuthority(join(cluster.data(0), 'authority'));
-  const authority = loadSigningAuthority(directory, 'peer', 1, noPassphrase, authorityMachine);
+  const directory = AuthorityDirectory.open(join(cluster.data(0), 'authority'));
+  const authority = { certificate: directory.certificate('peer'), key: directory.key('peer') };
   const issued = issueNode({
     authority,
     cluster: token.cluster,

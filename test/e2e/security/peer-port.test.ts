@@ -5,7 +5,6 @@ import { connect as connectPlain, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
-import { createAuthority, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
 import {
   clusterIdFrom,
   nodeNameFrom,
@@ -14,6 +13,7 @@ import {
   userNameFrom,
 } from '#identity/names.ts';
 import { Cluster, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { createAuthority, issueNode, issueUser } from '#test/tls/test-pki.ts';
 import { frameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';
 import { encodeHello, protocolVersion } from '#transport/hello.ts';
@@ -104,7 +104,7 @@ test('ID-07 the peer CA refuses to issue a user certificate', () => {
   const { authority } = cluster.file;
   const peer = {
     certificate: readFileSync(join(authority, 'peer-ca.crt'), 'utf8'),
-    key: readFileSync(join(authority, 'peer-ca.key'), 'utf8'),
+    key: readFileSync(join(authority, 'peer-ca.g1.key'), 'utf8'),
   };
   assert.throws(() =>
     issueUser({ authority: peer, cluster: clusterId, name: userNameFrom('mallory') }),

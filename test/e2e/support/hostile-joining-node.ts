@@ -3,7 +3,6 @@
 import { X509Certificate } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
 import { createCsr } from '#certs-tool/pki/csr.ts';
-import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { deriveGrantKey } from '#cluster/join/grant-key.ts';
 import {
   bindingBytes,
@@ -16,6 +15,7 @@ import {
   joinProofDigest,
 } from '#cluster/join/join-messages.ts';
 import type { JoinToken } from '#cluster/join/token.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { joinDialOptions } from '#tls/tls-options.ts';
@@ -30,7 +30,7 @@ export interface HostileKey {
 }
 
 export const createHostileKey = ({ cluster, name }: JoinToken): HostileKey => {
-  const { key } = newKeyPair();
+  const key = newPrivateKey();
   const identity = { kind: 'node', cluster, name } as const;
   const certificate = selfSignedCertificate({
     identity,
@@ -51,9 +51,8 @@ export const createClaim = (token: JoinToken, key: string, peerAddress: string):
     storeId: 'f'.repeat(32),
     peerAddress,
     apiUrl: 'https://127.0.0.1:4001',
-    peerRequest: createCsr({ cluster, holder: { kind: 'node', name }, hosts, key }).request,
-    httpsRequest: createCsr({ cluster, holder: { kind: 'https', name: '127.0.0.1' }, hosts })
-      .request,
+    peerRequest: createCsr({ kind: 'node', name }, cluster, hosts, key),
+    httpsRequest: createCsr({ kind: 'https', name: '127.0.0.1' }, cluster, hosts, newPrivateKey()),
     probe: Buffer.alloc(16, 5),
   };
 };

@@ -1,10 +1,13 @@
 // Validation of DNS names and IP addresses.
 import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
-import { parseHosts } from '#certs-tool/x509/host.ts';
+import { parseHosts } from '#certs-tool/pki/host.ts';
+import { clientCa, cluster, now } from '#test/certs-tool/fixture.ts';
 import { fc } from '#test/seeded-fast-check.ts';
+import { issueHttps } from '#test/tls/test-pki.ts';
 
-const normalize = (host: string): string | undefined => parseHosts([host])[0]?.text;
+const normalize = (host: string): string | undefined => parseHosts([host])[0];
 
 test('DNS names are lowercased and addresses are canonicalized', () => {
   for (const [input, expected] of [
@@ -14,30 +17,23 @@ test('DNS names are lowercased and addresses are canonicalized', () => {
     ['10.0.0.1', '10.0.0.1'],
     ['FE80:0:0:0::0001', 'fe80::1'],
     ['::', '::'],
-    ['::ffff:10.0.0.1', '::ffff:10.0.0.1'],
+    ['::ffff:10.0.0.1', '::ffff:a00:1'],
     ['2001:db8::8:800:200c:417a', '2001:db8::8:800:200c:417a'],
   ] as const) {
     assert.equal(normalize(input), expected);
   }
 });
 
-test('IPv6 addresses round-trip between text and bytes', () => {
+test('a certificate matches the IPv6 address that it was issued for', () => {
+  // Zeros are frequent, because the canonical notation abbreviates them.
+  const group = fc.oneof(fc.constant(0), fc.integer({ min: 0, max: 0xffff }));
   fc.assert(
-    fc.property(
-      fc.array(fc.integer({ min: 0, max: 0xffff }), { minLength: 8, maxLength: 8 }),
-      (groups) => {
-        const [host] = parseHosts([groups.map((group) => group.toString(16)).join(':')]);
-        assert.ok(host?.kind === 'ip');
-        const expected = Buffer.alloc(16);
-        groups.forEach((group, index) => {
-          expected.writeUInt16BE(group, index * 2);
-        });
-        assert.deepEqual(Buffer.from(host.bytes), expected);
-        const [reparsed] = parseHosts([host.text]);
-        assert.deepEqual(reparsed, host);
-      },
-    ),
-    { numRuns: 200 },
+    fc.property(fc.array(group, { minLength: 8, maxLength: 8 }), (groups) => {
+      const address = groups.map((one) => one.toString(16)).join(':');
+      const { certificate } = issueHttps({ authority: clientCa, cluster, now, hosts: [address] });
+      assert.ok(new X509Certificate(certificate).checkIP(address));
+    }),
+    { numRuns: 200, examples: [[[0, 0, 0, 0, 0, 0, 0, 0]], [[1, 0, 0, 0, 0, 0, 0, 0]]] },
   );
 });
 

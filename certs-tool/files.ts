@@ -1,0 +1,57 @@
+// The names of a holder's files, and shorthands for the file layer in src/io.
+import { join } from 'node:path';
+import { readPublicText } from '#data-directory/node-files.ts';
+import { CodedError } from '#errors.ts';
+import { createDirectories, systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { type Holder, profiles } from './pki/holder.ts';
+
+/** The paths of `node.crt`, `https.crt` or `user.NAME.crt` and the related files. */
+export const holderPaths = (directory: string, { kind, name }: Holder) => {
+  const base = join(directory, kind === 'user' ? `user.${name}` : kind);
+  return {
+    certificate: `${base}.crt`,
+    key: `${base}.key`,
+    request: `${base}.csr`,
+    trust: join(directory, `${profiles[kind].ca}-ca.crt`),
+  };
+};
+
+/** The path of the key beside a certificate. */
+export const keyPathOf = (certificate: string): string =>
+  `${certificate.replace(/\.crt$/, '')}.key`;
+
+/** True also for a dangling symbolic link. */
+export const exists = (path: string): boolean => systemFiles.status(path) !== undefined;
+
+export const readText = (path: string): string => readPublicText(path, systemFiles);
+
+/** The paths of a directory's entries, or undefined if `path` is no directory or link to one. */
+export const entriesOf = (path: string): string[] | undefined => {
+  try {
+    return systemFiles.list(path).map((name) => join(path, name));
+  } catch (error) {
+    if (['ENOTDIR', 'ENOENT'].includes(systemErrorCode(error) ?? '')) return undefined;
+    throw error;
+  }
+};
+
+/** Whether other users could replace the files in a directory. */
+export const isWritableByOthers = (path: string): boolean =>
+  ((systemFiles.status(path)?.mode ?? 0) & 0o022) !== 0;
+
+/**
+ * Creates a directory for keys, with mode 0700, if it is missing.
+ *
+ * @throws CodedError `file_permissions` if other users can write to it, or it is a symbolic link
+ */
+export const ensureDirectory = (path: string): void => {
+  createDirectories(path, systemFiles);
+  if (systemFiles.status(path)?.kind === 'directory' && !isWritableByOthers(path)) return;
+  throw new CodedError(
+    'file_permissions',
+    `${path} is not a directory that only you can write to`,
+    {
+      hint: `specify a directory, not a symbolic link, and run \`chmod go-w ${path}\``,
+    },
+  );
+};

@@ -91,7 +91,7 @@ export class Server {
     refuseAuthorityKeys(config, effects.files);
     const apiSettings = apiServerSettings(config, identity.cluster);
     // Validate the auth file now: a node that cannot serve must not win an election first.
-    parseAuthFile(readPrivateText(config.auth.file, effects.files), apiSettings);
+    parseAuthFile(readPrivateText(config.auth.file, effects.files), authFileRulesOf(config));
     acquireNodeLock(config.node.data, effects.files);
 
     await using onFailure = new AsyncDisposableStack();
@@ -112,7 +112,7 @@ export class Server {
     onFailure.defer(() => handle.close());
     const audit = openAudit(config, log);
     onFailure.defer(() => audit.close({ event: 'stop' }));
-    const users = new NodeUsers({ ...options, rules: apiSettings, audit, node });
+    const users = new NodeUsers({ ...options, rules: authFileRulesOf(config), audit, node });
     onFailure.defer(() => users.close());
 
     const permits = new Permits();
@@ -331,35 +331,8 @@ const apiServerSettings = (
   config: NodeConfig,
   cluster: string,
 ): Omit<ApiServerStart, 'authText'> => ({
-  name: config.node.name,
-  version,
+  config,
   cluster,
-  dataDirectory: config.node.data,
-  capturesChanges: config.cdc.enabled,
-  electionMs: config.raft.electionMs,
   advertise: formatAddress(config.http.advertise),
   peerAdvertise: formatAddress(config.peer.advertise),
-  certificate: config.http.certificate,
-  key: config.http.key,
-  clientCa: config.http.clientCa,
-  verifyClient: config.http.verifyClient,
-  certificateUser: config.http.certificateUser,
-  ...authFileRulesOf(config),
-  auditRefuses: config.audit.onFailure === 'refuse',
-  bodyBytesMax: config.http.limits.bodyBytes,
-  allowOrigins: config.http.allowOrigins,
-  allowHosts: [config.http.advertise.host.toLowerCase(), ...config.http.allowHosts],
-  proxyProtocolFrom: config.http.proxyProtocolFrom,
-  alwaysUnauthorized: config.compat.statusCodes,
-  queue: config.queue,
-  readers: config.db.readers,
-  doubleQuotedStrings: config.compat.doubleQuotedStrings,
-  readMemoryBytes: config.db.readMemoryBytes,
-  readTempBytes: config.db.readTempBytes,
-  statementDeadlineMs: config.db.statementDeadlineMs,
-  slowStatementMs: config.db.slowStatementMs,
-  rowsMax: config.db.maxRows,
-  bytesMax: config.db.maxBytes,
-  logLevel: config.node.log.level,
-  logFormat: config.node.log.format,
 });

@@ -4,6 +4,7 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import { openAuth } from '#auth/auth.ts';
+import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
 import { openHttpsMaterial } from '#data-directory/tls-material.ts';
 import { CodedError, toCodedError } from '#errors.ts';
@@ -35,6 +36,7 @@ import { findDenial } from '#tls/deny-list.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
+import { version } from '#version.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 import { ApiServerBackend } from './node-client.ts';
@@ -64,71 +66,69 @@ interface RunningApiServer {
 
 const openApiServer = async (start: ApiServerStart, log: Logger): Promise<RunningApiServer> => {
   const nowMs = (): number => systemClock.monotonicMs();
-  const material = openHttpsMaterial(start, systemEffects);
+  const { config } = start;
+  const { http, db, compat } = config;
+  const material = openHttpsMaterial(http, systemEffects);
   let { authText } = start;
   const auth = openAuth({
     readText: () => authText,
     nowMs,
     wallMs: () => systemClock.wallMs(),
     processKey: randomBytes(32).toString('base64'),
-    plaintextPasswords: start.plaintextPasswords,
-    anonymousPermissions: start.anonymousPermissions,
+    ...authFileRulesOf(config),
   });
   const readers = new ReaderPool({
-    directory: start.dataDirectory,
-    doubleQuotedStrings: start.doubleQuotedStrings,
-    residentBytesMax: start.readMemoryBytes,
-    tempBytesMax: start.readTempBytes,
-    readersMax: start.readers,
+    directory: config.node.data,
+    doubleQuotedStrings: compat.doubleQuotedStrings,
+    residentBytesMax: db.readMemoryBytes,
+    tempBytesMax: db.readTempBytes,
+    readersMax: db.readers,
     cores: availableParallelism(),
     now: nowMs,
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log,
   });
-  const walBytes = withoutLargestCommit(() =>
-    readWalBytes(start.dataDirectory, systemEffects.files),
-  );
+  const walBytes = withoutLargestCommit(() => readWalBytes(config.node.data, systemEffects.files));
   new WalWatch(walBytes, readers, nowMs).start();
-  const backend = new ApiServerBackend(start, channel, readers, nowMs);
+  const backend = new ApiServerBackend(config, channel, readers, nowMs);
   const getHttpsExpiries = (): readonly CertificateExpiry[] => httpsExpiries(material.current());
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
-    tls: httpsServerOptions(material.current(), start.verifyClient),
+    tls: httpsServerOptions(material.current(), http.verifyClient),
     auth,
     backend,
-    version: start.version,
+    version,
     awaitsCluster: start.awaitsCluster ?? false,
     readConsoleFile: (path) => readTextFile(path, consoleFileBytesMax),
     advertisedAddress: start.advertise,
     peerAddress: start.peerAdvertise,
-    hosts: knownHosts(start.allowHosts, () => material.current().certificate),
-    proxies: start.proxyProtocolFrom,
+    hosts: knownHosts(
+      [http.advertise.host.toLowerCase(), ...http.allowHosts],
+      () => material.current().certificate,
+    ),
+    proxies: http.proxyProtocolFrom,
     requestIdPrefix: randomBytes(6).toString('hex'),
     nowMs,
-    reads: {
-      rowsMax: start.rowsMax,
-      bytesMax: start.bytesMax,
-      deadlineMs: start.statementDeadlineMs,
-    },
-    bodyBytesMax: start.bodyBytesMax,
+    reads: { rowsMax: db.maxRows, bytesMax: db.maxBytes, deadlineMs: db.statementDeadlineMs },
+    bodyBytesMax: http.limits.bodyBytes,
     certificates: {
       identify: (socket) =>
-        identifyUser(socket, clusterIdFrom(start.cluster), start.certificateUser),
+        identifyUser(socket, clusterIdFrom(start.cluster), http.certificateUser),
       denied: (certificate) => findDenial(denied, certificate) !== undefined,
       wallMs: () => systemClock.wallMs(),
     },
     certificateExpiries: () => [...peerExpiries, ...getHttpsExpiries()],
-    allowOrigins: start.allowOrigins,
-    alwaysUnauthorized: start.alwaysUnauthorized,
-    queue: start.queue,
+    allowOrigins: http.allowOrigins,
+    alwaysUnauthorized: compat.statusCodes,
+    queue: config.queue,
     // A random part, because API servers start together.
     firstSequence: BigInt(systemClock.wallMs()) * 1_000_000n + BigInt(randomInt(1_000_000)),
-    slowMs: start.slowStatementMs,
-    doubleQuotedStrings: start.doubleQuotedStrings,
+    slowMs: db.slowStatementMs,
+    doubleQuotedStrings: compat.doubleQuotedStrings,
     onSlow: (slow) => log.warn({ ...slow }, 'slow request'),
     onQueueFailure: (failure) => log.warn({ ...failure }, 'a queued write failed'),
     audit: {
-      refuse: start.auditRefuses,
+      refuse: config.audit.onFailure === 'refuse',
       record: (event) => node.recordAudit(event).catch(() => false),
     },
     onDenied: (denial) => denials.warn(denial.code, denial, 'denied'),
@@ -145,7 +145,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     what: 'https',
     log,
     onReloaded: (previous, current) => {
-      apiServer.server.setSecureContext(httpsServerOptions(current, start.verifyClient));
+      apiServer.server.setSecureContext(httpsServerOptions(current, http.verifyClient));
       // The client CA changed: clients must present their certificates again.
       if (previous.clientCa !== current.clientCa) apiServer.sweepCertificates(true);
     },
@@ -208,7 +208,8 @@ const service = {
     scheduleCodeCacheWrite();
     setHeapGrowth(100);
     shrinkHeapWhenIdle();
-    const log = createLogger(start.logLevel, start.logFormat, { node: start.name, part: 'api' });
+    const { name, log: logging } = start.config.node;
+    const log = createLogger(logging.level, logging.format, { node: name, part: 'api' });
     running = await openApiServer(start, log).catch((error: unknown) => {
       throw toCodedError(error);
     });

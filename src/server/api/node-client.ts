@@ -2,6 +2,7 @@
 
 import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
+import type { NodeConfig } from '#config/config.ts';
 import { type Applied, CodedError } from '#errors.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { singleFlight } from '#io/single-flight.ts';
@@ -13,7 +14,7 @@ import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 import type { ReaderPool } from '#workers/reader/reader-pool.ts';
-import type { ApiServerStart, ViewPush } from './node-rpc.ts';
+import type { ViewPush } from './node-rpc.ts';
 import type { NodeService } from './node-service.ts';
 import type { PermitKind } from './permits.ts';
 
@@ -63,27 +64,17 @@ export class ApiServerBackend implements Backend {
   readonly #directory: string;
   readonly #capturesChanges: boolean;
 
-  constructor(
-    {
-      name,
-      dataDirectory,
-      capturesChanges,
-      electionMs,
-    }: Pick<ApiServerStart, 'name' | 'dataDirectory' | 'capturesChanges' | 'electionMs'>,
-    channel: Channel,
-    readers: ReaderPool,
-    nowMs: () => number,
-  ) {
-    this.electionMs = electionMs;
-    this.#directory = dataDirectory;
-    this.#capturesChanges = capturesChanges;
+  constructor(config: NodeConfig, channel: Channel, readers: ReaderPool, nowMs: () => number) {
+    this.electionMs = config.raft.electionMs;
+    this.#directory = config.node.data;
+    this.#capturesChanges = config.cdc.enabled;
     this.#node = channel.remote();
     this.#notify = channel.notifier();
     this.#readers = readers;
     this.#nowMs = nowMs;
     this.#viewAtMs = nowMs();
     this.view = {
-      name,
+      name: config.node.name,
       role: 'follower',
       voter: false,
       term: 0,

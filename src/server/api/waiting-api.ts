@@ -7,6 +7,7 @@ import { readPrivateText } from '#data-directory/node-files.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
+import { version } from '#version.ts';
 import { ApiServers } from './api-servers.ts';
 import { bindAddress } from './listening-handle.ts';
 import type { ApiServerStart } from './node-rpc.ts';
@@ -73,7 +74,7 @@ export class WaitingApi {
   }
 
   #service(audit: AuditLog): Partial<NodeService> {
-    const { name, version } = this.#options.start;
+    const { name } = this.#options.config.node;
     const restarts = { writer: 0, api: 0 };
     return {
       recordAudit: (event) => new Promise((reply) => audit.record([event], reply)),

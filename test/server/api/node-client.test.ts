@@ -1,4 +1,5 @@
 // How an API server behaves when its node stops responding.
+
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
@@ -8,6 +9,7 @@ import { Channel } from '#ipc/channel.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { ApiServerBackend } from '#server/api/node-client.ts';
 import { createLogger } from '#telemetry/logger.ts';
+import { configWith } from '#test/config/support.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 
 const push = {
@@ -45,12 +47,7 @@ const createBackend = (context: TestContext, nowMs: () => number): ApiServerBack
     readers.close();
     stream.destroy();
   });
-  return new ApiServerBackend(
-    { name: 'n1', dataDirectory: '/nowhere', capturesChanges: false, electionMs: 600 },
-    channel,
-    readers,
-    nowMs,
-  );
+  return new ApiServerBackend(configWith(), channel, readers, nowMs);
 };
 
 test('the time since leader contact keeps growing while the node is silent', (context) => {

@@ -5,11 +5,13 @@ import { closedObject, hexDigits, nullable } from '#json/shapes.ts';
 import { permissionNames } from './principal.ts';
 import { userLimits } from './user-limits.ts';
 
-const permissions = (description: string) =>
-  Type.Array(Type.Enum(permissionNames), { description });
+const listOf = <Item extends Type.TSchema>(item: Item, options: Type.TArrayOptions) =>
+  Type.Immutable(Type.Array(item, options));
+
+const permissions = (description: string) => listOf(Type.Enum(permissionNames), { description });
 
 const tableNames = Type.Optional(
-  Type.Array(Type.String({ minLength: 1, maxLength: 200 }), { maxItems: 1000 }),
+  listOf(Type.String({ minLength: 1, maxLength: 200 }), { maxItems: 1000 }),
 );
 
 const token = closedObject({
@@ -41,7 +43,7 @@ export const userSchema = closedObject({
   ),
   perms: permissions('What the user may do. An empty list is allowed.'),
   allow_from: Type.Optional(
-    Type.Array(Type.String(), {
+    listOf(Type.String(), {
       description: 'The addresses or CIDR ranges from which the user may connect.',
       minItems: 1,
       maxItems: 100,
@@ -53,7 +55,7 @@ export const userSchema = closedObject({
       { description: 'The only tables that the user may read and write.' },
     ),
   ),
-  tokens: Type.Optional(Type.Array(token, { maxItems: 100 })),
+  tokens: Type.Optional(listOf(token, { maxItems: 100 })),
   ...userLimits.properties,
 });
 

@@ -29,18 +29,6 @@ export const matches = <Schema extends TSchema>(
   value: unknown,
 ): value is Static<Schema> => ajv.validate(schema, value);
 
-/** Returns `value` if it matches, with its defaults. Otherwise throws what `refusal` returns. */
-export const requireMatch = <Schema extends TSchema>(
-  schema: Schema,
-  value: unknown,
-  refusal: (reason: string, path: readonly string[]) => Error,
-): Static<Schema> => {
-  if (matches(schema, value)) return value;
-  const [error] = ajv.errors ?? [];
-  invariant(error !== undefined, 'Ajv reports an error for each mismatch');
-  throw refusal(explainMismatch(error), pathOf(error));
-};
-
 /**
  * Parses a message from another program, and drops unknown keys, which a newer version may send.
  * Returns undefined if it is not JSON or does not match.
@@ -78,10 +66,11 @@ export const parseJsonFile = <Schema extends TSchema>(
   const lineOf = (...path: readonly (string | number)[]): number =>
     path.reduce<Outline>((outer, key) => outer.children?.get(String(key)) ?? outer, syntax.outline)
       .line;
-  const value = requireMatch(schema, JSON.parse(text), (reason, path) =>
-    refusal(`line ${lineOf(...path)}: ${reason}`),
-  );
-  return { value, lineOf };
+  const value: unknown = JSON.parse(text);
+  if (matches(schema, value)) return { value, lineOf };
+  const [error] = ajv.errors ?? [];
+  invariant(error !== undefined, 'Ajv reports an error for each mismatch');
+  throw refusal(`line ${lineOf(...pathOf(error))}: ${explainMismatch(error)}`);
 };
 
 /** The keys and indexes that lead to the wrong, unknown or missing field. */

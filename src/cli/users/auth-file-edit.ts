@@ -8,6 +8,7 @@ import {
   lenientRules,
   parseAuthFile,
 } from '#auth/auth-file.ts';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { readNodeConfig } from '#cli/node-config.ts';
 import { dataOption } from '#cli/options.ts';
@@ -16,27 +17,6 @@ import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts';
-
-/** A token in the auth file's JSON format. */
-export interface RawToken {
-  readonly id: string;
-  readonly sha256: string;
-  readonly expires: string;
-  readonly note?: string;
-  readonly perms?: readonly string[];
-}
-
-/** A user in the auth file's JSON format. */
-export interface RawUser {
-  readonly username: string;
-  readonly password?: string | null;
-  readonly perms: readonly string[];
-  readonly allow_from?: readonly string[];
-  readonly tables?: { readonly read?: readonly string[]; readonly write?: readonly string[] };
-  readonly statement_deadline_ms?: number;
-  readonly write_timeout_ms?: number;
-  readonly tokens?: readonly RawToken[];
-}
 
 export const authFileOption = new Option('--file <FILE>', 'the auth file');
 export const authConfigOption = new Option(
@@ -75,11 +55,11 @@ const readAuthFile = (path: string): string => {
 const adminPermissions: readonly string[] = ['all', 'admin'];
 
 /** Parses an auth file that has already been validated. */
-export const parseUsers = (text: string): readonly RawUser[] =>
-  JSON.parse(text) as readonly RawUser[];
+export const parseUsers = (text: string): readonly UserEntry[] =>
+  JSON.parse(text) as readonly UserEntry[];
 
 /** The users of a file. @throws CodedError `auth_file_invalid`, `file_permissions`, `usage` */
-export const readUsers = (path: string): readonly RawUser[] => {
+export const readUsers = (path: string): readonly UserEntry[] => {
   const text = readAuthFile(path);
   parseAuthFile(text, lenientRules);
   return parseUsers(text);
@@ -96,7 +76,7 @@ const attemptsMax = 5;
  */
 export const editUsers = (
   path: string,
-  change: (users: readonly RawUser[]) => readonly RawUser[],
+  change: (users: readonly UserEntry[]) => readonly UserEntry[],
 ): void => {
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const before = readAuthFile(path);
@@ -112,7 +92,7 @@ export const editUsers = (
 };
 
 /** A missing auth file is created only for an administrator, and only in an existing directory. */
-export const mayCreateAuthFile = (path: string, { perms }: RawUser): boolean =>
+export const mayCreateAuthFile = (path: string, { perms }: UserEntry): boolean =>
   perms.some((name) => adminPermissions.includes(name)) &&
   systemEffects.files.status(path) === undefined &&
   systemEffects.files.status(dirname(path))?.kind === 'directory';
@@ -122,7 +102,7 @@ export const mayCreateAuthFile = (path: string, { perms }: RawUser): boolean =>
  *
  * @throws CodedError `already_exists`, `file_permissions`, and as {@link editUsers}
  */
-export const createAuthFile = (path: string, users: readonly RawUser[]): void => {
+export const createAuthFile = (path: string, users: readonly UserEntry[]): void => {
   const owner = systemEffects.files.status(dirname(path))?.owner;
   const uid = process.geteuid?.();
   if (uid !== undefined && owner !== undefined && owner !== uid) {
@@ -134,7 +114,7 @@ export const createAuthFile = (path: string, users: readonly RawUser[]): void =>
 };
 
 /** Formats users as an auth file. @throws CodedError `last_administrator`, `auth_file_invalid` */
-export const formatUsers = (users: readonly RawUser[]): string => {
+export const formatUsers = (users: readonly UserEntry[]): string => {
   const text = `${JSON.stringify(users, null, 2)}\n`;
   const administrators = users.filter(
     ({ username, perms }) =>
@@ -154,7 +134,7 @@ export const formatUsers = (users: readonly RawUser[]): string => {
  *
  * @throws CodedError `usage`, suggesting the closest name
  */
-export const requireUser = (users: readonly RawUser[], name: string): RawUser => {
+export const requireUser = (users: readonly UserEntry[], name: string): UserEntry => {
   const user = users.find(({ username }) => username === name);
   if (user !== undefined) return user;
   const names = users.map(({ username }) => username);
@@ -164,5 +144,8 @@ export const requireUser = (users: readonly RawUser[], name: string): RawUser =>
 };
 
 /** The users with one of them replaced. */
-export const replaceUser = (users: readonly RawUser[], replacement: RawUser): readonly RawUser[] =>
+export const replaceUser = (
+  users: readonly UserEntry[],
+  replacement: UserEntry,
+): readonly UserEntry[] =>
   users.map((user) => (user.username === replacement.username ? replacement : user));

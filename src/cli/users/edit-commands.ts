@@ -1,12 +1,13 @@
 // `stockade user add`, `passwd`, `remove`, `grant`, `revoke`, `rules`.
+
 import { dirname } from 'node:path';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { CodedError } from '#errors.ts';
 import { isUserName } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
 import {
   mayCreateAuthFile,
-  type RawUser,
   replaceUser,
   requireUser,
   resolveAuthFile,
@@ -20,7 +21,7 @@ const report = (message: string): void => {
   process.stderr.write(`${message}\n`);
 };
 
-const requireUnusedName = (users: readonly RawUser[], name: string): void => {
+const requireUnusedName = (users: readonly UserEntry[], name: string): void => {
   if (!users.some(({ username }) => username === name)) return;
   throw new CodedError('already_exists', `user ${name} already exists`, {
     hint: 'Change it with: stockade user passwd, grant, revoke, rules',

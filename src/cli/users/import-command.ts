@@ -1,6 +1,8 @@
 // Commands on a whole set of users: `stockade user import`, `apply` and `export`.
+
 import * as Type from 'typebox';
 import { lenientRules, parseAuthFile } from '#auth/auth-file.ts';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { userSchema } from '#auth/auth-file-schema.ts';
 import { bcryptCostOf, passwordProblem } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
@@ -13,7 +15,6 @@ import {
   type AuthFileOptions,
   formatUsers,
   parseUsers,
-  type RawUser,
   resolveAuthFile,
   userCommand,
 } from './auth-file-edit.ts';
@@ -78,7 +79,7 @@ const exportCommand = userCommand('export')
 export const importCommands = [applyCommand, exportCommand, importCommand];
 
 export interface RqliteUsers {
-  readonly users: readonly RawUser[];
+  readonly users: readonly UserEntry[];
   /** Warnings for the operator. */
   readonly warnings: readonly string[];
 }
@@ -120,7 +121,7 @@ const convertRqliteUsers = (source: string): RqliteUsers => {
 
 /** A user, and the password that still has to be hashed. */
 interface ParsedUser {
-  readonly user: RawUser;
+  readonly user: UserEntry;
   readonly password?: string;
 }
 
@@ -147,7 +148,7 @@ const parseUser = (
   return { user: { username, perms }, password };
 };
 
-const convertAnonymousUser = (perms: readonly string[], warnings: string[]): RawUser => {
+const convertAnonymousUser = (perms: UserEntry['perms'], warnings: string[]): UserEntry => {
   const droppedPerms = perms.filter((perm) => perm !== anonymousPermission);
   if (droppedPerms.length > 0) {
     warnings.push(

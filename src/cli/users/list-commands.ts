@@ -6,12 +6,13 @@ import {
   type FileUser,
   parseAuthFile,
 } from '#auth/auth-file.ts';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { bcryptCostDefault } from '#auth/credentials.ts';
 import { jsonOption } from '#cli/options.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#text/table.ts';
-import { type RawUser, resolveAuthFile, userCommand } from './auth-file-edit.ts';
+import { resolveAuthFile, userCommand } from './auth-file-edit.ts';
 import { openUserStore } from './user-store.ts';
 
 /** The rules of a server with default settings. */
@@ -20,12 +21,12 @@ const defaultRules: AuthFileRules = {
   anonymousPermissions: anonymousPermissionsDefault,
 };
 
-const passwordKind = ({ password }: RawUser): string => {
+const passwordKind = ({ password }: UserEntry): string => {
   if (password === undefined || password === null || password === '') return 'none';
   return password.startsWith('$2') ? 'bcrypt' : 'PLAINTEXT';
 };
 
-const describeUser = (user: RawUser) => ({
+const describeUser = (user: UserEntry) => ({
   user: user.username,
   permissions: user.perms,
   password: passwordKind(user),

@@ -2,13 +2,14 @@
 // its digest is stored.
 
 import { Command, Option } from '@commander-js/extra-typings';
+import type { TokenEntry } from '#auth/auth-file-schema.ts';
 import { newToken } from '#auth/credentials.ts';
 import { jsonOption } from '#cli/options.ts';
 import { durationIn } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#text/table.ts';
-import { type RawToken, replaceUser, requireUser, userCommand } from './auth-file-edit.ts';
+import { replaceUser, requireUser, userCommand } from './auth-file-edit.ts';
 import { parsePermissions } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
@@ -34,7 +35,7 @@ const add = userCommand('add')
     const expiresMs = systemEffects.clock.wallMs() + ttl;
     const expires = `${new Date(expiresMs).toISOString().slice(0, 19)}Z`;
     const { id, token, digest } = newToken(systemEffects.random);
-    const record: RawToken = {
+    const record: TokenEntry = {
       id,
       sha256: digest,
       expires,

@@ -1,11 +1,12 @@
 // Options and argument parsers shared by the `stockade user` commands.
 
 import type { Command } from '@commander-js/extra-typings';
-import { isPermission, permissionNames } from '#auth/principal.ts';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
+import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
 import { durationIn, splitList } from '#command-line/parsers.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
-import type { AuthFileOptions, RawUser } from './auth-file-edit.ts';
+import type { AuthFileOptions } from './auth-file-edit.ts';
 
 /** Parses a time limit to milliseconds. Empty text, which removes the limit, becomes 0. */
 const parseTimeLimit = (text: string): number => (text === '' ? 0 : durationIn('1s', '60m')(text));
@@ -34,19 +35,16 @@ export const withRuleOptions = <Options extends AuthFileOptions>(command: Comman
 type RuleOptions = ReturnType<ReturnType<typeof withRuleOptions<AuthFileOptions>>['opts']>;
 
 /** @throws CodedError `usage` for an unknown permission, suggesting the closest name */
-export const parsePermissions = (list: string): readonly string[] => {
-  const names = splitList(list);
-  for (const name of names) {
-    if (isPermission(name)) continue;
+export const parsePermissions = (list: string): readonly Permission[] =>
+  splitList(list).map((name) => {
+    if (isPermission(name)) return name;
     throw new CodedError('usage', `there is no permission ${JSON.stringify(name)}`, {
       hint: `Did you mean ${closestName(name, permissionNames)}? There are ${permissionNames.join(', ')}.`,
     });
-  }
-  return names;
-};
+  });
 
 /** Applies the rule options to a user. Omitted options keep their previous values. */
-export const applyRules = (options: RuleOptions, user: RawUser): RawUser => {
+export const applyRules = (options: RuleOptions, user: UserEntry): UserEntry => {
   const {
     allow_from: oldRanges,
     tables: oldTables,

@@ -1,6 +1,8 @@
 // Where `stockade user` reads and writes users: the running cluster, or else an auth file.
+
 import { dirname, join } from 'node:path';
 import { usersDigest } from '#auth/auth-file.ts';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { bcryptCostOf } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
@@ -14,12 +16,11 @@ import {
   editUsers,
   formatUsers,
   parseUsers,
-  type RawUser,
   readUsers,
   resolveAuthFile,
 } from './auth-file-edit.ts';
 
-type Users = readonly RawUser[];
+type Users = readonly UserEntry[];
 
 export interface UserStore {
   /** "the cluster", or the path of the file. */
@@ -100,7 +101,7 @@ const clusterStore = (directory: string, text: string): UserStore => ({
 });
 
 /** Plaintext passwords (`compat.plaintextPasswords`) never enter the Raft log. */
-const withHashedPassword = (user: RawUser): RawUser => {
+const withHashedPassword = (user: UserEntry): UserEntry => {
   const password = user.password ?? '';
   if (password === '' || bcryptCostOf(password) !== undefined) return user;
   return { ...user, password: hashPassword(password) };

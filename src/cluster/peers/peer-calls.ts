@@ -1,7 +1,9 @@
 // Calls between nodes outside Raft: request forwarding, read indexes and node descriptions.
 
+import * as Type from 'typebox';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import { isNodeName, nodeNameFrom } from '#identity/names.ts';
+import { parseMessage } from '#json/schema.ts';
 import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -193,19 +195,12 @@ const ownDescription = (apiUrl: string): NodeDescription => ({
   apiUrl,
 });
 
+const descriptionMessage = Type.Object({ version: Type.String(), apiUrl: Type.String() });
+
+/** A malformed reply is ignored and must not crash this node. */
 const decodeDescription = (payload: Buffer): NodeDescription => {
-  let fields: unknown;
-  try {
-    if (payload.length <= descriptionBytesMax) fields = JSON.parse(payload.toString('utf8'));
-  } catch {
-    // A malformed reply is ignored and must not crash this node.
-  }
-  const text = (key: string): string => {
-    const value: unknown =
-      typeof fields === 'object' && fields !== null ? Reflect.get(fields, key) : undefined;
-    return typeof value === 'string' ? value : '';
-  };
-  return { version: text('version'), apiUrl: text('apiUrl') };
+  const text = payload.length <= descriptionBytesMax ? payload.toString('utf8') : '';
+  return parseMessage(descriptionMessage, text) ?? { version: '', apiUrl: '' };
 };
 
 const encodeDescription = (description: NodeDescription): Buffer =>

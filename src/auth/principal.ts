@@ -111,7 +111,7 @@ export const loginOf = (
   return principal && { principal, by, tokenId, current };
 };
 
-/** The tables a statement accesses, including through views and triggers. */
+/** The tables a statement accesses, including through views, triggers and cascades. */
 export interface AccessedTables {
   readonly access: 'read' | 'write' | 'schema';
   readonly reads: readonly string[];
@@ -131,7 +131,10 @@ const everyTable = '*';
 /** SQLite folds the case of ASCII letters only: `Ä` and `ä` are different tables. */
 const foldCase = (name: string): string => name.replaceAll(/[A-Z]+/g, (part) => part.toLowerCase());
 
-/** The tables a user may read and write. Foreign key actions are not restricted. */
+/** These hold values and counts from every table. */
+const derivedTable = /^sqlite_(?:stat\d|sequence)$/i;
+
+/** The tables a user may read and write. */
 export class TableRules {
   readonly #read: ReadonlySet<string>;
   readonly #write: ReadonlySet<string>;
@@ -165,6 +168,6 @@ export class TableRules {
   }
 
   #has(allowed: ReadonlySet<string>, name: string): boolean {
-    return allowed.has(everyTable) || allowed.has(foldCase(name));
+    return allowed.has(everyTable) || (allowed.has(foldCase(name)) && !derivedTable.test(name));
   }
 }

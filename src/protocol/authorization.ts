@@ -37,7 +37,7 @@ export interface Allowed {
   readonly columns?: readonly ResultColumn[];
   /** Number of parameters in the text. */
   readonly parameters: number;
-  /** Tables read and written, also through views and triggers. */
+  /** Tables read and written, also through views, triggers and foreign key actions. */
   readonly reads: readonly string[];
   readonly writes: readonly string[];
   /** It only removes data, so it is accepted when the disk is nearly full. */

@@ -2,7 +2,7 @@
 // the statement accesses. An action that is not listed here is refused.
 import { constants as sqlite } from 'node:sqlite';
 import { functionRuleOf } from '#sql/functions.ts';
-import { foldCase, rowidNames } from '#sql/names.ts';
+import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
 import { isDeniedName, isInternalName, type Refusal } from '#sql/statement-class.ts';
 import { moduleRuleOf } from '#sql/statement-rules.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
@@ -57,6 +57,8 @@ export class AccessedObjects {
   readonly growingTables = new Set<string>();
   /** Lower case: tables into which its triggers insert. */
   readonly triggerInserts = new Set<string>();
+  /** For each change that is not a named trigger's, a statement that fires the same triggers. */
+  readonly unnamedChanges = new Set<string>();
   /** Views, common table expressions and triggers that it runs. */
   readonly indirectSources = new Set<string>();
   readonly #parsed: ParsedStatement;
@@ -174,6 +176,13 @@ export class AccessedObjects {
     this.writes.add(table);
     if (this.#isSchemaWork(call)) return undefined;
     this.changes.add(name);
+    if (call.source === null && call.action !== sqlite.SQLITE_INSERT) {
+      this.unnamedChanges.add(
+        call.action === sqlite.SQLITE_DELETE
+          ? `DELETE FROM ${quoteName(table)}`
+          : `UPDATE ${quoteName(table)} SET ${quoteName(call.second ?? '')} = NULL`,
+      );
+    }
     if (call.action === sqlite.SQLITE_INSERT && call.source !== null) this.triggerInserts.add(name);
     if (call.action !== sqlite.SQLITE_DELETE) this.growingTables.add(name);
     return undefined;

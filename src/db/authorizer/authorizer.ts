@@ -44,6 +44,7 @@ export class Authorizer {
   /** State of the request being authorized. */
   #state = initialState(false, false);
   #describe = false;
+  #requestForeignKeys = false;
 
   constructor(schema: readonly SchemaObject[], options: AuthorizerOptions = {}) {
     this.#origin = options.origin ?? 'request';
@@ -64,6 +65,7 @@ export class Authorizer {
       return texts.map(() => ({ ...refusedResult(ineffectiveKeysOffRefusal), ofRequest: true }));
     }
     this.#describe = request.describe === true;
+    this.#requestForeignKeys = foreignKeys;
     let state = initialState(foreignKeys, prefix !== undefined);
     for (const parsed of (prefix ?? []).flatMap((text) => parseText(text).statements)) {
       const next = stateAfter(state, parsed);
@@ -112,7 +114,7 @@ export class Authorizer {
     for (const original of statements) {
       const statement = this.#withoutTemporaryAnalyze(original);
       if (statement.refusal !== undefined) return refusedResult(statement.refusal);
-      // What foreign key actions reach is not subject to table rules, so they start turned off.
+      // Checking a foreign key does not count as a read, so they start turned off.
       this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
       const parsed = doubleQuotedStrings ? withSingleQuotes(statement, this.#schemaDb) : statement;
       const authorization = this.#authorizeStatement(parsed);
@@ -172,13 +174,13 @@ export class Authorizer {
     if (treatment === 'replicated') return { ...allowedDefaults, access: 'schema' };
     if (treatment === 'read') return { ...allowedDefaults, returnsRows: true, reads: [table] };
     if (treatment !== 'request') return allowedDefaults;
+    // Overriding the setting of the request affects tables that the user's rules may not include.
+    const overrides = name === 'foreign_keys' && isPragmaOn(argument) !== this.#requestForeignKeys;
     const next = stateAfter(this.#state, parsed);
     if (typeof next !== 'string') this.#state = next;
-    // Overriding the cluster's setting affects tables that the user's rules may not include.
-    const overridesCluster = name === 'foreign_keys' && isPragmaOn(argument) !== this.#foreignKeys;
     // Turning this off makes SQLite forget the violations so far, so that they can be committed.
     const clearsViolations = name === 'defer_foreign_keys' && !isPragmaOn(argument);
-    const writes = overridesCluster || clearsViolations ? ['pragma_foreign_keys'] : [];
+    const writes = overrides || clearsViolations ? ['pragma_foreign_keys'] : [];
     return { ...allowedDefaults, access: 'write', writes, frees: true, ofRequest: true };
   }
 
@@ -205,7 +207,7 @@ export class Authorizer {
     const isWrite = isDataChange(original.verb) && !original.explained;
     const parsed: ParsedStatement = isWrite ? { ...original, access: 'write' } : original;
     const analysis = analyzeStatement(schemaDb, parsed);
-    const { prepared, accessed } = analysis;
+    const { prepared } = analysis;
     if (prepared.kind === 'refused') return refusedResult(prepared.refusal);
     if (prepared.kind === 'error') return errorResult(prepared.message);
     if (parsed.access === 'unknown') {
@@ -217,14 +219,15 @@ export class Authorizer {
       if (refusal !== undefined) return refusedResult(refusal);
     }
     const isRead = parsed.access === 'read';
+    const analyses = [analysis];
     if (!isRead && this.#state.settings['foreign_keys'] === true) {
       // Triggers that foreign key actions fire must be deterministic too.
       schemaDb.configure(this.#state.settings);
-      const enforced = analyzeStatement(schemaDb, parsed).prepared;
-      if (enforced.kind === 'error') return errorResult(enforced.message);
-      if (enforced.kind === 'refused') return refusedResult(enforced.refusal);
+      const enforced = analyzeStatement(schemaDb, parsed);
+      if (enforced.prepared.kind === 'error') return errorResult(enforced.prepared.message);
+      if (enforced.prepared.kind === 'refused') return refusedResult(enforced.prepared.refusal);
+      analyses.push(...this.#analyzeForeignKeyActions(analysis, enforced));
     }
-    const reads = this.#readsOf(analysis);
     return {
       ...allowedDefaults,
       access: touchesSchema(original) ? 'schema' : isRead ? 'read' : 'write',
@@ -236,12 +239,32 @@ export class Authorizer {
         })),
       }),
       parameters: parsed.parameters.length,
-      reads,
-      writes: [...accessed.writes],
+      reads: [...new Set(analyses.flatMap((one) => this.#readsOf(one)))],
+      writes: [...new Set(analyses.flatMap(({ accessed }) => [...accessed.writes]))],
       frees: !isRead && ['DELETE', 'DROP'].includes(parsed.verb) && !this.#addsData(analysis),
       unordered:
         !isRead && createdKind(parsed) !== 'VIEW' && hasUnorderedLimit(parsed, schemaDb.isUnique),
     };
+  }
+
+  /**
+   * A foreign key action counts as the DELETE or UPDATE that it performs, with its triggers. As in
+   * PostgreSQL, the lookups that only check a key need no rights. SQLite reports them like any
+   * other read, so each action is analyzed by itself, with keys turned off.
+   */
+  #analyzeForeignKeyActions(
+    own: StatementAnalysis,
+    enforced: StatementAnalysis,
+  ): readonly StatementAnalysis[] {
+    const actions = [...enforced.accessed.unnamedChanges].filter(
+      (text) => !own.accessed.unnamedChanges.has(text),
+    );
+    if (actions.length === 0) return [];
+    this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
+    return actions
+      .flatMap((text) => parseText(text).statements)
+      .map((action) => analyzeStatement(this.#schemaDb, action))
+      .map((analysis) => (analysis.prepared.kind === 'prepared' ? analysis : enforced));
   }
 
   /** Rows leave a full-text index with external content by an INSERT, so those do not count. */

@@ -16,7 +16,7 @@ import type { Preparation, SchemaDb } from './schema-database.ts';
 export interface StatementAnalysis {
   readonly prepared: Preparation;
   readonly accessed: AccessedObjects;
-  /** The content tables of its full-text indexes, with views expanded. */
+  /** The tables from which those that it reads are derived, with views expanded. */
   readonly contents: readonly string[];
 }
 
@@ -80,9 +80,13 @@ export const analyzeStatement = (
   if (prepared.kind !== 'prepared' || schemaDb.virtualTables().size === 0) {
     return { prepared, accessed, contents: [] };
   }
+  const read = new Set(tablesRead(accessed).map(foldCase));
+  const shadowOwners = [...schemaDb.virtualTables()]
+    .filter(([, { shadowTables }]) => shadowTables.some((name) => read.has(name)))
+    .map(([name]) => name);
   const readQueries = authorizeContentQueries(
     schemaDb,
-    [...tablesRead(accessed), ...accessed.writes],
+    [...read, ...shadowOwners, ...accessed.writes],
     'read',
   );
   const tables = [...tablesRead(accessed), ...accessed.changes];
@@ -96,7 +100,7 @@ export const analyzeStatement = (
     prepared:
       executedQueries.find((query) => query.prepared.kind !== 'prepared')?.prepared ?? prepared,
     accessed,
-    contents: readQueries.flatMap((query) => tablesRead(query.accessed)),
+    contents: [...shadowOwners, ...readQueries.flatMap((query) => tablesRead(query.accessed))],
   };
 };
 

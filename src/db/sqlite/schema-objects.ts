@@ -110,15 +110,17 @@ const statisticsTablesSql = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND name IN ('sqlite_stat1', 'sqlite_stat4')`;
 
 /**
- * Deletes the statistics of shadow tables. Call it after ANALYZE, in the same transaction. The
- * segments of a full-text index depend on rolled-back changes, so replicated state must not be
- * derived from them.
+ * Deletes the statistics that users must not get. Call it after ANALYZE, in the same transaction.
+ * Those of Stockade's own tables hold samples of user names and idempotency keys. The segments of a
+ * full-text index depend on rolled-back changes, so replicated state must not be derived from the
+ * statistics of shadow tables.
  */
-export const deleteShadowStatistics = (engine: Engine): void => {
+export const deletePrivateStatistics = (engine: Engine): void => {
   const shadows = tablesOf(engine).filter(({ kind }) => kind === 'shadow');
   const names = { anonymous: [JSON.stringify(shadows.map(({ name }) => name))] };
   for (const [table] of engine.prepare(statisticsTablesSql).all(noBindings, false)) {
-    const text = `DELETE FROM ${String(table)} WHERE tbl IN (SELECT value FROM temp.json_each(?))`;
+    const text = `DELETE FROM ${String(table)}
+      WHERE tbl GLOB '_stockade_*' OR tbl IN (SELECT value FROM temp.json_each(?))`;
     engine.prepare(text).run(names);
   }
 };

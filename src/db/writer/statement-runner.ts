@@ -38,7 +38,7 @@ import {
   RowsEncoder,
   truncateMessage,
 } from '#db/sqlite/results.ts';
-import { deleteShadowStatistics } from '#db/sqlite/schema-objects.ts';
+import { deletePrivateStatistics } from '#db/sqlite/schema-objects.ts';
 import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
 import { prepareSegmentChecks } from '#db/storage/fts-segments.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -333,7 +333,7 @@ export class StatementRunner {
   }
 
   #afterSchemaChange({ verb }: ParsedStatement, mark: number | undefined): void {
-    if (verb === 'ANALYZE') deleteShadowStatistics(this.#engine);
+    if (verb === 'ANALYZE') deletePrivateStatistics(this.#engine);
     const temporary = this.#engine.value(temporaryObjectsSql);
     // ALTER TABLE reloads the schema, and SQLite then skips the check triggers of shadow tables.
     if (verb === 'ALTER' && this.#hasVirtualTables) this.#engine.reloadSchema();

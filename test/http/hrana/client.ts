@@ -24,15 +24,15 @@ export const execute = (sql: string, fields: object = {}): object => ({
   stmt: { sql, ...fields },
 });
 
-/** What `@libsql/client` sends for `batch()`. */
-export const batch = (texts: readonly string[], begin = 'BEGIN IMMEDIATE'): object => ({
+/** What `@libsql/client` sends for `batch()`. An object is a whole `stmt`. */
+export const batch = (texts: readonly (string | object)[], begin = 'BEGIN IMMEDIATE'): object => ({
   type: 'batch',
   batch: {
     steps: [
       { stmt: { sql: begin } },
       ...[...texts, 'COMMIT'].map((sql, step) => ({
         condition: { type: 'ok', step },
-        stmt: { sql },
+        stmt: typeof sql === 'string' ? { sql } : sql,
       })),
       {
         condition: { type: 'not', cond: { type: 'ok', step: texts.length + 1 } },

@@ -225,7 +225,6 @@ export class Auth {
     if (passwordProblem(password) !== undefined) return this.#reject(user, 'invalid password');
     return {
       user,
-      userExists: this.#users.has(user),
       password: normalizePassword(password),
       digest: this.#digest(header),
       address,

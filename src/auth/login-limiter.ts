@@ -3,8 +3,8 @@
 // Attempts for one user name from one source form a queue and are checked one at a time. After a
 // few wrong passwords, each further one pauses that queue. Other names and sources are unaffected.
 //
-// The limiter never sees a password. Whether an attempt runs, waits or is refused therefore says
-// nothing about whether its password is right.
+// The limiter never sees a password, and does not know which users exist. Whether an attempt runs,
+// waits or is refused therefore says nothing about either.
 import { LRUCache } from 'lru-cache';
 
 const failuresBeforePause = 5;
@@ -30,7 +30,6 @@ export interface Attempt {
   /** The result of `sourceOf`. */
   readonly source: string;
   readonly user: string;
-  readonly userExists: boolean;
   /** Without a connection, an attempt is refused rather than queued during a pause. */
   readonly connection: Connection | undefined;
 }
@@ -41,8 +40,8 @@ export type Turn =
   | { readonly kind: 'refused'; readonly retryMs: number };
 
 interface Failures {
-  count: number;
-  lastMs: number;
+  readonly count: number;
+  readonly lastMs: number;
   readonly connections: WeakSet<Connection>;
 }
 
@@ -57,9 +56,10 @@ const keyOf = ({ source, user }: Attempt): string => `${source} ${user}`;
 export class LoginLimiter {
   readonly #nowMs: () => number;
   readonly #bySource = new LRUCache<string, Failures>({ max: keysMax });
-  readonly #byUser = new LRUCache<string, Failures>({ max: keysMax });
-  /** Separate, so that invented names cannot evict the failures of a real user. */
-  readonly #byUnknownName = new LRUCache<string, Failures>({ max: keysMax });
+  /** By source and name, until they have failed often enough for a pause. */
+  readonly #unpaused = new LRUCache<string, Failures>({ max: keysMax });
+  /** Separate, so that evicting one takes five failures for each of the others. */
+  readonly #paused = new LRUCache<string, Failures>({ max: keysMax });
   /** A queue exists while one of its attempts is running or waiting. */
   readonly #queues = new Map<string, Set<Waiter>>();
 
@@ -146,29 +146,26 @@ export class LoginLimiter {
   }
 
   #countFailure(attempt: Attempt): void {
-    this.#increment(this.#bySource, attempt.source);
-    const failures = this.#increment(this.#tableOf(attempt), keyOf(attempt));
-    if (attempt.connection !== undefined) failures.connections.add(attempt.connection);
+    const { source, connection } = attempt;
+    this.#bySource.set(source, this.#withFailure(this.#recentFailures(this.#bySource, source)));
+    const key = keyOf(attempt);
+    const failures = this.#withFailure(this.#failuresOf(attempt));
+    if (connection !== undefined) failures.connections.add(connection);
+    if (failures.count < failuresBeforePause) this.#unpaused.set(key, failures);
+    else {
+      this.#unpaused.delete(key);
+      this.#paused.set(key, failures);
+    }
   }
 
-  #increment(table: LRUCache<string, Failures>, key: string): Failures {
-    const failures = this.#recentFailures(table, key) ?? {
-      count: 0,
-      lastMs: 0,
-      connections: new WeakSet(),
-    };
-    failures.count += 1;
-    failures.lastMs = this.#nowMs();
-    table.set(key, failures);
-    return failures;
+  #withFailure(earlier: Failures | undefined): Failures {
+    const { count = 0, connections = new WeakSet<Connection>() } = earlier ?? {};
+    return { count: count + 1, lastMs: this.#nowMs(), connections };
   }
 
   #failuresOf(attempt: Attempt): Failures | undefined {
-    return this.#recentFailures(this.#tableOf(attempt), keyOf(attempt));
-  }
-
-  #tableOf({ userExists }: Attempt): LRUCache<string, Failures> {
-    return userExists ? this.#byUser : this.#byUnknownName;
+    const key = keyOf(attempt);
+    return this.#recentFailures(this.#paused, key) ?? this.#recentFailures(this.#unpaused, key);
   }
 
   #recentFailures(table: LRUCache<string, Failures>, key: string): Failures | undefined {

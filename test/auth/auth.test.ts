@@ -296,3 +296,25 @@ test('BF-06 BF-07 rejecting an unknown or passwordless user takes as long as rej
   // Compares the minimums. Without the dummy hash the ratio is near zero.
   for (const ratio of ratios()) assert.ok(isSimilar(ratio), `ratio ${ratio}`);
 });
+
+test('BF-11 a flood of invented names leaves the same guesses for a real name as for another', async (context) => {
+  const { auth } = await setUp(context, fileOf({ ...root, password }));
+  const names = ['root', 'nobody'];
+  const guess = (name: string, count: number, address: string) =>
+    kindOf(auth, basic(name, `wrong ${count}`), address);
+  // The names are paused at one address, and one failure short of that at the other.
+  const sources = [
+    ['192.0.2.4', 4],
+    ['192.0.2.5', 5],
+  ] as const;
+  for (const [address, failures] of sources)
+    for (let count = 0; count < failures; count++)
+      for (const name of names) await guess(name, count, address);
+  await Promise.all(Array.from({ length: 20_001 }, (_, n) => guess(`u${n}`, 0, '192.0.2.6')));
+  for (const [address] of sources) {
+    for (const count of [10, 11]) {
+      const [real, invented] = await Promise.all(names.map((name) => guess(name, count, address)));
+      assert.equal(real, invented, address);
+    }
+  }
+});

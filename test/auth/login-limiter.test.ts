@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Attempt, LoginLimiter } from '#auth/login-limiter.ts';
 
-const ada: Attempt = { source: '192.0.2.1', user: 'ada', userExists: true, connection: undefined };
+const ada: Attempt = { source: '192.0.2.1', user: 'ada', connection: undefined };
 
 /** Returns 0 if the attempt ran, otherwise the time until it may be retried. */
 const run = async (limiter: LoginLimiter, attempt: Attempt, failed = true): Promise<number> => {
@@ -58,9 +58,9 @@ test('BF-01 a new connection does not skip the pause, and waits for a bounded ti
 
 test('BF-04 memory is bounded, and invented names do not erase the failures of a user', async () => {
   const { limiter } = await createPausedLimiter();
-  for (let n = 0; n < 20_000; n++) await run(limiter, { ...ada, user: `u${n}`, userExists: false });
+  for (let n = 0; n < 20_000; n++) await run(limiter, { ...ada, user: `u${n}` });
   assert.equal(limiter.isIdle(ada), false);
-  for (let n = 0; n < 20_000; n++) await run(limiter, { ...ada, source: `s${n}` });
+  for (let n = 0; n < 5 * 20_000; n++) await run(limiter, { ...ada, source: `s${n % 20_000}` });
   assert.equal(limiter.isIdle(ada), true);
 });
 

@@ -248,7 +248,7 @@ export const sections = {
     readers: integer(
       4,
       [1, 64],
-      'Maximum reader processes per API server. One user may occupy all but one.',
+      'Reader processes per API server. One user may occupy all but one. While slow reads occupy all, up to 8 more start, each for a user who has none.',
     ),
     statementDeadlineMs: integer(
       statementDeadlineMs,

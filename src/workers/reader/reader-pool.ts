@@ -1,6 +1,6 @@
 // The reader processes of an API server: started on demand, stopped when idle, and replaced when a
 // read exceeds its deadline. Jobs wait in one FIFO queue per user, served round robin. One user
-// never occupies the whole pool.
+// never occupies the whole pool, and several together cannot keep a reader from another.
 //
 // Jobs are pipelined to amortize IPC. When a reader's current job is slow, the jobs after it are
 // also sent to another reader and the later reply is dropped, so a read can run twice. To bound
@@ -36,15 +36,17 @@ import {
   killReasonOf,
   longestBusy,
   ReaderScheduler,
+  readerStartMs,
   slowMs,
 } from './reader-scheduler.ts';
 
 /** Resolution of deadlines. */
 const tickMs = 10;
-/** About the time that a reader needs to start. A shorter delay may just be a busy machine. */
-const readerStartMs = 100;
 /** After a slow job, more are expected for this long. */
 const slowPeriodMs = 10_000;
+
+/** Readers beyond `readersMax`, each for a user whom the slow reads of others keep waiting. */
+const extraReadersMax = 8;
 
 const cancelled = refused('killed', 'the request was cancelled before its read completed');
 
@@ -248,7 +250,7 @@ export class ReaderPool {
         if (!job.isDone) this.#send(reader, job, now);
       }
     }
-    if (!starved || this.#readers.size >= this.#options.readersMax) return;
+    if (!starved) return;
     const allReady = [...this.#readers].every((reader) => reader.ready);
     if (this.#readers.size === 0 || (allReady && mayGrow && this.#needsAnotherReader(now)))
       this.#start();
@@ -256,8 +258,13 @@ export class ReaderPool {
 
   /** Once every free core has a reader, another is useful only to overtake slow jobs. */
   #needsAnotherReader(now: number): boolean {
-    if (this.#readers.size < this.#options.cores - 1) return true;
-    if ([...this.#queues.keys()].some((user) => this.#scheduler.isOffender(user, now))) return true;
+    const { readersMax, cores } = this.#options;
+    const users = [...this.#queues.keys()];
+    if (this.#readers.size >= readersMax + extraReadersMax) return false;
+    if (this.#readers.size >= readersMax)
+      return users.some((user) => this.#scheduler.isCrowdedOut(user, now));
+    if (this.#readers.size < cores - 1) return true;
+    if (users.some((user) => this.#scheduler.isOffender(user, now))) return true;
     return this.oldestMs() > readerStartMs || now - this.#slowJobAtMs < slowPeriodMs;
   }
 

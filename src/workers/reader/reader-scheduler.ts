@@ -18,6 +18,9 @@ const batchMs = 1;
 /** An abandoned job may run this long, because starting another reader costs as much. */
 const abandonedMsMax = 250;
 
+/** About the time that a reader needs to start. A shorter delay may just be a busy machine. */
+export const readerStartMs = 100;
+
 /** An idle reader exits after this long. The last one stays longer, since a start takes 80 ms. */
 const idleMs = 20_000;
 const lastIdleMs = 60_000;
@@ -89,14 +92,20 @@ export class ReaderScheduler {
 
   /**
    * The reader for a user's next job: one whose small batch is about to leave, else the least
-   * loaded. Undefined if the job must wait. A user never occupies all of `readersMax`.
+   * loaded. Undefined if the job must wait. A user never occupies all of `readersMax`, and
+   * readers beyond that number serve only users who have no other.
    */
   readerFor(user: string, now: number): PooledReader | undefined {
     if (this.isSuspended(user, now)) return undefined;
     const mustLeaveSpare = this.#readersMax > 1 && this.isOffender(user, now);
     let occupied = 0;
-    for (const reader of this.#readers) if (isOccupiedBy(reader, user)) occupied += 1;
-    const isAtLimit = occupied >= Math.max(1, this.#readersMax - 1);
+    let busy = 0;
+    for (const reader of this.#readers) {
+      if (isOccupiedBy(reader, user)) occupied += 1;
+      if (reader.inFlight.length > 0) busy += 1;
+    }
+    const isAtLimit =
+      occupied >= Math.max(1, this.#readersMax - 1) || (occupied > 0 && busy >= this.#readersMax);
     let best: PooledReader | undefined;
     for (const reader of this.#readers) {
       if (!canAcceptJob(reader, now) || (isAtLimit && !isOccupiedBy(reader, user))) continue;
@@ -105,6 +114,15 @@ export class ReaderScheduler {
       if (best === undefined || reader.inFlight.length < best.inFlight.length) best = reader;
     }
     return best;
+  }
+
+  /** Whether the user has nothing running, and only other users' slow jobs are in its way. */
+  isCrowdedOut(user: string, now: number): boolean {
+    const isSlowForOthers = (reader: PooledReader): boolean =>
+      reader.inFlight.length > 0 &&
+      now - reader.headSinceMs > readerStartMs &&
+      !isOccupiedBy(reader, user);
+    return !this.isOffender(user, now) && [...this.#readers].every(isSlowForOthers);
   }
 
   /** Whether the user's jobs killed readers recently, and so must leave one free for others. */

@@ -45,6 +45,11 @@ export const httpThreats = [
   t('BIG-03', 'millions of statements, parameters or keys', '400 or 413 before work begins'),
   t('BIG-04', 'odd numbers, encodings, compression', 'exact or 400; 415; nothing is unpacked'),
   t('BIG-05..10', 'headers, paths, queries over their limits', '431, 414 or 400'),
+  t(
+    'BIG-11',
+    'a small request that names a large text many times',
+    'SQL counts each time that it is used; other requests run between steps',
+  ),
   t('PP-01..06', "names of JavaScript's own properties", 'data like any other, or 400'),
   t(
     'AZ-01',
@@ -56,6 +61,21 @@ export const httpThreats = [
   t('AZ-04', 'a permission revoked on an open connection', 'enforced from the next request'),
   t('AZ-05', 'a request forwarded to a leader that does not permit it', '403'),
   t('AZ-06', 'the anonymous user', 'only where it was switched on, never administration'),
+  t(
+    'AZ-07',
+    'a way to run SQL that lacks a control',
+    'one service applies all controls to all of them',
+  ),
+  t(
+    'AZ-08',
+    'running work outlives its credential or permission',
+    'rights are checked before each step and while it runs',
+  ),
+  t(
+    'AZ-09',
+    'a cascade or a pragma passes table rules',
+    'statements are authorized with the settings that they run with, through all their effects',
+  ),
   t('AUTH-01..09', 'malformed credentials', '401 or 400'),
   t('AUTH-10..15', 'a malformed auth file', 'not loaded; the old one stays'),
   t(
@@ -76,6 +96,11 @@ export const httpThreats = [
     'limits are per user name and source; other connections wait in line',
   ),
   t('BF-10', 'an outdated client repeats an old password', 'counted as one guess'),
+  t(
+    'BF-11',
+    'what the login limiter forgets shows which users exist',
+    'the limiter does not know which exist',
+  ),
   t(
     'DOS-01..04',
     'silence and slowness: TCP, TLS, headers, bodies',
@@ -117,11 +142,32 @@ export const httpThreats = [
     "users fill the leader's write queue or its record of ended transactions",
     'each user has a share of its own',
   ),
+  t(
+    'DOS-42',
+    'VACUUM or a schema change makes all writes wait',
+    'the permission vacuum; table rules forbid schema changes',
+  ),
+  t(
+    'DOS-43',
+    "some users fill the API server's memory budgets, write queue or change streams",
+    'each user has a share that others cannot take',
+  ),
+  t(
+    'LIM-01',
+    "a statement outlasts its user's time limit",
+    'it is killed, on every node and way in',
+  ),
+  t('READ-02', 'several users hold all readers', 'up to 8 more start, for users who have none'),
   t('LEAK-01..05', 'information leaks to unauthenticated clients', 'responses reveal no internals'),
   t(
     'LEAK-06',
     'secrets in logs, files, arguments, core files',
     'none, but the renewal key in the data directory',
+  ),
+  t(
+    'LEAK-07',
+    'statistics and shadow tables show other tables',
+    'internal tables are not sampled; derived tables need the right to read their sources',
   ),
   t(
     'AUD-01..07',
@@ -133,6 +179,11 @@ export const httpThreats = [
     'AUD-09',
     'a flood of denials displaces the audit log',
     'bounded in rate and size; denials rotate separately',
+  ),
+  t(
+    'AUD-10',
+    'a denial inside a response with status 200',
+    'the data service records every denial',
   ),
   t(
     'USR-01',

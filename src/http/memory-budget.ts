@@ -1,6 +1,9 @@
 // Bounds memory that all users share. The last eighth is kept for users who hold little, so one
 // user who takes all it can does not stop the others.
 
+/** Each user can have this much, whatever the others hold. The auth file bounds their number. */
+const guaranteedBytes = 256 * 1024;
+
 export class MemoryBudget {
   readonly #bytesMax: number;
   readonly #byUser = new Map<string, number>();
@@ -13,6 +16,7 @@ export class MemoryBudget {
   /** Whether `user` may reserve `bytes` more. */
   fits(user: string, bytes: number): boolean {
     const userBytes = this.#byUser.get(user) ?? 0;
+    if (userBytes + bytes <= guaranteedBytes) return true;
     const isLightUser = userBytes === 0 || userBytes + bytes <= this.#bytesMax / 32;
     return this.#bytes + bytes <= (isLightUser ? this.#bytesMax : (this.#bytesMax / 8) * 7);
   }

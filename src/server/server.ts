@@ -26,7 +26,7 @@ import { type OpenAdmin, openAdmin } from '#server/admin/open-admin.ts';
 import { ApiServers } from '#server/api/api-servers.ts';
 import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.ts';
 import type { ApiServerStart } from '#server/api/node-rpc.ts';
-import { createNodeService } from '#server/api/node-service.ts';
+import { createNodeService, killedWrite } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
 import { WaitingApi } from '#server/api/waiting-api.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
@@ -118,6 +118,7 @@ export class Server {
     const permits = new Permits();
     const apiServers = await ApiServers.start({
       start: apiSettings,
+      cancelWrite: (id) => node.writes.sequencer.cancel(id, killedWrite),
       handle: selfTest.then(() => handle),
       log,
       authText: () => users.text,

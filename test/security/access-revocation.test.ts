@@ -6,6 +6,8 @@ import { connect, type TLSSocket } from 'node:tls';
 import { newToken } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { cryptoRandom } from '#io/random.ts';
+import { queueDefaults } from '#test/config/support.ts';
+import { codesOf, execute } from '#test/http/hrana/client.ts';
 import {
   basic,
   jsonOf,
@@ -141,3 +143,60 @@ for (const path of ['/db/execute', '/db/load']) {
     await closed;
   });
 }
+
+test('AZ-08 a pipeline ends when its client certificate expires', async (context) => {
+  let wallMs = 0;
+  const identity = {
+    kind: 'user',
+    name: 'admin',
+    notAfterMs: 1,
+    serial: '01',
+    issuer: '',
+  } as const;
+  const { send, backend } = await openTestApiServer(context, {
+    apiServer: { certificates: { identify: () => identity, wallMs: () => wallMs } },
+  });
+  backend.mapReadSchemaIndex = (index) => {
+    wallMs = identity.notAfterMs;
+    return index;
+  };
+  const body = JSON.stringify({ requests: [execute('SELECT 1'), execute('CREATE TABLE t(a)')] });
+  const { text } = await send('POST', '/v2/pipeline', { body });
+  assert.deepEqual(codesOf(JSON.parse(text).results), ['UNAUTHORIZED', 'UNAUTHORIZED']);
+  assert.equal(backend.calls.propose, 0);
+});
+
+test('AZ-08 a backup is cut off when its token expires', async (context) => {
+  let wallMs = Date.parse(expires) - 1;
+  const authFile = fileOf({ ...bot, perms: ['backup'] });
+  const { send, backend } = await setUp(context, { authFile, authWallMs: () => wallMs });
+  async function* chunks(): AsyncGenerator<Buffer> {
+    yield Buffer.from('first');
+    wallMs += 1;
+    yield Buffer.from('second');
+  }
+  backend.backup = async () => ({ bytes: undefined, chunks: chunks(), release: () => undefined });
+  const headers = { Authorization: `Bearer ${firstToken.token}` };
+  await assert.rejects(send('GET', '/db/backup', { headers }), { code: 'ECONNRESET' });
+});
+
+test("AZ-08 a queued write ends with its token, and the user's other writes in its batch do not", async (context) => {
+  const user = { ...bot, perms: ['execute'] };
+  const apiServer = await openTestApiServer(context, {
+    authFile: fileOf(user),
+    apiServer: { queue: { ...queueDefaults, batch: 3, timeoutMs: 600_000 } },
+  });
+  const queue = ({ token }: typeof firstToken, sql: string, wait = '') =>
+    apiServer.send('POST', `/db/execute?queue${wait}`, {
+      headers: { Authorization: `Bearer ${token}`, Connection: 'close' },
+      body: JSON.stringify([sql]),
+    });
+  await apiServer.send('POST', '/db/execute', { user: 'admin', body: '["CREATE TABLE t(v)"]' });
+  await queue(secondToken, 'INSERT INTO t VALUES (1)');
+  await queue(firstToken, 'INSERT INTO t VALUES (2)');
+  await reloadUsers(apiServer, fileOf({ ...user, tokens: [tokenEntry(secondToken)] }));
+  await queue(secondToken, 'INSERT INTO t VALUES (3)', '&wait');
+  const { text } = await apiServer.send('GET', '/db/query?q=SELECT+v+FROM+t', { user: 'admin' });
+  assert.match(text, /"values":\[\[1\],\[3\]\]/);
+  assert.ok(apiServer.audited.some(({ event, user }) => event === 'denied' && user === 'bot'));
+});

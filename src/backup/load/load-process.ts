@@ -71,6 +71,8 @@ export const openLoad = async (
     },
     release: async () => {
       job.release();
+      // A statement may still be running. `exited` removes the files.
+      job.kill();
       await exited;
     },
   };

@@ -4,9 +4,9 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { Auth } from '#auth/auth.ts';
 import { type Login, loginOf, type Principal } from '#auth/principal.ts';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import type { ErrorCode } from '#errors.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
-import { type Caller, requireAccess } from '#http/service/caller.ts';
+import { type Caller, checkAccess } from '#http/service/caller.ts';
 import { invariant } from '#invariant.ts';
 import { loggedPath } from './audit.ts';
 import { HttpError } from './errors.ts';
@@ -35,7 +35,7 @@ export const registerAuth = (app: FastifyInstance, options: AuthOptions): void =
   app.addHook('onRequest', async (request) => authenticator.check(request));
   // The body, or the audit log, may have taken long.
   app.addHook('preHandler', async (request) => {
-    if (request.state.login !== undefined) checkAccess(request);
+    if (request.state.login !== undefined) checkAccess(callerOf(request), permissionsOf(request));
   });
 };
 
@@ -64,17 +64,6 @@ export const callerOf = (request: FastifyRequest): Caller => {
       isDenialRecorded = true;
     },
   };
-};
-
-/** Checks the login and the route's permissions again, for work that lasts. @throws CodedError */
-export const checkAccess = (request: FastifyRequest): void => {
-  const caller = callerOf(request);
-  try {
-    requireAccess(caller, permissionsOf(request));
-  } catch (error) {
-    if (error instanceof CodedError) caller.recordDenial(error.code);
-    throw error;
-  }
 };
 
 const unauthenticated = errorResponse(

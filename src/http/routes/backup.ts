@@ -4,9 +4,10 @@ import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { redirected, textOf } from '#http/openapi/schemas.ts';
-import { checkAccess } from '#http/plugins/auth.ts';
+import { callerOf } from '#http/plugins/auth.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { querySchema } from '#http/query-parameters.ts';
+import { checkAccess } from '#http/service/caller.ts';
 import { catchUp, redirectTo, remoteLeaderUrl, waitForLeader } from './replies.ts';
 
 export const backupRoutes: FastifyPluginAsyncTypebox = async (app) => {
@@ -82,7 +83,7 @@ async function* whileAllowed(
 ): AsyncGenerator<Uint8Array> {
   for await (const chunk of chunks) {
     try {
-      checkAccess(reply.request);
+      checkAccess(callerOf(reply.request), ['backup']);
     } catch {
       reply.raw.destroy();
       return;

@@ -5,7 +5,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { socketIdleMsMin } from '#http/limits.ts';
 import { empty, redirected, results, textOf } from '#http/openapi/schemas.ts';
-import { callerOf, checkAccess } from '#http/plugins/auth.ts';
+import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import type { DataResult } from '#http/service/data-request.ts';
 import { load } from '#http/service/load.ts';
@@ -119,11 +119,10 @@ async function* readBody(request: FastifyRequest): AsyncGenerator<Buffer> {
   try {
     // The connection must outlive an error, so that the response can be sent.
     for await (const chunk of request.raw.iterator({ destroyOnReturn: false })) {
-      checkAccess(request);
       yield chunk as Buffer;
     }
   } catch (error) {
-    throw error instanceof CodedError ? error : truncated(error);
+    throw truncated(error);
   }
   if (!request.raw.complete) throw truncated();
   // The connection is silent from here on. Each remaining phase has its own deadline.

@@ -47,6 +47,16 @@ export const requireAccess = (caller: Caller, permissions: readonly Permission[]
   return principal;
 };
 
+/** {@link requireAccess} for work outside the data service, which must record its own denial. */
+export const checkAccess = (caller: Caller, permissions: readonly Permission[]): void => {
+  try {
+    requireAccess(caller, permissions);
+  } catch (error) {
+    if (error instanceof CodedError) caller.recordDenial(error.code);
+    throw error;
+  }
+};
+
 /** @throws CodedError `permission_denied` */
 export const requirePermission = (principal: Principal, permission: Permission): void => {
   if (!principal.may(permission))

@@ -7,7 +7,7 @@
 //   time limits                        reads.ts and writes.ts, from the caller's current rules
 //   audit                              `DataService.run`
 //
-// test/security/controls.test.ts runs each control against each protocol.
+// test/e2e/security/controls.test.ts runs each control against each protocol.
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';

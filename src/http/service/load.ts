@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
-import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
+import { accessCheckMs, loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
 import { loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
 import type { LoadableFile, LoadJob } from '#protocol/backend.ts';
 import {
@@ -17,7 +17,7 @@ import {
   loadIdBytes,
 } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import type { Caller } from './caller.ts';
+import { type Caller, checkAccess } from './caller.ts';
 import type { DataResult } from './data-request.ts';
 import type { DataService } from './data-service.ts';
 
@@ -44,6 +44,10 @@ export const load = async (
 ): Promise<DataResult> => {
   const { backend, data, nowMs } = services;
   const job = await openJob(services, options.timeoutMs);
+  // Receiving and building can take hours, and happen outside the data service.
+  const accessCheck = setInterval(() => {
+    if (caller.principal()?.may('load') !== true) void job.release();
+  }, accessCheckMs);
   try {
     const plan = await job.receive(body, options.replace);
     if (plan.kind === 'request') {
@@ -67,7 +71,13 @@ export const load = async (
           })
         : await job.build();
     return { ...(await replication.send(file)), json: Buffer.from(file.result) };
+  } catch (error) {
+    // Report why the job was ended, instead of its exit.
+    if (error instanceof CodedError && error.details.applied === 'no')
+      checkAccess(caller, ['load']);
+    throw error;
   } finally {
+    clearInterval(accessCheck);
     // A client that has read the response can start the next load at once.
     await job.release();
   }

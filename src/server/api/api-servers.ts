@@ -60,6 +60,8 @@ export interface ApiServersOptions {
   readonly serviceFor: (channel: Channel) => object;
   /** All messages of one read from a pipe were dispatched. */
   readonly onBatchEnd: () => void;
+  /** Cancels a write that is not in the log yet. Returns whether there was one. */
+  readonly cancelWrite?: (requestId: string) => boolean;
 }
 
 interface ApiServerProcess {
@@ -146,9 +148,11 @@ export class ApiServers {
     return (await this.#callAll((server) => server.queries())).flat();
   }
 
-  /** Asks every server to kill the request, and returns their results. */
-  kill(id: string): Promise<readonly KillResult[]> {
-    return this.#callAll((server) => server.kill(id));
+  /** Kills a request in its API server or in the writer, and returns each server's result. */
+  async kill(id: string): Promise<readonly KillResult[]> {
+    const results = await this.#callAll((server) => server.kill(id));
+    const isCancelled = results.includes('proposed') && this.#options.cancelWrite?.(id) === true;
+    return isCancelled ? ['killed'] : results;
   }
 
   /** Waits up to `graceMs` for running requests, then kills all API servers. */

@@ -127,9 +127,9 @@ const refusalFrom = (error: unknown): BackendRefusal => {
   return { ...refused(error.code, hint === undefined ? message : `${message}. ${hint}`), applied };
 };
 
-const killedWrite: BackendRefusal = refused(
+export const killedWrite: BackendRefusal = refused(
   'killed',
-  'this write was killed by an operator before it was in the log',
+  'this write was killed before it was in the log',
 );
 
 const runningQueries = async ({
@@ -147,10 +147,7 @@ const runningQueries = async ({
 const killRunningQuery = async (id: string, node: RaftNode): Promise<DoneReply> => {
   const states = (await node.apiServers?.kill(id)) ?? [];
   if (states.includes('killed')) return { kind: 'done' };
-  if (states.includes('proposed')) {
-    const isCancelled = node.writes.sequencer.cancel(id, killedWrite);
-    return isCancelled ? { kind: 'done' } : refused('not_killable', alreadyLoggedMessage);
-  }
+  if (states.includes('proposed')) return refused('not_killable', alreadyLoggedMessage);
   if (states.includes('forwarded')) {
     const url = node.view().leader?.apiUrl;
     const location = url ? ` (${url})` : '';

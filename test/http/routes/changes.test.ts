@@ -199,6 +199,21 @@ test('DOS-08 streams per user are limited, and closing one frees its slot', asyn
   });
 });
 
+test('DOS-43 a user gets its first stream however many the others have', async (t) => {
+  const users = ['a', 'b', 'c', 'd'].map((username) => ({ ...testUsers[0], username }));
+  const authFile = JSON.stringify([...testUsers, ...users]);
+  const apiServer = await openTestApiServer(t, { captures: true, authFile });
+  const streams = users.flatMap(({ username: user }) =>
+    Array.from({ length: 16 }, () => open(t, apiServer, '/db/changes', { user })),
+  );
+  await until(() => streams.every((stream) => stream.status() === 200));
+  for (const status of [200, 429]) {
+    const stream = open(t, apiServer, '/db/changes');
+    await until(() => stream.status() !== 0);
+    assert.equal(stream.status(), status);
+  }
+});
+
 for (const cause of ['its permissions are revoked', 'its token expires']) {
   test(`a stream ends when ${cause}`, async (t) => {
     const { id, token, digest } = newToken(cryptoRandom);

@@ -1,0 +1,307 @@
+// Every control against every way to run SQL, at the leader and through a follower, on real nodes.
+// A new way in is one row of `ways`, and a new control one row of `withdrawals` or `limits`.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { bodyBytesMax } from '#limits.ts';
+import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import {
+  endless,
+  expiringIn,
+  newUser,
+  runningAt,
+  setUsers,
+  startPatientCluster,
+  type TestUser,
+  type UserEntry,
+} from '#test/e2e/support/token-users.ts';
+import { batch } from '#test/http/hrana/client.ts';
+
+/** Sends a body, which is JSON unless it is a string, and returns the body of the response. */
+type Post = (path: string, body: unknown) => Promise<string>;
+
+interface Way {
+  readonly name: string;
+  /** All that it needs. The tests withdraw the last one. */
+  readonly perms: readonly string[];
+  readonly onlyReads?: true;
+  /** Runs the statements to their end, and returns what the server said. */
+  readonly run: (post: Post, statements: readonly string[]) => Promise<string>;
+}
+
+const failed = /"error":[{"]|"step_errors":\[[^\]]*\{|^closed$/;
+const writer = ['query', 'execute'];
+const transactor = [...writer, 'transaction'];
+
+const db =
+  (path: string): Way['run'] =>
+  (post, statements) =>
+    post(path, statements);
+
+/** A pipeline that stores the first text, as clients do, and names it by its id. */
+const pipeline =
+  (requestsOf: (statements: readonly object[]) => readonly object[]): Way['run'] =>
+  (post, statements) =>
+    post('/v2/pipeline', {
+      requests: [
+        { type: 'store_sql', sql_id: 1, sql: statements[0] },
+        ...requestsOf(statements.map(() => ({ sql_id: 1 }))),
+        { type: 'close' },
+      ],
+    });
+const executeEach = (statements: readonly object[]) =>
+  statements.map((stmt) => ({ type: 'execute', stmt }));
+
+const ways: readonly Way[] = [
+  { name: 'query', perms: ['query'], onlyReads: true, run: db('/db/query') },
+  { name: 'local-query', perms: ['query'], onlyReads: true, run: db('/db/query?level=none') },
+  { name: 'execute', perms: ['execute'], run: db('/db/execute') },
+  { name: 'request', perms: writer, run: db('/db/request') },
+  { name: 'queue', perms: ['execute'], run: db('/db/execute?queue&wait&timeout=100s') },
+  {
+    name: 'transaction',
+    perms: transactor,
+    run: async (post, statements) => {
+      const opened = await post('/db/transaction', '');
+      if (failed.test(opened)) return opened;
+      const path = `/db/transaction/${(JSON.parse(opened) as { id: string }).id}`;
+      return (await post(path, statements)) + (await post(`${path}/commit`, ''));
+    },
+  },
+  { name: 'load', perms: ['load'], run: (post, texts) => post('/db/load', `${texts.join(';')};`) },
+  { name: 'libsql-read', perms: ['query'], onlyReads: true, run: pipeline(executeEach) },
+  { name: 'libsql-execute', perms: writer, run: pipeline(executeEach) },
+  { name: 'libsql-batch', perms: writer, run: pipeline((statements) => [batch(statements)]) },
+  {
+    name: 'libsql-sequence',
+    perms: writer,
+    run: pipeline((statements) => statements.map((sql) => ({ type: 'sequence', ...sql }))),
+  },
+  {
+    name: 'libsql-transaction',
+    perms: transactor,
+    run: pipeline((statements) =>
+      executeEach([{ sql: 'BEGIN' }, ...statements, { sql: 'COMMIT' }]),
+    ),
+  },
+  {
+    name: 'libsql-cursor',
+    perms: writer,
+    run: (post, texts) =>
+      post('/v3/cursor', { batch: { steps: texts.map((sql) => ({ stmt: { sql } })) } }),
+  },
+];
+
+/** A way in which a user can lose access. */
+interface Withdrawal {
+  readonly name: string;
+  /** The user's new entry in the auth file; undefined removes the user. */
+  readonly change: (entry: UserEntry, way: Way) => UserEntry | undefined;
+  readonly refusal: RegExp;
+  readonly credential?: 'basic';
+  readonly except?: string;
+}
+
+const unauthenticated = /unauthenticated|UNAUTHORIZED|leader does not accept|^closed/;
+
+const withdrawals: readonly Withdrawal[] = [
+  {
+    name: 'a permission',
+    change: (entry, { perms }) => ({ ...entry, perms: perms.slice(0, -1) }),
+    refusal: /lacks the permission/,
+  },
+  {
+    name: "a token's permission",
+    change: (entry, { perms }) => ({
+      ...entry,
+      tokens: entry.tokens.map((token) => ({ ...token, perms: ['status', ...perms.slice(0, -1)] })),
+    }),
+    refusal: /lacks the permission/,
+  },
+  {
+    name: 'a table rule',
+    change: (entry) => ({ ...entry, tables: { read: ['other'], write: ['other'] } }),
+    refusal: /table rules of this user/,
+    // The auth file allows no table rules together with this permission.
+    except: 'load',
+  },
+  {
+    name: 'an address rule',
+    change: (entry) => ({ ...entry, allow_from: ['192.0.2.0/24'] }),
+    refusal: unauthenticated,
+  },
+  { name: 'expiry', change: (entry) => expiringIn(-2000, entry), refusal: unauthenticated },
+  {
+    name: 'a revoked token',
+    change: (entry) => ({ ...entry, tokens: [] }),
+    refusal: unauthenticated,
+  },
+  {
+    name: 'a new password',
+    change: (entry) => ({ ...entry, password: 'another password of the tests' }),
+    refusal: unauthenticated,
+    credential: 'basic',
+  },
+  { name: 'a removed user', change: () => undefined, refusal: unauthenticated },
+];
+
+const limits = [
+  {
+    name: 'BIG-11 the size limit',
+    rules: {},
+    statements: () => Array(9).fill(`SELECT 1 /*${' '.repeat(bodyBytesMax / 8 - 100)}*/ + 1`),
+    refusal: /body_too_large/i,
+    // A load is as large as its database.
+    except: 'load',
+  },
+  {
+    name: "LIM-01 a user's time limit",
+    rules: { statement_deadline_ms: 100, write_timeout_ms: 100 },
+    statements: (way: Way) => [statementOf(way, `(${endless})`)],
+    refusal: /query timeout|"TIMEOUT"|write_timeout_ms of the user/,
+  },
+];
+
+let cluster: Cluster;
+let usersCreated = 0;
+
+before(async () => {
+  cluster = await startPatientCluster(2);
+  await cluster.execute(0, ['CREATE TABLE t(v)', "INSERT INTO t VALUES ('seed')"]);
+});
+after(() => cluster.remove());
+
+const statementOf = (way: Way, value: string): string =>
+  way.onlyReads ? `SELECT ${value} FROM t` : `INSERT INTO t VALUES (${value})`;
+
+/** One way in at one node, with a user of its own. */
+interface Cell {
+  readonly way: Way;
+  readonly at: number;
+  readonly user: TestUser;
+}
+
+const createCells = async (rules: object, except?: string): Promise<readonly Cell[]> => {
+  usersCreated += 1;
+  const cells = ways
+    .filter(({ name }) => name !== except)
+    .flatMap((way) =>
+      [0, 1].map((at) => {
+        const user = newUser(`${way.name}-${at}-${usersCreated}`, { perms: way.perms, ...rules });
+        return { way, at, user };
+      }),
+    );
+  await setUsers(
+    cluster,
+    cells.map(({ user }) => user.entry),
+  );
+  return cells;
+};
+
+const run = (
+  { way, at, user }: Cell,
+  statements: readonly string[],
+  credential: 'basic' | 'bearer' = 'bearer',
+): Promise<string> =>
+  way.run(async (path, body) => {
+    const response = await cluster
+      .request(at, path, {
+        user: undefined,
+        // A revocation closes the connection, so it must not be shared.
+        headers: { authorization: user[credential], connection: 'close' },
+        body: typeof body === 'string' ? body : JSON.stringify(body),
+      })
+      .catch((error: NodeJS.ErrnoException) => {
+        if (error.code !== 'ECONNRESET') throw error;
+      });
+    return response?.text ?? 'closed';
+  }, statements);
+
+const withdraw = (cells: readonly Cell[], { change }: Withdrawal): Promise<void> =>
+  setUsers(
+    cluster,
+    cells.flatMap(({ user, way }) => change(user.entry, way) ?? []),
+  );
+
+const assertAll = async (
+  cells: readonly Cell[],
+  responses: readonly Promise<string>[],
+  expected: RegExp,
+) => {
+  const wrong = (await Promise.all(responses))
+    .map((text, at) => ({ user: cells[at]?.user.entry.username, text }))
+    .filter(({ text }) => !expected.test(text));
+  assert.deepEqual(
+    wrong.map(({ user, text }) => `${user}: ${text.slice(0, 500)}`),
+    [],
+  );
+};
+
+const assertNothingWritten = async (): Promise<void> => {
+  await eventually(
+    'nothing is running',
+    async () => (await runningAt(cluster, 0)).length + (await runningAt(cluster, 1)).length === 0,
+  );
+  assert.deepEqual(await cluster.query(0, 'SELECT v FROM t', 'strong'), [['seed']]);
+};
+
+const waitForDenials = async (cells: readonly Cell[]): Promise<void> => {
+  for (const { at, user } of cells) {
+    const path = join(cluster.file.nodes[at]?.data ?? '', 'audit', 'audit.log');
+    const record = new RegExp(`"event":"denied".*"user":"${user.entry.username}"`);
+    await eventually(`${path} has ${record}`, async () => record.test(readFileSync(path, 'utf8')));
+  }
+};
+
+test('every way in works for a user with only the permissions that it needs', async () => {
+  const cells = await createCells({});
+  for (const cell of cells) {
+    const response = await run(cell, [statementOf(cell.way, "'allowed'")]);
+    assert.doesNotMatch(response, failed, cell.user.entry.username);
+  }
+  const writes = cells.filter(({ way }) => way.onlyReads !== true).length;
+  assert.deepEqual(await cluster.query(0, "SELECT count(*) FROM t WHERE v = 'allowed'"), [
+    [writes],
+  ]);
+  await cluster.execute(0, ["DELETE FROM t WHERE v = 'allowed'"]);
+});
+
+for (const withdrawal of withdrawals) {
+  const { name, refusal, credential, except } = withdrawal;
+
+  test(`AZ-07 AUD-10 ${name} refuses new work on every way in`, async () => {
+    const cells = await createCells({}, except);
+    await withdraw(cells, withdrawal);
+    const responses = cells.map((cell) => run(cell, [statementOf(cell.way, '1')], credential));
+    await assertAll(cells, responses, refusal);
+    await assertNothingWritten();
+    // So many failed logins share lines in the audit log.
+    if (refusal !== unauthenticated) await waitForDenials(cells);
+  });
+
+  test(`AZ-08 AUD-10 ${name} stops running work on every way in`, async () => {
+    const cells = await createCells({}, except);
+    const responses = cells.map((cell) =>
+      run(cell, [statementOf(cell.way, `(${endless})`)], credential),
+    );
+    await eventually('all requests have been authorized', async () => {
+      const running = [...(await runningAt(cluster, 0)), ...(await runningAt(cluster, 1))];
+      const started = running.filter(({ state }) => /reading|proposed|executing/.test(state));
+      return new Set(started.map(({ user }) => user)).size === cells.length;
+    });
+    await withdraw(cells, withdrawal);
+    // Any change of a user also rolls back its open transaction, which may come first.
+    await assertAll(cells, responses, new RegExp(`${refusal.source}|its user changed`));
+    await assertNothingWritten();
+    await waitForDenials(cells.filter(({ way }) => !way.perms.includes('transaction')));
+  });
+}
+
+for (const { name, rules, statements, refusal, except } of limits) {
+  test(`${name} holds on every way in`, async () => {
+    const cells = await createCells(rules, except);
+    for (const cell of cells) await assertAll([cell], [run(cell, statements(cell.way))], refusal);
+    await assertNothingWritten();
+  });
+}

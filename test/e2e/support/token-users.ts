@@ -1,0 +1,71 @@
+// Users with a token and a plaintext password, whose entries in the auth file a test can change.
+import assert from 'node:assert/strict';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { newToken } from '#auth/credentials.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { Cluster, steadyElectionMs } from './cluster.ts';
+
+/** An entry of the auth file. */
+export interface UserEntry {
+  readonly username: string;
+  readonly password: string;
+  readonly tokens: readonly object[];
+  readonly [rule: string]: unknown;
+}
+
+export interface TestUser {
+  readonly entry: UserEntry;
+  readonly bearer: string;
+  readonly basic: string;
+}
+
+export const newUser = (username: string, rules: object): TestUser => {
+  const { id, token, digest } = newToken(cryptoRandom);
+  const password = 'a password of the tests';
+  const tokens = [{ id, sha256: digest, expires: '2999-01-01T00:00:00Z' }];
+  return {
+    entry: { username, password, tokens, ...rules },
+    bearer: `Bearer ${token}`,
+    basic: `Basic ${Buffer.from(`${username}:${password}`).toString('base64')}`,
+  };
+};
+
+/** The entry with tokens that expire after `ms`, rounded up to a second. */
+export const expiringIn = (ms: number, entry: UserEntry): UserEntry => {
+  const expires = new Date(Math.ceil((Date.now() + ms) / 1000) * 1000).toISOString();
+  const tokens = entry.tokens.map((token) => ({ ...token, expires: expires.replace('.000', '') }));
+  return { ...entry, tokens };
+};
+
+/** Runs for as long as it is allowed to. */
+export const endless =
+  'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
+
+/** Starts a cluster in which no statement reaches the server's time limits during a test. */
+export const startPatientCluster = (nodes: number): Promise<Cluster> =>
+  Cluster.startWith(
+    `raft: { electionMs: ${steadyElectionMs} }
+compat: { plaintextPasswords: true }
+db: { statementDeadlineMs: 600000, writeTimeoutMs: 600000, transactionBlockMs: 120000 }
+`,
+    [],
+    nodes,
+  );
+
+/** Replaces all users but the administrator, and returns when every node has them. */
+export const setUsers = async (cluster: Cluster, users: readonly UserEntry[]): Promise<void> => {
+  const path = cluster.file.auth;
+  const [admin] = JSON.parse(readFileSync(path, 'utf8')) as readonly unknown[];
+  writeFileSync(`${path}.new`, JSON.stringify([admin, ...users]), { mode: 0o600 });
+  renameSync(`${path}.new`, path);
+  for (const at of cluster.file.nodes.keys()) {
+    const { status, text } = await cluster.request(at, '/auth/reload', { method: 'POST' });
+    assert.equal(status, 200, text);
+  }
+};
+
+/** The users of the requests that a node is running, and their states. */
+export const runningAt = async (cluster: Cluster, at: number) => {
+  const { json } = await cluster.request(at, '/queries');
+  return (json as { queries: readonly { id: string; user: string; state: string }[] }).queries;
+};

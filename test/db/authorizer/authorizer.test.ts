@@ -128,7 +128,12 @@ const allowedTexts: readonly Expected[] = [
   { text: 'PRAGMA user_version', access: 'read', rows: true, reads: ['pragma_user_version'] },
   { text: 'SELECT * FROM v', access: 'read', rows: true, reads: ['secret', 'v'] },
   { text: 'SELECT name FROM sqlite_schema', access: 'read', rows: true, reads: ['sqlite_master'] },
-  { text: 'SELECT block FROM stored', access: 'read', rows: true, reads: ['ft_data', 'stored'] },
+  {
+    text: 'SELECT block FROM stored',
+    access: 'read',
+    rows: true,
+    reads: ['ft', 'ft_data', 'stored'],
+  },
   {
     text: "INSERT INTO t(a) SELECT name FROM pragma_index_info('t')",
     access: 'write',

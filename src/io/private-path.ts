@@ -10,14 +10,9 @@ const rootUserId = 0;
  * Refuses a file or directory that belongs to another user, or is open to everyone or to a group
  * that this process is not in: CodedError `file_permissions`, with the command that fixes it.
  * The process's own groups are allowed because Kubernetes grants access to volumes that way.
- *
- * @param userId the user id of this process
  */
-export const requirePrivate = (
-  path: string,
-  status: FileStatus,
-  userId = process.geteuid?.(),
-): void => {
+export const requirePrivate = (path: string, status: FileStatus): void => {
+  const userId = process.geteuid?.();
   if (userId === undefined) return;
   if (status.owner !== userId && status.owner !== rootUserId) {
     throw new CodedError(

@@ -1,4 +1,4 @@
-// Storage for short-lived values such as requests, calls and deadlines. Under high churn a Map
+// Storage for short-lived values such as requests and calls. Under high churn a Map
 // keeps reallocating its table, and each old table retains the next until a full garbage
 // collection. A slab reuses array slots instead.
 
@@ -19,11 +19,6 @@ export class Slab<Value> {
     const slot = this.#free.pop() ?? this.#values.length;
     this.#values[slot] = value;
     return slot;
-  }
-
-  /** Returns undefined if the slot is free. */
-  at(slot: Slot): Value | undefined {
-    return this.#values[slot];
   }
 
   /** Frees a slot and returns its value, if any. */

@@ -1,6 +1,6 @@
 // YAML 1.2 for settings, without aliases (which allow expansion attacks), custom tags or multiple
 // documents.
-import { dump, load, YAMLException } from 'js-yaml';
+import { load, YAMLException } from 'js-yaml';
 
 /** Matches a document with only whitespace and comments. */
 const emptyText = /^\uFEFF?(?:[ \t\r\n]|#[^\r\n]*(?:[\r\n]|$))*$/;
@@ -16,6 +16,3 @@ export const parseYaml = (text: string): unknown => {
     throw new Error(mark === undefined ? reason : `${reason} (line ${mark.line + 1})`);
   }
 };
-
-/** Serializes a value for {@link parseYaml}. */
-export const formatYaml = (value: unknown): string => dump(value);

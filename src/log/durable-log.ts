@@ -36,12 +36,10 @@ export interface DurableLogOptions {
   readonly recentBytesMax: number;
 }
 
-/** Called for every append in the order of the calls, with the latency of its fdatasync. */
-export type OnDurable = (sequence: number, syncMicroseconds: number) => void;
-
 /** Callbacks to the log's owner. */
 export interface DurableLogEvents {
-  readonly onDurable: OnDurable;
+  /** Called for every append, in the order of the calls. */
+  readonly onDurable: (sequence: number) => void;
   /** Called with the duration of each sync. */
   readonly onSynced?: (syncMicroseconds: number) => void;
   /** Called once, with `storage_failed` or an internal error. The process must exit. */

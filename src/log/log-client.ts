@@ -180,7 +180,7 @@ export class LogClient implements DurableLog {
     this.#submit();
     this.#setFull(false);
     this.#events.onSynced?.(syncMicroseconds);
-    for (const { sequence } of batch) this.#events.onDurable(sequence, syncMicroseconds);
+    for (const { sequence } of batch) this.#events.onDurable(sequence);
     this.#closeWhenWritten();
   }
 

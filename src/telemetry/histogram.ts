@@ -1,26 +1,18 @@
-// A Prometheus histogram. Observing a value allocates nothing.
+// A Prometheus histogram of durations. Observing a value allocates nothing.
 import type { Sample } from './exposition.ts';
 
-/** Default bucket bounds, in seconds. */
-export const durationBounds: readonly number[] = [
+/** Bucket bounds, in seconds. */
+const bounds: readonly number[] = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ];
 
 export class Histogram {
-  readonly #bounds: readonly number[];
   /** One count per bound, plus the +Inf bucket. */
-  readonly #counts: number[];
+  readonly #counts = Array.from({ length: bounds.length + 1 }, () => 0);
   #sum = 0;
-
-  /** @param bounds ascending */
-  constructor(bounds: readonly number[] = durationBounds) {
-    this.#bounds = bounds;
-    this.#counts = Array.from({ length: bounds.length + 1 }, () => 0);
-  }
 
   /** A negative value, caused by a clock change, counts as zero. */
   observe(value: number): void {
-    const bounds = this.#bounds;
     let bucket = 0;
     while (bucket < bounds.length && value > (bounds[bucket] ?? 0)) bucket += 1;
     this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
@@ -32,7 +24,7 @@ export class Histogram {
     let count = 0;
     const buckets = this.#counts.map((bucketCount, bucket) => {
       count += bucketCount;
-      const le = bucket < this.#bounds.length ? String(this.#bounds[bucket]) : '+Inf';
+      const le = bucket < bounds.length ? String(bounds[bucket]) : '+Inf';
       return { name: `${name}_bucket`, labels: { ...labels, le }, value: count };
     });
     return [

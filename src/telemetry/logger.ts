@@ -23,7 +23,7 @@ const levels: Readonly<Record<number, string>> = {
 const standardFields = new Set(['level', 'time', 'node', 'part', 'msg', 'pid', 'hostname']);
 
 /** Formats a JSON log line for a terminal. */
-export const formatPrettyLine = (line: string): string => {
+const formatPrettyLine = (line: string): string => {
   const fields = JSON.parse(line) as Record<string, unknown>;
   const rest = Object.entries(fields)
     .filter(([key]) => !standardFields.has(key))

@@ -236,7 +236,7 @@ export const encodeSnapshotOffer = (snapshot: SnapshotAnnouncement): Buffer =>
     digest: Buffer.from(snapshot.digest, 'hex'),
   });
 
-export const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnouncement> =>
+const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnouncement> =>
   tryDecode(() => {
     const offer = decodeProto(SnapshotOfferSchema, payload);
     const digest = bufferOf(offer.digest);

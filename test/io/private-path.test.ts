@@ -52,11 +52,12 @@ test('PERM-02 a secret owned by another user is refused, unless that user is roo
   requirePrivate('/key', { ...status, owner: 0 });
 });
 
-test('the hint for root does not suggest changing the owner', () => {
+test('the hint for root does not suggest changing the owner', (context) => {
   const status = { kind: 'file', bytes: 1, mode: 0o600, owner: 999 } as const;
   const hintFor = (self: number): string => {
+    context.mock.method(process as { geteuid(): number }, 'geteuid', () => self);
     try {
-      requirePrivate('/auth.json', status, self);
+      requirePrivate('/auth.json', status);
     } catch (error) {
       if (error instanceof CodedError) return error.details.hint ?? '';
     }

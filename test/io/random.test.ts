@@ -1,7 +1,8 @@
 // Range and reproducibility of the random generators.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { cryptoRandom, seededRandom } from '#io/random.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { seededRandom } from './seeded-random.ts';
 
 test('below returns every integer in range and nothing else', () => {
   for (const random of [cryptoRandom, seededRandom(5)]) {

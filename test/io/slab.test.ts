@@ -11,7 +11,7 @@ test('a freed slot is reused, and live values never share one', () => {
   assert.equal(slab.take(first), 'one');
   assert.equal(slab.take(first), undefined, 'the slot is already free');
   assert.equal(slab.put('third'), first);
-  assert.deepEqual([slab.at(first), slab.at(second), slab.size], ['third', 'other', 2]);
+  assert.deepEqual([slab.size, slab.take(first), slab.take(second)], [2, 'third', 'other']);
 });
 
 test('any sequence of put and take matches a Map', () => {

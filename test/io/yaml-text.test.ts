@@ -1,7 +1,9 @@
 // The accepted YAML subset. Aliases are refused, because a few lines can expand to gigabytes.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { formatYaml, parseYaml } from '#io/yaml-text.ts';
+import { dump } from 'js-yaml';
+import { parseYaml } from '#io/yaml-text.ts';
 
 test('an empty document is null', () => {
   for (const text of ['', '\n', '\uFEFF', '# nothing\n  # at all', '  \r\n#x\r\n']) {
@@ -40,5 +42,5 @@ test('an error gives the reason and the line', () => {
 
 test('values round-trip', () => {
   const value = { node: { name: 'n1', data: '/srv/a b' }, text: 'no', odd: '[::1]:4001', n: 7 };
-  assert.deepEqual(parseYaml(formatYaml(value)), value);
+  assert.deepEqual(parseYaml(dump(value)), value);
 });

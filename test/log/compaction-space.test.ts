@@ -4,10 +4,10 @@ import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
 import { systemClock } from '#io/clock.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { seededRandom } from '#io/random.ts';
 import { encodeBatch } from '#log/log-record.ts';
 import { LogService } from '#log/log-service.ts';
 import { logIndex } from '#raft/types.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { entryAt, temporaryDirectory } from './log-fixtures.ts';
 
 const mib = 2 ** 20;

@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
 import { InvariantError } from '#invariant.ts';
 import { systemClock } from '#io/clock.ts';
-import { seededRandom } from '#io/random.ts';
 import type { DurableLogOptions } from '#log/durable-log.ts';
 import { LogClient } from '#log/log-client.ts';
 import { encodeBatch } from '#log/log-record.ts';
@@ -17,6 +16,7 @@ import {
   type ToLogThread,
 } from '#log/thread-message.ts';
 import { logIndex, term } from '#raft/types.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { appendOf, entriesAt, entryAt, hardStateOf, plainEntries } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import { directory } from './simulated-log.ts';

@@ -25,9 +25,9 @@ const openLog = async (context: TestContext, options: DurableLogOptions) => {
   const syncs = new Set<number>();
   let wake = (): void => undefined;
   const log: DurableLog = await openDurableLog(options, {
-    onDurable: (sequence, micros) => {
+    onSynced: (micros) => syncs.add(micros),
+    onDurable: (sequence) => {
       durable.push(sequence);
-      syncs.add(micros);
       wake();
     },
     onFailed: (error) => {

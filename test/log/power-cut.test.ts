@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { unreachable } from '#invariant.ts';
-import { seededRandom } from '#io/random.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { type Entry, type HardState, logIndex, term } from '#raft/types.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 import { appendOf, entryAt, hardStateOf, plainEntries } from './log-fixtures.ts';
 import { PowerCut, SimulatedDisk } from './simulated-disk.ts';

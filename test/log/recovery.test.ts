@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
-import { seededRandom } from '#io/random.ts';
 import { encodeBatch } from '#log/log-record.ts';
 import { segmentNameOf } from '#log/segment-file.ts';
 import {
@@ -11,6 +10,7 @@ import {
   type SegmentHeader,
 } from '#log/segment-header.ts';
 import { logIndex, term } from '#raft/types.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { entriesAt, entryAt, hardStateOf, plainEntries } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import {

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { systemFiles } from '#io/file-system.ts';
-import { seededRandom } from '#io/random.ts';
 import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
 import { readWindowBytes } from '#log/limits.ts';
 import { SegmentReader, withOpenFile } from '#log/segment-file.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { temporaryDirectory } from './log-fixtures.ts';
 
 const salt = Buffer.from('a salt of a life');

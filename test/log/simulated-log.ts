@@ -1,12 +1,12 @@
 // A SegmentedLog over a simulated disk, with appends as the core makes them.
 import { systemClock } from '#io/clock.ts';
-import { seededRandom } from '#io/random.ts';
 import type { LogAppend } from '#log/durable-log.ts';
 import { appendRecords } from '#log/log-client.ts';
 import { encodeBatch } from '#log/log-record.ts';
 import { LogState } from '#log/log-state.ts';
 import { SegmentedLog } from '#log/segmented-log.ts';
 import { logIndex } from '#raft/types.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { appendOf } from './log-fixtures.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 

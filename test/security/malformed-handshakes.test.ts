@@ -4,8 +4,9 @@ import assert from 'node:assert/strict';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import { connect as connectSecure } from 'node:tls';
-import { type Random, seededRandom } from '#io/random.ts';
+import type { Random } from '#io/random.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 import {
   closeAll,

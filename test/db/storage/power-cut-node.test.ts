@@ -8,7 +8,6 @@ import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { seededRandom } from '#io/random.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
 import { effects, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import {
@@ -17,6 +16,7 @@ import {
   countedEntries,
   inspectDatabase,
 } from '#test/db/writer/counted-log.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { SimulatedDisk } from '#test/log/simulated-disk.ts';
 import { openSimulatedLog, readAllEntries } from '#test/log/simulated-log.ts';
 import {

@@ -8,8 +8,9 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { dump } from 'js-yaml';
 import { clusterIdFrom, userNameFrom } from '#identity/names.ts';
-import { formatYaml, parseYaml } from '#io/yaml-text.ts';
+import { parseYaml } from '#io/yaml-text.ts';
 import { families } from '#telemetry/families.ts';
 import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
 import { issueUser } from '#test/tls/test-pki.ts';
@@ -179,7 +180,7 @@ const configurationText = (directory: string, influxPort: number): string => {
   };
   const targets = cluster.file.nodes.map(({ url }) => new URL(url).host);
   const common = { ...job, tls_config: tls, static_configs: [{ targets }] };
-  return formatYaml({
+  return dump({
     // This also limits each scrape, and handshakes are slow on a busy machine.
     global: { scrape_interval: '5s' },
     remote_write: [{ url: `http://127.0.0.1:${influxPort}/api/v1/prom/write?db=stockade` }],

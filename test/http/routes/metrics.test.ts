@@ -34,16 +34,19 @@ test('samples of several API servers are summed by name and labels', () => {
 });
 
 test('histogram buckets are cumulative and ordered', () => {
-  const histogram = new Histogram([0.1, 1]);
-  for (const value of [0.1, 0.5, 7, -3]) histogram.observe(value);
+  const histogram = new Histogram();
+  for (const value of [0.1, 0.5, 17, -3]) histogram.observe(value);
   const text = formatMetrics(
     { h: { type: 'histogram', help: 'x' } },
     sumSamples([histogram.samples('h', { a: 'b' }), histogram.samples('h', { a: 'b' })]),
   );
+  const buckets = [...text.matchAll(/^h_bucket\{a="b",le="(.+)"\} (\d+)$/gm)];
   assert.equal(
-    text,
-    '# HELP h x\n# TYPE h histogram\nh_bucket{a="b",le="0.1"} 4\nh_bucket{a="b",le="1"} 6\nh_bucket{a="b",le="+Inf"} 8\nh_sum{a="b"} 15.2\nh_count{a="b"} 8\n',
+    buckets.map(([, bound, count]) => `${bound}:${count}`).join(' '),
+    '0.0005:2 0.001:2 0.0025:2 0.005:2 0.01:2 0.025:2 0.05:2 0.1:4 0.25:4 0.5:6 1:6 2.5:6 5:6 10:6 +Inf:8',
   );
+  assert.ok(text.startsWith('# HELP h x\n# TYPE h histogram\n'));
+  assert.ok(text.endsWith('h_sum{a="b"} 35.2\nh_count{a="b"} 8\n'));
 });
 
 test('names follow the conventions: a prefix, base units, counters end in _total', () => {

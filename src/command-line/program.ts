@@ -47,7 +47,11 @@ export const throwUsageErrors = (command: CommandUnknownOpts, path = command.nam
     .enablePositionalOptions()
     .helpCommand(false)
     .configureHelp({ helpWidth: 100, subcommandTerm: (subcommand) => subcommand.name() })
-    .configureOutput({ outputError: () => undefined })
+    // Without a command, help goes to standard output too.
+    .configureOutput({
+      writeErr: (text) => process.stdout.write(text),
+      outputError: () => undefined,
+    })
     .exitOverride((error) => {
       if (error.exitCode === 0 || error.code === 'commander.help') throw error;
       const message = error.message

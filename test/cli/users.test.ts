@@ -350,7 +350,7 @@ test('check validates the file like a server and reports the line', async (conte
 
 test('the group and each command have help, and a mistyped command gets a suggestion', () => {
   assert.match(runProcess(['user', '--help']).stdout, /token +add, list or revoke/);
-  assert.match(runProcess(['user', 'add', '--help']).stdout, /Usage: stockade user add NAME/);
+  assert.match(runProcess(['user', 'add', '--help']).stdout, /Usage: stockade user add .*<NAME>/);
   const group = runProcess(['user', 'token']);
   assert.match(group.stdout, /^ {2}add /m);
   assert.equal(group.code, 2);

@@ -75,6 +75,17 @@ for (const foreignKeys of [false, true]) {
   });
 }
 
+test('AZ-09 a step is authorized with the foreign key setting of its transaction', async (context) => {
+  const { server, post } = await open(context, { app: without('child') }, family);
+  const step = { user: 'app', requestId: 'r', deadlineMs: 30_000 };
+  const opened = await server.backend.transact({ kind: 'open', foreignKeys: true, ...step });
+  assert.ok(opened.kind === 'opened');
+  assert.match(
+    await post('app', `/db/transaction/${opened.id}`, 'DELETE FROM parent'),
+    /write the table child/,
+  );
+});
+
 test('checking a foreign key needs no rights on the other table', async (context) => {
   const schema = `CREATE TABLE parent(id INTEGER PRIMARY KEY); CREATE TABLE child(id REFERENCES parent);
     INSERT INTO parent VALUES (1), (2)`;

@@ -2,8 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MemoryBudget } from '#http/memory-budget.ts';
+import { requestDefaults } from '#http/service/data-request.ts';
+import { encodeForwardRequest } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { queueDefaults } from '#test/config/support.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { codesOf, execute, HranaClient } from '#test/http/hrana/client.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
@@ -50,4 +53,35 @@ test('BIG-11 other requests run between steps that need no I/O', async (context)
   assert.equal(codesOf(results).filter((code) => code === 'SQLITE_AUTH').length, writes.length);
   const [before = 0, after = 0] = turnsAtReads;
   assert.ok(after - before >= writes.length, `${after - before} turns of the event loop`);
+});
+
+test('BIG-11 the service bounds the SQL of one request and of all, however few bytes brought it', async (context) => {
+  const { apiServer, backend, send } = await openTestApiServer(context);
+  const serve = async (uses: number): Promise<string> => {
+    const request = encodeForwardRequest({
+      ...requestDefaults,
+      kind: 'query',
+      level: 'weak',
+      dbTimeoutMs: 0,
+      user: 'only-query',
+      tokenId: '',
+      requestId: 'r',
+      clientAddress: '127.0.0.1',
+      texts: ['SELECT 1'.padEnd(mib / 16)],
+      statements: Array.from({ length: uses }, () => ({ text: 0, positional: [], named: [] })),
+    });
+    return Buffer.from(await apiServer.serveForwarded(request)).toString();
+  };
+  assert.match(await serve(16 * 16), /"code":"body_too_large"/);
+  const { read } = backend;
+  backend.read = (request, signal) =>
+    request.user === 'admin' ? read(request, signal) : new Promise(() => {});
+  const admitted = [serve(14 * 16), serve(14 * 16)];
+  await eventually('both are running', async () => apiServer.queries().length === 2);
+  assert.match(await serve(16), /"code":"queue_full"/);
+  assert.equal((await send('GET', '/db/query?q=SELECT+1', { user: 'admin' })).status, 200);
+  apiServer.kill('r');
+  await Promise.all(admitted);
+  backend.read = read;
+  assert.doesNotMatch(await serve(16), /"code"/);
 });

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { bodyBytesMax } from '#limits.ts';
-import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { type Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import {
   endless,
   expiringIn,
@@ -208,6 +208,7 @@ const run = (
     const response = await cluster
       .request(at, path, {
         user: undefined,
+        timeoutMs,
         // A revocation closes the connection, so it must not be shared.
         headers: { authorization: user[credential], connection: 'close' },
         body: typeof body === 'string' ? body : JSON.stringify(body),
@@ -217,6 +218,26 @@ const run = (
       });
     return response?.text ?? 'closed';
   }, statements);
+
+/** Returns the pending responses, once each statement is with a reader or the writer. */
+const startEndlessWork = async (cells: readonly Cell[], credential?: 'basic') => {
+  const pending = new Map<Cell, Promise<string>>();
+  await eventually('all requests have been authorized', async () => {
+    // On a busy machine, one may time out while readers start. It is then sent again.
+    for (const cell of cells.filter((one) => !pending.has(one))) {
+      const response = run(cell, [statementOf(cell.way, `(${endless})`)], credential);
+      pending.set(
+        cell,
+        response.finally(() => pending.delete(cell)),
+      );
+    }
+    const running = [...(await runningAt(cluster, 0)), ...(await runningAt(cluster, 1))];
+    const started = running.filter(({ state }) => /reading|proposed|executing/.test(state));
+    const users = new Set(started.map(({ user }) => user));
+    return cells.every((cell) => pending.has(cell) && users.has(cell.user.entry.username));
+  });
+  return cells.map((cell) => pending.get(cell) ?? assert.fail());
+};
 
 const withdraw = (cells: readonly Cell[], { change }: Withdrawal): Promise<void> =>
   setUsers(
@@ -282,14 +303,7 @@ for (const withdrawal of withdrawals) {
 
   test(`AZ-08 AUD-10 ${name} stops running work on every way in`, async () => {
     const cells = await createCells({}, except);
-    const responses = cells.map((cell) =>
-      run(cell, [statementOf(cell.way, `(${endless})`)], credential),
-    );
-    await eventually('all requests have been authorized', async () => {
-      const running = [...(await runningAt(cluster, 0)), ...(await runningAt(cluster, 1))];
-      const started = running.filter(({ state }) => /reading|proposed|executing/.test(state));
-      return new Set(started.map(({ user }) => user)).size === cells.length;
-    });
+    const responses = await startEndlessWork(cells, credential);
     await withdraw(cells, withdrawal);
     // Any change of a user also rolls back its open transaction, which may come first.
     await assertAll(cells, responses, new RegExp(`${refusal.source}|its user changed`));

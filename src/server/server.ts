@@ -20,7 +20,7 @@ import {
   removeBootstrap,
 } from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
-import { acquireNodeLock } from '#db/storage/node-lock.ts';
+import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { type OpenAdmin, openAdmin } from '#server/admin/open-admin.ts';
 import { ApiServers } from '#server/api/api-servers.ts';
@@ -92,7 +92,7 @@ export class Server {
     const apiSettings = apiServerSettings(config, identity.cluster);
     // Validate the auth file now: a node that cannot serve must not win an election first.
     parseAuthFile(readPrivateText(config.auth.file, effects.files), authFileRulesOf(config));
-    acquireNodeLock(config.node.data, effects.files);
+    acquireDataLock('node', config.node.data, effects.files);
 
     await using onFailure = new AsyncDisposableStack();
     const node = await startRaftNode(options, identity, material, onFailure);

@@ -235,7 +235,7 @@ export const queryJson = (
   statements: readonly TestStatement[],
   options: Partial<Pick<ReadRequest, 'render' | 'rowsMax' | 'bytesMax'>> = {},
 ): string => {
-  const request = { transaction: false, render: 1, rowsMax: 1000, bytesMax: 1_000_000, ...options };
+  const request = { render: 1, rowsMax: 1000, bytesMax: 1_000_000, ...options };
   const { json, error } = reader.read({ ...statementTableOf(statements), ...request });
   return `[${json.toString('utf8')}]${error === '' ? '' : ` error: ${error}`}`;
 };

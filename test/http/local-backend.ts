@@ -257,9 +257,9 @@ export class LocalBackend implements Backend {
   status: Backend['status'] = () => Promise.resolve(this.nodeStatus);
 
   #readNow(request: BackendRead): ReturnType<Reader['read']> {
-    const { texts, statements, transaction } = decodeCommand(request.command);
+    const { texts, statements } = decodeCommand(request.command);
     const { render, rowsMax, bytesMax } = request;
-    return this.#reader.read({ texts, statements, transaction, render, rowsMax, bytesMax });
+    return this.#reader.read({ texts, statements, render, rowsMax, bytesMax });
   }
 
   async #refuse(refusal: BackendRefusal): Promise<BackendRefusal> {

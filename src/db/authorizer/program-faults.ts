@@ -16,7 +16,7 @@ const deletes = ({ opcode, p2 }: Instruction): boolean =>
   opcode === 'Delete' && (p2 & noOpFlag) === 0;
 const inserts =
   (flags: number) =>
-  ({ opcode, p5 = 0 }: Instruction): boolean =>
+  ({ opcode, p5 }: Instruction): boolean =>
     opcode === 'Insert' && (p5 & flags) === flags;
 
 type Matcher = (instruction: Instruction, at: number) => boolean;
@@ -43,7 +43,7 @@ const writeAfterKeyAction = (writes: (instruction: Instruction) => boolean): Mat
 };
 
 /** OPFLAG_NCHANGE on an index means that it is a WITHOUT ROWID table. */
-const insertsWithoutRowid = ({ opcode, p5 = 0 }: Instruction): boolean =>
+const insertsWithoutRowid = ({ opcode, p5 }: Instruction): boolean =>
   opcode === 'IdxInsert' && (p5 & 0x01) !== 0;
 
 /** No flag marks an UPDATE of such a table, but it seeks its row again after a subprogram. */
@@ -159,7 +159,7 @@ export const usesCursorIds = (
   if (callsAuxiliary && (isContentQuery || cursors > 1)) return true;
   const byCursor = new Map<number, number | undefined>();
   const registers = new Set<number>();
-  for (const { opcode, p1, p2, p3, p4, p5 = 0 } of code) {
+  for (const { opcode, p1, p2, p3, p4, p5 } of code) {
     if (opcode === 'VOpen') byCursor.set(p1, hidden.get(p4));
     else if (opcode === 'VColumn') {
       if (registers.has(p3)) return true;

@@ -49,11 +49,11 @@ export const openBackupCopy = async (
   inspect?: (snapshot: Engine) => void,
 ): Promise<Engine> => {
   await copyDatabase(source.dataDirectory, path, spaceFactor, source.files, inspect);
-  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+  const engine = openEngine(path, { readonly: false });
   try {
-    engine.execute('PRAGMA journal_mode = DELETE');
-    engine.execute('PRAGMA synchronous = OFF');
-    engine.execute('PRAGMA foreign_keys = OFF');
+    engine.execute(
+      'PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; PRAGMA foreign_keys = OFF',
+    );
     return engine;
   } catch (thrown) {
     engine.close();

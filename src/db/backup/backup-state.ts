@@ -60,12 +60,8 @@ const checkContent = (engine: Engine, copyPath: string | undefined): FileContent
  */
 export const verifyBackupFile = (path: string, isPrivateCopy = false): FileContent => {
   try {
-    const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
-    try {
-      return checkContent(engine, isPrivateCopy ? path : undefined);
-    } finally {
-      engine.close();
-    }
+    using engine = openEngine(path, { readonly: true });
+    return checkContent(engine, isPrivateCopy ? path : undefined);
   } catch (thrown) {
     if (thrown instanceof CodedError && thrown.code === 'backup_invalid') throw thrown;
     const error = thrown instanceof CodedError ? thrown : sqlErrorFrom(thrown);

@@ -14,18 +14,14 @@ const hasCounters = (engine: Engine): boolean =>
 export const compactCopy = (engine: Engine, path: string): void => {
   engine.execute(`VACUUM INTO ${quoteString(path)}`);
   if (!hasCounters(engine)) return;
-  const copy = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-  try {
-    if (hasCounters(copy)) return;
-    // VACUUM omits sqlite_sequence once the last AUTOINCREMENT table is dropped.
-    copy.execute(`CREATE TABLE _stockade_counted (id INTEGER PRIMARY KEY AUTOINCREMENT);
+  using copy = openEngine(path, { readonly: false });
+  if (hasCounters(copy)) return;
+  // VACUUM omits sqlite_sequence once the last AUTOINCREMENT table is dropped.
+  copy.execute(`CREATE TABLE _stockade_counted (id INTEGER PRIMARY KEY AUTOINCREMENT);
       DROP TABLE _stockade_counted; BEGIN`);
-    // A loaded file may have counters for tables that do not exist.
-    const insert = copy.prepare('INSERT INTO sqlite_sequence (rowid, name, seq) VALUES (?, ?, ?)');
-    const counters = engine.prepare('SELECT rowid, name, seq FROM sqlite_sequence');
-    for (const anonymous of counters.all(noBindings, true)) insert.run({ anonymous });
-    copy.execute('COMMIT');
-  } finally {
-    copy.close();
-  }
+  // A loaded file may have counters for tables that do not exist.
+  const insert = copy.prepare('INSERT INTO sqlite_sequence (rowid, name, seq) VALUES (?, ?, ?)');
+  const counters = engine.prepare('SELECT rowid, name, seq FROM sqlite_sequence');
+  for (const anonymous of counters.all(noBindings, true)) insert.run({ anonymous });
+  copy.execute('COMMIT');
 };

@@ -279,7 +279,7 @@ function* textOfBytes(bytes: Uint8Array): Generator<string> {
 }
 
 /** A literal that evaluates to exactly this value, in chunks. */
-export function* literalOf(value: SqlValue): Generator<string> {
+function* literalOf(value: SqlValue): Generator<string> {
   if (value === null) yield 'NULL';
   else if (typeof value === 'bigint') yield value.toString();
   else if (typeof value === 'number') yield realLiteral(value);

@@ -40,14 +40,10 @@ export const changeStorePath = (dataDirectory: string): string =>
 export const clearChanges = (dataDirectory: string, files: FileSystem): void => {
   const path = changeStorePath(dataDirectory);
   if (fileBytes(path, files) === 0) return;
-  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
-  try {
-    engine.execute(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ${createTablesSql} DELETE FROM events;
+  using engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
+  engine.execute(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ${createTablesSql} DELETE FROM events;
       UPDATE position SET generation = '', stored_index = dropped_index,
         bytes = 0; COMMIT`);
-  } finally {
-    engine.close();
-  }
 };
 
 const createTablesSql = `

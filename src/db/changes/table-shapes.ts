@@ -153,22 +153,18 @@ export const readShapes = (reader: PageReader, previous?: Shapes): Shapes => {
   const rows = schemaRows(reader);
   const text = JSON.stringify(rows);
   if (text === previous?.text) return previous;
-  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
-  try {
-    // Each table is created and dropped without the tables that it references.
-    engine.execute('PRAGMA foreign_keys = OFF');
-    const tables = new Map<string, TableShape>();
-    for (const row of tablesAmong(rows)) {
-      if (row.kind !== 'table' || internalName.test(row.name)) continue;
-      const previousShape = previous?.tables.get(row.name);
-      const isUnchanged = previousShape?.sql === row.sql && previousShape.root === row.root;
-      tables.set(row.name, isUnchanged ? previousShape : shapeOf(engine, row));
-    }
-    const meta = rows.find(({ type, name }) => type === 'table' && name === '_stockade_meta');
-    return { text, tables, metaRoot: meta?.root ?? 0 };
-  } finally {
-    engine.close();
+  using engine = openEngine(':memory:', { readonly: false });
+  // Each table is created and dropped without the tables that it references.
+  engine.execute('PRAGMA foreign_keys = OFF');
+  const tables = new Map<string, TableShape>();
+  for (const row of tablesAmong(rows)) {
+    if (row.kind !== 'table' || internalName.test(row.name)) continue;
+    const previousShape = previous?.tables.get(row.name);
+    const isUnchanged = previousShape?.sql === row.sql && previousShape.root === row.root;
+    tables.set(row.name, isUnchanged ? previousShape : shapeOf(engine, row));
   }
+  const meta = rows.find(({ type, name }) => type === 'table' && name === '_stockade_meta');
+  return { text, tables, metaRoot: meta?.root ?? 0 };
 };
 
 /** A row's values by column name, without virtual columns. */

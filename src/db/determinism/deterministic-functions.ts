@@ -12,13 +12,12 @@ import {
 } from './time-functions.ts';
 
 /** Supplies the replaced functions with the current log entry and statement. */
-export interface DeterministicFunctions {
+export interface DeterministicFunctions extends Disposable {
   startEntry(timeMs: number, seed: Uint8Array): void;
   /** `storesTimes`: it builds an index or alters a table, so 'now' is an error, as in SQLite. */
   startStatement(number: number, storesTimes?: boolean): void;
   /** How many times 'now' has been read. */
   clockReads(): number;
-  close(): void;
 }
 
 /** SQLITE_MAX_LENGTH of the engine: larger values are an error there as well. */
@@ -62,9 +61,9 @@ const totalChanges: NamedFunction = {
   },
 };
 
-/** Replaces the functions of `engine`. Keeps an in-memory connection open until `close`. */
+/** Replaces the functions of `engine`. Keeps an in-memory connection open until it is disposed. */
 export const defineDeterministicFunctions = (engine: Engine): DeterministicFunctions => {
-  const builtins = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  const builtins = openEngine(':memory:', { readonly: false });
   const clock: EntryClock = { timeMs: 0, reads: 0, isForbidden: false };
   const source = new RandomSource();
   const define = (functions: readonly NamedFunction[], deterministic: boolean): void => {
@@ -87,9 +86,7 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
       source.startStatement(number);
     },
     clockReads: () => clock.reads,
-    close: () => {
-      builtins.close();
-    },
+    [Symbol.dispose]: () => builtins.close(),
   };
 };
 

@@ -61,11 +61,11 @@ const floatDigest = (engine: Engine): string => {
 };
 
 /** The compiler's name does not affect results. */
-const optionsSql = `SELECT compile_options FROM pragma_compile_options
+const optionsSql = `SELECT compile_options FROM temp.pragma_compile_options
   WHERE compile_options NOT LIKE 'COMPILER=%' ORDER BY 1`;
 
-const functionsSql = `SELECT name || '/' || narg FROM pragma_function_list
-  UNION SELECT name FROM pragma_module_list ORDER BY 1`;
+const functionsSql = `SELECT name || '/' || narg FROM temp.pragma_function_list
+  UNION SELECT name FROM temp.pragma_module_list ORDER BY 1`;
 
 /** What identifies an engine. */
 export interface EngineIdentity {
@@ -98,11 +98,9 @@ let identity: EngineIdentity | undefined;
 export const ownEngine = (): EngineIdentity => {
   if (identity !== undefined) return identity;
   // A new connection, because SQLite registers some modules only when a statement uses them.
-  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
-  const functions = defineDeterministicFunctions(engine);
+  using engine = openEngine(':memory:', { readonly: false });
+  using _functions = defineDeterministicFunctions(engine);
   identity = identify(engine);
-  functions.close();
-  engine.close();
   return identity;
 };
 

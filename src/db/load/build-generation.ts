@@ -1,16 +1,8 @@
 // Builds a generation from the chunks of a load: writes and validates the file, adds Stockade's
 // internal tables, and syncs it. Files left by a crash are removed at the next start.
 
-import { join } from 'node:path';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
-import { ensureDirectory } from '#db/storage/database-files.ts';
-import {
-  addGeneration,
-  clearDirectory,
-  databaseName,
-  ensureEmptyDirectory,
-  loadingDirectory,
-} from '#db/storage/generations.ts';
+import { buildGeneration } from '#db/storage/generations.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -37,36 +29,19 @@ export interface BuildOptions {
  *
  * @throws MachineError and file system errors
  */
-export const buildGeneration = (options: BuildOptions): string | undefined => {
+export const buildLoadedGeneration = (options: BuildOptions): string | undefined => {
+  const { dataDirectory, files, position, chunks } = options;
   try {
-    return build(options);
-  } finally {
-    // The build may have filled the disk, and the Raft log needs the space.
-    clearDirectory(loadingDirectory(options.dataDirectory), options.files);
-  }
-};
-
-const build = (options: BuildOptions): string | undefined => {
-  const { dataDirectory, files, position } = options;
-  const generation = loadGenerationName(position);
-  const directory = join(loadingDirectory(dataDirectory), generation);
-  ensureEmptyDirectory(loadingDirectory(dataDirectory), files);
-  ensureDirectory(directory, files);
-  const path = join(directory, databaseName);
-  writeChunks(path, options.chunks, files);
-  try {
-    checkFile(path, files);
+    buildGeneration(dataDirectory, loadGenerationName(position), files, (path) => {
+      writeChunks(path, chunks, files);
+      checkFile(path, files);
+      addInternalTables(path, options);
+    });
+    return undefined;
   } catch (thrown) {
     if (!(thrown instanceof CodedError) || thrown.code !== 'bad_request') throw thrown;
     return thrown.message;
   }
-  addInternalTables(path, options);
-  const file = files.open(path, 'write');
-  file.syncData();
-  file.close();
-  files.syncDirectory(directory);
-  addGeneration(dataDirectory, directory, generation, files);
-  return undefined;
 };
 
 const writeChunks = (path: string, chunks: Iterable<Uint8Array>, files: FileSystem): void => {
@@ -90,22 +65,18 @@ const internalObjectsSql = `SELECT type, name, sql FROM sqlite_schema
 const schemaOnlyTables = new Set(['_stockade_load']);
 
 const addInternalTables = (path: string, { engine, position, step }: BuildOptions): void => {
-  const target = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-  try {
-    // The whole file is synced before it is used.
-    target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
-    for (const [type, name, sql] of engine.prepare(internalObjectsSql).all(noBindings, false)) {
-      target.execute(String(sql));
-      if (type === 'table' && !schemaOnlyTables.has(String(name)))
-        copyRows(engine, target, String(name));
-    }
-    const store = new PositionStore(target);
-    store.write(position);
-    new LoadStore(target, store).clear(step);
-    target.execute('COMMIT');
-  } finally {
-    target.close();
+  using target = openEngine(path, { readonly: false });
+  // The whole file is synced before it is used.
+  target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
+  for (const [type, name, sql] of engine.prepare(internalObjectsSql).all(noBindings, false)) {
+    target.execute(String(sql));
+    if (type === 'table' && !schemaOnlyTables.has(String(name)))
+      copyRows(engine, target, String(name));
   }
+  const store = new PositionStore(target);
+  store.write(position);
+  new LoadStore(target, store).clear(step);
+  target.execute('COMMIT');
 };
 
 const copyRows = (from: Engine, to: Engine, table: string): void => {

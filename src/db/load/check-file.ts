@@ -47,16 +47,12 @@ export const withFileErrors = <Result>(work: () => Result): Result => {
 export const checkFile = (path: string, files: FileSystem): void => {
   checkHeader(path, files, invalidFileError);
   withFileErrors(() => {
-    const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
-    try {
-      checkSqliteVersion(engine);
-      applySettings(engine, readerSettings);
-      checkSchema(engine, invalidFileError);
-      checkSchemaRows(engine);
-      checkContent(engine);
-    } finally {
-      engine.close();
-    }
+    using engine = openEngine(path, { readonly: true });
+    checkSqliteVersion(engine);
+    applySettings(engine, readerSettings);
+    checkSchema(engine, invalidFileError);
+    checkSchemaRows(engine);
+    checkContent(engine);
   });
 };
 
@@ -72,21 +68,17 @@ const checkContent = (engine: Engine): void => {
   if (encoding !== 'UTF-8') throw invalidFileError(`its encoding is ${encoding}, not UTF-8`);
   // The schema is authorized, so its expressions may now run as they will in the writer.
   engine.execute('PRAGMA trusted_schema = ON');
-  const functions = defineDeterministicFunctions(engine);
-  try {
-    const damage = findPageDamage(engine);
-    if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
-    const table = findExhaustedTable(engine);
-    if (table !== undefined) throw invalidFileError(`the rowids of its table ${table} are used up`);
-    const index = findFullIndex(engine);
-    if (index !== undefined)
-      throw invalidFileError(
-        `its full-text index ${index} is out of segments, or has unsupported settings`,
-      );
-    checkCounters(engine);
-  } finally {
-    functions.close();
-  }
+  using _functions = defineDeterministicFunctions(engine);
+  const damage = findPageDamage(engine);
+  if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
+  const table = findExhaustedTable(engine);
+  if (table !== undefined) throw invalidFileError(`the rowids of its table ${table} are used up`);
+  const index = findFullIndex(engine);
+  if (index !== undefined)
+    throw invalidFileError(
+      `its full-text index ${index} is out of segments, or has unsupported settings`,
+    );
+  checkCounters(engine);
 };
 
 const sequenceSql = 'CREATE TABLE sqlite_sequence(name,seq)';
@@ -151,16 +143,12 @@ const checkShadows = (engine: Engine): void => {
   const virtuals = tables.filter(({ kind }) => kind === 'virtual');
   if (virtuals.length === 0) return;
   const tablesByName = new Map(tables.map((table) => [foldCase(table.name), table]));
-  const scratch = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
-  try {
-    for (const { sql } of virtuals) scratch.prepare(sql).run(noBindings);
-    for (const expected of tablesOf(scratch).filter(({ kind }) => kind === 'shadow')) {
-      const table = tablesByName.get(foldCase(expected.name));
-      if (table !== undefined && shapeOf(engine, table) === shapeOf(scratch, expected)) continue;
-      throw invalidFileError(`its table ${expected.name} does not match its virtual table`);
-    }
-  } finally {
-    scratch.close();
+  using scratch = openEngine(':memory:', { readonly: false });
+  for (const { sql } of virtuals) scratch.prepare(sql).run(noBindings);
+  for (const expected of tablesOf(scratch).filter(({ kind }) => kind === 'shadow')) {
+    const table = tablesByName.get(foldCase(expected.name));
+    if (table !== undefined && shapeOf(engine, table) === shapeOf(scratch, expected)) continue;
+    throw invalidFileError(`its table ${expected.name} does not match its virtual table`);
   }
 };
 

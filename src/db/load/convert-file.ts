@@ -90,13 +90,9 @@ const databaseBytes = (header: Buffer, fileBytes: number): number => {
 
 /** Read-only, because a writable connection rejects CHECK constraints with untrusted functions. */
 const readSchema = (path: string): readonly StoredObject[] => {
-  const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
-  try {
-    applySettings(engine, readerSettings);
-    return objectsOf(engine);
-  } finally {
-    engine.close();
-  }
+  using engine = openEngine(path, { readonly: true });
+  applySettings(engine, readerSettings);
+  return objectsOf(engine);
 };
 
 /** Our SQLite could not use views and triggers that have double-quoted strings. */
@@ -106,31 +102,21 @@ const convertQuotes = (path: string): void => {
       WHERE type = ${quoteString(type)} AND name = ${quoteString(name)};`,
   );
   if (updates.length === 0) return;
-  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-  try {
-    applySettings(engine, readerSettings);
-    engine.executeWithoutDefensive(
-      `PRAGMA writable_schema = ON; BEGIN; ${updates.join('')} COMMIT`,
-    );
-  } finally {
-    engine.close();
-  }
+  using engine = openEngine(path, { readonly: false });
+  applySettings(engine, readerSettings);
+  engine.executeWithoutDefensive(`PRAGMA writable_schema = ON; BEGIN; ${updates.join('')} COMMIT`);
 };
 
 /** Replaces a UTF-16 file with a UTF-8 one. VACUUM and ATTACH cannot change the encoding. */
 const convertEncoding = (path: string, temporary: string, files: FileSystem): void => {
-  const source = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
-  try {
-    applySettings(source, readerSettings);
-    if (source.value('PRAGMA encoding') === 'UTF-8') return;
-    checkSchema(source, invalidFileError);
-    const damage = findPageDamage(source);
-    if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
-    files.create(temporary).close();
-    withFunctions(temporary, false, (target) => copyContent(source, target));
-  } finally {
-    source.close();
-  }
+  using source = openEngine(path, { readonly: true });
+  applySettings(source, readerSettings);
+  if (source.value('PRAGMA encoding') === 'UTF-8') return;
+  checkSchema(source, invalidFileError);
+  const damage = findPageDamage(source);
+  if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
+  files.create(temporary).close();
+  withFunctions(temporary, false, (target) => copyContent(source, target));
   files.rename(temporary, path);
 };
 
@@ -174,21 +160,17 @@ const copyContent = (source: Engine, target: Engine): void => {
 
 const validateAndVacuum = (from: string, to: string): void => {
   withFileErrors(() => {
-    const engine = openEngine(from, { readonly: true, busyTimeoutMs: 0 });
-    try {
-      checkSqliteVersion(engine);
-      applySettings(engine, readerSettings);
-      checkSchema(engine, invalidFileError);
-      checkSchemaRows(engine);
-      const damage = findPageDamage(engine);
-      if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
-      engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
-      // The schema is authorized, and the copy must recreate its tables with their constraints.
-      engine.execute('PRAGMA trusted_schema = ON');
-      compactCopy(engine, to);
-    } finally {
-      engine.close();
-    }
+    using engine = openEngine(from, { readonly: true });
+    checkSqliteVersion(engine);
+    applySettings(engine, readerSettings);
+    checkSchema(engine, invalidFileError);
+    checkSchemaRows(engine);
+    const damage = findPageDamage(engine);
+    if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
+    engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
+    // The schema is authorized, and the copy must recreate its tables with their constraints.
+    engine.execute('PRAGMA trusted_schema = ON');
+    compactCopy(engine, to);
   });
 };
 
@@ -197,18 +179,14 @@ const internalTablesSql = `SELECT type, name FROM sqlite_schema WHERE type IN ('
 
 /** Drops Stockade's tables from a private file, and the statistics unless they are our own. */
 export const dropInternalTables = (path: string, keepStatistics: boolean): void => {
-  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-  try {
-    // Their pages are overwritten but not reclaimed, because an in-place VACUUM would change
-    // rowids.
-    engine.execute(`PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF;
+  using engine = openEngine(path, { readonly: false });
+  // Their pages are overwritten but not reclaimed, because an in-place VACUUM would change
+  // rowids.
+  engine.execute(`PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF;
       PRAGMA foreign_keys = OFF; PRAGMA secure_delete = ON`);
-    const anonymous = [Number(keepStatistics)];
-    for (const [type, name] of engine.prepare(internalTablesSql).all({ anonymous }, false)) {
-      engine.execute(`DROP ${String(type)} IF EXISTS ${quoteName(String(name))}`);
-    }
-  } finally {
-    engine.close();
+  const anonymous = [Number(keepStatistics)];
+  for (const [type, name] of engine.prepare(internalTablesSql).all({ anonymous }, false)) {
+    engine.execute(`DROP ${String(type)} IF EXISTS ${quoteName(String(name))}`);
   }
 };
 
@@ -242,16 +220,11 @@ const withFunctions = <Result>(
   readonly: boolean,
   work: (engine: Engine) => Result,
 ): Result => {
-  const engine = openEngine(path, { readonly, busyTimeoutMs: 0 });
-  const functions = defineDeterministicFunctions(engine);
-  try {
-    applySettings(engine, readerSettings);
-    engine.execute('PRAGMA trusted_schema = ON');
-    return work(engine);
-  } finally {
-    functions.close();
-    engine.close();
-  }
+  using engine = openEngine(path, { readonly });
+  using _functions = defineDeterministicFunctions(engine);
+  applySettings(engine, readerSettings);
+  engine.execute('PRAGMA trusted_schema = ON');
+  return work(engine);
 };
 
 const hashFile = (path: string, files: FileSystem): ConvertedFile => {

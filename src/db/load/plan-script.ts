@@ -126,7 +126,7 @@ const isIncomplete = (text: string): boolean => {
   if (text.startsWith('/*')) return true;
   // Some pragmas take effect while they are prepared.
   if (/^(?:PRAGMA|EXPLAIN)$/.test(leadingKeywords(text, 1))) return false;
-  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  using engine = openEngine(':memory:', { readonly: false });
   try {
     engine.prepare(text);
     return false;
@@ -134,8 +134,6 @@ const isIncomplete = (text: string): boolean => {
     const error = sqlErrorFrom(thrown);
     if (error === undefined) throw thrown;
     return /^incomplete input|^unrecognized token|syntax error$/.test(error.message);
-  } finally {
-    engine.close();
   }
 };
 

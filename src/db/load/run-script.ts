@@ -61,9 +61,9 @@ export const runScript = (
   statements: Iterable<ScriptStatement>,
   options: ScriptOptions,
 ): ScriptResult => {
-  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+  using engine = openEngine(path, { readonly: false });
   // Indexes and generated columns must compute what the writer will.
-  const functions = defineDeterministicFunctions(engine);
+  using functions = defineDeterministicFunctions(engine);
   let line = 1;
   try {
     const pagesMax = Math.ceil(options.bytesMax / Number(engine.value('PRAGMA page_size')));
@@ -95,9 +95,6 @@ export const runScript = (
       error.message,
       error.code === 'SQLITE_FULL' ? 'disk_full' : 'bad_request',
     );
-  } finally {
-    engine.close();
-    functions.close();
   }
 };
 

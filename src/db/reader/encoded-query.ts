@@ -8,7 +8,7 @@ import {
   type SqlValue,
   sqlErrorFrom,
 } from '#db/sqlite/connection.ts';
-import { escapeMarkup, plainCharactersMax } from '#db/sqlite/json-text.ts';
+import { escapeMarkup } from '#db/sqlite/json-text.ts';
 
 /** Rows as comma-separated JSON arrays. */
 export interface EncodedRows {
@@ -27,6 +27,9 @@ export interface QueryToEncode {
 /** At most 5 MB before escapes. */
 export const encodedRowsMax = 5000;
 const rowBytesMax = 1024;
+
+/** Escaping grows a text at most sixfold, which stays far below V8's string limit. */
+const plainCharactersMax = 4 * 1024 * 1024;
 
 /** The reserved prefix prevents collisions with user tables. */
 const queryAlias = '_stockade_sent';

@@ -16,7 +16,6 @@ export interface AuthorizeReply extends SeenSchema {
 export interface ReadRequest {
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
-  readonly transaction: boolean;
   /** `renderBits`. */
   readonly render: number;
   readonly rowsMax: number;

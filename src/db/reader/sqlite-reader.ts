@@ -5,13 +5,11 @@
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import { type Bindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { explain, loopsOf } from '#db/sqlite/explain.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import {
   enforceByteLimit,
   formatEmptyResult,
   formatErrorResult,
-  PrecisionLossError,
   ResultError,
   type ResultLimits,
   type ResultShape,
@@ -233,14 +231,13 @@ class SqliteReader implements Reader {
     if ('message' in ready)
       return formatErrorResult(render, ready.message, ready.running || !unified);
     try {
-      this.#countRun(ready);
+      ready.prepared.runs += 1;
       const rows =
         this.#encodedRows(ready, render, limits) ?? this.#readRows(ready, render, limits);
       const ms = this.#options.clock.monotonicMs() - startedMs;
       if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
       return rows.finish(render, ms / 1000);
     } catch (thrown) {
-      if (thrown instanceof ResultError) ready.prepared.wasTooLarge = true;
       const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
       return formatErrorResult(render, messageFrom(thrown), true, error?.code);
     }
@@ -327,32 +324,10 @@ class SqliteReader implements Reader {
     return rows;
   }
 
-  /** Reads integers as numbers first, and retries with bigints if precision was lost. */
   #readRows(ready: BoundStatement, render: number, limits: ResultLimits): RowsEncoder {
-    const { shape } = ready;
-    const needsExact = shape.needsExact || (render & renderBits.hrana) !== 0;
-    if (needsExact) return this.#read(ready, new RowsEncoder(shape, render, limits), true);
-    try {
-      return this.#read(ready, new RowsEncoder(shape, render, limits, false), false);
-    } catch (thrown) {
-      if (!(thrown instanceof PrecisionLossError)) throw thrown;
-      return this.#read(ready, new RowsEncoder(shape, render, limits), true);
-    }
-  }
-
-  #read({ prepared, bindings }: BoundStatement, rows: RowsEncoder, exact: boolean): RowsEncoder {
-    const { statement, fewRows, wasTooLarge } = prepared;
-    // `all` is faster but its memory use is unbounded, so it is used only for few rows.
-    if (fewRows && !wasTooLarge) rows.addAll(statement.all(bindings, exact));
-    else for (const row of statement.iterate(bindings, exact)) rows.add(row);
+    const rows = new RowsEncoder(ready.shape, render, limits);
+    for (const row of ready.prepared.statement.iterate(ready.bindings, true)) rows.add(row);
     return rows;
-  }
-
-  /** On the second run, checks whether the program is free of loops, like a lookup by key. */
-  #countRun({ parsed, prepared }: BoundStatement): void {
-    prepared.runs += 1;
-    if (prepared.runs !== 2 || parsed.explained || parsed.verb === 'PRAGMA') return;
-    prepared.fewRows = loopsOf(explain(this.#connection.engine, parsed)).length === 0;
   }
 
   #inSnapshot<Reply>(work: (snapshot: Snapshot) => Reply): Reply {

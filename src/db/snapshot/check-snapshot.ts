@@ -46,16 +46,12 @@ export const checkSnapshot = (
 ): CheckedSnapshot => {
   checkHeader(path, files, invalidSnapshotError);
   try {
-    const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
-    try {
-      checkSqliteVersion(engine);
-      applySettings(engine, readerSettings);
-      const damage = findPageDamageInCopy(engine, path);
-      if (damage !== undefined) throw invalidSnapshotError(`its pages are damaged: ${damage}`);
-      return checkContent(engine, expected);
-    } finally {
-      engine.close();
-    }
+    using engine = openEngine(path, { readonly: true });
+    checkSqliteVersion(engine);
+    applySettings(engine, readerSettings);
+    const damage = findPageDamageInCopy(engine, path);
+    if (damage !== undefined) throw invalidSnapshotError(`its pages are damaged: ${damage}`);
+    return checkContent(engine, expected);
   } catch (thrown) {
     const error = sqlErrorFrom(thrown);
     throw error === undefined

@@ -1,7 +1,7 @@
 // Copies the database in one read transaction, without blocking the writer.
 import { dirname } from 'node:path';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
-import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { currentDatabaseFiles, syncFile } from '#db/storage/database-files.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { requireDiskSpace } from './snapshot-file.ts';
@@ -21,27 +21,14 @@ export const copyDatabase = async (
   inspect: (snapshot: Engine) => void = () => undefined,
 ): Promise<void> => {
   const { database } = currentDatabaseFiles(dataDirectory, files);
-  const engine = openEngine(database, { readonly: true, busyTimeoutMs });
-  try {
-    // The first read opens the snapshot that all of the copy sees.
-    engine.execute('BEGIN');
-    const pages = Number(engine.value('SELECT page_count FROM temp.pragma_page_count'));
-    const pageBytes = Number(engine.value('SELECT page_size FROM temp.pragma_page_size'));
-    requireDiskSpace(dirname(path), spaceFactor * pages * pageBytes, files);
-    inspect(engine);
-    await engine.copyTo(path, () => syncCopy(path, files));
-    engine.execute('ROLLBACK');
-  } finally {
-    engine.close();
-  }
-};
-
-/** Syncs as the copy proceeds. One large flush at the end would stall the Raft log's syncs. */
-const syncCopy = (path: string, files: FileSystem): void => {
-  const copy = files.open(path, 'read');
-  try {
-    copy.syncData();
-  } finally {
-    copy.close();
-  }
+  using engine = openEngine(database, { readonly: true, busyTimeoutMs });
+  // The first read opens the snapshot that all of the copy sees.
+  engine.execute('BEGIN');
+  const pages = Number(engine.value('SELECT page_count FROM temp.pragma_page_count'));
+  const pageBytes = Number(engine.value('SELECT page_size FROM temp.pragma_page_size'));
+  requireDiskSpace(dirname(path), spaceFactor * pages * pageBytes, files);
+  inspect(engine);
+  // Syncs as the copy proceeds. One large flush at the end would stall the Raft log's syncs.
+  await engine.copyTo(path, () => syncFile(path, files));
+  engine.execute('ROLLBACK');
 };

@@ -76,7 +76,7 @@ const finalizeCopy = (
   copyPath: string,
   checkPages: boolean,
 ): { readonly index: number; readonly term: number } => {
-  const engine = openEngine(copyPath, { readonly: false, busyTimeoutMs: 0 });
+  using engine = openEngine(copyPath, { readonly: false });
   try {
     engine.execute('PRAGMA journal_mode = DELETE');
     const message = checkPages ? findPageDamageQuickly(engine) : undefined;
@@ -87,8 +87,6 @@ const finalizeCopy = (
   } catch (thrown) {
     const error = thrown instanceof MachineError ? thrown : sqlErrorFrom(thrown);
     throw error === undefined ? thrown : machineFault('the copy cannot be read', error);
-  } finally {
-    engine.close();
   }
 };
 

@@ -70,14 +70,10 @@ export const findPageDamageQuickly = (engine: Engine): string | undefined => {
  */
 export const findPageDamageInCopy = (reader: Engine, path: string): string | undefined => {
   if (tablesWithVirtualColumns(reader).length === 0) return findPageDamage(reader);
-  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-  try {
-    applySettings(engine, readerSettings);
-    engine.execute('PRAGMA journal_mode = MEMORY');
-    return findPageDamageQuickly(engine);
-  } finally {
-    engine.close();
-  }
+  using engine = openEngine(path, { readonly: false });
+  applySettings(engine, readerSettings);
+  engine.execute('PRAGMA journal_mode = MEMORY');
+  return findPageDamageQuickly(engine);
 };
 
 /**
@@ -86,13 +82,9 @@ export const findPageDamageInCopy = (reader: Engine, path: string): string | und
  */
 export const hasIntactPages = (path: string): boolean => {
   try {
-    const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-    try {
-      engine.execute('PRAGMA cell_size_check = ON');
-      return !isTreeCorruption(findPageDamageQuickly(engine));
-    } finally {
-      engine.close();
-    }
+    using engine = openEngine(path, { readonly: false });
+    engine.execute('PRAGMA cell_size_check = ON');
+    return !isTreeCorruption(findPageDamageQuickly(engine));
   } catch (thrown) {
     if (sqlErrorFrom(thrown) === undefined) throw thrown;
     return false;

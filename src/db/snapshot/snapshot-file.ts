@@ -18,8 +18,8 @@ export const compressionLevel = 1;
 export const windowLogMax = 24;
 
 /** A copy must leave a tenth of the disk free, up to 1 GiB, for the Raft log and the WAL. */
-export const reservedFreeBytes = 1024 * mib;
-export const reservedFreeShare = 0.1;
+const reservedFreeBytes = 1024 * mib;
+const reservedFreeShare = 0.1;
 
 /** Version of a snapshot's bytes: a database file, compressed with zstd. */
 export const snapshotFormatVersion = 1;

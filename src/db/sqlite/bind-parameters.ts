@@ -12,18 +12,8 @@ export type BindResult =
 const noParameters: BindResult = { kind: 'bound', bindings: noBindings };
 
 /** Converts a request value to an SQL value. Booleans become 0 and 1. */
-export const sqlValue = (value: Value): SqlValue =>
+const sqlValue = (value: Value): SqlValue =>
   typeof value === 'boolean' ? (value ? 1n : 0n) : value;
-
-const withoutBooleans = (values: readonly Value[]): values is readonly SqlValue[] => {
-  for (const value of values) if (typeof value === 'boolean') return false;
-  return true;
-};
-
-const plainValues = (values: readonly Value[], count: number): readonly SqlValue[] => {
-  if (values.length === count && withoutBooleans(values)) return values;
-  return values.slice(0, count).map(sqlValue);
-};
 
 const startsWithLetter = /^\p{L}/u;
 const isBadName = ([name]: readonly [string, Value]): boolean => !startsWithLetter.test(name);
@@ -118,11 +108,8 @@ export const bindParameters = (
   }
   if (requiredCount === 0) return noParameters;
   if (indexed === undefined) {
-    const ownValues =
-      parameterOffset === 0
-        ? positional
-        : positional.slice(parameterOffset, parameterOffset + requiredCount);
-    return { kind: 'bound', bindings: { anonymous: plainValues(ownValues, requiredCount) } };
+    const ownValues = positional.slice(parameterOffset, parameterOffset + requiredCount);
+    return { kind: 'bound', bindings: { anonymous: ownValues.map(sqlValue) } };
   }
   const values = valuesByIndex(parsed, indexed, parameterOffset);
   const conflictingName = parsed.named ? findConflictingName(parsed, values) : undefined;

@@ -50,8 +50,8 @@ export interface EngineStatement {
 /** An application-defined SQL function. */
 export type SqlFunction = (...values: SqlValue[]) => SqlValue;
 
-/** An open connection. */
-export interface Engine {
+/** An open connection. Disposing closes it. */
+export interface Engine extends Disposable {
   readonly inTransaction: boolean;
   /** @throws an error that {@link sqlErrorFrom} recognises */
   prepare(text: string): EngineStatement;
@@ -83,8 +83,8 @@ export interface FunctionDefinition {
 
 export interface EngineOptions {
   readonly readonly: boolean;
-  /** How long to wait for a lock, milliseconds. */
-  readonly busyTimeoutMs: number;
+  /** How long to wait for a lock, milliseconds. By default, not at all. */
+  readonly busyTimeoutMs?: number;
 }
 
 /** An SQLite error. `code` is the extended result code, such as `SQLITE_CONSTRAINT_UNIQUE`. */
@@ -179,7 +179,7 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
   const database = new Database(path, {
     readonly: options.readonly,
     fileMustExist: path !== ':memory:',
-    timeout: options.busyTimeoutMs,
+    timeout: options.busyTimeoutMs ?? 0,
   });
   const executeWithoutDefensive = (text: string): void => {
     database.unsafeMode(true);
@@ -222,9 +222,8 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
       };
       await database.backup(path, { progress });
     },
-    close: () => {
-      database.close();
-    },
+    close: () => void database.close(),
+    [Symbol.dispose]: () => void database.close(),
   };
 };
 

@@ -1,4 +1,4 @@
-// Reads a statement's bytecode with EXPLAIN and finds its loops and subprograms.
+// Reads a statement's bytecode with EXPLAIN and finds its subprograms.
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nullBindings } from './bind-parameters.ts';
 import type { Engine } from './connection.ts';
@@ -11,7 +11,7 @@ export interface Instruction {
   readonly p2: number;
   readonly p3: number;
   readonly p4: string;
-  readonly p5?: number;
+  readonly p5: number;
 }
 
 /** A row of EXPLAIN. */
@@ -34,58 +34,6 @@ export const explain = (engine: Engine, parsed: ParsedStatement): readonly Instr
     .prepare(parsed.explained ? parsed.text : `EXPLAIN ${parsed.text}`)
     .all(nullBindings(parsed), false)
     .map(parseInstruction);
-
-const backwardJumps = new Set([
-  'Next',
-  'Prev',
-  'SorterNext',
-  'VNext',
-  'Goto',
-  'IfPos',
-  'IfNotZero',
-  'DecrJumpZero',
-  'If',
-  'IfNot',
-  'IsNull',
-  'NotNull',
-  'Once',
-  'Eq',
-  'Ne',
-  'Lt',
-  'Le',
-  'Gt',
-  'Ge',
-  'Found',
-  'NotFound',
-  'NotExists',
-  'RowSetTest',
-  'Filter',
-]);
-
-/** The addresses of a backward jump's target and of the jump itself. */
-interface Loop {
-  readonly start: number;
-  readonly end: number;
-}
-
-const targetOf = ({ opcode, p1, p2, p3 }: Instruction): number => {
-  if (opcode === 'Jump') return Math.min(...[p1, p2, p3].filter((target) => target > 0));
-  return backwardJumps.has(opcode) ? p2 : 0;
-};
-
-/** The backward jumps, in address order. */
-export const loopsOf = (code: readonly Instruction[]): readonly Loop[] => {
-  // A program starts by jumping to a prologue at its end, which jumps back to address 1.
-  const prologue = code[0]?.opcode === 'Init' && code[0].p2 > 1 ? code[0].p2 : code.length;
-  return code.flatMap((jump) => {
-    const [start, end] = [targetOf(jump), jump.address];
-    if (start <= 0 || start > end || end >= prologue) return [];
-    // A jump to a subroutine's shared exit is not a loop. GROUP BY with LIMIT sets a flag first.
-    const exit =
-      code[start]?.opcode === 'Integer' && jump.opcode === 'DecrJumpZero' ? start + 1 : start;
-    return code[exit]?.opcode === 'Return' ? [] : [{ start, end }];
-  });
-};
 
 /** Splits bytecode into the main program, then those of triggers and foreign key actions. */
 export const programsOf = (code: readonly Instruction[]): readonly (readonly Instruction[])[] => {

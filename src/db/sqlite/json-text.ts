@@ -27,31 +27,6 @@ export const escapeMarkup = (json: string): string =>
     ? json.replace(markup, unicodeEscape)
     : json;
 
-/** Escaping grows a text at most sixfold, which stays far below V8's string limit. */
-export const plainCharactersMax = 4 * 1024 * 1024;
-
-/**
- * Fast path: encodes rows as comma-separated arrays. Returns undefined unless they contain only
- * null, numbers below 2^53 other than -0, and strings totalling at most `charactersMax`.
- */
-export const jsonOfPlainRows = (
-  rows: readonly (readonly unknown[])[],
-  charactersMax: number,
-): string | undefined => {
-  let charactersLeft = Math.min(charactersMax, plainCharactersMax);
-  for (const row of rows) {
-    charactersLeft -= row.length;
-    for (const value of row) {
-      if (typeof value === 'string') charactersLeft -= value.length;
-      else if (value !== null && !isPlainNumber(value)) return undefined;
-    }
-  }
-  return charactersLeft < 0 ? undefined : escapeMarkup(JSON.stringify(rows)).slice(1, -1);
-};
-
-const isPlainNumber = (value: unknown): boolean =>
-  typeof value === 'number' && Math.abs(value) <= Number.MAX_SAFE_INTEGER && !Object.is(value, -0);
-
 const decodeUtf8 = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
 

@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { renderBits } from '#protocol/outcome.ts';
 import type { EngineColumn, SqlValue } from './connection.ts';
 import { hranaError, hranaResult, hranaValue } from './hrana-results.ts';
-import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, textFromBytes } from './json-text.ts';
+import { jsonBytes, jsonReal, jsonString, textFromBytes } from './json-text.ts';
 
 /** Limits on the results of one request. A result that exceeds one is replaced by an error. */
 export interface ResultLimits {
@@ -34,14 +34,6 @@ export class ResultError extends Error {
   readonly code = tooLargeCode;
 }
 
-/** Raised when a number may be a rounded integer. The caller must read again in exact mode. */
-export class PrecisionLossError extends Error {
-  override readonly name = 'PrecisionLossError';
-}
-
-/** Doubles cannot represent every integer above this value. */
-const inexactFrom = 2 ** 53;
-
 /** How a column's values are written. */
 type ColumnKind = 'plain' | 'boolean' | 'time' | 'text-blob';
 
@@ -52,8 +44,8 @@ export interface ResultShape {
   /** Declared types in lower case, '' where there is none. */
   readonly types: readonly string[];
   readonly kinds: readonly ColumnKind[];
-  /** The encoding depends on storage classes, so integers must be read as bigint. */
-  readonly needsExact: boolean;
+  /** The result has inferred types, booleans or times, which SQLite cannot encode. */
+  readonly needsConversion: boolean;
   /** `names` and `types` as JSON. */
   readonly namesText: string;
   readonly typesText: string;
@@ -91,7 +83,7 @@ export const shapeOf = (columns: readonly EngineColumn[]): ResultShape => {
     qualifiedNames: columns.map(({ name, table }) => (table === null ? name : `${table}.${name}`)),
     types,
     kinds,
-    needsExact: types.includes('') || kinds.includes('boolean') || kinds.includes('time'),
+    needsConversion: types.includes('') || kinds.includes('boolean') || kinds.includes('time'),
   };
 };
 
@@ -114,9 +106,6 @@ const jsonValue = (value: SqlValue, kind: ColumnKind, blobArray: boolean): strin
   const asText = kind === 'text-blob' && !blobArray && isUtf8(value);
   return asText ? jsonString(textFromBytes(value)) : jsonBytes(value, blobArray);
 };
-
-const mayBeRounded = (value: SqlValue): boolean =>
-  typeof value === 'number' && (value >= inexactFrom || value <= -inexactFrom);
 
 const typeOfValue = (value: SqlValue): string => {
   if (value === null) return '';
@@ -154,15 +143,12 @@ export class RowsEncoder {
   readonly #names: readonly string[];
   readonly #limits: ResultLimits;
   readonly #keys: readonly Key[];
-  readonly #exact: boolean;
   #types: readonly string[];
   readonly #kinds: readonly ColumnKind[];
   #text = '';
   #rows = 0;
 
-  /** `exact` means that integers arrive as bigint. */
-  constructor(shape: ResultShape, render: number, limits: ResultLimits, exact = true) {
-    this.#exact = exact;
+  constructor(shape: ResultShape, render: number, limits: ResultLimits) {
     this.#shape = shape;
     this.#associative = (render & renderBits.associative) !== 0;
     this.#blobArray = (render & renderBits.blobArray) !== 0;
@@ -174,13 +160,9 @@ export class RowsEncoder {
     this.#keys = this.#associative ? sortedKeys(this.#names) : [];
   }
 
-  /**
-   * @throws ResultError if a limit is exceeded
-   * @throws PrecisionLossError
-   */
+  /** Integers must be bigints. @throws ResultError if a limit is exceeded */
   add(row: readonly SqlValue[]): void {
     if (this.#rows === 0) this.#inferTypes(row);
-    if (!this.#exact && row.some(mayBeRounded)) throw new PrecisionLossError();
     this.#rows += 1;
     const separator = this.#rows === 1 ? '' : ',';
     this.#text +=
@@ -191,21 +173,9 @@ export class RowsEncoder {
     this.#checkBytes(this.#text.length);
   }
 
-  /** Equivalent to calling {@link add} for every row of the result. */
-  addAll(rows: readonly (readonly SqlValue[])[]): void {
-    const { rowsMax, bytesMax } = this.#limits;
-    const isPlain = this.isPlain && rows.length <= rowsMax;
-    const text = isPlain ? jsonOfPlainRows(rows, bytesMax) : undefined;
-    if (text === undefined) {
-      for (const row of rows) this.add(row);
-      return;
-    }
-    this.addEncoded(text, rows.length);
-  }
-
   /** Whether rows are arrays and no column type affects the encoding. */
   get isPlain(): boolean {
-    return !this.#shape.needsExact && !this.#associative && !this.#hrana;
+    return !this.#shape.needsConversion && !this.#associative && !this.#hrana;
   }
 
   /** Rows so far. */
@@ -286,12 +256,6 @@ export const formatWriteResult = (
   seconds: number,
 ): string => {
   if (isHrana(render)) return hranaResult('[]', '', rowsAffected, lastInsertId);
-  const isBare = (render & (renderBits.timings | renderBits.associative)) === 0;
-  if (isBare && rowsAffected === 1 && lastInsertId !== 0n) {
-    // Fast path for bulk inserts: numbers are formatted faster than bigints.
-    const id = Number(lastInsertId);
-    return `{"last_insert_id":${Number.isSafeInteger(id) ? id : lastInsertId},"rows_affected":1}`;
-  }
   const rows = rowsAffected === 0 ? '' : `,"rows_affected":${rowsAffected}`;
   const nullRows = (render & renderBits.associative) === 0 ? '' : ',"rows":null';
   const rest = `${rows}${timeField(render, seconds)}${nullRows}`;

@@ -12,11 +12,8 @@ export interface CachedStatement {
   readonly statement: EngineStatement;
   /** Undefined when it returns no rows. */
   readonly shape: ResultShape | undefined;
-  /** Number of runs in a reader. The second sets `fewRows` if the program has no loop. */
+  /** Number of runs in a reader. */
   runs: number;
-  fewRows: boolean;
-  /** A result exceeded the size limit, which even a few rows can do. */
-  wasTooLarge: boolean;
   /** The variant that returns JSON (encoded-query.ts), prepared on demand by a reader. */
   encoded: EngineStatement | 'untried' | 'unsupported';
 }
@@ -109,14 +106,7 @@ export class TextCache {
     this.garbage.count([parsed.text]);
     const statement = this.#engine.prepare(this.#textOf(parsed));
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
-    const entry: CachedStatement = {
-      statement,
-      shape,
-      runs: 0,
-      fewRows: false,
-      wasTooLarge: false,
-      encoded: 'untried',
-    };
+    const entry: CachedStatement = { statement, shape, runs: 0, encoded: 'untried' };
     text.prepared[at] = entry;
     return entry;
   }

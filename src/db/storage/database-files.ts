@@ -45,7 +45,7 @@ export const ensureDirectory = (path: string, files: FileSystem): void => {
 };
 
 /** An empty file that only its owner may read; SQLite gives its other files the same mode. */
-const ensureFile = (path: string, files: FileSystem): void => {
+export const ensureFile = (path: string, files: FileSystem): void => {
   if (files.status(path) === undefined) files.create(path).close();
 };
 
@@ -76,24 +76,6 @@ const pathsOf = (directory: string, generation: string): DatabasePaths => {
   const database = join(directory, generation, 'state.sqlite');
   return { database, writeAheadLog: `${database}-wal` };
 };
-
-/** Creates a lock file if missing. Only SQLite may open it: any close drops the lock. */
-export const prepareLockFile = (
-  dataDirectory: string,
-  files: FileSystem,
-  name = 'lock.sqlite',
-): string => {
-  ensureDirectory(dataDirectory, files);
-  const lock = join(dataDirectory, name);
-  ensureFile(lock, files);
-  return lock;
-};
-
-/** The error for a lock that another process holds. */
-export const directoryInUseError = (lock: string): CodedError =>
-  new CodedError('data_directory_in_use', `another server holds ${lock}`, {
-    hint: 'stop it first, or give this one a data directory of its own',
-  });
 
 /** @throws CodedError `data_directory_foreign` if generations exist but CURRENT is missing */
 export const hasDatabase = (dataDirectory: string, files: FileSystem): boolean => {

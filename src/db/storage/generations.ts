@@ -12,6 +12,7 @@ import {
   fileBytes,
   generationsDirectory,
   readCurrent,
+  syncFile,
   writeCurrent,
 } from './database-files.ts';
 import { quarantineFileName } from './quarantine-mark.ts';
@@ -40,7 +41,7 @@ export const snapshotsDirectory = (dataDirectory: string): string =>
   join(dataDirectory, 'snapshots');
 
 /** Where loads and vacuums build new generations. */
-export const loadingDirectory = (dataDirectory: string): string => join(dataDirectory, 'loading');
+const loadingDirectory = (dataDirectory: string): string => join(dataDirectory, 'loading');
 
 /** Where uploaded files are validated. */
 export const uploadsDirectory = (dataDirectory: string): string => join(dataDirectory, 'uploads');
@@ -82,6 +83,30 @@ export const addGeneration = (
   files.rename(from, join(directory, generation));
   files.syncDirectory(directory);
   files.syncDirectory(dirname(from));
+};
+
+/**
+ * Has `build` write a database file at the given path, and stores it durably as a generation,
+ * without making it current. If `build` throws, nothing is left.
+ */
+export const buildGeneration = (
+  dataDirectory: string,
+  generation: string,
+  files: FileSystem,
+  build: (path: string) => void,
+): void => {
+  const directory = join(loadingDirectory(dataDirectory), generation);
+  try {
+    ensureEmptyDirectory(dirname(directory), files);
+    ensureDirectory(directory, files);
+    build(join(directory, databaseName));
+    syncFile(join(directory, databaseName), files);
+    files.syncDirectory(directory);
+    addGeneration(dataDirectory, directory, generation, files);
+  } finally {
+    // The build may have filled the disk, and the Raft log needs the space.
+    clearDirectory(dirname(directory), files);
+  }
 };
 
 /** Removes a generation that is not in use. */

@@ -21,12 +21,8 @@ const freeShareMin = 0.15;
 /** `unknown`: SQLite failed on the file, perhaps before it tried the lock. */
 const readersOf = (path: string): 'none' | 'some' | 'unknown' => {
   try {
-    const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-    try {
-      engine.execute('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; ROLLBACK');
-    } finally {
-      engine.close();
-    }
+    using engine = openEngine(path, { readonly: false });
+    engine.execute('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; ROLLBACK');
     return 'none';
   } catch (thrown) {
     const error = sqlErrorFrom(thrown);

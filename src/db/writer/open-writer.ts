@@ -23,7 +23,6 @@ import {
   firstGeneration,
   generationsDirectory,
   prepareDatabaseFiles,
-  prepareLockFile,
   reusableBytesOf,
 } from '#db/storage/database-files.ts';
 import { makeCurrent, removeLeftovers } from '#db/storage/generations.ts';
@@ -119,20 +118,18 @@ const claimDatabase = (engine: Engine, { cluster, foreignKeys }: WriterOptions):
 };
 
 interface OpenGeneration {
-  readonly usedBytes: () => number;
-  readonly reusableBytes: () => number;
+  readonly engine: Engine;
   readonly machine: StateMachine;
   readonly leader: Leader;
   readonly store: PositionStore;
   readonly writeAheadLog: WriteAheadLog;
-  readonly paths: DatabasePaths;
   readonly capture: OpenCapture | undefined;
   close(): void;
 }
 
-const usedBytesOf = (engine: Engine, { loads, idempotency }: StateMachine): number => {
+const usedBytesOf = ({ engine, machine }: OpenGeneration): number => {
   const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
-  const internalBytes = loads.bytes + idempotency.bytes;
+  const internalBytes = machine.loads.bytes + machine.idempotency.bytes;
   return Math.max(
     0,
     pragma('page_count') * pragma('page_size') - reusableBytesOf(engine) - internalBytes,
@@ -174,20 +171,18 @@ const openGeneration = (
   const marker = new Marker(options.dataDirectory);
   marker.write(0);
   return {
-    usedBytes: () => usedBytesOf(engine, machine),
-    reusableBytes: () => reusableBytesOf(engine),
+    engine,
     machine,
     leader: new Leader(machine, marker, options.clock),
     store,
     writeAheadLog,
-    paths,
     capture,
     close: () => {
       // A failed batch may have committed some entries.
       capture?.follow();
       capture?.sync();
       marker.close();
-      functions.close();
+      functions[Symbol.dispose]();
       writeAheadLog.settle();
       engine.close();
       // After the connection, because closing a database file drops SQLite's locks on it.
@@ -303,8 +298,8 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     beginHeld: (begin) => current.leader.beginHeld(begin),
     stepHeld: (step) => timed(() => current.leader.stepHeld(step)),
     finishHeld: (finish) => current.leader.finishHeld(finish),
-    usedBytes: () => current.usedBytes(),
-    reusableBytes: () => current.reusableBytes(),
+    usedBytes: () => usedBytesOf(current),
+    reusableBytes: () => reusableBytesOf(current.engine),
     maintained: () => ({
       lastMs: readMaintenanceTimes(current.store),
       vacuumsSkipped: vacuumsSkipped + current.machine.vacuumsSkipped,
@@ -352,19 +347,9 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
  *   `disk_full`, `config_invalid` if the cluster's settings differ; file system errors
  */
 export const openWriter = (options: WriterOptions): Writer => {
+  const { dataDirectory, generation, files } = options;
+  const lock = acquireDataLock('writer', dataDirectory, files);
   try {
-    return openLocked(options);
-  } catch (thrown) {
-    const error = sqlErrorFrom(thrown);
-    if (error === undefined || !isMachineError(error.code)) throw thrown;
-    throw machineFault(`the database in ${options.dataDirectory} cannot be opened`, error);
-  }
-};
-
-const openLocked = (options: WriterOptions): Writer => {
-  const lock = acquireDataLock(prepareLockFile(options.dataDirectory, options.files));
-  try {
-    const { dataDirectory, generation, files } = options;
     prepareDatabaseFiles(dataDirectory, options);
     if (generation !== undefined) {
       // Events captured from diverged data are wrong too.
@@ -374,6 +359,8 @@ const openLocked = (options: WriterOptions): Writer => {
     return createWriter(options, lock);
   } catch (thrown) {
     lock.release();
-    throw thrown;
+    const error = sqlErrorFrom(thrown);
+    if (error === undefined || !isMachineError(error.code)) throw thrown;
+    throw machineFault(`the database in ${dataDirectory} cannot be opened`, error);
   }
 };

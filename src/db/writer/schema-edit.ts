@@ -84,15 +84,11 @@ const isSafeEdit = (name: string, before: string, after: string): boolean => {
 
 /** The type of a primary key decides whether it is the rowid. @throws if SQLite rejects the SQL */
 const describePrimaryKey = (name: string, sql: string): string => {
-  const scratch = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
-  try {
-    scratch.prepare(sql).run(noBindings);
-    const query = `SELECT upper(type), (SELECT count(*) FROM temp.pragma_index_list(:name))
+  using scratch = openEngine(':memory:', { readonly: false });
+  scratch.prepare(sql).run(noBindings);
+  const query = `SELECT upper(type), (SELECT count(*) FROM temp.pragma_index_list(:name))
       FROM temp.pragma_table_xinfo(:name) WHERE pk > 0`;
-    return JSON.stringify(scratch.prepare(query).all({ anonymous: [], named: { name } }, false));
-  } finally {
-    scratch.close();
-  }
+  return JSON.stringify(scratch.prepare(query).all({ anonymous: [], named: { name } }, false));
 };
 
 /** A CREATE TABLE without the parts that an edit may change. */

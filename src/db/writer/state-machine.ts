@@ -8,7 +8,7 @@
 
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { haveSameArithmetic } from '#db/determinism/engine-fingerprint.ts';
-import { buildGeneration, loadGenerationName } from '#db/load/build-generation.ts';
+import { buildLoadedGeneration, loadGenerationName } from '#db/load/build-generation.ts';
 import { type LoadEnd, LoadStore } from '#db/load/load-store.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault, withMachineErrors } from '#db/sqlite/machine-errors.ts';
@@ -468,7 +468,7 @@ export class StateMachine {
     const { engine, effects } = this.options;
     const position = this.#positionAfter(entry, proposal, chainOf(''), true);
     const chunks = this.loads.chunks();
-    const problem = buildGeneration({ ...effects, engine, chunks, position, step });
+    const problem = buildLoadedGeneration({ ...effects, engine, chunks, position, step });
     if (problem === undefined) this.#switchTo(loadGenerationName(position), position);
     // The file has passed the checks of its leader.
     else if (this.#isFromOtherEngine(proposal))

@@ -2,7 +2,7 @@
 // complete file. All rowids are preserved, including those of sqlite_schema, which affect trigger
 // order, plans and ANALYZE. A replica without the disk space can therefore skip the vacuum.
 
-import { join } from 'node:path';
+import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
@@ -15,18 +15,11 @@ import {
 } from '#db/sqlite/connection.ts';
 import {
   type DatabasePaths,
-  ensureDirectory,
   type FileEffects,
   fileBytes,
   reusableBytesOf,
 } from '#db/storage/database-files.ts';
-import {
-  addGeneration,
-  clearDirectory,
-  databaseName,
-  ensureEmptyDirectory,
-  loadingDirectory,
-} from '#db/storage/generations.ts';
+import { buildGeneration } from '#db/storage/generations.ts';
 import { maintenanceKey, type Position, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { CodedError } from '#errors.ts';
@@ -53,31 +46,26 @@ export interface VacuumOptions extends FileEffects {
  * @throws SQLite and file system errors
  */
 export const vacuumGeneration = (options: VacuumOptions): string | undefined => {
-  const { dataDirectory, files, paths } = options;
+  const { dataDirectory, files, paths, position } = options;
+  const generation = `v${position.index}t${position.term}`;
   try {
+    using source = openEngine(paths.database, { readonly: true, busyTimeoutMs: 5000 });
     const bytes = fileBytes(paths.database, files) + fileBytes(paths.writeAheadLog, files);
-    const reusableBytes = readReusableBytes(paths.database);
+    const reusableBytes = reusableBytesOf(source);
     const neededBytes = Math.max(0, bytes - reusableBytes);
-    requireDiskSpace(
-      dataDirectory,
-      neededBytes,
-      files,
-      reusableBytes > neededBytes ? shrinkingShare : 1,
-    );
-    return buildGeneration(options);
+    const share = reusableBytes > neededBytes ? shrinkingShare : 1;
+    requireDiskSpace(dataDirectory, neededBytes, files, share);
+    buildGeneration(dataDirectory, generation, files, (path) => {
+      compactCopy(source, path);
+      finalizeCopy(path, schemaOf(source), position);
+      // A copy of diverged data is still diverged.
+      const mark = readQuarantine(dataDirectory, files);
+      if (mark !== undefined) writeQuarantine(dataDirectory, mark, options, dirname(path));
+    });
+    return generation;
   } catch (thrown) {
     if (!isOutOfSpace(thrown)) throw thrown;
-    clearDirectory(loadingDirectory(dataDirectory), files);
     return undefined;
-  }
-};
-
-const readReusableBytes = (path: string): number => {
-  const engine = openEngine(path, { readonly: true, busyTimeoutMs: 5000 });
-  try {
-    return reusableBytesOf(engine);
-  } finally {
-    engine.close();
   }
 };
 
@@ -85,26 +73,6 @@ const isOutOfSpace = (thrown: unknown): boolean => {
   if (thrown instanceof CodedError) return thrown.code === 'disk_full';
   if (sqlErrorFrom(thrown)?.code === 'SQLITE_FULL') return true;
   return isDiskFull(thrown);
-};
-
-const buildGeneration = (options: VacuumOptions): string => {
-  const { dataDirectory, files, paths, position } = options;
-  const generation = `v${position.index}t${position.term}`;
-  const directory = join(loadingDirectory(dataDirectory), generation);
-  ensureEmptyDirectory(loadingDirectory(dataDirectory), files);
-  ensureDirectory(directory, files);
-  const path = join(directory, databaseName);
-  const schema = copyWithoutFreePages(paths.database, path);
-  finalizeCopy(path, schema, position);
-  const file = files.open(path, 'write');
-  file.syncData();
-  file.close();
-  // A copy of diverged data is still diverged.
-  const mark = readQuarantine(dataDirectory, files);
-  if (mark !== undefined) writeQuarantine(dataDirectory, mark, options, directory);
-  files.syncDirectory(directory);
-  addGeneration(dataDirectory, directory, generation, files);
-  return generation;
 };
 
 /** Type, name and rowid of a row of sqlite_schema. */
@@ -115,30 +83,15 @@ const schemaOf = (engine: Engine): readonly SchemaRow[] =>
     .prepare('SELECT type, name, rowid FROM sqlite_schema ORDER BY rowid')
     .all(noBindings, true);
 
-/** Copies on a separate connection, and returns the old file's schema rows. */
-const copyWithoutFreePages = (from: string, to: string): readonly SchemaRow[] => {
-  const source = openEngine(from, { readonly: true, busyTimeoutMs: 5000 });
-  try {
-    compactCopy(source, to);
-    return schemaOf(source);
-  } finally {
-    source.close();
-  }
-};
-
 const finalizeCopy = (path: string, schema: readonly SchemaRow[], position: Position): void => {
-  const target = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-  try {
-    // The whole file is synced before it is used.
-    target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
-    const store = new PositionStore(target);
-    store.write(position);
-    store.writeValue(maintenanceKey('vacuum'), position.timeMs);
-    restoreSchemaRows(target, schema);
-    target.execute('COMMIT');
-  } finally {
-    target.close();
-  }
+  using target = openEngine(path, { readonly: false });
+  // The whole file is synced before it is used.
+  target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
+  const store = new PositionStore(target);
+  store.write(position);
+  store.writeValue(maintenanceKey('vacuum'), position.timeMs);
+  restoreSchemaRows(target, schema);
+  target.execute('COMMIT');
 };
 
 /** VACUUM writes tables first, then indexes, then the rest. This restores the original rowids. */

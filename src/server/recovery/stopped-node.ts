@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { requireLog } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
-import { acquireNodeLock } from '#db/storage/node-lock.ts';
+import { acquireDataLock } from '#db/storage/data-lock.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -128,7 +128,7 @@ export const openStoppedNode = async (
   effects: NodeEffects,
 ): Promise<StoppedNode> => {
   const identity = readDirectoryIdentity(directory, effects.files);
-  const lock = acquireNodeLock(directory, effects.files);
+  const lock = acquireDataLock('node', directory, effects.files);
   const release = async (): Promise<void> => lock.release();
   const node = await closeOnFailure(release, () => openLocked(directory, identity, effects));
   return { ...node, close: () => node.close().finally(() => lock.release()) };

@@ -85,8 +85,8 @@ const service = {
 
   /** Runs a read in one snapshot. */
   read: ({ command, user, render, rowsMax, bytesMax }: ReadCall): ReaderRows => {
-    const { texts, statements, transaction } = decodeCommand(command);
-    const rows = database().read({ texts, statements, transaction, render, rowsMax, bytesMax });
+    const { texts, statements } = decodeCommand(command);
+    const rows = database().read({ texts, statements, render, rowsMax, bytesMax });
     lastUser = user;
     fastStatements.recordRun(texts, rows.microseconds / 1000);
     return { ...rows, intact: database().isIntact() };

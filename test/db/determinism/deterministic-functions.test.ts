@@ -28,7 +28,7 @@ const openDeterministic = (t: TestContext): Deterministic => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   const functions = defineDeterministicFunctions(engine);
   t.after(() => {
-    functions.close();
+    functions[Symbol.dispose]();
     engine.close();
   });
   return {
@@ -218,7 +218,7 @@ test("an entry time outside SQLite's range is clamped", (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   const functions = defineDeterministicFunctions(engine);
   t.after(() => {
-    functions.close();
+    functions[Symbol.dispose]();
     engine.close();
   });
   const nowAt = (timeMs: number): SqlValue | undefined => {

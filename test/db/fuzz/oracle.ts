@@ -117,7 +117,7 @@ export class Oracle {
     functions.startEntry(0, Buffer.alloc(16));
     watchCheckTriggers(this.#engine);
     syncCheckTriggers(this.#engine);
-    this.#close = () => functions.close();
+    this.#close = () => functions[Symbol.dispose]();
     this.#state = this.#readState();
     this.#files = this.#listFiles();
   }

@@ -55,7 +55,7 @@ export const applyNaively = (
   }
   endTransaction(engine);
   const content = contentOn(engine);
-  functions.close();
+  functions[Symbol.dispose]();
   engine.close();
   return content;
 };

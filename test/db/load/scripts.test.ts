@@ -5,11 +5,11 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { dumpSql, literalOf } from '#db/backup/dump-sql.ts';
+import { dumpSql } from '#db/backup/dump-sql.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { planScript } from '#db/load/plan-script.ts';
 import { readScript } from '#db/load/read-script.ts';
-import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { buildFromScript, fileOf } from './support.ts';
@@ -94,7 +94,11 @@ test('a chunk boundary inside a string, comment or trigger does not end the stat
 
 /** As rqlite and sqlite3 write: shadow tables like any other. */
 const foreignDump = (engine: Engine, writer: 'rqlite' | 'sqlite3' | 'vacuumed'): string => {
-  const quote = (text: string): string => [...literalOf(text)].join('');
+  // quote() ends a text at its first NUL.
+  const quoting = engine.prepare(`SELECT iif(typeof(v) = 'text' AND instr(v, char(0)),
+    'CAST(' || quote(CAST(v AS BLOB)) || ' AS TEXT)', quote(v)) FROM (SELECT ? AS v)`);
+  const quote = (value: SqlValue): string =>
+    String(quoting.all({ anonymous: [value] }, false)[0]?.[0]);
   const objects = objectsOf(engine);
   const tables = objects.filter(({ type }) => type === 'table');
   tables.sort((left, right) => (left.name < right.name ? -1 : 1));
@@ -107,7 +111,7 @@ const foreignDump = (engine: Engine, writer: 'rqlite' | 'sqlite3' | 'vacuumed'):
       return ['PRAGMA writable_schema=ON', insert];
     }
     const rows = rowsOf(engine, `SELECT ${name === "t;'" ? 'id, a' : '*'} FROM "${name}"`)
-      .map((row) => row.map((value) => [...literalOf(value)].join('')))
+      .map((row) => row.map(quote))
       .map((row) => `INSERT INTO "${name}" VALUES(${row.join(',')})`);
     return [name === 'sqlite_sequence' ? 'DELETE FROM "sqlite_sequence"' : sql, ...rows];
   });

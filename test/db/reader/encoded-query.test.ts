@@ -22,7 +22,6 @@ const setUp = (t: TestContext, rows: number) => {
   const reader = openReader({ dataDirectory, ...effects, clock });
   t.after(() => reader.close());
   const { mock } = t.mock.method(RowsEncoder.prototype, 'addEncoded');
-  const addAllMock = t.mock.method(RowsEncoder.prototype, 'addAll').mock;
   let texts = 0;
   const read = (text: string, id = 170n, options: Options = {}) =>
     queryJson(reader, [[text, id]], { rowsMax: 10_000, ...options });
@@ -37,9 +36,9 @@ const setUp = (t: TestContext, rows: number) => {
     /** Asserts that the result is correct, and returns whether SQLite encoded it. */
     encodes: (text: string, id?: bigint, options?: Options): boolean => {
       const expected = read(`/*${texts++}*/${text}`, id, options);
-      const before = mock.callCount() - addAllMock.callCount();
+      const before = mock.callCount();
       assert.equal(read(text, id, options), expected, text);
-      return mock.callCount() - addAllMock.callCount() > before;
+      return mock.callCount() > before;
     },
   };
 };

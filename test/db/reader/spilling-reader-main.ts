@@ -8,7 +8,6 @@ const sort = `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LI
 for (const text of [sort, 'SELECT 1']) {
   const { json, error } = reader.read({
     ...statementTableOf([text]),
-    transaction: false,
     render: 1,
     rowsMax: 10,
     bytesMax: 1000,

@@ -8,7 +8,6 @@ import { type TestContext, test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { loadingDirectory } from '#db/storage/generations.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -164,9 +163,9 @@ for (const [when, files] of disks) {
     );
     assert.equal(chains[0], chains[1]);
     const leftovers =
-      effects.files.status(loadingDirectory(small.directory)) === undefined
+      effects.files.status(join(small.directory, 'loading')) === undefined
         ? []
-        : readdirSync(loadingDirectory(small.directory));
+        : readdirSync(join(small.directory, 'loading'));
     assert.deepEqual(leftovers, []);
   });
 }

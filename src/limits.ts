@@ -56,6 +56,9 @@ export const statementBytesMax = 15 * mib;
 export const rowsMax = 1_000_000;
 export const resultBytesMax = 16 * mib;
 
+/** A result up to this size is sent in one piece. A larger one is streamed. */
+export const firstChunkBytes = 1 * mib;
+
 /** How long one read may run before its reader is killed (default of `db.statementDeadlineMs`). */
 export const statementDeadlineMs = 30_000;
 

@@ -98,7 +98,7 @@ export class DataClient {
     this.#turnStartMs = performance.now();
   }
 
-  /** Reserves memory for a result until `close`. False if there is not enough. */
+  /** Reserves memory for a result until `release`. False if there is not enough. */
   reserve({ length }: string): boolean {
     if (length < smallResultLength) return true;
     const { state, server } = this.#request;
@@ -110,9 +110,11 @@ export class DataClient {
     return true;
   }
 
-  close(): void {
-    this.#budget.release(this.#request.state.user, this.#reservedBytes);
-    this.#reservedBytes = 0;
+  /** Call it for text that was sent or dropped, and without `bytes` when the request ends. */
+  release(bytes = this.#reservedBytes): void {
+    const releasedBytes = Math.min(bytes, this.#reservedBytes);
+    this.#budget.release(this.#request.state.user, releasedBytes);
+    this.#reservedBytes -= releasedBytes;
   }
 
   async send({

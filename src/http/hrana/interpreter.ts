@@ -1,5 +1,8 @@
 // Interprets the requests of one pipeline or cursor on a stream, and renders their responses.
 // The conditions of a batch are evaluated here and never enter the log.
+//
+// Responses are generated in pieces. Rows are read only as fast as a transport takes the pieces, and
+// a transport that stops early must call the generator's `return`, as `for await` does.
 import { unreachable } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
@@ -10,19 +13,38 @@ import {
   emptyResult,
   Failure,
   type HranaStatement,
+  type Output,
   type Result,
   type SqlSource,
   type StreamRequest,
+  Unfinished,
 } from './messages.ts';
 import { joinStatements, noOperation, parameterNames, type Sql, splitSql } from './sql-text.ts';
 import type { BoundSql, Stream } from './stream.ts';
 
-/** One result per step of a batch. Skipped steps have none. */
-type StepResults = readonly (Result | undefined)[];
+/** What a transport puts around the response to a request. */
+export interface Envelope {
+  /** The first members of the message, each with a trailing comma. */
+  readonly members: string;
+  /** The values of `type`. */
+  readonly ok: string;
+  readonly error: string;
+}
+
+const pipelineEnvelope: Envelope = { members: '', ok: 'ok', error: 'error' };
+
+/** An output and the index of its step. Skipped steps have none. */
+type StepOutput = readonly [step: number, output: Output];
+
+type Outputs = AsyncIterable<Output> | Iterable<Output>;
+
+/** How each step of a batch has ended so far. */
+type Outcomes = readonly ('ok' | 'error' | undefined)[];
 
 interface BoundStep {
   readonly condition: Condition | undefined;
   readonly statement: BoundSql | Failure;
+  readonly wantRows: boolean;
 }
 
 const manyStatements = new Failure(
@@ -60,45 +82,81 @@ export class Interpreter {
     this.#client = client;
   }
 
-  /** Returns the elements of a pipeline's `results`, as JSON. */
-  async runPipeline(requests: readonly StreamRequest[]): Promise<string> {
-    const results: string[] = [];
+  /** Yields the elements of a pipeline's `results`, as JSON. */
+  async *runPipeline(requests: readonly StreamRequest[]): AsyncGenerator<string> {
     const lastBeforeClose = lastSqlBeforeClose(requests);
     for (const [at, request] of requests.entries()) {
       await this.#client.yieldTurn();
-      const closed = request.type === 'close' ? undefined : this.#stream.closedError;
+      if (at > 0) yield ',';
       const closesNext = at === lastBeforeClose || requests[at + 1]?.type === 'close';
-      const fields = closed ?? (await this.#run(request, closesNext));
-      results.push(
-        fields instanceof Failure
-          ? `{"type":"error","error":${JSON.stringify(fields)}}`
-          : `{"type":"ok","response":{"type":"${request.type}"${fields}}}`,
-      );
+      yield* this.respond(request, pipelineEnvelope, closesNext);
     }
-    return results.join(',');
   }
 
-  /** Returns the entries of a cursor, one line of JSON each. */
-  async runCursor(steps: readonly BatchStep[]): Promise<string> {
-    const results = await this.#runBatch(steps, false);
-    if (results instanceof Failure) return `${JSON.stringify({ type: 'error', error: results })}\n`;
-    return results.map(cursorEntries).join('');
+  /**
+   * Yields one JSON message. Its `type` comes last, so that a request can still fail after some of
+   * its rows were sent.
+   */
+  async *respond(
+    request: StreamRequest,
+    { members, ok, error }: Envelope,
+    closesNext = false,
+  ): AsyncGenerator<string> {
+    let hasBegun = false;
+    for await (const part of this.run(request, closesNext)) {
+      if (part instanceof Failure) {
+        yield `${hasBegun ? '},' : `{${members}`}"type":"${error}","error":${JSON.stringify(part)}}`;
+        return;
+      }
+      yield hasBegun ? part : `{${members}"response":{"type":"${request.type}"${part}`;
+      hasBegun = true;
+    }
+    yield `},"type":"${ok}"}`;
   }
 
-  /** Returns the fields of the response that follow `type`, each with a leading comma. */
-  async #run(request: StreamRequest, closesNext: boolean): Promise<Result> {
+  /** Yields the entries of a cursor, as JSON, some at a time. */
+  async *runCursor(batchSteps: readonly BatchStep[]): AsyncGenerator<readonly string[]> {
+    const steps = await this.#bindBatch(batchSteps, false);
+    if (steps instanceof Failure) yield [JSON.stringify({ type: 'error', error: steps })];
+    else
+      for await (const [step, output] of this.#runBatch(steps)) yield cursorEntries(step, output);
+  }
+
+  /**
+   * Yields the fields of the response that follow `type`, each with a leading comma. A failure
+   * comes last, and voids the fields before it.
+   */
+  async *run(request: StreamRequest, closesNext = false): AsyncGenerator<Result> {
+    const closed = request.type === 'close' ? undefined : this.#stream.closedError;
+    if (closed !== undefined) yield closed;
+    else if (request.type === 'execute') yield* this.#runExecute(request.statement, closesNext);
+    else if (request.type === 'batch') {
+      const steps = await this.#bindBatch(request.steps, closesNext);
+      if (steps instanceof Failure) yield steps;
+      else yield* batchField(steps.length, this.#runBatch(steps));
+    } else yield await this.#runWithoutRows(request, closesNext);
+  }
+
+  async *#runExecute(source: HranaStatement, closesNext: boolean): AsyncGenerator<Result> {
+    const statement = this.#bind(source);
+    if (statement instanceof Failure) return yield statement;
+    if (closesNext && disablesForeignKeys(statement.sql)) return yield foreignKeysOffIneffective;
+    let hasBegun = false;
+    for await (const output of this.#applyWantRows(this.#stream.execute(statement), [source])) {
+      if (output instanceof Failure) {
+        if (hasBegun) yield ']}';
+        yield output;
+      } else yield `${hasBegun ? '' : ',"result":'}${textOf(output)}`;
+      hasBegun = true;
+    }
+  }
+
+  async #runWithoutRows(
+    request: Exclude<StreamRequest, { readonly type: 'execute' | 'batch' }>,
+    closesNext: boolean,
+  ): Promise<Result> {
     const stream = this.#stream;
     switch (request.type) {
-      case 'execute': {
-        const statement = this.#bind(request.statement);
-        if (statement instanceof Failure) return statement;
-        if (closesNext && disablesForeignKeys(statement.sql)) return foreignKeysOffIneffective;
-        return resultField(applyWantRows(await stream.execute(statement), request.statement));
-      }
-      case 'batch': {
-        const results = await this.#runBatch(request.steps, closesNext);
-        return resultField(results instanceof Failure ? results : batchResult(results));
-      }
       case 'sequence':
         return (await this.#runSequence(request.sql, closesNext)) ?? '';
       case 'describe': {
@@ -123,15 +181,14 @@ export class Interpreter {
     }
   }
 
-  async #runBatch(
+  async #bindBatch(
     batchSteps: readonly BatchStep[],
     closesNext: boolean,
-  ): Promise<StepResults | Failure> {
-    const stream = this.#stream;
+  ): Promise<readonly BoundStep[] | Failure> {
     const steps: BoundStep[] = [];
     for (const { condition, statement } of batchSteps) {
       await this.#client.yieldTurn();
-      steps.push({ condition, statement: this.#bind(statement) });
+      steps.push({ condition, statement: this.#bind(statement), wantRows: statement.wantRows });
       if (this.#tooLarge !== undefined) return this.#tooLarge;
     }
     // If only this step failed, a migration would continue with foreign keys on.
@@ -139,47 +196,68 @@ export class Interpreter {
     const denial = needsForeignKeysOff ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
     if (closesNext && disablesForeignKeys(sqlOf(steps.at(-1)))) return foreignKeysOffIneffective;
-    const results: (Result | undefined)[] = [];
-    for (let step = steps[0]; step !== undefined; step = steps[results.length]) {
+    return steps;
+  }
+
+  async *#runBatch(steps: readonly BoundStep[]): AsyncGenerator<StepOutput> {
+    const outcomes: Outcomes[number][] = [];
+    for (let step = steps[0]; step !== undefined; step = steps[outcomes.length]) {
       await this.#client.yieldTurn();
-      const { condition, statement } = step;
-      if (condition !== undefined && !this.#evaluate(condition, results)) results.push(undefined);
-      else if (statement instanceof Failure) results.push(statement);
-      else {
-        const transaction = stream.isAutocommit
-          ? batchTransactionAt(steps, results.length)
-          : undefined;
-        if (transaction === undefined) results.push(await stream.execute(statement));
-        else
-          for (const result of await this.#runBatchTransaction(transaction)) results.push(result);
+      if (step.condition !== undefined && !this.#evaluate(step.condition, outcomes)) {
+        outcomes.push(undefined);
+        continue;
       }
+      const first = outcomes.length;
+      const transaction = this.#stream.isAutocommit ? batchTransactionAt(steps, first) : undefined;
+      const outputs = this.#outputsOf(step, transaction);
+      for await (const output of this.#applyWantRows(outputs, transaction?.steps ?? [step])) {
+        yield [outcomes.length, output];
+        if (!(output instanceof Unfinished))
+          outcomes.push(output instanceof Failure ? 'error' : 'ok');
+      }
+      if (transaction === undefined) continue;
+      const isRolledBack = outcomes.length > first + 1 && outcomes.at(-1) === 'error';
+      while (outcomes.length < first + transaction.steps.length) outcomes.push(undefined);
+      if (isRolledBack) yield [outcomes.length, emptyResult];
+      outcomes.push(isRolledBack ? 'ok' : undefined);
     }
-    return batchSteps.map(
-      ({ statement }, at) => results[at] && applyWantRows(results[at], statement),
-    );
   }
 
-  /** Returns the results from BEGIN to ROLLBACK. */
-  async #runBatchTransaction({ statements, readOnly }: BatchTransaction): Promise<StepResults> {
-    const bindFailure = statements.find((statement) => statement instanceof Failure);
-    const bound = statements.filter((statement) => 'sql' in statement);
-    const results: (Result | undefined)[] =
-      bindFailure === undefined
-        ? [...(await this.#stream.executeAtomically(bound, readOnly))]
-        : [bindFailure];
-    const rollback =
-      results.length > 1 && results.at(-1) instanceof Failure ? emptyResult : undefined;
-    while (results.length < statements.length + 2) results.push(undefined);
-    results.push(rollback);
-    return results;
+  /** The outputs of one step, or of a whole transaction from BEGIN to COMMIT. */
+  #outputsOf({ statement }: BoundStep, transaction: BatchTransaction | undefined): Outputs {
+    if (statement instanceof Failure) return [statement];
+    if (transaction === undefined) return this.#stream.execute(statement);
+    const statements = transaction.steps.slice(1, -1).map((step) => step.statement);
+    const bindFailure = statements.find((inner) => inner instanceof Failure);
+    if (bindFailure !== undefined) return [bindFailure];
+    const bound = statements.filter((inner) => 'sql' in inner);
+    return this.#stream.executeAtomically(bound, transaction.readOnly);
   }
 
-  #evaluate(condition: Condition, results: StepResults): boolean {
+  /** Drops the rows of the statements whose rows are not wanted. */
+  async *#applyWantRows(
+    outputs: Outputs,
+    statements: readonly { readonly wantRows: boolean }[],
+  ): AsyncGenerator<Output> {
+    let at = 0;
+    let cols = '';
+    for await (const output of outputs) {
+      if (output instanceof Failure || statements[at]?.wantRows !== false) yield output;
+      else {
+        const parts = splitResult(output);
+        this.#client.release(parts.rows.length);
+        cols = parts.cols ?? cols;
+        if (parts.counts !== undefined) yield `{${cols},"rows":[],${parts.counts}}`;
+      }
+      if (!(output instanceof Unfinished)) at += 1;
+    }
+  }
+
+  #evaluate(condition: Condition, results: Outcomes): boolean {
     switch (condition.type) {
       case 'ok':
-        return typeof results[condition.step] === 'string';
       case 'error':
-        return results[condition.step] instanceof Failure;
+        return results[condition.step] === condition.type;
       case 'not':
         return !this.#evaluate(condition.cond, results);
       case 'and':
@@ -202,8 +280,10 @@ export class Interpreter {
     const script = isSelfContained ? withScriptJoined(statements) : undefined;
     for (const sql of script ?? withWritesJoined(statements)) {
       await this.#client.yieldTurn();
-      const result = await this.#stream.execute({ sql, args: [] });
-      if (result instanceof Failure) return result;
+      for await (const output of this.#stream.execute({ sql, args: [] })) {
+        if (output instanceof Failure) return output;
+        this.#client.release(textOf(output).length);
+      }
     }
     return undefined;
   }
@@ -315,8 +395,8 @@ const withScriptJoined = (statements: readonly Sql[]): readonly Sql[] | undefine
 };
 
 interface BatchTransaction {
-  /** The statements between BEGIN and COMMIT. */
-  readonly statements: readonly (BoundSql | Failure)[];
+  /** From BEGIN to COMMIT. */
+  readonly steps: readonly BoundStep[];
   readonly readOnly: boolean;
 }
 
@@ -336,8 +416,7 @@ const batchTransactionAt = (
     const rollbackCondition = steps[at + 1]?.condition;
     if (kind !== 'commit' || sqlOf(steps[at + 1])?.kind !== 'rollback') break;
     if (rollbackCondition?.type !== 'not' || !requiresSuccessOf(at, rollbackCondition.cond)) break;
-    const statements = steps.slice(first + 1, at).map(({ statement }) => statement);
-    return { statements, readOnly: begin.readOnly };
+    return { steps: steps.slice(first, at + 1), readOnly: begin.readOnly };
   }
   return undefined;
 };
@@ -355,36 +434,70 @@ const requiresSuccessOf = (step: number, condition: Condition | undefined): bool
 const resultField = (result: Result): Result =>
   result instanceof Failure ? result : `,"result":${result}`;
 
-const batchResult = (results: StepResults): string => {
-  const successes = results.map((result) => (typeof result === 'string' ? result : 'null'));
-  const errors = results.map((result) => (result instanceof Failure ? result : null));
-  return `{"step_results":[${successes.join(',')}],"step_errors":${JSON.stringify(errors)}}`;
-};
+const textOf = (output: string | Unfinished): string =>
+  output instanceof Unfinished ? output.text : output;
+
+/**
+ * Yields the `result` of a batch. A step cannot have both rows and an error, so one that fails after
+ * some of its rows were sent fails the whole request. The other steps still run as they would have.
+ */
+async function* batchField(
+  stepCount: number,
+  outputs: AsyncIterable<StepOutput>,
+): AsyncGenerator<Result> {
+  const errors = Array<Failure | null>(stepCount).fill(null);
+  let interruption: Failure | undefined;
+  let begunSteps = 0;
+  const elementsBefore = (step: number): string => 'null,'.repeat(step - begunSteps);
+  yield ',"result":{"step_results":[';
+  for await (const [step, output] of outputs) {
+    const hasBegun = step < begunSteps;
+    if (output instanceof Failure) {
+      errors[step] = output;
+      if (!hasBegun) continue;
+      interruption ??= output;
+      yield ']}';
+    } else if (hasBegun) yield textOf(output);
+    else {
+      yield `${begunSteps > 0 ? ',' : ''}${elementsBefore(step)}${textOf(output)}`;
+      begunSteps = step + 1;
+    }
+  }
+  const lastElements = ',null'.repeat(stepCount - begunSteps).slice(begunSteps > 0 ? 0 : 1);
+  yield `${lastElements}],"step_errors":${JSON.stringify(errors)}}`;
+  if (interruption !== undefined) yield interruption;
+}
+
+/** Only the first part of a result has `cols`, and only the last has `counts`. */
+interface ResultParts {
+  readonly cols: string | undefined;
+  readonly rows: string;
+  readonly counts: string | undefined;
+}
 
 /** Cuts a StmtResult at its keys. They cannot occur inside a string, where quotes are escaped. */
-const splitResult = (result: string): { cols: string; rows: string; counts: string } => {
+const splitResult = (output: string | Unfinished): ResultParts => {
+  const text = textOf(output);
   const rowsKey = ',"rows":[';
-  const start = result.indexOf(rowsKey);
-  const end = result.lastIndexOf('],"affected_row_count":');
+  const start = text.startsWith('{') ? text.indexOf(rowsKey) : undefined;
+  const end =
+    output instanceof Unfinished ? undefined : text.lastIndexOf('],"affected_row_count":');
   return {
-    cols: result.slice(1, start),
-    rows: result.slice(start + rowsKey.length, end),
-    counts: result.slice(end + 2, -1),
+    cols: start === undefined ? undefined : text.slice(1, start),
+    // A later part begins with the comma before its first row.
+    rows: text.slice(start === undefined ? 1 : start + rowsKey.length, end),
+    counts: end === undefined ? undefined : text.slice(end + 2, -1),
   };
 };
 
-const applyWantRows = (result: Result, { wantRows }: HranaStatement): Result => {
-  if (wantRows || result instanceof Failure) return result;
-  const { cols, counts } = splitResult(result);
-  return `{${cols},"rows":[],${counts}}`;
-};
-
-const cursorEntries = (result: Result | undefined, step: number): string => {
-  if (result === undefined) return '';
-  if (result instanceof Failure)
-    return `${JSON.stringify({ type: 'step_error', step, error: result })}\n`;
-  const { cols, rows, counts } = splitResult(result);
+const cursorEntries = (step: number, output: Output): readonly string[] => {
+  if (output instanceof Failure)
+    return [JSON.stringify({ type: 'step_error', step, error: output })];
+  const { cols, rows, counts } = splitResult(output);
   const rowTexts = rows === '' ? [] : rows.split(/,(?=\[\{"type":)/);
-  const lines = rowTexts.map((row) => `{"type":"row","row":${row}}\n`).join('');
-  return `{"type":"step_begin","step":${step},${cols}}\n${lines}{"type":"step_end",${counts}}\n`;
+  return [
+    ...(cols === undefined ? [] : [`{"type":"step_begin","step":${step},${cols}}`]),
+    ...rowTexts.map((row) => `{"type":"row","row":${row}}`),
+    ...(counts === undefined ? [] : [`{"type":"step_end",${counts}}`]),
+  ];
 };

@@ -52,6 +52,18 @@ export class Failure {
 /** A result as JSON text, or an error. */
 export type Result = string | Failure;
 
+/** A part of a large result, which ends after a row. */
+export class Unfinished {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+}
+
+/** A statement yields any number of unfinished parts, and then the rest of its text or an error. */
+export type Output = Unfinished | Result;
+
 /** The result of a statement that returns no rows and changes none. */
 export const emptyResult = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
 

@@ -7,8 +7,9 @@ import * as Type from 'typebox';
 import { MemoryBudget } from '#http/memory-budget.ts';
 import { empty, textOf } from '#http/openapi/schemas.ts';
 import { prepareError } from '#http/plugins/errors.ts';
+import { sendStream } from '#http/plugins/responses.ts';
 import { closedObject, nullable } from '#json/shapes.ts';
-import { resultBytesInFlightMax } from '#limits.ts';
+import { firstChunkBytes, resultBytesInFlightMax } from '#limits.ts';
 import { DataClient } from './data-client.ts';
 import { Interpreter, isFinalRollback } from './interpreter.ts';
 import { cursorBody, Failure, pipelineBody, requestFrom, stepsFrom } from './messages.ts';
@@ -70,48 +71,100 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
     app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, async ({ body }, reply) => {
       const { baton = null } = body;
       const requests = body.requests.map(requestFrom);
-      return serve(
-        reply,
-        budget,
-        { baton, mayBeExpired: isFinalRollback(requests) },
-        async (interpreter) => {
-          return `,"results":[${await interpreter.runPipeline(requests)}]}`;
-        },
-      );
+      const opening = { baton, mayBeExpired: isFinalRollback(requests) };
+      return serve(reply, budget, opening, async function* (interpreter, stream) {
+        yield '{"results":[';
+        yield* interpreter.runPipeline(requests);
+        yield `],${batonMembers(await stream.suspend())}}`;
+      });
     });
   }
 
   app.post('/v3/cursor', { config, schema: cursorSchema }, async ({ body }, reply) => {
     const { baton = null } = body;
     const steps = stepsFrom(body.batch);
-    return serve(reply, budget, { baton, mayBeExpired: false }, async (interpreter) => {
-      return `}\n${await interpreter.runCursor(steps)}`;
-    });
+    return serve(reply, budget, { baton, mayBeExpired: false }, (interpreter, stream) =>
+      cursorLines(stream, interpreter.runCursor(steps)),
+    );
   });
 };
 
-/** Runs a request on its stream. `run` returns the part of the body that follows `base_url`. */
+/** Without a base URL, the client keeps using its load balancer. */
+const batonMembers = (baton: string | null): string =>
+  `"baton":${JSON.stringify(baton)},"base_url":null`;
+
+/** The baton comes first. Only a small result can wait for it, and so get a stateless one. */
+async function* cursorLines(
+  stream: Stream,
+  cursor: AsyncIterable<readonly string[]>,
+): AsyncGenerator<string> {
+  let sentBaton: string | undefined;
+  let unsent = '';
+  for await (const entries of cursor) {
+    unsent += entries.map((entry) => `${entry}\n`).join('');
+    if (sentBaton === undefined) {
+      if (unsent.length <= firstChunkBytes) continue;
+      sentBaton = stream.newBaton();
+      yield `{${batonMembers(sentBaton)}}\n`;
+    }
+    yield unsent;
+    unsent = '';
+  }
+  const baton = await stream.suspend(sentBaton);
+  if (sentBaton === undefined) yield `{${batonMembers(baton)}}\n${unsent}`;
+}
+
+/** Runs a request on its stream. `run` yields the body, and suspends the stream. */
 const serve = async (
   reply: FastifyReply,
   budget: MemoryBudget,
   { baton, mayBeExpired }: { readonly baton: string | null; readonly mayBeExpired: boolean },
-  run: (interpreter: Interpreter) => Promise<string>,
+  run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
 ): Promise<FastifyReply> => {
   const client = new DataClient(reply.request, budget);
   let stream = await Stream.open(client, baton);
   if (mayBeExpired) stream ??= Stream.expired(client, streamExpired);
   if (stream === undefined) return sendFailure(reply.code(400), streamExpired);
+  let isComplete = false;
   try {
-    const rest = await run(new Interpreter(stream, client));
-    const next = await stream.suspend();
-    // Without a base URL, the client keeps using its load balancer.
-    return sendJson(reply, `{"baton":${JSON.stringify(next)},"base_url":null${rest}`);
-  } catch (error) {
-    await stream.close();
-    throw error;
+    isComplete = await sendPieces(reply, client, run(new Interpreter(stream, client), stream));
+    return reply;
   } finally {
-    client.close();
+    if (!isComplete) await stream.close();
+    client.release();
   }
+};
+
+/** Sends a small body at once, and streams a large one. Returns whether all of it was generated. */
+const sendPieces = async (
+  reply: FastifyReply,
+  client: DataClient,
+  pieces: AsyncGenerator<string>,
+): Promise<boolean> => {
+  let head = '';
+  while (head.length <= firstChunkBytes) {
+    const piece = await pieces.next();
+    if (piece.done === true) {
+      sendJson(reply, head);
+      return true;
+    }
+    head += piece.value;
+  }
+  let isComplete = false;
+  const handOver = (text: string): Buffer => {
+    client.release(text.length);
+    return Buffer.from(text);
+  };
+  async function* chunks(): AsyncGenerator<Buffer> {
+    yield handOver(head);
+    head = '';
+    for await (const piece of pieces) yield handOver(piece);
+    isComplete = true;
+  }
+  reply.type('application/json');
+  await sendStream(reply, { bytes: undefined, chunks: chunks(), release: () => undefined });
+  await pieces.return(undefined);
+  return isComplete;
 };
 
 /** The Go client shows only `error`, and the others read `message` and `code`. */

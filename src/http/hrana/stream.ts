@@ -15,7 +15,7 @@ import {
   withOriginalColumnNames,
 } from './counters.ts';
 import { type Call, type CallReply, type DataClient, failureOf } from './data-client.ts';
-import { emptyResult, Failure, type Result } from './messages.ts';
+import { emptyResult, Failure, type Output, type Result } from './messages.ts';
 import { firstKeyword, noOperation, type Sql } from './sql-text.ts';
 
 /** A statement with the values of its parameters, by position. */
@@ -133,8 +133,12 @@ export class Stream {
     return new Stream(client, { ...initialState, aborted: reason });
   }
 
-  /** Ends the HTTP request. Returns the next baton, or null if the stream is closed. */
-  async suspend(): Promise<string | null> {
+  /**
+   * Ends the HTTP request. Returns the next baton, or null if the stream is closed.
+   *
+   * @param sentBaton from {@link newBaton}, if the response could not wait for this call
+   */
+  async suspend(sentBaton?: string): Promise<string | null> {
     // Otherwise each BEGIN that a crashed application left waiting would block writes in turn.
     const isAbandoned = !this.isAutocommit && this.#client.isHalfClosed;
     if (isAbandoned || this.closedError !== undefined) {
@@ -142,8 +146,8 @@ export class Stream {
       return null;
     }
     const hasInitialPragmas = this.#foreignKeys && this.#pragmas.size === 1;
-    if (this.isAutocommit && this.#storedTexts.size === 0 && hasInitialPragmas)
-      return statelessBatonOf(this.#counters);
+    const isStateless = this.isAutocommit && this.#storedTexts.size === 0 && hasInitialPragmas;
+    if (isStateless && sentBaton === undefined) return statelessBatonOf(this.#counters);
     const saved: SavedStream = {
       stored: [...this.#storedTexts],
       pragmas: [...this.#pragmas],
@@ -152,7 +156,7 @@ export class Stream {
       // By its next request the client knows that BEGIN failed.
       aborted: this.isAutocommit ? undefined : this.#abortReason,
     };
-    const baton = randomUUID();
+    const baton = sentBaton ?? this.newBaton();
     const args = [baton, JSON.stringify(saved)];
     const reply = await this.#client.send({
       kind: 'stream-save',
@@ -161,6 +165,10 @@ export class Stream {
     // The results must still be delivered. The next request will find the stream expired.
     if (reply.kind === 'refused') this.#releaseWriter();
     return baton;
+  }
+
+  newBaton(): string {
+    return randomUUID();
   }
 
   /** Rolls back an open transaction. */
@@ -204,7 +212,11 @@ export class Stream {
   }
 
   /** Runs one statement. */
-  async execute(statement: BoundSql): Promise<Result> {
+  async *execute(statement: BoundSql): AsyncGenerator<Output> {
+    yield await this.#executeBuffered(statement);
+  }
+
+  async #executeBuffered(statement: BoundSql): Promise<Result> {
     const { sql } = statement;
     const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#abortReason);
     if (failure !== undefined) return failure;
@@ -232,10 +244,17 @@ export class Stream {
   }
 
   /**
-   * Runs a whole transaction as one request, which does not hold the writer. Returns the results
+   * Runs a whole transaction as one request, which does not hold the writer. Yields the results
    * of BEGIN, the statements and COMMIT, up to the one that failed.
    */
-  async executeAtomically(
+  async *executeAtomically(
+    statements: readonly BoundSql[],
+    isReadOnly: boolean,
+  ): AsyncGenerator<Output> {
+    yield* await this.#writeAtomically(statements, isReadOnly);
+  }
+
+  async #writeAtomically(
     statements: readonly BoundSql[],
     isReadOnly: boolean,
   ): Promise<readonly Result[]> {
@@ -276,7 +295,7 @@ export class Stream {
     if (!reads && sql.kind !== 'write') return [];
     if (reads && firstKeyword(sql) === 'PRAGMA') {
       // The authorizer does not prepare pragmas, so only running one reveals its columns.
-      const result = await this.execute({ sql, args: [] });
+      const result = await this.#executeBuffered({ sql, args: [] });
       return result instanceof Failure ? result : (JSON.parse(result) as { cols: unknown[] }).cols;
     }
     if (this.#abortReason !== undefined) return this.#abortReason;

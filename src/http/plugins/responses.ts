@@ -63,7 +63,7 @@ const leavesErrorUnread = ({ statusCode, request }: FastifyReply): boolean =>
   request.headers['user-agent'] === undefined;
 
 /** Encrypting a large response in one call would delay every other response. */
-function* slicesOf(body: Buffer): Generator<Buffer> {
+function* slicesOf(body: Uint8Array): Generator<Uint8Array> {
   for (let at = 0; at < body.length; at += responseSliceBytes) {
     yield body.subarray(at, at + responseSliceBytes);
   }
@@ -98,6 +98,7 @@ const readingTimeMs = (bytes: number): number =>
  */
 export const sendStream = async (reply: FastifyReply, source: ByteSource): Promise<void> => {
   const { raw } = reply;
+  const { user } = reply.request.state;
   addCommonHeaders(reply);
   if (source.bytes !== undefined) reply.header('content-length', source.bytes);
   reply.hijack();
@@ -108,8 +109,11 @@ export const sendStream = async (reply: FastifyReply, source: ByteSource): Promi
       if (value !== undefined) raw.setHeader(name, value);
     }
     for await (const chunk of source.chunks) {
-      if (raw.destroyed) return;
-      if (!raw.write(chunk)) await waitForDrain(raw, readingTimeMs(chunk.length));
+      using _charge = reply.server.services.unsentResponses.charge(user, chunk.length);
+      for (const slice of slicesOf(chunk)) {
+        if (raw.destroyed) return;
+        if (!raw.write(slice)) await waitForDrain(raw, readingTimeMs(slice.length));
+      }
     }
     if (!raw.destroyed) raw.end();
   } catch (error) {
@@ -148,13 +152,19 @@ export class UnsentResponses {
     return bytes < largeResponseBytes || this.#budget.fits(user, bytes);
   }
 
+  /** Charges `bytes` to `user` until the result is disposed. */
+  charge(user: string, bytes: number): Disposable {
+    this.#budget.reserve(user, bytes);
+    return { [Symbol.dispose]: () => this.#budget.release(user, bytes) };
+  }
+
   /** Charges a response to `user` until it has been sent or its connection has closed. */
   track(response: ServerResponse, user: string, bytes: number): void {
     if (bytes < largeResponseBytes) return;
-    this.#budget.reserve(user, bytes);
+    const charge = this.charge(user, bytes);
     this.#deadlines.set(response, this.#nowMs() + readingTimeMs(bytes));
     response.once('close', () => {
-      this.#budget.release(user, bytes);
+      charge[Symbol.dispose]();
       this.#deadlines.delete(response);
     });
   }

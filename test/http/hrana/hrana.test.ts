@@ -199,7 +199,7 @@ test('a transaction whose client exited while BEGIN waited is rolled back at onc
   socket.end(`POST /v2/pipeline HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
   await once(serverSide, 'end');
   await db.run('ROLLBACK');
-  assert.match(await closed, /"baton":null.*"affected_row_count":1/);
+  assert.match(await closed, /"affected_row_count":1.*"baton":null/);
   assert.equal(await db.run(insert(2)), 'ok');
 });
 
@@ -409,7 +409,8 @@ test('abandoned streams, stored texts and collected results are bounded', async 
   assert.equal(await errorOf(leader, 'only-query', { baton, requests: [] }), '400 STREAM_EXPIRED');
   assert.deepEqual(codesOf(await db.send({ type: 'execute', stmt: { sql_id: 0 } })), ['ok']);
   const large = execute('SELECT zeroblob(9000000)');
-  assert.deepEqual(codesOf(await db.send(large, large, large)), ['ok', 'ok', 'RESPONSE_TOO_LARGE']);
+  // Each result is sent before the next one is collected.
+  assert.deepEqual(codesOf(await db.send(large, large, large)), ['ok', 'ok', 'ok']);
 });
 
 test('nothing of a malformed pipeline runs', async (context) => {

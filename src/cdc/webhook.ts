@@ -2,17 +2,19 @@
 // broadcasts the last delivered index (the high-water mark), so that its successor can resume
 // there.
 
-import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import type { NodeConfig } from '#config/config.ts';
+import type { Members } from '#cluster/membership/members.ts';
+import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { extraCaEnvironment } from '#config/process-environment.ts';
 import type { WebhookSettings } from '#config/settings.ts';
 import { messageOf } from '#errors.ts';
-import { isNodeName, type NodeName } from '#identity/names.ts';
+import type { NodeName } from '#identity/names.ts';
+import type { Clock } from '#io/clock.ts';
 import { type Job, startJob } from '#ipc/job.ts';
+import type { Raft } from '#raft/raft.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { Transport } from '#transport/transport.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { failuresBeforeAlarm, restartDelayMs, senderGraceMs } from './limits.ts';
 import type { SenderState } from './sender.ts';
@@ -23,24 +25,21 @@ export interface WebhookOptions {
   readonly self: NodeName;
   /** If undefined, this node posts nothing but still stores the mark. */
   readonly webhook: WebhookSettings | undefined;
-  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
-  readonly log: Logger;
   /** Whether this node is the leader and its data can be trusted. */
   readonly mayRun: () => boolean;
-  /** The leader's name, as this node knows it. */
-  readonly leader: () => string | undefined;
-  readonly memberNames: () => readonly string[];
-  readonly transport: () => Pick<Transport, 'call' | 'isUp'>;
-  readonly appliedIndex: () => number;
-  /** Persists the high-water mark. */
-  readonly saveMark: (highWater: number) => void;
-  readonly monotonicMs: () => number;
+  readonly raft: Pick<Raft, 'softState'>;
+  readonly members: Pick<Members, 'all'>;
+  readonly calls: PeerCalls;
+  readonly feed: Pick<ApplyFeed, 'appliedIndex'>;
+  /** Its writer stores the high-water mark. */
+  readonly supervisor: Pick<WriterSupervisor, 'noteHighWater'>;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly log: Logger;
 }
 
 /** A lost broadcast is harmless, because the next tick repeats it. */
 const broadcastTimeoutMs = 1000;
-/** The mark is sent as a little-endian 64-bit index. */
-const markBytes = 8;
 
 export class Webhook {
   readonly #options: WebhookOptions;
@@ -54,24 +53,13 @@ export class Webhook {
 
   constructor(options: WebhookOptions) {
     this.#options = options;
+    const { raft, calls, feed } = options;
+    calls.serve(peerCalls.changesSent, (index, from) => {
+      const isFromLeader = String(raft.softState.leader) === from;
+      if (isFromLeader && index <= feed.appliedIndex) this.#advanceMark(index);
+    });
     if (options.webhook === undefined) return;
     this.#timer = setInterval(() => this.#tick(), options.webhook.highWatermarkIntervalMs);
-  }
-
-  /** Accepts a high-water mark from the current leader. Returns false for other peer calls. */
-  handleCall(
-    from: NodeName,
-    method: number,
-    payload: Buffer,
-    reply: (payload: Uint8Array) => void,
-  ): boolean {
-    if (method !== peerCalls.changesSent) return false;
-    const index = payload.length === markBytes ? Number(payload.readBigUInt64LE()) : 0;
-    if (from === this.#options.leader() && index <= this.#options.appliedIndex()) {
-      this.#advanceMark(index);
-    }
-    reply(Buffer.alloc(0));
-    return true;
   }
 
   /** The section of `/status`, without secrets; undefined if no webhook is configured. */
@@ -93,7 +81,7 @@ export class Webhook {
     if (this.#options.webhook === undefined) return [];
     const { requests, events, failures } = this.#totals();
     const isSending = this.#sender !== undefined;
-    const lagEntries = Math.max(0, this.#options.appliedIndex() - this.#highWater);
+    const lagEntries = Math.max(0, this.#options.feed.appliedIndex - this.#highWater);
     const values = {
       stockade_cdc_high_water_index: this.#highWater,
       ...(isSending ? { stockade_cdc_lag_entries: lagEntries } : {}),
@@ -123,33 +111,30 @@ export class Webhook {
       this.#stopSender();
       return;
     }
-    if (this.#sender === undefined && this.#options.monotonicMs() >= this.#restartMs)
+    if (this.#sender === undefined && this.#options.clock.monotonicMs() >= this.#restartMs)
       this.#startSender();
     if (this.#highWater > 0) this.#broadcastMark();
   }
 
   #broadcastMark(): void {
-    const { self, memberNames, transport } = this.#options;
-    const payload = Buffer.alloc(markBytes);
-    payload.writeBigUInt64LE(BigInt(this.#highWater));
-    const peers = transport();
-    for (const name of memberNames()) {
-      if (name === self || !isNodeName(name) || !peers.isUp(name)) continue;
-      peers.call(name, peerCalls.changesSent, payload, broadcastTimeoutMs, () => undefined);
+    const { self, members, calls } = this.#options;
+    for (const { name } of members.all) {
+      if (name === self) continue;
+      void calls.tryCall(name, peerCalls.changesSent, this.#highWater, broadcastTimeoutMs);
     }
   }
 
   #advanceMark(index: number): void {
     if (index <= this.#highWater) return;
     this.#highWater = index;
-    this.#options.saveMark(index);
+    this.#options.supervisor.noteHighWater(index);
   }
 
   #startSender(): void {
     const { directory, self, webhook, log } = this.#options;
     if (webhook === undefined) return;
     const restartLater = (): void => {
-      this.#restartMs = this.#options.monotonicMs() + restartDelayMs;
+      this.#restartMs = this.#options.clock.monotonicMs() + restartDelayMs;
       this.#detachSender();
     };
     const sender = startJob<SenderService>(
@@ -203,24 +188,3 @@ export class Webhook {
     sender.release();
   }
 }
-
-export interface OpenWebhookOptions
-  extends Omit<WebhookOptions, 'directory' | 'webhook' | 'saveMark' | 'transport'> {
-  readonly config: NodeConfig;
-  readonly supervisor: Pick<WriterSupervisor, 'noteHighWater'>;
-  readonly transport: ReturnType<WebhookOptions['transport']>;
-}
-
-/** Returns undefined if change capture is disabled. */
-export const openWebhook = (options: OpenWebhookOptions): Webhook | undefined => {
-  const { config, supervisor, transport, ...rest } = options;
-  const { enabled, endpoint } = config.cdc;
-  if (!enabled) return undefined;
-  return new Webhook({
-    ...rest,
-    directory: config.node.data,
-    webhook: endpoint === undefined ? undefined : { ...config.cdc, endpoint },
-    saveMark: (index) => supervisor.noteHighWater(index),
-    transport: () => transport,
-  });
-};

@@ -7,7 +7,7 @@ import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { setHeapGrowth } from '#io/garbage-collector.ts';
 import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
-import { Server } from '#server/server.ts';
+import { startServer } from '#server/server.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { type Notification, notifySystemd, startWatchdog } from './systemd.ts';
 
@@ -36,7 +36,7 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
     isReloadPending = true;
   };
   process.on('SIGHUP', () => reload());
-  const node = await Server.start({
+  const node = await startServer({
     config,
     effects: systemEffects,
     log,
@@ -56,7 +56,7 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
       startWatchdog({
         environment: processEnvironment(),
         pid: process.pid,
-        tickCount: () => node.tickCount,
+        tickCount: () => node.tickCount(),
         feed: () => void notify('WATCHDOG=1'),
       }),
     );

@@ -1,27 +1,33 @@
-// The leader's side of a content check. Every member hashes all user data at the same log index,
-// marked by a barrier entry with the check's id. Members that are down or too far behind are
-// reported as unknown.
+// A content check. Every member hashes all user data at the same log index, marked by a barrier
+// entry with the check's id. Members that are down or too far behind are reported as unknown.
+import type { Members } from '#cluster/membership/members.ts';
+import { votingNames } from '#cluster/membership/members.ts';
+import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
-import { isNodeName } from '#identity/names.ts';
-import type { Random } from '#io/random.ts';
+import { timeUntilDueMs } from '#io/clock.ts';
+import type { NodeEffects } from '#io/effects.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { Transport } from '#transport/transport.ts';
-import { callPeer, collectCheck, type HashResult, prepareCheck } from './calls.ts';
+import { nodeId } from '#raft/types.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { Logger } from '#telemetry/logger.ts';
 import { type ComparisonResult, compareReplicas } from './comparison.ts';
-import type { ContentHasher } from './content-hasher.ts';
+import type { ContentHasher, HashResult } from './content-hasher.ts';
 import { hashMsMax, prepareMsMax, tablesReportedMax } from './limits.ts';
+import type { DivergencePolicy } from './policy.ts';
+import type { Quarantine } from './quarantine.ts';
 
 export interface ContentCheckOptions {
   readonly self: string;
-  readonly raft: Pick<Raft, 'proposeBarrier' | 'softState'>;
-  readonly transport: Pick<Transport, 'call'>;
+  readonly raft: Pick<Raft, 'proposeBarrier' | 'softState' | 'membership'>;
+  readonly driver: Pick<RaftDriver, 'drain'>;
+  readonly members: Pick<Members, 'all'>;
+  readonly calls: PeerCalls;
   readonly hasher: ContentHasher;
-  readonly random: Random;
-  /** The names of all members and of the voters. */
-  readonly members: () => { readonly all: readonly string[]; readonly voters: readonly string[] };
-  /** Processes Raft's pending output. */
-  readonly drain: () => void;
-  readonly wallMs: () => number;
+  readonly policy: DivergencePolicy;
+  /** Stores the time of the last check. */
+  readonly quarantine: Quarantine;
+  readonly effects: NodeEffects;
+  readonly log: Logger;
 }
 
 /** One node's result in a report. */
@@ -46,54 +52,97 @@ export interface CheckReport {
   readonly nodes: readonly CheckedNode[];
 }
 
-export type CheckResult =
-  | { readonly kind: 'report'; readonly report: CheckReport }
-  | { readonly kind: 'failed'; readonly reason: string };
-
 const idBytes = 16;
+const hourMs = 3_600_000;
 
-/** Runs a check on the leader. Never rejects. */
-export const checkContent = async (options: ContentCheckOptions): Promise<CheckResult> => {
-  const { self, raft, transport, hasher, random, members, drain, wallMs } = options;
-  const startedMs = wallMs();
-  const began = performance.now();
-  const id = Buffer.from(random.bytes(idBytes)).toString('hex');
-  const { all, voters } = members();
-  const others = all.filter((name) => name !== self);
-  const prepared = await Promise.all([
-    hasher.prepare(id),
-    ...others.map(async (name) => {
-      if (!isNodeName(name)) return false;
-      const response = await callPeer(transport, name, prepareCheck, { id }, prepareMsMax);
-      return response?.done === true;
-    }),
-  ]);
-  if (prepared[0] !== true) return { kind: 'failed', reason: 'the local reader did not start' };
-  const proposal = raft.proposeBarrier(Buffer.from(id, 'hex'));
-  drain();
-  if (proposal.kind === 'refused') {
-    return { kind: 'failed', reason: `the entry was refused: ${proposal.refusal.kind}` };
+/** Whether the periodic check is due. Never, if `hours` is 0. */
+export const isCheckDue = (checkedMs: number, nowMs: number, hours: number): boolean =>
+  hours > 0 && timeUntilDueMs(checkedMs, hours * hourMs, nowMs) === 0;
+
+/** Runs checks on the leader, one at a time, and takes part in those of other leaders. */
+export class ContentCheck {
+  /** The last check that this leader has finished. */
+  report: CheckReport | undefined;
+  /** Why the last check failed, or empty. */
+  error = '';
+  readonly #options: ContentCheckOptions;
+  #running: Promise<void> | undefined;
+
+  constructor(options: ContentCheckOptions) {
+    this.#options = options;
+    const { raft, calls, hasher, quarantine } = options;
+    calls.serve(
+      peerCalls.prepareCheck,
+      (id, from) => raft.softState.leader === nodeId(from) && hasher.prepare(id),
+    );
+    calls.serve(peerCalls.collectCheck, async (id) => {
+      const result = await hasher.collect(id);
+      if (result.content !== undefined) quarantine.recordCheck();
+      return result;
+    });
   }
-  const hashes = new Map<string, HashResult>();
-  await Promise.all([
-    hasher.collect(id).then((hash) => hashes.set(self, hash)),
-    ...others.map(async (name) => {
-      const response = isNodeName(name)
-        ? await callPeer(transport, name, collectCheck, { id }, hashMsMax)
-        : undefined;
-      hashes.set(name, response ?? { reason: 'it did not respond' });
-    }),
-  ]);
-  const leaderHash = hashes.get(self);
-  const report = compareHashes(self, voters, hashes, proposal.index);
-  if (leaderHash?.content === undefined && report.result.kind === 'agree') {
-    return { kind: 'failed', reason: leaderHash?.reason ?? '' };
+
+  get isRunning(): boolean {
+    return this.#running !== undefined;
   }
-  return {
-    kind: 'report',
-    report: { ...report, startedMs, tookMs: Math.round(performance.now() - began) },
-  };
-};
+
+  /** Starts a check if the last one was `hours` ago. */
+  maybeRun(hours: number): void {
+    const { quarantine, effects } = this.#options;
+    // A new cluster runs its first check after one full interval.
+    if (quarantine.checkedMs === 0) quarantine.recordCheck();
+    if (!isCheckDue(quarantine.checkedMs, effects.clock.wallMs(), hours)) return;
+    quarantine.recordCheck();
+    void this.run();
+  }
+
+  /** Starts a check, or joins the running one. Never rejects. */
+  run(): Promise<void> {
+    this.#running ??= this.#check().then((error) => {
+      if (error !== '') this.#options.log.warn({ reason: error }, 'content check failed');
+      this.error = error;
+      this.#running = undefined;
+    });
+    return this.#running;
+  }
+
+  /** Returns why the check failed, or ''. */
+  async #check(): Promise<string> {
+    const { self, raft, driver, members, calls, hasher, policy, quarantine, effects, log } =
+      this.#options;
+    const { clock, random } = effects;
+    const [startedMs, beganMs] = [clock.wallMs(), clock.monotonicMs()];
+    const { term } = raft.softState;
+    const id = Buffer.from(random.bytes(idBytes)).toString('hex');
+    const voters = [...votingNames(raft.membership)];
+    const others = members.all.map(({ name }) => name).filter((name) => name !== self);
+    const [isPrepared] = await Promise.all([
+      hasher.prepare(id),
+      ...others.map((name) => calls.tryCall(name, peerCalls.prepareCheck, id, prepareMsMax)),
+    ]);
+    if (!isPrepared) return 'the local reader did not start';
+    const proposal = raft.proposeBarrier(Buffer.from(id, 'hex'));
+    driver.drain();
+    if (proposal.kind === 'refused') return `the entry was refused: ${proposal.refusal.kind}`;
+    const hashes = new Map<string, HashResult>();
+    await Promise.all([
+      hasher.collect(id).then((hash) => hashes.set(self, hash)),
+      ...others.map(async (name) => {
+        const hash = await calls.tryCall(name, peerCalls.collectCheck, id, hashMsMax);
+        hashes.set(name, hash ?? { reason: 'it did not respond' });
+      }),
+    ]);
+    const { index, result, nodes } = compareHashes(self, voters, hashes, proposal.index);
+    const ownFailure = hashes.get(self)?.reason ?? '';
+    if (ownFailure !== '' && result.kind === 'agree') return ownFailure;
+    const tookMs = Math.round(clock.monotonicMs() - beganMs);
+    log.info({ index, tookMs, result: result.kind }, 'content check finished');
+    quarantine.recordCheck();
+    this.report = { index, startedMs, tookMs, result, nodes };
+    if (raft.softState.term === term) policy.handleResult('content', result, index);
+    return '';
+  }
+}
 
 /** Compares the members' hashes at `index`. */
 export const compareHashes = (

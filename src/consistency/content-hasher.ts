@@ -1,19 +1,26 @@
 // This node's part of a content check. A dedicated reader is started in advance. At the check's
 // entry, apply pauses until the reader has opened a read transaction, then continues while it
 // hashes.
+
+import type { ContentHash } from '#db/reader/reader.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import { messageOf } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { ReaderEvents, ReaderStart } from '#workers/reader/reader-main.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
-import type { HashResult } from './calls.ts';
 import { entryWaitMsMax, hashingWalBytesMax, hashMsMax, pauseMsMax, tickMs } from './limits.ts';
+
+/** One node's result of a content check. Without `content`, `reason` explains the failure. */
+export interface HashResult {
+  readonly content?: ContentHash;
+  readonly reason: string;
+}
 
 /** One check that this node takes part in. */
 interface Check {
   readonly id: string;
   readonly reader: ReaderProcess;
-  readonly ready: Promise<boolean>;
   readonly hash: Promise<HashResult>;
   readonly finish: (hash: HashResult) => void;
   readonly timer: NodeJS.Timeout;
@@ -26,10 +33,12 @@ const failure = (reason: string): HashResult => ({ reason });
 export class ContentHasher {
   readonly #readerOptions: ReaderStart;
   readonly #files: FileSystem;
+  readonly #feed: Pick<ApplyFeed, 'pauseAtBarrier'>;
   #check: Check | undefined;
 
   /** Reads the database in this data directory. */
-  constructor(directory: string, files: FileSystem) {
+  constructor(directory: string, files: FileSystem, feed: Pick<ApplyFeed, 'pauseAtBarrier'>) {
+    this.#feed = feed;
     this.#files = files;
     this.#readerOptions = { directory, doubleQuotedStrings: false };
   }
@@ -60,21 +69,16 @@ export class ContentHasher {
       finish,
       timer,
       isHashing: false,
-      ready: ready.promise,
       hash: hash.promise,
     };
+    this.#feed.pauseAtBarrier(Buffer.from(id, 'hex'), (index, resume) =>
+      this.#begin(index, resume),
+    );
     return ready.promise;
   }
 
-  /** Whether a barrier entry's data identifies the prepared check. */
-  isAwaited(data: Uint8Array): boolean {
-    const check = this.#check;
-    if (check === undefined || check.isHashing || data.length === 0) return false;
-    return Buffer.from(data).toString('hex') === check.id;
-  }
-
   /** Starts hashing while apply is paused at `index`. Calls `resume` when apply may continue. */
-  begin(index: number, resume: () => void): void {
+  #begin(index: number, resume: () => void): void {
     const check = this.#check;
     if (check === undefined || check.isHashing) {
       resume();

@@ -26,8 +26,6 @@ export const snapshotRetryMs = 10_000;
 
 /** An entry overdue by this much raises an alarm at the next tick, so within five seconds. */
 export const stallMs = 5000 - tickMs;
-/** The most entries that a stalled node compares with the leader's: one apply batch. */
-export const digestEntriesMax = 1024;
 
 /** The time allowed for starting the reader of a content check. */
 export const prepareMsMax = 10_000;

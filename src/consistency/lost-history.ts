@@ -2,6 +2,7 @@
 // Raft detects this; here it raises an alarm and stops the affected node from serving. Repair is
 // manual, because only an operator knows which history clients rely on.
 
+import type { Members } from '#cluster/membership/members.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarm as CoreAlarm } from '#raft/ready.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -10,8 +11,7 @@ export interface LostHistoryOptions {
   readonly self: string;
   readonly raft: Pick<Raft, 'softState' | 'commitIndex'>;
   readonly alarms: Alarms;
-  /** The names of all members. */
-  readonly members: () => readonly string[];
+  readonly members: Pick<Members, 'all'>;
   /** Kept on disk, because a leader with a compacted log would not reveal the conflict again. */
   readonly storedState: { missingIndex: number };
 }
@@ -75,7 +75,7 @@ export class LostHistory {
     // A leader's history is authoritative, and nothing could commit unless it serves.
     if (isLeader || raft.commitIndex >= (this.#missingIndex ?? 0)) this.#missingIndex = undefined;
     if (this.#missingIndex === undefined) this.#options.storedState.missingIndex = 0;
-    const names = isLeader ? members() : [];
+    const names = isLeader ? members.all.map(({ name }) => name) : [];
     for (const name of this.#affectedFollowers)
       if (!names.includes(name)) this.#affectedFollowers.delete(name);
     if (this.#missingIndex === undefined && this.#affectedFollowers.size === 0)

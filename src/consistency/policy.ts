@@ -1,25 +1,22 @@
 // Acts on diverged replicas. A follower that differs from the majority is quarantined. A leader
 // transfers leadership first. Without a majority, only an alarm is raised.
 
-import { transferTarget } from '#cluster/membership/step-down.ts';
-import { isNodeName } from '#identity/names.ts';
+import type { Leadership } from '#cluster/membership/leadership.ts';
+import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
-import type { Transport } from '#transport/transport.ts';
-import { callPeer, requestQuarantine } from './calls.ts';
 import type { Comparison, ComparisonResult } from './comparison.ts';
 import { callTimeoutMs, ticksUntilConfirmed, ticksUntilLeaderStops } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
 export interface DivergencePolicyOptions {
   readonly self: string;
-  readonly raft: Pick<Raft, 'membership' | 'followers' | 'transferLeadership'>;
-  readonly transport: Pick<Transport, 'call' | 'isUp'>;
+  readonly raft: Pick<Raft, 'followers'>;
+  readonly leadership: Pick<Leadership, 'successor' | 'resign'>;
+  readonly calls: PeerCalls;
   readonly comparison: Comparison;
   readonly quarantine: Quarantine;
   readonly alarms: Alarms;
-  /** Processes Raft's pending output. */
-  readonly drain: () => void;
 }
 
 /** What was compared. */
@@ -106,32 +103,24 @@ export class DivergencePolicy {
 
   /** Treats a damaged leader as diverged, provided that another voter can lead. */
   stepDownIfPossible(voters: readonly string[], recipient: string, index: number): void {
-    const { raft, comparison } = this.#options;
+    const { raft, leadership, comparison } = this.#options;
     // If all replicas had the same damage, they would otherwise stop serving one by one.
     if ([recipient, ...voters].some((name) => comparison.isQuarantined(name))) return;
     const eligible = raft.followers.filter(
       ({ node, needsSnapshot }) => node !== recipient && !needsSnapshot,
     );
     const candidates = voters.filter((name) => eligible.some(({ node }) => node === name));
-    if (this.#successorAmong(candidates) === undefined) return;
+    if (leadership.successor((name) => this.#mayLead(name, candidates)) === undefined) return;
     this.#ownFault ??= { reason: 'its database is damaged', index, candidates, ticks: 0 };
   }
 
   /** Picks the most up-to-date candidate that is reachable and not quarantined. */
   transferLeadership(candidates: readonly string[]): void {
-    const { raft, drain } = this.#options;
-    const successor = this.#successorAmong(candidates);
-    if (successor === undefined) return;
-    raft.transferLeadership(successor);
-    drain();
+    void this.#options.leadership.resign((name) => this.#mayLead(name, candidates));
   }
 
-  #successorAmong(candidates: readonly string[]): ReturnType<typeof transferTarget> {
-    const { comparison } = this.#options;
-    return transferTarget(
-      this.#options,
-      (name) => candidates.includes(name) && !comparison.isQuarantined(name),
-    );
+  #mayLead(name: string, candidates: readonly string[]): boolean {
+    return candidates.includes(name) && !this.#options.comparison.isQuarantined(name);
   }
 
   #resign(): void {
@@ -145,11 +134,10 @@ export class DivergencePolicy {
   }
 
   async #send(name: string, order: QuarantineOrder): Promise<void> {
-    const { transport, comparison } = this.#options;
-    if (!isNodeName(name) || !transport.isUp(name)) return;
-    const response = comparison.isQuarantined(name)
-      ? { done: true }
-      : await callPeer(transport, name, requestQuarantine, order, callTimeoutMs);
-    if (response?.done === true && this.#orders.get(name) === order) this.#orders.delete(name);
+    const { calls, comparison } = this.#options;
+    const isDone =
+      comparison.isQuarantined(name) ||
+      (await calls.tryCall(name, peerCalls.requestQuarantine, order, callTimeoutMs));
+    if (isDone === true && this.#orders.get(name) === order) this.#orders.delete(name);
   }
 }

@@ -1,18 +1,14 @@
 // Renders the response of `/consistency`.
 
 import type { ComparedNode, ComparisonResult } from './comparison.ts';
-import type { CheckedNode, CheckReport } from './content-check.ts';
+import type { CheckedNode, ContentCheck } from './content-check.ts';
 
 export interface ReportSources {
   readonly leader: string;
   readonly term: number;
   readonly outcomes: ComparisonResult;
   readonly compared: readonly ComparedNode[];
-  /** The last content check that this leader has run. */
-  readonly content: CheckReport | undefined;
-  /** The error of the last content check, or empty. */
-  readonly contentError: string;
-  readonly running: boolean;
+  readonly contentCheck: ContentCheck;
 }
 
 const resultNames = {
@@ -42,7 +38,8 @@ const checkedNodeJson = (node: CheckedNode): Record<string, unknown> => ({
 
 /** Returns the JSON body. */
 export const formatReport = (sources: ReportSources): string => {
-  const { leader, term, outcomes, compared, content, contentError, running } = sources;
+  const { leader, term, outcomes, compared, contentCheck } = sources;
+  const content = contentCheck.report;
   return JSON.stringify({
     leader,
     term,
@@ -57,7 +54,7 @@ export const formatReport = (sources: ReportSources): string => {
             result: resultNames[content.result.kind],
             nodes: content.nodes.map(checkedNodeJson),
           },
-    content_error: contentError,
-    running,
+    content_error: contentCheck.error,
+    running: contentCheck.isRunning,
   });
 };

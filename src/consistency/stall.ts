@@ -3,22 +3,26 @@
 // to a node that has applied the entry. A follower requests a snapshot, which kills its writer, if
 // the leader applied the entry long ago or has a different one (after `stockade recover
 // --neutralize`).
+
+import { digestEntriesMax, type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { damageAdvice, indicatesCorruption } from '#db/sqlite/damage.ts';
-import { isNodeName } from '#identity/names.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { entryDigest } from '#log/entry-digest.ts';
+import type { Raft } from '#raft/raft.ts';
 import { type LogIndex, logIndex } from '#raft/types.ts';
 import type { ApplyFeed, StuckEntries } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
-import type { Transport } from '#transport/transport.ts';
-import { callPeer, type EntryDigest, requestDigests } from './calls.ts';
-import { callTimeoutMs, digestEntriesMax, stallMs } from './limits.ts';
+import { callTimeoutMs, stallMs } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
 export interface StallDetectorOptions {
-  readonly feed: Pick<ApplyFeed, 'stalledMs' | 'overdueMs' | 'leaderCpuMs' | 'stuckAt'>;
+  readonly raft: Pick<Raft, 'softState'>;
+  readonly feed: Pick<
+    ApplyFeed,
+    'stalledMs' | 'overdueMs' | 'leaderCpuMs' | 'stuckAt' | 'appliedIndex'
+  >;
   readonly log: Pick<DurableLog, 'read'>;
-  readonly transport: Pick<Transport, 'call'>;
+  readonly calls: PeerCalls;
   readonly quarantine: Quarantine;
   readonly alarms: Alarms;
   /** The storage fault that prevents applying entries, or empty. */
@@ -38,12 +42,12 @@ const ticksMin = 3;
  * Returns the digests of as many log entries as one read yields. Those up to `suspectIndex` are
  * empty and match nothing: a peer stalled there may hold the same bad entry and needs a snapshot.
  */
-export const readEntryDigests = async (
+const readEntryDigests = async (
   log: Pick<DurableLog, 'read'>,
   from: number,
   through: number,
   suspectIndex = 0,
-): Promise<readonly EntryDigest[]> => {
+): Promise<readonly { readonly index: number; readonly digest: string }[]> => {
   const entries = await log.read(logIndex(from), digestBytesMax);
   return entries
     .filter(({ index }) => index >= from && index <= through)
@@ -64,6 +68,15 @@ export class StallDetector {
 
   constructor(options: StallDetectorOptions) {
     this.#options = options;
+    const { raft, feed, log, calls, quarantine } = options;
+    calls.serve(peerCalls.requestDigests, async ({ from, through }) => ({
+      // The log of a former leader may hold entries that were never committed.
+      entries:
+        raft.softState.role === 'leader'
+          ? await readEntryDigests(log, from, through, quarantine.suspectIndex)
+          : [],
+      appliedIndex: feed.appliedIndex,
+    }));
   }
 
   get isStalled(): boolean {
@@ -88,7 +101,7 @@ export class StallDetector {
     }
     const { from, through } = stuck;
     alarms.raise('apply_stalled', this.#alarmMessage(stuck));
-    if (leader !== undefined && isNodeName(leader)) void this.#compare(leader, from, through);
+    if (leader !== undefined) void this.#compare(leader, from, through);
   }
 
   #alarmMessage({ from, through, suspects }: StuckEntries): string {
@@ -108,12 +121,12 @@ export class StallDetector {
   }
 
   async #compare(leader: string, from: number, through: number): Promise<void> {
-    if (this.#comparing || !isNodeName(leader)) return;
-    const { log, transport, quarantine } = this.#options;
+    if (this.#comparing) return;
+    const { log, calls, quarantine } = this.#options;
     if (quarantine.mark !== undefined) return;
     this.#comparing = true;
     const [leaderReply, localDigests] = await Promise.all([
-      callPeer(transport, leader, requestDigests, { from, through }, callTimeoutMs),
+      calls.tryCall(leader, peerCalls.requestDigests, { from, through }, callTimeoutMs),
       readEntryDigests(log, from, through),
     ]);
     this.#comparing = false;

@@ -47,3 +47,19 @@ export const pauseTolerantTimeout = (ms: number, onTimeout: () => void): (() => 
   }, ms / intervalCount);
   return () => clearInterval(timer);
 };
+
+const pollIntervalMs = 20;
+
+/** Resolves to true as soon as `condition` holds, or to false after `timeoutMs`. */
+export const pollUntil = async (
+  condition: () => boolean | Promise<boolean>,
+  timeoutMs: number,
+  clock: { monotonicMs(): number },
+): Promise<boolean> => {
+  const deadlineMs = clock.monotonicMs() + timeoutMs;
+  while (!(await condition())) {
+    if (clock.monotonicMs() > deadlineMs) return false;
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+  }
+  return true;
+};

@@ -1,18 +1,26 @@
 // Sends committed entries to the writer in order, with backpressure, and reports their outcomes.
 // Recent entries come from Raft's cache, older ones from the log on disk.
 
+import { EventEmitter } from 'node:events';
 import type { AppliedBatch, BlockedEntry, CommittedEntry } from '#db/writer/writer.ts';
+import type { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
+import type { Clock } from '#io/clock.ts';
 import type { Remote } from '#ipc/channel.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
 import { isMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
+import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts';
-import type { WriterService } from '#workers/writer/writer-main.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import type { OpenWriter, WriterService } from '#workers/writer/writer-main.ts';
 import { onResult } from '#workers/writer/writer-process.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import type { RaftDriver } from './raft-driver.ts';
+import type { Sequencer } from './sequencer.ts';
 
 type ApplyingWriter = Pick<Remote<WriterService>, 'apply' | 'commit'>;
 
@@ -30,20 +38,36 @@ const singleEntryFrames = frameEntriesMax;
 /** Applying an entry may take this many times the leader's CPU time before it counts as late. */
 const slownessFactor = 5;
 
-export interface ApplyFeedEvents {
-  /** `renderBits` for the entry, or 0 if no local client waits for it. */
-  readonly renderOf: (entry: Entry) => number;
-  readonly onApplied: (batch: AppliedBatch, entries: readonly Entry[]) => void;
-  /** See `ApplyFeed.blocked`. */
-  readonly onBlocked: () => void;
-  /** Whether to pause after this entry until `resume` is called. */
-  readonly pausesAfter: (entry: Entry) => boolean;
-  /** The database contains exactly the entries up to `index`. */
-  readonly onPaused: (index: LogIndex, resume: () => void) => void;
-  readonly onFailed: (error: Error) => void;
+export interface ApplyFeedOptions {
+  readonly raft: Pick<Raft, 'commitIndex' | 'cachedEntries' | 'applied'>;
+  readonly raftLog: Pick<DurableLog, 'read'>;
+  readonly driver: Pick<RaftDriver, 'on' | 'drain'>;
+  readonly supervisor: Pick<WriterSupervisor, 'attach' | 'loaded'>;
+  readonly sequencer: Pick<Sequencer, 'renderOf' | 'applied' | 'writerReady' | 'writerLost'>;
   /** The size of the database file, from which the duration of a VACUUM is estimated. */
   readonly databaseBytes: () => number;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly log: Pick<Logger, 'info'>;
 }
+
+/**
+ * What has happened to the database. The listeners run before the sequencer responds to clients, so
+ * the API servers already know the new state when a client reads its own write.
+ */
+export interface FeedEvents {
+  /** A writer has started, possibly on a different database. */
+  opened: [database: OpenWriter];
+  applied: [batch: AppliedBatch, entries: readonly Entry[]];
+  /** See `ApplyFeed.blocked`. */
+  blocked: [];
+  /** The writer has exited, other than by a kill of the sequencer. */
+  lost: [failure: CodedError | undefined];
+  /** The process must exit. */
+  error: [error: Error];
+}
+
+/** Called when the database contains exactly the entries up to `index`. */
+type OnPaused = (index: LogIndex, resume: () => void) => void;
 
 /** The entries that the writer is applying. */
 export interface StuckEntries {
@@ -53,14 +77,17 @@ export interface StuckEntries {
   readonly suspects: readonly LogIndex[];
 }
 
-export class ApplyFeed {
-  readonly #raft: Raft;
-  readonly #log: DurableLog;
-  readonly #events: ApplyFeedEvents;
+export class ApplyFeed extends EventEmitter<FeedEvents> {
+  /** The last entry the writer reported as applied. */
+  appliedIndex = logIndex(0);
+  /** The last applied entry that changed the schema. */
+  schemaIndex = 0;
+  /** The next entry, if the writer has declined it. Nothing is sent until a new writer starts. */
+  blocked: BlockedEntry | undefined;
+  readonly #options: ApplyFeedOptions;
   #writer: ApplyingWriter | undefined;
-  #appliedIndex: LogIndex;
   /** The last entry that was sent to the writer. */
-  #sentIndex: LogIndex;
+  #sentIndex = logIndex(0);
   #commitIndex: LogIndex;
   /** Frames in flight, oldest first. */
   #frames: (readonly Entry[])[] = [];
@@ -74,47 +101,40 @@ export class ApplyFeed {
   #sentToWriter = 0;
   /** No entry after this one is sent. */
   #pausedAfter: LogIndex | undefined;
-  #blocked: BlockedEntry | undefined;
-  readonly #nowMs: () => number;
+  #pause: { readonly barrier: Buffer; readonly onPaused: OnPaused } | undefined;
   /** When an entry was last applied, or the backlog began. */
   #progressMs: number;
 
-  /** `nowMs` is a monotonic clock. */
-  constructor(
-    raft: Raft,
-    log: DurableLog,
-    appliedIndex: LogIndex,
-    nowMs: () => number,
-    events: ApplyFeedEvents,
-  ) {
-    this.#nowMs = nowMs;
-    this.#progressMs = nowMs();
-    this.#raft = raft;
-    this.#log = log;
-    this.#events = events;
-    this.#appliedIndex = appliedIndex;
-    this.#sentIndex = appliedIndex;
-    this.#commitIndex = raft.commitIndex;
+  constructor(options: ApplyFeedOptions) {
+    super();
+    this.#options = options;
+    this.#progressMs = this.#nowMs();
+    this.#commitIndex = options.raft.commitIndex;
+    options.driver.on('loaded', () => this.#pump());
   }
 
-  /** The last entry the writer reported as applied. */
-  get appliedIndex(): LogIndex {
-    return this.#appliedIndex;
+  /** Follows the writer from now on. Call it once, when all listeners have subscribed. */
+  start(): void {
+    const { supervisor, sequencer } = this.#options;
+    supervisor.attach({
+      onReady: ({ calls, started }) => this.#onWriterReady(calls, started),
+      onLost: ({ killed, failure }) => {
+        this.detach();
+        if (!killed) this.emit('lost', failure);
+        sequencer.writerLost(failure && refused(failure.code, failure.message));
+      },
+      onFatal: (error) => this.emit('error', error),
+    });
   }
 
   /** The last applied entry that is durable in the log. A snapshot may include later ones. */
   get settledIndex(): number {
-    return Math.min(this.#appliedIndex, this.#commitIndex);
-  }
-
-  /** The next entry, if the writer has declined it. Nothing is sent until the next `attach`. */
-  get blocked(): BlockedEntry | undefined {
-    return this.#blocked;
+    return Math.min(this.appliedIndex, this.#commitIndex);
   }
 
   /** Entries that are committed and not applied. */
   get lagEntries(): number {
-    return Math.max(0, this.#commitIndex - this.#appliedIndex);
+    return Math.max(0, this.#commitIndex - this.appliedIndex);
   }
 
   /** Milliseconds for which committed entries have waited without progress. */
@@ -155,7 +175,7 @@ export class ApplyFeed {
 
   get #databaseBytes(): number {
     try {
-      return this.#events.databaseBytes();
+      return this.#options.databaseBytes();
     } catch {
       // A disk that fails gets no extra time.
       return 0;
@@ -164,8 +184,8 @@ export class ApplyFeed {
 
   /** The frame that the writer is applying. Undefined if it has nothing to do. */
   get stuckAt(): StuckEntries | undefined {
-    if (this.lagEntries === 0 || this.#blocked !== undefined) return undefined;
-    const from = indexAfter(this.#appliedIndex);
+    if (this.lagEntries === 0 || this.blocked !== undefined) return undefined;
+    const from = indexAfter(this.appliedIndex);
     const frame = this.#frames[0] ?? [];
     const suspects = frame.flatMap(({ index, kind }) => (kind === 'command' ? [index] : []));
     return { from, through: frame.at(-1)?.index ?? from, suspects };
@@ -175,7 +195,7 @@ export class ApplyFeed {
   committed(index: LogIndex): void {
     if (this.lagEntries === 0) this.#progressMs = this.#nowMs();
     if (index > this.#commitIndex) this.#commitIndex = index;
-    this.pump();
+    this.#pump();
   }
 
   /** The writer has executed these entries and only has to commit them. Call `committed` next. */
@@ -187,28 +207,35 @@ export class ApplyFeed {
     this.#executed = entries;
   }
 
-  /** Attaches a writer that has applied all entries up to `appliedIndex`. */
-  attach(writer: ApplyingWriter, appliedIndex: LogIndex): void {
+  /** Pauses after the barrier entry with this data. Replaces an earlier request. */
+  pauseAtBarrier(barrier: Buffer, onPaused: OnPaused): void {
+    this.#pause = { barrier, onPaused };
+  }
+
+  /** Sends nothing more to the current writer. */
+  detach(): void {
+    this.#writer = undefined;
+    this.#executed = undefined;
+  }
+
+  #onWriterReady(writer: ApplyingWriter, database: OpenWriter): void {
     this.#writerNumber += 1;
     this.#writer = writer;
     this.#frames = [];
     this.#sentToWriter = 0;
     this.#bytesInFlight = 0;
     this.#pausedAfter = undefined;
-    this.#blocked = undefined;
-    this.#appliedIndex = appliedIndex;
-    this.#sentIndex = appliedIndex;
-    this.pump();
-  }
-
-  /** Detaches a lost writer. Nothing is sent until the next `attach`. */
-  detach(): void {
-    this.#writer = undefined;
-    this.#executed = undefined;
+    this.blocked = undefined;
+    this.schemaIndex = database.schemaIndex;
+    this.appliedIndex = logIndex(database.appliedIndex);
+    this.#sentIndex = this.appliedIndex;
+    this.emit('opened', database);
+    this.#pump();
+    this.#options.sequencer.writerReady({ index: this.appliedIndex, term: database.appliedTerm });
   }
 
   /** Sends entries until the in-flight limits are reached. */
-  pump(): void {
+  #pump(): void {
     while (
       this.#writer !== undefined &&
       this.#pausedAfter === undefined &&
@@ -220,7 +247,7 @@ export class ApplyFeed {
       const last = this.#sendsSingly ? from : this.#sentIndex + frameEntriesMax;
       const through = logIndex(Math.min(this.#commitIndex, last));
       const entries =
-        this.#executed ?? this.#raft.cachedEntries(from, through, frameEntriesBytesMax);
+        this.#executed ?? this.#options.raft.cachedEntries(from, through, frameEntriesBytesMax);
       if (entries === undefined) {
         this.#loadFrom(from);
         return;
@@ -230,7 +257,9 @@ export class ApplyFeed {
   }
 
   #sendFrame(writer: ApplyingWriter, candidates: readonly Entry[]): void {
-    const pausePosition = candidates.findIndex((entry) => this.#events.pausesAfter(entry));
+    const pausePosition = candidates.findIndex(
+      ({ kind, data }) => kind === 'barrier' && this.#pause?.barrier.equals(data),
+    );
     const entries = pausePosition < 0 ? candidates : candidates.slice(0, pausePosition + 1);
     if (pausePosition >= 0) this.#pausedAfter = candidates[pausePosition]?.index;
     this.#sentToWriter += entries.length;
@@ -245,15 +274,7 @@ export class ApplyFeed {
       if (writerNumber !== this.#writerNumber) return;
       this.#frames.shift();
       this.#bytesInFlight -= bytes;
-      this.#appliedIndex = logIndex(batch.appliedIndex);
-      this.#progressMs = this.#nowMs();
-      if (batch.blocked !== undefined) {
-        this.#block(batch.blocked, batch, entries);
-        return;
-      }
-      this.#events.onApplied(batch, entries);
-      if (this.#appliedIndex === this.#pausedAfter) this.#reportPause(this.#pausedAfter);
-      this.pump();
+      this.#onApplied(batch, entries);
     };
     if (candidates === this.#executed) {
       this.#executed = undefined;
@@ -262,19 +283,41 @@ export class ApplyFeed {
     }
     const frame = entries.map((entry): CommittedEntry => {
       const { index, term, kind, data } = entry;
-      return { index, term, kind, data, render: this.#events.renderOf(entry) };
+      return { index, term, kind, data, render: this.#options.sequencer.renderOf(entry) };
     });
     onResult(writer.apply(frame), done);
   }
 
-  #block(blocked: BlockedEntry, batch: AppliedBatch, frame: readonly Entry[]): void {
-    this.#blocked = blocked;
-    // The writer ignores the frames that are still in flight.
-    this.#writerNumber += 1;
-    this.detach();
-    const applied = frame.filter(({ index }) => index < blocked.index);
-    if (applied.length > 0) this.#events.onApplied(batch, applied);
-    this.#events.onBlocked();
+  #onApplied(batch: AppliedBatch, frame: readonly Entry[]): void {
+    const { raft, driver, supervisor, sequencer, log } = this.#options;
+    const index = logIndex(batch.appliedIndex);
+    this.appliedIndex = index;
+    this.schemaIndex = batch.schemaIndex;
+    this.#progressMs = this.#nowMs();
+    this.blocked = batch.blocked;
+    if (batch.blocked !== undefined) {
+      // The writer ignores the frames that are still in flight.
+      this.#writerNumber += 1;
+      this.detach();
+    }
+    if (batch.replaced) {
+      log.info({ index }, 'switched to the loaded database');
+      supervisor.loaded();
+    }
+    const entries = frame.filter((entry) => entry.index <= index);
+    if (entries.length > 0) {
+      raft.applied(index);
+      this.emit('applied', batch, entries);
+      sequencer.applied(entries, batch.outcomes);
+      driver.drain();
+    }
+    if (batch.blocked !== undefined) this.emit('blocked');
+    if (index === this.#pausedAfter) this.#reportPause(index);
+    this.#pump();
+  }
+
+  #nowMs(): number {
+    return this.#options.clock.monotonicMs();
   }
 
   get #sendsSingly(): boolean {
@@ -291,10 +334,10 @@ export class ApplyFeed {
   }
 
   #reportPause(index: LogIndex): void {
-    this.#events.onPaused(index, () => {
+    this.#pause?.onPaused(index, () => {
       if (this.#pausedAfter !== index) return;
       this.#pausedAfter = undefined;
-      this.pump();
+      this.#pump();
     });
   }
 
@@ -302,7 +345,7 @@ export class ApplyFeed {
     if (this.#loading) return;
     this.#loading = true;
     const writerNumber = this.#writerNumber;
-    const loading = this.#log.read(from, frameEntriesBytesMax).then((entries) => {
+    const loading = this.#options.raftLog.read(from, frameEntriesBytesMax).then((entries) => {
       this.#loading = false;
       const next = indexAfter(this.#sentIndex);
       // During the read, the writer may have been replaced or the core may have loaded the entries.
@@ -316,11 +359,11 @@ export class ApplyFeed {
         );
         if (this.#executed === undefined) this.#sendLoaded(this.#writer, committedEntries);
       }
-      this.pump();
+      this.#pump();
     });
     loading.catch((error: unknown) => {
       this.#loading = false;
-      this.#events.onFailed(error instanceof Error ? error : new Error(String(error)));
+      this.emit('error', error instanceof Error ? error : new Error(String(error)));
     });
   }
 }

@@ -1,14 +1,14 @@
 // Opens the durable log, reconciles it with the database, and creates the Raft core.
 
+import { type EventEmitter, once } from 'node:events';
 import { join } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
 import { termFloorAt } from '#data-directory/epoch.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { recordLogExists, requireLog } from '#data-directory/lost-log.ts';
 import { withSettings } from '#db/storage/cluster-settings.ts';
-import type { Clock } from '#io/clock.ts';
-import { closeOnFailure, type FileSystem } from '#io/file-system.ts';
-import type { Random } from '#io/random.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import { closeOnFailure } from '#io/file-system.ts';
 import { uncommittedBytesMax } from '#limits.ts';
 import type { DurableLog, RecoveredLog } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
@@ -24,7 +24,7 @@ import { ClusterRecords } from './cluster-records.ts';
 import { planRaftStart, requireLogCoversDatabase } from './raft-start.ts';
 
 /** Heartbeat and election timeouts are counted in ticks. */
-const tickMs = 25;
+export const raftTickMs = 25;
 
 /** Small enough for a slow link to deliver an append promptly. */
 const appendBytesMax = 1024 * 1024;
@@ -39,11 +39,20 @@ const cachedBytesMax = 4 * 1024 * 1024;
  */
 const recentBytesMax = 512 * 1024;
 
+export interface LogEvents {
+  /** The appends up to this sequence number are on disk. */
+  durable: [sequence: number];
+  synced: [microseconds: number];
+  /** The log ran out of disk space (true), or has space again (false). */
+  diskFull: [full: boolean];
+  /** The process must exit. */
+  error: [error: Error];
+}
+
 /** An opened log and the core that starts from it. */
 export interface Consensus {
   readonly log: DurableLog;
   readonly raft: Raft;
-  readonly tickMs: number;
   /** Cluster records, from the database's to the newest in the log. */
   readonly records: ClusterRecords;
   /** The state of the database as reported by the writer. */
@@ -57,53 +66,34 @@ export interface ConsensusOptions {
   readonly database: (log: RecoveredLog) => Promise<OpenWriter>;
   /** The initial members, if this start creates the cluster. */
   readonly bootstrap: readonly MemberRecord[] | undefined;
-  readonly files: FileSystem;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly onDurable: (sequence: number) => void;
-  readonly onSynced: (syncMicroseconds: number) => void;
-  /** The log ran out of disk space (true), or has space again (false). */
-  readonly onDiskFull: (full: boolean) => void;
-  readonly onFailed: (error: Error) => void;
+  /** Receives the events of the log, some of them while it is being opened. */
+  readonly logEvents: EventEmitter<LogEvents>;
+  readonly effects: NodeEffects;
 }
 
 /** @throws CodedError `log_damaged`, `storage_failed` when the log cannot be used */
 export const openConsensus = async (options: ConsensusOptions): Promise<Consensus> => {
-  const { config, identity, files, random } = options;
-  let onDurable: (sequence: number) => void = () => undefined;
-  requireLog(config.node.data, identity, files);
+  const { config, identity, logEvents, effects } = options;
+  const { data } = config.node;
+  requireLog(data, identity, effects.files);
   const log = await openDurableLog(
+    { directory: join(data, 'raft'), segmentBytes: config.raft.segmentBytes, recentBytesMax },
     {
-      directory: join(config.node.data, 'raft'),
-      segmentBytes: config.raft.segmentBytes,
-      recentBytesMax,
-    },
-    {
-      onDurable: (sequence) => onDurable(sequence),
-      onSynced: options.onSynced,
-      onDiskFull: options.onDiskFull,
-      onFailed: options.onFailed,
+      onDurable: (sequence) => logEvents.emit('durable', sequence),
+      onSynced: (microseconds) => logEvents.emit('synced', microseconds),
+      onDiskFull: (full) => logEvents.emit('diskFull', full),
+      onFailed: (error) => logEvents.emit('error', error),
     },
   );
   return closeOnFailure(
     () => log.close(),
-    async () => {
-      recordLogExists(config.node.data, identity, { files, random });
-      const consensus = await openCore(options, log, (listener) => {
-        onDurable = listener;
-      });
-      onDurable = options.onDurable;
-      return consensus;
-    },
+    () => openCore(options, log),
   );
 };
 
-const openCore = async (
-  options: ConsensusOptions,
-  log: DurableLog,
-  subscribeDurable: (listener: () => void) => void,
-): Promise<Consensus> => {
-  const { config, identity, random } = options;
+const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Consensus> => {
+  const { config, identity, logEvents, effects } = options;
+  recordLogExists(config.node.data, identity, effects);
   const database = await options.database(log.recovered);
   requireLogCoversDatabase(log.recovered, database);
   const plan = planRaftStart(log.recovered, database);
@@ -115,35 +105,33 @@ const openCore = async (
       : createBootstrapState(initialMembers, config, plan.start);
   const initialAppend = initialMembers === undefined ? plan.append : firstAppend(start);
   if (initialAppend !== undefined) {
-    await new Promise<void>((resolve) => {
-      subscribeDurable(resolve);
-      log.append(0, initialAppend);
-    });
+    log.append(0, initialAppend);
+    await once(logEvents, 'durable');
   }
   const encoded = Buffer.from(database.clusterRecord, 'base64');
   const records = new ClusterRecords(start.appliedIndex, encoded);
   records.appended(start.configurationEntries);
   records.committedTo(start.hardState.commitIndex);
-  const electionTicks = Math.max(4, Math.round(config.raft.electionMs / tickMs));
+  const electionTicks = Math.max(4, Math.round(config.raft.electionMs / raftTickMs));
   const raft = createRaft(
     {
       self: nodeId(identity.name),
       electionTicks,
-      heartbeatTicks: Math.max(1, Math.round(config.raft.heartbeatMs / tickMs)),
+      heartbeatTicks: Math.max(1, Math.round(config.raft.heartbeatMs / raftTickMs)),
       appendBytesMax,
       inFlightMessagesMax,
       inFlightBytesMax,
       uncommittedBytesMax,
       cachedBytesMax,
       configurationCodec,
-      random: (below) => random.below(below),
+      random: (below) => effects.random.below(below),
       ...(mayBeBehind(plan.start) && {
-        termFloor: termFloorAt(start.hardState.term, options.clock.wallMs()),
+        termFloor: termFloorAt(start.hardState.term, effects.clock.wallMs()),
       }),
     },
     start,
   );
-  return { log, raft, tickMs, records, database };
+  return { log, raft, records, database };
 };
 
 /** Whether other members could have moved on, if this directory is a restored copy. */

@@ -4,9 +4,13 @@
 import { leadershipTransferMs } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
+import type { ApplyFeed } from './apply-feed.ts';
+import type { RaftDriver } from './raft-driver.ts';
 
 export interface LeaderContactOptions {
   readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'lastIndex' | 'membership'>;
+  readonly driver: Pick<RaftDriver, 'on' | 'addAnnotator'>;
+  readonly feed: Pick<ApplyFeed, 'on'>;
   readonly nowMs: () => number;
   readonly electionMs: number;
 }
@@ -39,24 +43,26 @@ export class LeaderContact {
   #reachedMs = never;
   /** The term of the leader that this node caught up with after its start. */
   #catchUpTerm = 0;
+  /** The term of the last entry that the database holds. */
   #appliedTerm = 0;
   #leadership: CommitMark & { readonly term: number } = { term: 0, index: 0, atMs: never };
 
   constructor(options: LeaderContactOptions) {
     this.#options = options;
-  }
-
-  /** Adds the leader's commit index to heartbeats. Raft's own field is capped per follower. */
-  withCommit(messages: readonly Message[]): readonly Message[] {
-    if (!messages.some(({ kind }) => kind === 'heartbeat')) return messages;
-    const leaderCommitIndex = this.#options.raft.commitIndex;
-    return messages.map((message) =>
-      message.kind === 'heartbeat' ? { ...message, leaderCommitIndex } : message,
+    const { raft, driver, feed } = options;
+    // Raft's own commit index in a heartbeat is capped per follower.
+    driver.addAnnotator((message) =>
+      message.kind === 'heartbeat' ? { ...message, leaderCommitIndex: raft.commitIndex } : message,
     );
+    driver.on('received', (messages) => this.#received(messages));
+    const onApplied = ({ appliedTerm }: { readonly appliedTerm: number }): void => {
+      this.#appliedTerm = Math.max(appliedTerm, this.#appliedTerm);
+    };
+    feed.on('opened', onApplied);
+    feed.on('applied', onApplied);
   }
 
-  /** Call after the core has processed the messages. */
-  received(messages: readonly Message[]): void {
+  #received(messages: readonly Message[]): void {
     const { leader, term } = this.#options.raft.softState;
     for (const message of messages) {
       if (message.from !== leader || message.term !== term) continue;
@@ -94,11 +100,6 @@ export class LeaderContact {
       dataAgeMs: Math.min(nowMs - this.#reachedMs, Number.MAX_SAFE_INTEGER),
       inheritedIndex: isNew ? this.#leadership.index : 0,
     };
-  }
-
-  /** Records the term of the last entry that the database holds. */
-  applied(term: number): void {
-    this.#appliedTerm = Math.max(term, this.#appliedTerm);
   }
 
   /** A leader has reported its commit index, and this node has not caught up since it started. */

@@ -1,9 +1,13 @@
 // Bounds the Raft log by discarding entries that are durable in the database. It retains a trailing
 // window for nodes that were briefly away and, up to a larger limit, the entries that an active
 // follower or a snapshot transfer needs.
+import type { Settings } from '#config/settings.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import type { ApplyFeed } from './apply-feed.ts';
+import type { RaftDriver } from './raft-driver.ts';
 
 /** Approximate size of an entry's framing and padding on disk. */
 const entryOverheadBytes = 64;
@@ -27,24 +31,18 @@ const samplesPerWindow = 64;
 const stepEntriesMin = 1000;
 
 export interface LogCompactorOptions {
-  readonly raft: Pick<Raft, 'applied' | 'compacted' | 'followers'>;
+  readonly raft: Pick<Raft, 'applied' | 'compacted' | 'followers' | 'softState'>;
   readonly log: Pick<DurableLog, 'compact'>;
-  /** Applied, durable entries to retain. */
-  readonly trailingEntries: number;
-  /** Maximum size of those entries. */
-  readonly trailingBytes: number;
-  /** The log deletes only whole segments. */
-  readonly segmentBytes: number;
+  readonly driver: Pick<RaftDriver, 'on'>;
+  readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex'>;
+  readonly supervisor: Pick<WriterSupervisor, 'durableIndex'>;
+  readonly settings: Pick<Settings['raft'], 'trailingEntries' | 'trailingBytes' | 'segmentBytes'>;
   /** The size of a snapshot. If it throws, the size is ignored this time. */
   readonly databaseBytes: () => number;
-  /** The cluster has no other member. */
-  readonly isAlone: () => boolean;
-  /** The highest durable applied index. Rejects if no writer is running. */
-  readonly durableIndex: () => Promise<number>;
-  /** A snapshot in progress needs the entries after this index. Undefined if there is none. */
-  readonly heldIndex: () => number | undefined;
-  /** Entries up to this index may differ from the cluster's. 0 if none do. */
-  readonly suspectIndex: () => number;
+  /** Each needs the entries after its `heldIndex`, for a snapshot that is in progress. */
+  readonly holders: readonly { readonly heldIndex: number | undefined }[];
+  /** Entries up to `suspectIndex` may differ from the cluster's. It is 0 if none do. */
+  readonly quarantine: { readonly suspectIndex: number };
 }
 
 interface OffsetSample {
@@ -72,6 +70,14 @@ export class LogCompactor {
     this.#compactedIndex = compactedIndex;
     this.#appliedIndex = appliedIndex;
     this.#samples = [{ index: appliedIndex, bytes: 0 }];
+    const { driver, feed } = options;
+    feed.on('applied', (_batch, entries) => this.#applied(entries));
+    feed.on('opened', () => this.#compactSuspectEntries(feed.settledIndex));
+    driver.on('snapshot', (index) => {
+      this.#compactedIndex = index;
+      this.#appliedIndex = index;
+      this.#samples = [{ index, bytes: this.#appliedBytes }];
+    });
   }
 
   /** The last discarded entry. */
@@ -79,8 +85,8 @@ export class LogCompactor {
     return this.#compactedIndex;
   }
 
-  applied(entries: readonly Entry[]): void {
-    const { trailingEntries, trailingBytes, segmentBytes } = this.#options;
+  #applied(entries: readonly Entry[]): void {
+    const { trailingEntries, trailingBytes, segmentBytes } = this.#options.settings;
     for (const { index, data, kind } of entries) {
       // A restarted writer reports some entries again.
       if (index <= this.#appliedIndex) continue;
@@ -90,7 +96,7 @@ export class LogCompactor {
       if (kind === 'command') this.#commands += 1;
       this.#bytesSinceCompaction += data.length + entryOverheadBytes;
     }
-    this.compactSuspectEntries(this.#appliedIndex);
+    this.#compactSuspectEntries(this.#appliedIndex);
     const last = this.#samples.at(-1);
     if (last === undefined || this.#appliedBytes - last.bytes >= trailingBytes / samplesPerWindow) {
       this.#samples.push({ index: this.#appliedIndex, bytes: this.#appliedBytes });
@@ -105,19 +111,12 @@ export class LogCompactor {
    * They stay on disk until the next compaction. Entries up to `appliedIndex` must be applied, and
    * durable in the log.
    */
-  compactSuspectEntries(appliedIndex: number): void {
-    const index = logIndex(this.#options.suspectIndex());
+  #compactSuspectEntries(appliedIndex: number): void {
+    const index = logIndex(this.#options.quarantine.suspectIndex);
     if (index <= this.#compactedIndex || index > appliedIndex) return;
     this.#compactedIndex = index;
     this.#options.raft.applied(index);
     this.#options.raft.compacted(index);
-  }
-
-  /** A snapshot was installed: the log restarts after `index`. */
-  snapshotInstalled(index: LogIndex): void {
-    this.#compactedIndex = index;
-    this.#appliedIndex = index;
-    this.#samples = [{ index, bytes: this.#appliedBytes }];
   }
 
   /**
@@ -125,9 +124,9 @@ export class LogCompactor {
    * number). Returns whether any command was applied since the last call. Rejects without a writer.
    */
   async snapshot(trailing: number): Promise<boolean> {
-    const { trailingEntries, durableIndex } = this.#options;
+    const { settings, supervisor } = this.#options;
     const commands = this.#commands;
-    this.#compactTo(await durableIndex(), trailing === 0 ? trailingEntries : trailing);
+    this.#compactTo(await supervisor.durableIndex(), trailing || settings.trailingEntries);
     this.#commands = Math.max(0, this.#commands - commands);
     return commands > 0;
   }
@@ -137,9 +136,9 @@ export class LogCompactor {
     this.#isQuerying = true;
     this.#entriesSinceCompaction = 0;
     this.#bytesSinceCompaction = 0;
-    const durable = await this.#options.durableIndex().catch(() => 0);
+    const durable = await this.#options.supervisor.durableIndex().catch(() => 0);
     this.#isQuerying = false;
-    this.#compactTo(durable, this.#options.trailingEntries);
+    this.#compactTo(durable, this.#options.settings.trailingEntries);
   }
 
   #compactTo(durable: number, trailingEntries: number): void {
@@ -154,26 +153,28 @@ export class LogCompactor {
 
   /** The highest index that is no longer needed, or exceeds the hard limit. */
   #discardableIndex(trailingEntries: number): number {
-    const { raft, trailingBytes, heldIndex } = this.#options;
+    const { raft, settings, holders } = this.#options;
     const windowStartIndex = Math.max(
       this.#appliedIndex - trailingEntries,
       this.#indexBeforeLastBytes(this.#windowBytes()),
     );
-    let neededIndex = heldIndex() ?? Number.POSITIVE_INFINITY;
+    let neededIndex = Math.min(...holders.flatMap(({ heldIndex }) => heldIndex ?? []));
     for (const { match, isActive, needsSnapshot } of raft.followers) {
       if (isActive && !needsSnapshot && match < neededIndex) neededIndex = match;
     }
     return Math.max(
       Math.min(windowStartIndex, neededIndex),
-      this.#indexBeforeLastBytes(neededBytesFactor * trailingBytes),
+      this.#indexBeforeLastBytes(neededBytesFactor * settings.trailingBytes),
     );
   }
 
   /** The size limit of the trailing window. */
   #windowBytes(): number {
-    const { trailingBytes, segmentBytes, databaseBytes, isAlone } = this.#options;
+    const { raft, settings, databaseBytes } = this.#options;
+    const { trailingBytes, segmentBytes } = settings;
+    const isAlone = raft.softState.role === 'leader' && raft.followers.length === 0;
     // A single node has no followers, and is unavailable while it verifies its log at startup.
-    if (isAlone()) return Math.min(trailingBytes, segmentBytes);
+    if (isAlone) return Math.min(trailingBytes, segmentBytes);
     try {
       const share = Math.max(databaseShare * databaseBytes(), segmentsMin * segmentBytes);
       return Math.min(trailingBytes, share);

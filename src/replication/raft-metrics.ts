@@ -1,9 +1,13 @@
 // Metrics for elections, log syncs and commit latency.
 
+import type { EventEmitter } from 'node:events';
+import type { Clock } from '#io/clock.ts';
 import type { Role, SoftState } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
+import type { LogEvents } from './consensus.ts';
+import type { RaftDriver } from './raft-driver.ts';
 
 /** Uncommitted batches beyond this number are not timed. */
 const pendingBatchesMax = 1024;
@@ -14,7 +18,8 @@ interface PendingBatch {
 }
 
 export class RaftMetrics {
-  readonly #nowMs: () => number;
+  lastSyncMicroseconds = 0;
+  readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #syncs = new Histogram();
   readonly #commits = new Histogram();
   #pendingBatches: PendingBatch[] = [];
@@ -23,19 +28,23 @@ export class RaftMetrics {
   #campaigns = 0;
   #electionsWon = 0;
   #leaderChanges = 0;
-  #lastSyncSeconds = 0;
 
-  /** @param nowMs a monotonic clock, milliseconds */
-  constructor(nowMs: () => number) {
-    this.#nowMs = nowMs;
+  constructor(
+    driver: RaftDriver,
+    logEvents: EventEmitter<LogEvents>,
+    clock: Pick<Clock, 'monotonicMs'>,
+  ) {
+    this.#clock = clock;
+    driver.on('role', (state) => this.#roleChanged(state));
+    driver.on('append', (entries) => this.#appended(entries));
+    driver.on('commit', (index) => this.#committed(index));
+    logEvents.on('synced', (microseconds) => {
+      this.lastSyncMicroseconds = microseconds;
+      this.#syncs.observe(microseconds / 1e6);
+    });
   }
 
-  synced(microseconds: number): void {
-    this.#lastSyncSeconds = microseconds / 1e6;
-    this.#syncs.observe(this.#lastSyncSeconds);
-  }
-
-  roleChanged({ role, leader }: SoftState): void {
+  #roleChanged({ role, leader }: SoftState): void {
     if (role === 'leader' && this.#role !== 'leader') this.#electionsWon += 1;
     const isCampaigning = role === 'candidate' || role === 'pre-candidate';
     // A successful PreVote and the election that follows count as one campaign.
@@ -49,7 +58,7 @@ export class RaftMetrics {
     this.#role = role;
   }
 
-  appended(entries: readonly Entry[]): void {
+  #appended(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (
       this.#role !== 'leader' ||
@@ -57,13 +66,14 @@ export class RaftMetrics {
       this.#pendingBatches.length >= pendingBatchesMax
     )
       return;
-    this.#pendingBatches.push({ lastIndex: last.index, atMs: this.#nowMs() });
+    this.#pendingBatches.push({ lastIndex: last.index, atMs: this.#clock.monotonicMs() });
   }
 
-  committed(index: LogIndex): void {
+  #committed(index: LogIndex): void {
     while (this.#pendingBatches[0] !== undefined && this.#pendingBatches[0].lastIndex <= index) {
       const batch = this.#pendingBatches.shift();
-      if (batch !== undefined) this.#commits.observe((this.#nowMs() - batch.atMs) / 1000);
+      if (batch !== undefined)
+        this.#commits.observe((this.#clock.monotonicMs() - batch.atMs) / 1000);
     }
   }
 
@@ -72,7 +82,7 @@ export class RaftMetrics {
       stockade_raft_campaigns_total: this.#campaigns,
       stockade_raft_elections_won_total: this.#electionsWon,
       stockade_raft_leader_changes_total: this.#leaderChanges,
-      stockade_log_last_sync_seconds: this.#lastSyncSeconds,
+      stockade_log_last_sync_seconds: this.lastSyncMicroseconds / 1e6,
     };
     return [
       ...Object.entries(values).map(([name, value]) => ({ name, labels: {}, value })),

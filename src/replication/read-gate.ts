@@ -1,4 +1,4 @@
-// Delays an API server's reads while the database catches up after startup (see catch-up.ts).
+// Delays an API server's reads while the database catches up after startup (see node-state.ts).
 
 import { pauseTolerantTimeout } from '#io/timers.ts';
 import { visibleWaitMs } from '#limits.ts';

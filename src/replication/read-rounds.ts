@@ -4,6 +4,7 @@ import type { ReadIndexReply } from '#protocol/backend.ts';
 import { backendRefusalOf, refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ReadState } from '#raft/ready.ts';
+import type { RaftDriver } from './raft-driver.ts';
 
 type ReadIndexCallback = (reply: ReadIndexReply) => void;
 
@@ -13,22 +14,29 @@ export class ReadRounds {
   readonly #rounds = new Map<number, readonly ReadIndexCallback[]>();
   #nextContext = 1;
   #scheduled = false;
-  readonly #onRoundStarted: () => void;
+  readonly #driver: Pick<RaftDriver, 'drain'>;
 
-  /** `onRoundStarted` is called when a round starts, so that the driver sends its messages. */
-  constructor(raft: Raft, onRoundStarted: () => void) {
+  constructor(raft: Raft, driver: Pick<RaftDriver, 'on' | 'drain'>) {
     this.#raft = raft;
-    this.#onRoundStarted = onRoundStarted;
+    this.#driver = driver;
+    driver.on('readStates', (states) => this.#onReadStates(states));
+    // A new leader can confirm reads once it has committed an entry.
+    driver.on('commit', () => {
+      if (this.#nextRound.length > 0) this.#schedule();
+    });
+    driver.on('role', ({ role }) => {
+      if (role !== 'leader') this.#onLeadershipLost();
+    });
   }
 
   /** Obtains the index that must be applied before a read is linearizable. */
-  request(done: ReadIndexCallback): void {
-    this.#nextRound.push(done);
+  request(): Promise<ReadIndexReply> {
     this.#schedule();
+    return new Promise((resolve) => this.#nextRound.push(resolve));
   }
 
   /** Completes the requests of finished rounds. */
-  onReadStates(states: readonly ReadState[]): void {
+  #onReadStates(states: readonly ReadState[]): void {
     for (const { context, index, refused: isRefused } of states) {
       const waiting = this.#rounds.get(context);
       this.#rounds.delete(context);
@@ -39,13 +47,7 @@ export class ReadRounds {
     }
   }
 
-  /** Called when the commit index advances, which may let a new leader confirm reads. */
-  committed(): void {
-    if (this.#nextRound.length > 0) this.#schedule();
-  }
-
-  /** Fails all waiting requests after leadership is lost. */
-  onLeadershipLost(): void {
+  #onLeadershipLost(): void {
     const waiting = [...this.#rounds.values()].flat().concat(this.#nextRound);
     this.#rounds.clear();
     this.#nextRound = [];
@@ -75,6 +77,6 @@ export class ReadRounds {
     }
     this.#nextContext += 1;
     this.#rounds.set(context, waiting);
-    this.#onRoundStarted();
+    this.#driver.drain();
   }
 }

@@ -1,7 +1,8 @@
 // Periodic VACUUM and ANALYZE. The leader proposes an entry when one is due, and every node runs it
 // at that index. The time of the last run is stored in the database, so a new leader keeps the
 // schedule.
-import { timeUntilDueMs } from '#io/clock.ts';
+
+import { type Clock, timeUntilDueMs } from '#io/clock.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import {
   encodeMaintenance,
@@ -9,16 +10,17 @@ import {
   maintenanceKinds,
 } from '#protocol/maintenance-codec.ts';
 import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
-import type { SubmittedWrite } from '#replication/write-path.ts';
+import type { SubmittedWrite, WritePath } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { lastMaintenanceMetric, vacuumsSkippedIn } from '#workers/writer/writer-metrics.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const mib = 1024 * 1024;
 
 /** Larger databases are skipped: maintenance blocks all nodes for about a second per 100 MB. */
 export const maintenanceBytesMax = 256 * mib;
-export const pollIntervalMs = 1000;
+export const maintenancePollMs = 1000;
 /** Delay before a failed attempt is retried. */
 export const retryMs = 60_000;
 
@@ -30,13 +32,12 @@ export interface MaintenanceOptions {
   readonly log: Pick<Logger, 'info' | 'warn'>;
   /** Whether this node is the leader and no copy of the database is being made or sent. */
   readonly mayRun: () => boolean;
-  /** The writer's metrics, which include the time of the last run. */
-  readonly samples: () => Promise<readonly Sample[]>;
   /** Size of the database file, less its free pages if disk space is low. */
   readonly databaseBytes: () => number;
-  readonly propose: (proposal: SubmittedWrite, done: (reply: ProposeReply) => void) => void;
-  readonly wallMs: () => number;
-  readonly monotonicMs: () => number;
+  /** The writer's metrics include the time of the last run. */
+  readonly supervisor: Pick<WriterSupervisor, 'samples'>;
+  readonly writes: Pick<WritePath, 'submit'>;
+  readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
 }
 
 /** The wall clock is read once for each run, so a jump in between changes nothing. */
@@ -52,7 +53,6 @@ const noSpaceMessage =
 
 export class Maintenance {
   readonly #options: MaintenanceOptions;
-  readonly #timer: NodeJS.Timeout | undefined;
   readonly #lastSeconds = new Map<MaintenanceKind, number>();
   readonly #schedules = new Map<MaintenanceKind, Schedule>();
   #isBusy = false;
@@ -61,8 +61,6 @@ export class Maintenance {
 
   constructor(options: MaintenanceOptions) {
     this.#options = options;
-    const isEnabled = Object.values(options.intervals).some((interval) => interval !== undefined);
-    this.#timer = isEnabled ? setInterval(() => void this.poll(), pollIntervalMs) : undefined;
   }
 
   /** The duration of the last run of each kind, from proposal to local apply. */
@@ -74,17 +72,14 @@ export class Maintenance {
     }));
   }
 
-  stop(): void {
-    clearInterval(this.#timer);
-  }
-
-  /** Runs the maintenance that is due, if any. */
+  /** Runs the maintenance that is due, if any. Call it every `maintenancePollMs`. */
   async poll(): Promise<void> {
-    const { mayRun, monotonicMs, samples, databaseBytes, log } = this.#options;
-    if (this.#isBusy || monotonicMs() < this.#notBeforeMs || !mayRun()) return;
+    const { intervals, mayRun, supervisor, databaseBytes, clock, log } = this.#options;
+    if (maintenanceKinds.every((kind) => intervals[kind] === undefined)) return;
+    if (this.#isBusy || clock.monotonicMs() < this.#notBeforeMs || !mayRun()) return;
     this.#isBusy = true;
     try {
-      const writerSamples = await samples();
+      const writerSamples = await supervisor.samples();
       const kind = maintenanceKinds.find((candidate) => this.#isDue(candidate, writerSamples));
       if (kind === undefined || !mayRun()) return;
       const bytes = databaseBytes();
@@ -97,7 +92,7 @@ export class Maintenance {
       await this.#run(kind, vacuumsSkippedIn(writerSamples));
     } catch (error) {
       // For example, the writer is being replaced.
-      this.#notBeforeMs = monotonicMs() + retryMs;
+      this.#notBeforeMs = clock.monotonicMs() + retryMs;
       log.warn({ err: error }, 'maintenance could not start; trying again later');
     } finally {
       this.#isBusy = false;
@@ -105,8 +100,8 @@ export class Maintenance {
   }
 
   async #run(kind: MaintenanceKind, skippedBefore: number): Promise<void> {
-    const { propose, monotonicMs, log } = this.#options;
-    const startMs = monotonicMs();
+    const { writes, supervisor, clock, log } = this.#options;
+    const startMs = clock.monotonicMs();
     const proposal: SubmittedWrite = {
       command: encodeMaintenance(kind),
       render: renderBits.wanted,
@@ -115,26 +110,26 @@ export class Maintenance {
       long: true,
       deadlineMs: Number.POSITIVE_INFINITY,
     };
-    const reply = await new Promise<ProposeReply>((resolve) => propose(proposal, resolve));
-    const tookMs = Math.round(monotonicMs() - startMs);
+    const reply = await writes.submit(proposal);
+    const tookMs = Math.round(clock.monotonicMs() - startMs);
     const problem = errorMessageOf(reply);
     if (problem === undefined) {
       this.#lastSeconds.set(kind, tookMs / 1000);
       // The writer's metrics are briefly stale while it is being replaced.
       const schedule = this.#schedules.get(kind);
-      if (schedule) schedule.dueMs = monotonicMs() + (this.#options.intervals[kind] ?? 0);
+      if (schedule) schedule.dueMs = clock.monotonicMs() + (this.#options.intervals[kind] ?? 0);
       // The outcome is the same on all nodes. Only the writer's metrics show a local skip.
-      const skipped = await this.#options.samples().then(vacuumsSkippedIn, () => 0);
+      const skipped = await supervisor.samples().then(vacuumsSkippedIn, () => 0);
       if (skipped > skippedBefore) log.warn({ kind }, noSpaceMessage);
       else log.info({ kind, tookMs }, 'maintenance is done');
       return;
     }
-    this.#notBeforeMs = monotonicMs() + retryMs;
+    this.#notBeforeMs = clock.monotonicMs() + retryMs;
     log.warn({ kind, reason: problem }, 'maintenance failed; trying again later');
   }
 
   #isDue(kind: MaintenanceKind, samples: readonly Sample[]): boolean {
-    const { intervals, monotonicMs, wallMs } = this.#options;
+    const { intervals, clock } = this.#options;
     const intervalMs = intervals[kind];
     if (intervalMs === undefined) return false;
     const last = samples.find(
@@ -144,10 +139,13 @@ export class Maintenance {
     const lastMs = last === undefined ? (known?.lastMs ?? 0) : last.value * 1000;
     let dueMs = known?.dueMs ?? 0;
     if (lastMs !== known?.lastMs) {
-      dueMs = Math.max(dueMs, monotonicMs() + timeUntilDueMs(lastMs, intervalMs, wallMs()));
+      dueMs = Math.max(
+        dueMs,
+        clock.monotonicMs() + timeUntilDueMs(lastMs, intervalMs, clock.wallMs()),
+      );
     }
     this.#schedules.set(kind, { lastMs, dueMs });
-    return monotonicMs() >= dueMs;
+    return clock.monotonicMs() >= dueMs;
   }
 }
 

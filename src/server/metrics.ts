@@ -3,31 +3,35 @@
 import type { AuditState } from '#audit/audit-log.ts';
 import { votingNames } from '#cluster/membership/members.ts';
 import type { NodeMetrics } from '#http/backend.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
 import { diskSamples } from '#server/disk/disk-monitor.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { RaftNode } from './raft-node.ts';
 
 /** An API server that exits during collection is omitted. */
-export const collectMetrics = async (node: RaftNode): Promise<NodeMetrics> => {
-  const { supervisor: writer, apiServers } = node;
+export const collectMetrics = async (
+  node: RaftNode,
+  apiServers: ApiServers,
+  audit: AuditState,
+): Promise<NodeMetrics> => {
+  const writer = node.supervisor;
   const [writerSamples, apiServerSamples] = await Promise.all([
     writer.samples(),
-    apiServers?.samples() ?? [],
+    apiServers.samples(),
   ]);
   return {
     proposalsInFlight: node.writes.sequencer.size,
     alarms: node.alarms.active.map(({ name }) => name),
-    samples: [...ownSamples(node), ...writerSamples],
-    restarts: { writer: writer.restarts, api: apiServers?.restarts ?? 0 },
+    samples: [...ownSamples(node, audit), ...writerSamples],
+    restarts: { writer: writer.restarts, api: apiServers.restarts },
     apiServers: apiServerSamples,
   };
 };
 
 const sample = (name: string, value: number): Sample => ({ name, labels: {}, value });
 
-const ownSamples = (node: RaftNode): readonly Sample[] => {
-  const { config, effects } = node.options;
-  const { raft } = node;
+const ownSamples = (node: RaftNode, audit: AuditState): readonly Sample[] => {
+  const { config, effects, raft } = node;
   return [
     sample('stockade_raft_voters', votingNames(raft.membership).size),
     sample('stockade_log_entries', Math.max(0, raft.lastIndex - node.compactor.compactedIndex)),
@@ -36,31 +40,26 @@ const ownSamples = (node: RaftNode): readonly Sample[] => {
     ...killSamples(node),
     sample('stockade_digest_mismatches_total', node.checker.mismatches),
     ...transactionSamples(node),
-    ...[...node.refusedPeers].map(([reason, value]) => ({
+    ...[...node.peers.refusals].map(([reason, value]) => ({
       name: 'stockade_connections_refused_total',
       labels: { port: 'peer', reason },
       value,
     })),
     ...diskSamples(config.node.data, node.disk.state, effects.files),
-    ...node.tasks.samples(),
-    ...auditSamples(node.audit?.state),
+    ...(node.backups?.samples() ?? []),
+    ...(node.webhook?.samples() ?? []),
+    ...node.maintenance.samples(),
+    sample('stockade_audit_failing', audit.fault === '' ? 0 : 1),
+    sample('stockade_audit_lines_total', audit.lines),
+    sample('stockade_audit_lost_total', audit.lost),
     ...node.processMetrics.samples(),
     sample('stockade_process_start_time_seconds', node.startedMs / 1000),
   ];
 };
 
-const auditSamples = (audit: AuditState | undefined): readonly Sample[] =>
-  audit === undefined
-    ? []
-    : [
-        sample('stockade_audit_failing', audit.fault === '' ? 0 : 1),
-        sample('stockade_audit_lines_total', audit.lines),
-        sample('stockade_audit_lost_total', audit.lost),
-      ];
-
 /** Follower lag is reported only by the leader. */
 const memberSamples = (node: RaftNode): readonly Sample[] => {
-  const self: string = node.options.identity.name;
+  const self: string = node.identity.name;
   const { raft } = node;
   const lag = raft.followers
     .filter(({ node }) => node !== self)
@@ -69,13 +68,11 @@ const memberSamples = (node: RaftNode): readonly Sample[] => {
       labels: { peer: String(node) },
       value: Math.max(0, raft.lastIndex - match),
     }));
-  const connected = [...node.members.addresses().keys()]
-    .filter((name) => name !== self)
-    .map((name) => ({
-      name: 'stockade_peer_connected',
-      labels: { peer: String(name) },
-      value: node.transport.isUp(name) ? 1 : 0,
-    }));
+  const connected = [...node.members.addresses().keys()].map((name) => ({
+    name: 'stockade_peer_connected',
+    labels: { peer: String(name) },
+    value: node.peers.transport.isUp(name) ? 1 : 0,
+  }));
   return [...lag, ...connected];
 };
 
@@ -89,7 +86,7 @@ const transactionSamples = ({ transactions }: RaftNode): readonly Sample[] => [
 ];
 
 const killSamples = ({ writes }: RaftNode): readonly Sample[] =>
-  [...writes.writer.kills].map(([code, value]) => ({
+  [...writes.kills].map(([code, value]) => ({
     name: 'stockade_writes_stopped_total',
     labels: { code },
     value,

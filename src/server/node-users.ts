@@ -5,7 +5,6 @@
 // snapshot, so returning and joining nodes need no further mechanism.
 
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
 import {
@@ -19,8 +18,8 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
+import { pollUntil } from '#io/timers.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { replicatedUsersMarker, type UsersChange, type UsersChanged } from '#ipc/admin-rpc.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
@@ -35,7 +34,6 @@ const differingRoundsMin = 3;
 const callTimeoutMs = 2000;
 /** How long a change waits for connected members to enforce it. */
 const confirmTimeoutMs = 5000;
-const confirmIntervalMs = 25;
 
 export interface NodeUsersOptions {
   readonly config: Pick<NodeConfig, 'auth' | 'node'>;
@@ -43,7 +41,10 @@ export interface NodeUsersOptions {
   readonly effects: NodeEffects;
   readonly log: Logger;
   readonly audit: AuditLog;
-  readonly node: RaftNode;
+  readonly node: Pick<
+    RaftNode,
+    'identity' | 'raft' | 'members' | 'membership' | 'peers' | 'transactions' | 'alarms'
+  >;
 }
 
 export class NodeUsers {
@@ -54,6 +55,7 @@ export class NodeUsers {
   #apiServers: ApiServers | undefined;
   /** The committed users. Undefined while this node follows its file. */
   #replicated: string | undefined;
+  /** The digest of the users that the API servers have acknowledged. */
   #digest: string;
   #differingRounds = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -84,14 +86,10 @@ export class NodeUsers {
     return restrictAnonymous(this.#replicated, this.#options.rules);
   }
 
-  /** The digest of the users that the API servers have acknowledged. */
-  get digest(): string {
-    return this.#digest;
-  }
-
   /** Starts following changes. Call it before the API servers learn that the node is ready. */
   attach(apiServers: ApiServers): void {
     this.#apiServers = apiServers;
+    this.#options.node.peers.calls.serve(peerCalls.usersDigest, () => this.#digest);
     this.#file.watch();
     this.#timer = setInterval(() => void this.#compare(), compareIntervalMs).unref();
     if (this.#options.config.auth.source === 'file') return;
@@ -99,7 +97,7 @@ export class NodeUsers {
       if (this.#isEdited(this.#file.text)) void this.reload('start');
       else this.#updateFile();
     }
-    this.#options.node.members.watchUsers(() => void this.#applyCommitted());
+    this.#options.node.members.on('commit', () => void this.#applyCommitted());
     void this.#applyCommitted();
   }
 
@@ -131,41 +129,35 @@ export class NodeUsers {
     }
     parseAuthFile(text, { ...rules, plaintextPasswords: false });
     if (basedOn !== undefined && this.#replicated === undefined) await this.#requireSameFiles();
-    await node.cluster.membership.request({
+    await node.membership.request({
       type: 'users',
       text,
       ...(basedOn !== undefined && { basedOn }),
       fileDigest: usersDigest(this.#file.text),
     });
-    const untilMs = effects.clock.monotonicMs() + confirmTimeoutMs;
-    for (;;) {
+    let unconfirmed: string[] = [];
+    const isEnforced = async (): Promise<boolean> => {
       // A later change includes this one.
       const expectedDigest = usersDigest(node.members.committed.users ?? text);
-      const { differing, unreachable } = await this.#compareDigests(
-        this.#memberNames,
-        expectedDigest,
-      );
-      if (differing.length === 0 || effects.clock.monotonicMs() > untilMs) {
-        return { unconfirmed: [...differing, ...unreachable] };
-      }
-      await delay(confirmIntervalMs);
-    }
+      const { differing, unreachable } = await this.#compareDigests(expectedDigest);
+      unconfirmed = [...differing, ...unreachable];
+      return differing.length === 0;
+    };
+    await pollUntil(isEnforced, confirmTimeoutMs, effects.clock);
+    return { unconfirmed };
   }
 
   /** Replicating an outdated file would restore credentials that other nodes have revoked. */
   async #requireSameFiles(): Promise<void> {
-    const { clock } = this.#options.effects;
-    const untilMs = clock.monotonicMs() + confirmTimeoutMs;
-    for (;;) {
-      const { differing } = await this.#compareDigests(this.#memberNames, this.#digest);
-      if (differing.length === 0 || this.#replicated !== undefined) return;
-      if (clock.monotonicMs() > untilMs) {
-        throw new CodedError('not_ready', `the auth file differs on ${differing.join(', ')}`, {
-          hint: 'Choose the file for the whole cluster first: stockade user apply FILE',
-        });
-      }
-      await delay(confirmIntervalMs);
-    }
+    let differing: string[] = [];
+    const areSame = async (): Promise<boolean> => {
+      ({ differing } = await this.#compareDigests(this.#digest));
+      return differing.length === 0 || this.#replicated !== undefined;
+    };
+    if (await pollUntil(areSame, confirmTimeoutMs, this.#options.effects.clock)) return;
+    throw new CodedError('not_ready', `the auth file differs on ${differing.join(', ')}`, {
+      hint: 'Choose the file for the whole cluster first: stockade user apply FILE',
+    });
   }
 
   /**
@@ -257,12 +249,10 @@ export class NodeUsers {
   /** The leader compares its users with every member's, and the others with the leader's. */
   async #compare(): Promise<void> {
     const { node } = this.#options;
-    const { role, leader } = node.view();
+    const { role, leader } = node.raft.softState;
     if (leader === undefined) return;
-    const { differing } = await this.#compareDigests(
-      role === 'leader' ? this.#memberNames : [leader.name],
-      this.#digest,
-    );
+    const names = role === 'leader' ? undefined : [leader];
+    const { differing } = await this.#compareDigests(this.#digest, names);
     this.#differingRounds = differing.length === 0 ? 0 : this.#differingRounds + 1;
     if (differing.length === 0) node.alarms.clear('users_differ');
     if (this.#differingRounds < differingRoundsMin) return;
@@ -272,35 +262,22 @@ export class NodeUsers {
     );
   }
 
-  get #memberNames(): readonly string[] {
-    return this.#options.node.members.all.map(({ name }) => name);
-  }
-
   async #compareDigests(
-    names: readonly string[],
     expectedDigest: string,
+    names: readonly string[] = this.#options.node.members.all.map(({ name }) => name),
   ): Promise<{ differing: string[]; unreachable: string[] }> {
-    const digests = await Promise.all(names.map((name) => this.#fetchDigest(name)));
+    const { identity, peers } = this.#options.node;
+    const digestOf = async (name: string): Promise<string | undefined> =>
+      name === identity.name
+        ? this.#digest
+        : peers.calls.tryCall(name, peerCalls.usersDigest, null, callTimeoutMs);
+    const digests = await Promise.all(names.map(digestOf));
     return {
       differing: names.filter(
         (_name, index) => (digests[index] ?? expectedDigest) !== expectedDigest,
       ),
       unreachable: names.filter((_name, index) => digests[index] === undefined),
     };
-  }
-
-  #fetchDigest(name: string): Promise<string | undefined> {
-    const { config, node } = this.#options;
-    if (name === config.node.name) return Promise.resolve(this.#digest);
-    return new Promise((resolve) => {
-      node.transport.call(
-        nodeNameFrom(name),
-        peerCalls.usersDigest,
-        Buffer.alloc(0),
-        callTimeoutMs,
-        (reply) => resolve(reply.kind === 'reply' ? reply.payload.toString() : undefined),
-      );
-    });
   }
 }
 

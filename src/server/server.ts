@@ -1,4 +1,4 @@
-// The composition root. `Server.start` opens the components of a node in dependency order, and
+// The composition root. `startServer` opens the components of a node in dependency order, and
 // `stop` closes them. This process never blocks: disk writes, SQL, request parsing and password
 // hashing run in other threads and processes.
 
@@ -8,6 +8,7 @@ import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
 import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
@@ -22,9 +23,11 @@ import {
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { type OpenAdmin, openAdmin } from '#server/admin/open-admin.ts';
+import type { ClusterRecord } from '#protocol/member.ts';
+import { openAdmin } from '#server/admin/open-admin.ts';
 import { ApiServers } from '#server/api/api-servers.ts';
-import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.ts';
+import { ForwardedWrites } from '#server/api/forwarded-writes.ts';
+import { bindAddress } from '#server/api/listening-handle.ts';
 import type { ApiServerStart } from '#server/api/node-rpc.ts';
 import { createNodeService, killedWrite } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
@@ -33,14 +36,11 @@ import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { peerExpiries } from '#tls/certificate-expiry.ts';
-import type { ReloadableMaterial } from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { ProbeTracker } from '#transport/tls-self-test.ts';
 import { version } from '#version.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { NodeUsers } from './node-users.ts';
-import { openRaftNode } from './open-raft-node.ts';
-import type { RaftNode } from './raft-node.ts';
+import { openRaftNode, type RaftNode } from './raft-node.ts';
 import {
   refuseAuthorityKeys,
   verifyPeerPort,
@@ -50,6 +50,7 @@ import {
 
 /** How long the writer may take to close the database. */
 const writerStopMs = 10_000;
+const forwardedFlushMs = 60_000;
 
 export interface ServerOptions {
   readonly config: NodeConfig;
@@ -59,154 +60,159 @@ export interface ServerOptions {
   readonly onFatal: (error: Error) => void;
 }
 
-interface Components {
-  readonly node: RaftNode;
-  readonly handle: ListeningHandle;
-  readonly audit: AuditLog;
-  readonly users: NodeUsers;
-  readonly apiServers: ApiServers;
-  readonly certificates: ReturnType<typeof watchPeerCertificates>;
-  readonly admin: OpenAdmin;
-}
-
 /** One Stockade node with its child processes. */
-export class Server {
-  readonly #components: Components;
-
-  private constructor(components: Components) {
-    this.#components = components;
-  }
-
-  /** @throws CodedError if the node cannot start; everything opened so far is closed again */
-  static async start(options: ServerOptions): Promise<Server> {
-    const { config, effects, log } = options;
-    warnOfWeakSettings(config, log);
-    await waitForValidityPeriod(config, effects, log);
-    if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
-    const identity = readIdentity(config.node.data, config.node.name, effects.files);
-    if (freeReserveForStart(effects.files, config.node.data)) {
-      log.error('the disk is full: the reserve was freed for this start');
-    }
-    const material = openPeerMaterial(config.peer, identity, effects);
-    refuseAuthorityKeys(config, effects.files);
-    const apiSettings = apiServerSettings(config, identity.cluster);
-    // Validate the auth file now: a node that cannot serve must not win an election first.
-    parseAuthFile(readPrivateText(config.auth.file, effects.files), authFileRulesOf(config));
-    acquireDataLock('node', config.node.data, effects.files);
-
-    await using onFailure = new AsyncDisposableStack();
-    const node = await startRaftNode(options, identity, material, onFailure);
-    const { members } = node;
-    // The API servers start during this check, but listen only after it has passed.
-    const selfTest = verifyPeerPort(
-      options,
-      identity,
-      material.current(),
-      node.transport.port,
-      node.options.probes,
-    );
-    // ApiServers.start reports the rejection, unless an earlier step throws.
-    selfTest.catch(() => undefined);
-
-    const handle = bindAddress(config.http.listen);
-    onFailure.defer(() => handle.close());
-    const audit = openAudit(config, log);
-    onFailure.defer(() => audit.close({ event: 'stop' }));
-    const users = new NodeUsers({ ...options, rules: authFileRulesOf(config), audit, node });
-    onFailure.defer(() => users.close());
-
-    const permits = new Permits();
-    const apiServers = await ApiServers.start({
-      start: apiSettings,
-      cancelWrite: (id) => node.writes.sequencer.cancel(id, killedWrite),
-      handle: selfTest.then(() => handle),
-      log,
-      authText: () => users.text,
-      denied: () => members.committed.denied,
-      certificates: () => peerExpiries(material.current()),
-      serviceFor: (channel) => createNodeService(channel, { node, users, audit, permits }),
-      onBatchEnd: () => node.driver.drain(),
-    });
-    onFailure.defer(() => apiServers.stop(0));
-    warnOfGroupAccess(config, effects.files, log);
-    // Starting the audit thread earlier would delay the API servers.
-    audit.begin();
-    users.attach(apiServers);
-    node.attachApiServers(apiServers, audit, users);
-    members.watchDenied((denied) => {
-      log.info({ audit: 'deny-list', denied: denied.length }, 'the deny list changed');
-      apiServers.broadcast((server) => server.setDenied(denied));
-    });
-
-    const certificates = watchPeerCertificates({
-      material,
-      log,
-      wallMs: () => effects.clock.wallMs(),
-      keyPinOnRecord: () => members.record(identity.name)?.keyPin,
-      ownKey: node.cluster.ownKey,
-      registerKey: (key) => node.cluster.membership.registerKey(key),
-      onReloaded: (expiries) => {
-        apiServers.broadcast((server) => server.setPeerExpiries(expiries));
-        node.setPeersLater();
-      },
-    });
-    onFailure.defer(() => certificates.stop());
-    const admin = await openAdmin(node, audit, users);
-
-    // Startup succeeded: from here on, `stop` closes the components.
-    onFailure.move();
-    return new Server({ node, handle, audit, users, apiServers, certificates, admin });
-  }
-
+export interface Server {
   /** Resolves when the node serves everything that it had committed before this start. */
-  get serving(): Promise<void> {
-    return this.#components.node.serving;
-  }
-
+  readonly serving: Promise<void>;
   /** The number of Raft ticks so far. It stops growing if the event loop hangs. */
-  get tickCount(): number {
-    return this.#components.node.driver.tickCount;
-  }
-
+  tickCount(): number;
   /** Reloads certificates and users, and logs what changed. */
-  async reload(): Promise<void> {
-    const { node, certificates, apiServers, users } = this.#components;
-    const { log } = node.options;
-    log.info({ peer: certificates.reload().kind }, 'peer certificate');
-    for (const report of await apiServers.reload()) log.info({ report }, 'reloaded');
-    await users.reload('SIGHUP');
-  }
-
+  reload(): Promise<void>;
   /** Transfers leadership, finishes running requests and closes everything. */
-  async stop(): Promise<void> {
-    const { node, handle, audit, users, apiServers, certificates, admin } = this.#components;
-    const { config, log, discovery } = node.options;
-    users.close();
-    certificates.stop();
-    await admin.close();
-    // Resign while everything still runs, or forwarded writes would end with an unknown outcome.
-    await node.resign();
-    // The API servers finish accepted requests, including queued writes. Release this process's
-    // copy of the socket first, or clients could connect to a port that nothing serves.
-    handle.close();
-    await apiServers.stop(config.node.drainMs);
-    if (config.cluster.leaveOnStop) await leave(node, log);
-    await deregister(discovery, log);
-    await node.stop();
-    await node.supervisor.stop(writerStopMs);
-    await audit.close({ event: 'stop' });
-  }
+  stop(): Promise<void>;
 }
+
+/** @throws CodedError if the node cannot start; everything opened so far is closed again */
+export const startServer = async (options: ServerOptions): Promise<Server> => {
+  const { config, effects, log } = options;
+  const { files, clock } = effects;
+
+  // Check the configuration and the data directory.
+  warnOfWeakSettings(config, log);
+  await waitForValidityPeriod(config, effects, log);
+  if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
+  const identity = readIdentity(config.node.data, config.node.name, files);
+  if (freeReserveForStart(files, config.node.data)) {
+    log.error('the disk is full: the reserve was freed for this start');
+  }
+  const peerFiles = openPeerMaterial(config.peer, identity, effects);
+  const material = (): PeerMaterial => peerFiles.current();
+  refuseAuthorityKeys(config, files);
+  // Validate the auth file now: a node that cannot serve must not win an election first.
+  parseAuthFile(readPrivateText(config.auth.file, files), authFileRulesOf(config));
+  acquireDataLock('node', config.node.data, files);
+
+  // Start the writer and Raft.
+  await using onFailure = new AsyncDisposableStack();
+  const discovery = openDiscovery(config, files);
+  onFailure.defer(() => deregister(discovery, log));
+  const node = await startRaftNode(options, identity, material, discovery, onFailure);
+  const { members, peers, state } = node;
+  // The API servers start during this check, but listen only after it has passed.
+  const selfTest = verifyPeerPort(node, material(), log);
+  // ApiServers.start reports the rejection, unless an earlier step throws.
+  selfTest.catch(() => undefined);
+
+  // Start the API servers.
+  const handle = bindAddress(config.http.listen);
+  onFailure.defer(() => handle.close());
+  const audit = openAudit(config, log);
+  onFailure.defer(() => audit.close({ event: 'stop' }));
+  const users = new NodeUsers({
+    config,
+    rules: authFileRulesOf(config),
+    node,
+    audit,
+    effects,
+    log,
+  });
+  onFailure.defer(() => users.close());
+  const permits = new Permits();
+  const apiServers = await ApiServers.start({
+    start: apiServerSettings(config, identity.cluster),
+    cancelWrite: (id) => node.writes.sequencer.cancel(id, killedWrite),
+    handle: selfTest.then(() => handle),
+    log,
+    authText: () => users.text,
+    denied: () => members.committed.denied,
+    certificates: () => peerExpiries(material()),
+    serviceFor: (channel, servers) =>
+      createNodeService(channel, { node, apiServers: servers, users, audit, permits }),
+    onBatchEnd: () => node.driver.drain(),
+  });
+  onFailure.defer(() => apiServers.stop(0));
+  warnOfGroupAccess(config, files, log);
+  // Starting the audit thread earlier would delay the API servers.
+  audit.begin();
+  audit.attachAlarms(node.alarms);
+
+  // Keep them informed. They get the users and the deny list before they learn that it is ready.
+  users.attach(apiServers);
+  const pushDenied = ({ denied }: ClusterRecord): void => {
+    log.info({ audit: 'deny-list', denied: denied.length }, 'the deny list changed');
+    apiServers.broadcast((server) => server.setDenied(denied));
+  };
+  members.on('commit', pushDenied);
+  pushDenied(members.committed);
+  state.on('view', (view) => apiServers.push(view));
+  state.publish();
+
+  // Let them serve the requests that other nodes forward.
+  const forwarded = new ForwardedWrites(members, audit, config.cluster.replicaWrites);
+  const flushTimer = setInterval(() => forwarded.flush(), forwardedFlushMs);
+  onFailure.use(flushTimer);
+  peers.calls.serveBytes(
+    peerCalls.forward,
+    async (request, from) => forwarded.check(from, request) ?? apiServers.serveForwarded(request),
+  );
+  peers.calls.serve(peerCalls.abandon, async (id) => void (await apiServers.kill(id)));
+
+  // Watch the peer certificates, and open the admin socket.
+  const certificates = watchPeerCertificates({
+    material: peerFiles,
+    log,
+    wallMs: () => clock.wallMs(),
+    keyPinOnRecord: () => members.record(identity.name)?.keyPin,
+    ownKey: peers.ownKey,
+    registerKey: (key) => node.membership.registerKey(key),
+    onReloaded: (expiries) => {
+      apiServers.broadcast((server) => server.setPeerExpiries(expiries));
+      peers.update();
+    },
+  });
+  onFailure.defer(() => certificates.stop());
+  const admin = await openAdmin({ node, material, audit, users, log });
+
+  // Startup succeeded: from here on, `stop` closes the components.
+  onFailure.move();
+  return {
+    serving: state.serving,
+    tickCount: () => node.driver.tickCount,
+    reload: async () => {
+      log.info({ peer: certificates.reload().kind }, 'peer certificate');
+      for (const report of await apiServers.reload()) log.info({ report }, 'reloaded');
+      await users.reload('SIGHUP');
+    },
+    stop: async () => {
+      users.close();
+      certificates.stop();
+      await admin.close();
+      // Resign while everything still runs, or forwarded writes would end with an unknown outcome.
+      await node.leadership.resign();
+      // The API servers finish accepted requests, including queued writes. Release this process's
+      // copy of the socket first, or clients could connect to a port that nothing serves.
+      handle.close();
+      await apiServers.stop(config.node.drainMs);
+      if (config.cluster.leaveOnStop) await leave(node, log);
+      await deregister(discovery, log);
+      await node.stop();
+      await node.supervisor.stop(writerStopMs);
+      clearInterval(flushTimer);
+      forwarded.flush();
+      await audit.close({ event: 'stop' });
+    },
+  };
+};
 
 /** Opens the database, recovers or bootstraps the cluster if necessary, and starts Raft. */
 const startRaftNode = async (
   options: ServerOptions,
   identity: DirectoryIdentity,
-  reloadable: ReloadableMaterial<PeerMaterial>,
+  material: () => PeerMaterial,
+  discovery: Discovery,
   onFailure: AsyncDisposableStack,
 ): Promise<RaftNode> => {
   const { config, effects, log } = options;
-  const material = (): PeerMaterial => reloadable.current();
   const { supervisor, writer } = await WriterSupervisor.open(
     {
       directory: config.node.data,
@@ -219,8 +225,6 @@ const startRaftNode = async (
   );
   onFailure.defer(() => supervisor.stop(writerStopMs));
   const database = writer.started;
-  const discovery = openDiscovery(config, effects.files);
-  onFailure.defer(() => deregister(discovery, log));
 
   if (effects.files.status(peersFilePath(config.node.data)) !== undefined) {
     const { applyPeersFile } = await import('#server/recovery/peers-file.ts');
@@ -230,7 +234,9 @@ const startRaftNode = async (
   let bootstrap = readMemberList(config.node.data, bootstrapFileName, effects.files);
   if (bootstrap === undefined && isEmpty && config.cluster.bootstrapExpect > 0) {
     await using api = new WaitingApi({
-      ...options,
+      config,
+      effects,
+      log,
       start: apiServerSettings(config, identity.cluster),
       certificates: peerExpiries(material()),
       openAudit: () => openAudit(config, log),
@@ -246,7 +252,6 @@ const startRaftNode = async (
       onWaiting,
     });
   }
-  const probes = new ProbeTracker();
   const restore = await prepareRestore({
     effects,
     log,
@@ -266,7 +271,6 @@ const startRaftNode = async (
     supervisor,
     database,
     discovery,
-    probes,
     onFatal: options.onFatal,
   });
   onFailure.defer(() => node.stop());
@@ -321,7 +325,7 @@ const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): 
 /** A node that cannot leave still stops, and remains a member. */
 const leave = async (node: RaftNode, log: Logger): Promise<void> => {
   try {
-    await node.cluster.membership.leave();
+    await node.membership.leave();
     log.info('this node left the cluster permanently');
   } catch (error) {
     log.warn({ err: error }, 'could not leave the cluster; stopping as a member');

@@ -4,7 +4,6 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { dirname, join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { NodeConfig } from '#config/config.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -13,7 +12,8 @@ import { isOpenToGroup } from '#io/private-path.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { certificateBlocksIn } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { type Probe, type ProbeTracker, runTlsSelfTest } from '#transport/tls-self-test.ts';
+import { type Probe, runTlsSelfTest } from '#transport/tls-self-test.ts';
+import type { RaftNode } from './raft-node.ts';
 
 const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean => {
   // The certificate tool uses this passphrase-protected format only for CA keys.
@@ -136,25 +136,16 @@ const probeDescriptions: Readonly<Record<Probe, string>> = {
  * @throws CodedError `internal` if the port accepts such a connection or is unreachable
  */
 export const verifyPeerPort = async (
-  {
-    config,
-    effects,
-    log,
-  }: {
-    readonly config: NodeConfig;
-    readonly effects: NodeEffects;
-    readonly log: Logger;
-  },
-  { cluster, name }: DirectoryIdentity,
+  { config, effects, identity, peers }: RaftNode,
   material: PeerMaterial,
-  port: number,
-  probes: ProbeTracker,
+  log: Logger,
 ): Promise<void> => {
+  const { probes } = peers;
   const results = await runTlsSelfTest({
     host: config.peer.listen.host,
-    port,
-    cluster,
-    self: name,
+    port: peers.transport.port,
+    cluster: identity.cluster,
+    self: identity.name,
     material,
     nowMs: effects.clock.wallMs(),
     probes,

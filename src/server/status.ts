@@ -5,6 +5,7 @@ import { votingNames } from '#cluster/membership/members.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
 import { formatGoDuration } from '#text/duration.ts';
@@ -13,24 +14,15 @@ import type { RaftNode } from './raft-node.ts';
 
 const rqliteRole = (role: ViewPush['role']): string => role.charAt(0).toUpperCase() + role.slice(1);
 
-/** Absent until the log is open. */
-const auditStatus = (
-  audit: AuditState | undefined,
-  config: NodeConfig,
-): Readonly<Record<string, unknown>> =>
-  audit === undefined
-    ? {}
-    : {
-        audit: {
-          state: audit.fault === '' ? 'kept' : 'failing',
-          ...(audit.fault === '' ? {} : { fault: audit.fault }),
-          on_failure: config.audit.onFailure === 'refuse' ? 'refuse' : 'alarm',
-          lines: audit.lines,
-          hash: audit.hash,
-          waiting: audit.waiting,
-          lost: audit.lost,
-        },
-      };
+const auditStatus = (audit: AuditState, config: NodeConfig): Readonly<Record<string, unknown>> => ({
+  state: audit.fault === '' ? 'kept' : 'failing',
+  ...(audit.fault === '' ? {} : { fault: audit.fault }),
+  on_failure: config.audit.onFailure,
+  lines: audit.lines,
+  hash: audit.hash,
+  waiting: audit.waiting,
+  lost: audit.lost,
+});
 
 const measureDatabase = (config: NodeConfig, files: FileSystem): Readonly<Record<string, number>> =>
   tryMeasure(() => {
@@ -39,11 +31,14 @@ const measureDatabase = (config: NodeConfig, files: FileSystem): Readonly<Record
   });
 
 /** The status document. Keys are snake_case. */
-export const collectStatus = (node: RaftNode): Record<string, unknown> => {
-  const { raft, members, startedMs, supervisor, apiServers } = node;
-  const { config, identity, effects } = node.options;
-  const { cdc, backups } = node.tasks.status;
-  const view = node.view();
+export const collectStatus = (
+  node: RaftNode,
+  apiServers: ApiServers,
+  audit: AuditState,
+): Record<string, unknown> => {
+  const { config, identity, effects, raft, members, startedMs, supervisor } = node;
+  const [cdc, backups] = [node.webhook?.status(), node.backups?.status()];
+  const view = node.state.view();
   const nowMs = effects.clock.wallMs();
   const voting = votingNames(raft.membership);
   return {
@@ -80,13 +75,13 @@ export const collectStatus = (node: RaftNode): Record<string, unknown> => {
         last_log_index: raft.lastIndex,
         last_snapshot_index: node.compactor.compactedIndex,
         num_peers: Math.max(0, voting.size - 1),
-        last_sync_us: node.lastSyncMicroseconds,
+        last_sync_us: node.raftMetrics.lastSyncMicroseconds,
       },
       db_conf: { fk_constraints: config.db.foreignKeys },
-      engine: node.cluster.engines.own,
-      other_engines: Object.fromEntries(node.cluster.engines.others),
+      engine: node.peers.engines.own,
+      other_engines: Object.fromEntries(node.peers.engines.others),
       sqlite3: {
-        version: /\bsqlite=(\S+)/.exec(node.cluster.engines.own)?.[1] ?? '',
+        version: /\bsqlite=(\S+)/.exec(node.peers.engines.own)?.[1] ?? '',
         ...measureDatabase(config, effects.files),
         foreign_keys: config.db.foreignKeys,
       },
@@ -106,7 +101,7 @@ export const collectStatus = (node: RaftNode): Record<string, unknown> => {
     processes: {
       node: process.pid,
       writer: { pid: supervisor.pid, restarts: supervisor.restarts },
-      api_servers: { pids: apiServers?.pids ?? [], restarts: apiServers?.restarts ?? 0 },
+      api_servers: { pids: apiServers.pids, restarts: apiServers.restarts },
     },
     disk: {
       level: node.disk.state.level,
@@ -114,7 +109,7 @@ export const collectStatus = (node: RaftNode): Record<string, unknown> => {
       total_bytes: node.disk.state.totalBytes,
       reserve_bytes: node.disk.reserveBytes,
     },
-    ...auditStatus(node.audit?.state, config),
+    audit: auditStatus(audit, config),
     build: { version },
     // rqlite's clients expect this part.
     runtime: { version: process.version },

@@ -2,19 +2,29 @@
 // whether to restart the log after it. The database is replaced only once that decision is durable.
 // Meanwhile the node keeps voting and appending.
 
+import type { Members } from '#cluster/membership/members.ts';
+import type { PeerGate } from '#cluster/peers/peer-gate.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
+import { hasGeneration, snapshotGeneration } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
+import type { FileSystem } from '#io/file-system.ts';
 import { type Job, startJob } from '#ipc/job.ts';
+import type { RecoveredLog } from '#log/durable-log.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
-import { logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
+import { type LogIndex, logIndex, nodeId, term } from '#raft/types.ts';
+import type { LogCompactor } from '#replication/log-compactor.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { Sequencer } from '#replication/sequencer.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#transport/transport.ts';
+import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import type { ReceiveRequest, ReceiveService } from './receive-main.ts';
 
@@ -26,31 +36,26 @@ type ReceiveResult =
   | ({ readonly kind: 'complete' } & ReceivedSnapshot)
   | { readonly kind: 'failed'; readonly reason: string };
 
-/** Lets a snapshot replace diverged data without changing the log. */
-export interface SnapshotRepairs {
-  /** The local data should be replaced now by a snapshot that ends at this index. */
-  readonly isWanted: (index: number) => boolean;
-  /** Entries up to here are no longer in the log. */
-  readonly compactedIndex: () => number;
-  readonly onInstalled: (index: number) => void;
-}
-
 export interface SnapshotReceiverOptions {
   readonly directory: string;
-  readonly cluster: string;
-  readonly self: NodeId;
-  readonly log: Logger;
+  readonly identity: Pick<DirectoryIdentity, 'cluster' | 'name'>;
   readonly raft: Raft;
+  readonly driver: Pick<RaftDriver, 'on' | 'step'>;
+  readonly gate: Pick<PeerGate, 'mayInstallSnapshotOf'>;
+  readonly members: Pick<Members, 'restart'>;
   readonly supervisor: WriterSupervisor;
-  /** Passes a message to Raft and processes its output. */
-  readonly step: (message: Message) => void;
-  /** The log restarts after this snapshot. No more entries go to the old database. */
-  readonly onRestart: (received: ReceivedSnapshot) => void;
-  readonly repairs: SnapshotRepairs;
-  /** The local data may be the only copy of acknowledged writes, and must not be replaced. */
-  readonly mustPreserveDatabase: () => boolean;
+  readonly sequencer: Pick<Sequencer, 'outcomesUnknown'>;
+  readonly compactor: Pick<LogCompactor, 'compactedIndex'>;
+  /** See consistency/consistency-checker.ts. */
+  readonly checker: {
+    /** The local data may be the only copy of acknowledged writes, and must not be replaced. */
+    readonly hasLostHistory: boolean;
+    wantsSnapshot(index: number): boolean;
+    onSnapshotAccepted(index: number): void;
+  };
+  readonly log: Logger;
   /** The new database cannot be opened. The process must exit; the next start retries. */
-  readonly onFailed: (error: Error) => void;
+  readonly onFatal: (error: Error) => void;
 }
 
 const historyConflictReason = 'this node has a conflicting history (alarm history_lost)';
@@ -66,18 +71,21 @@ export class SnapshotReceiver {
 
   constructor(options: SnapshotReceiverOptions) {
     this.#options = options;
+    options.driver.on('snapshot', (index) => this.#onLogRestarts(index));
+    // From here on, any restart completes the installation.
+    options.driver.on('snapshotDurable', () => this.#install('snapshot installed'));
   }
 
   /** A peer offers a snapshot. */
   handleOffer(from: NodeName, offer: SnapshotAnnouncement, incoming: IncomingSnapshot): void {
-    const { raft, directory, cluster, log } = this.#options;
+    const { raft, directory, identity, checker, log } = this.#options;
     const refusal = this.#refusalOf(from, offer);
     if (refusal !== undefined) {
       log.warn({ from, refusal }, 'snapshot offer refused');
       incoming.refuse(refusal);
       return;
     }
-    if (offer.index <= raft.commitIndex && !this.#options.repairs.isWanted(offer.index)) {
+    if (offer.index <= raft.commitIndex && !checker.wantsSnapshot(offer.index)) {
       // The sender's view of this node is stale. Raft's response corrects it.
       this.#step(from, offer, raft.membership);
       incoming.complete();
@@ -86,11 +94,11 @@ export class SnapshotReceiver {
     log.info({ from, ...offer }, 'receiving a snapshot');
     const transfer = new ReceiveProcess({
       directory,
-      cluster,
+      cluster: identity.cluster,
       offer,
       incoming,
       onFinished: (result) => {
-        const finalResult = this.#options.mustPreserveDatabase()
+        const finalResult = checker.hasLostHistory
           ? ({ kind: 'failed', reason: historyConflictReason } as const)
           : result;
         this.#onReceived(from, offer, incoming, transfer, finalResult);
@@ -102,34 +110,6 @@ export class SnapshotReceiver {
     });
   }
 
-  /** Called when Raft has accepted a snapshot, before its log record is written. */
-  snapshotInstalled(snapshot: { readonly index: number }): void {
-    const received = this.#deciding;
-    invariant(received?.index === snapshot.index, 'Raft accepts only the snapshot it was offered');
-    this.#installing = received;
-    // The old database must not be written to from now on.
-    this.#options.supervisor.retire();
-    this.#options.onRestart(received);
-  }
-
-  /** Called when the log record is durable. Any restart now completes the installation. */
-  durable(): void {
-    const received = this.#installing;
-    invariant(received !== undefined, 'a snapshot installation must be in progress');
-    this.#options.supervisor.install(received.generation).then(
-      () => {
-        this.#options.log.info(
-          { index: received.index, term: received.term },
-          'snapshot installed',
-        );
-        this.#installing = undefined;
-      },
-      (error: unknown) => {
-        this.#options.onFailed(error instanceof Error ? error : new Error(String(error)));
-      },
-    );
-  }
-
   /** Aborts the current transfer. */
   stop(): void {
     this.#transfer?.release();
@@ -139,7 +119,7 @@ export class SnapshotReceiver {
     if (this.#transfer !== undefined || this.#installing !== undefined) {
       return 'another snapshot is being received';
     }
-    if (this.#options.mustPreserveDatabase()) return historyConflictReason;
+    if (this.#options.checker.hasLostHistory) return historyConflictReason;
     if (offer.formatVersion !== snapshotFormatVersion) {
       return `this node supports only snapshots of version ${snapshotFormatVersion}`;
     }
@@ -172,7 +152,8 @@ export class SnapshotReceiver {
     if (this.#mayRepair(result)) {
       transfer.release();
       incoming.complete();
-      this.#repair(result);
+      this.#retireDatabase(result);
+      this.#install('a snapshot replaced the database');
       return;
     }
     this.#deciding = result;
@@ -191,38 +172,72 @@ export class SnapshotReceiver {
 
   /** The log holds all that follows the snapshot, so only the database changes. */
   #mayRepair({ index }: ReceivedSnapshot): boolean {
-    const { raft, repairs } = this.#options;
-    return (
-      repairs.isWanted(index) && index <= raft.commitIndex && index >= repairs.compactedIndex()
-    );
+    const { raft, checker, compactor } = this.#options;
+    const isInLog = index >= compactor.compactedIndex && index <= raft.commitIndex;
+    return isInLog && checker.wantsSnapshot(index);
   }
 
-  #repair(received: ReceivedSnapshot): void {
-    const { supervisor, log, repairs, onFailed } = this.#options;
+  /** Raft has accepted the snapshot, and is about to record that in the log. */
+  #onLogRestarts(index: LogIndex): void {
+    const received = this.#deciding;
+    invariant(received?.index === index, 'Raft accepts only the snapshot it was offered');
+    this.#retireDatabase(received);
+    this.#options.members.restart(index, Buffer.from(received.clusterRecord, 'base64'));
+  }
+
+  /** The old database must not be written to from now on. */
+  #retireDatabase(received: ReceivedSnapshot): void {
+    const { supervisor, sequencer, checker } = this.#options;
     this.#installing = received;
-    repairs.onInstalled(received.index);
+    checker.onSnapshotAccepted(received.index);
+    sequencer.outcomesUnknown(received.index);
     supervisor.retire();
-    supervisor.install(received.generation).then(
-      () => {
-        log.info({ index: received.index }, 'a snapshot replaced the database');
-        this.#installing = undefined;
-      },
-      (error: unknown) => onFailed(error instanceof Error ? error : new Error(String(error))),
-    );
+  }
+
+  #install(message: string): void {
+    const { supervisor, log, onFatal } = this.#options;
+    invariant(this.#installing !== undefined, 'a snapshot installation must be in progress');
+    const { generation, index, term } = this.#installing;
+    supervisor.install(generation).then(() => {
+      log.info({ index, term }, message);
+      this.#installing = undefined;
+    }, onFatal);
   }
 
   #step(from: NodeName, offer: SnapshotAnnouncement, membership: Membership): void {
-    this.#options.step({
+    const { gate, driver, identity } = this.#options;
+    if (!gate.mayInstallSnapshotOf(from)) return;
+    const message: Message = {
       kind: 'snapshot',
       from: nodeId(from),
-      to: this.#options.self,
+      to: nodeId(identity.name),
       term: term(offer.senderTerm),
       index: logIndex(offer.index),
       indexTerm: term(offer.term),
       membership,
-    });
+    };
+    driver.step([message]);
   }
 }
+
+/**
+ * Returns the database to start with. If the log begins after its applied index, the node stopped
+ * while installing a snapshot, and that snapshot's generation is made current now.
+ */
+export const recoverInstallation = async (
+  log: RecoveredLog,
+  database: OpenWriter,
+  supervisor: WriterSupervisor,
+  directory: string,
+  files: FileSystem,
+): Promise<OpenWriter> => {
+  if (log.compactedIndex <= database.appliedIndex) return database;
+  const generation = snapshotGeneration(log.compactedIndex, log.compactedTerm);
+  // Startup then fails, because the log and the database do not match.
+  if (!hasGeneration(directory, generation, files)) return database;
+  supervisor.retire();
+  return supervisor.install(generation);
+};
 
 const exitedReason = 'the process that receives the snapshot exited';
 const startTimeoutReason = 'the process that receives the snapshot did not start in time';

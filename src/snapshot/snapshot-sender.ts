@@ -1,11 +1,15 @@
 // Sends snapshots to followers whose next entry has been compacted away. Concurrent transfers share
 // one snapshot. A failure is reported to Raft after a pause, because Raft retries at once.
 
+import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { type SnapshotOffer, snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { messageOf } from '#errors.ts';
-import type { NodeName } from '#identity/names.ts';
+import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { type Job, startJob } from '#ipc/job.ts';
+import type { Raft } from '#raft/raft.ts';
+import { nodeId } from '#raft/types.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { SnapshotSendResult, Transport } from '#transport/transport.ts';
@@ -33,17 +37,19 @@ type CreateResult =
 
 export interface SnapshotSenderOptions {
   readonly directory: string;
-  readonly log: Logger;
+  readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'reportSnapshot'>;
+  readonly driver: Pick<RaftDriver, 'on' | 'drain'>;
   readonly transport: Pick<Transport, 'sendSnapshot'>;
-  /** The current term, if this node is the leader. */
-  readonly leaderTerm: () => number | undefined;
-  /** The local data has diverged and must not spread. */
-  readonly isQuarantined: () => boolean;
+  readonly calls: PeerCalls;
+  /** See consistency/consistency-checker.ts. Data that has diverged must not spread. */
+  readonly checker: {
+    readonly canServe: boolean;
+    readonly hasDiverged: boolean;
+    readonly outcomes: { readonly index: number };
+    onDatabaseDamaged(recipient: string): void;
+  };
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
-  /** Local corruption was found while creating a snapshot for this follower. */
-  readonly onDamaged: (follower: NodeName) => void;
-  /** A transfer has succeeded or failed. */
-  readonly onEnd: (to: NodeName, sent: boolean) => void;
+  readonly log: Logger;
 }
 
 interface Transfer {
@@ -69,6 +75,15 @@ export class SnapshotSender {
 
   constructor(options: SnapshotSenderOptions) {
     this.#options = options;
+    const { raft, driver, calls, checker } = options;
+    driver.on('snapshotRequest', ({ to, message }) =>
+      this.request(nodeNameFrom(to), message.index),
+    );
+    // The follower's log is complete, but it cannot use its database.
+    calls.serve(peerCalls.requestSnapshot, (index, from) => {
+      const hasEntry = checker.canServe && checker.outcomes.index >= index;
+      if (hasEntry && raft.softState.role === 'leader') this.request(from, raft.commitIndex);
+    });
   }
 
   /**
@@ -85,7 +100,7 @@ export class SnapshotSender {
   request(to: NodeName, appliedIndex: number): void {
     if (this.#stopped || this.#running.has(to) || this.#waiting.has(to)) return;
     if (this.#retries.get(to)?.timer !== undefined) return;
-    if (this.#options.isQuarantined()) {
+    if (this.#options.checker.hasDiverged) {
       this.#retryLater(to, quarantinedReason);
       return;
     }
@@ -135,18 +150,18 @@ export class SnapshotSender {
     const fail = (reason: string): void =>
       this.#onTransferEnd(to, transfer, { kind: 'failed', reason });
     // The receiver treats the sender as the leader of this term.
-    const senderTerm = this.#options.leaderTerm();
+    const { role, term: senderTerm } = this.#options.raft.softState;
     if (created.kind === 'failed' && indicatesCorruption(created.reason))
-      this.#options.onDamaged(to);
+      this.#options.checker.onDatabaseDamaged(to);
     if (created.kind === 'failed') fail(created.reason);
     else if (this.#stopped) fail('this node is stopping');
-    else if (senderTerm === undefined) fail('this node is no longer the leader');
-    else if (this.#options.isQuarantined()) fail(quarantinedReason);
+    else if (role !== 'leader') fail('this node is no longer the leader');
+    else if (this.#options.checker.hasDiverged) fail(quarantinedReason);
     else {
       transfer.abort = this.#options.transport.sendSnapshot(to, {
         announcement: { ...created.offer, formatVersion: snapshotFormatVersion, senderTerm },
         read: (position, bytes) =>
-          this.#options.isQuarantined()
+          this.#options.checker.hasDiverged
             ? Promise.reject(new Error(quarantinedReason))
             : transfer.source.read(position, bytes),
         onEnd: (end) => this.#onTransferEnd(to, transfer, end),
@@ -165,11 +180,16 @@ export class SnapshotSender {
       this.#retries.delete(to);
       if (this.#alarm?.to === to) this.#clearAlarm();
       this.#options.log.info({ to }, 'snapshot sent');
-      this.#options.onEnd(to, true);
+      this.#report(to, true);
     } else {
       this.#retryLater(to, end.reason);
     }
     this.#startWaiting();
+  }
+
+  #report(to: NodeName, sent: boolean): void {
+    this.#options.raft.reportSnapshot(nodeId(to), sent);
+    this.#options.driver.drain();
   }
 
   #retryLater(to: NodeName, reason: string): void {
@@ -177,8 +197,8 @@ export class SnapshotSender {
     this.#options.log.warn({ to, reason, pauseMs }, 'sending a snapshot failed; retrying');
     const timer = setTimeout(() => {
       this.#retries.set(to, { pauseMs, timer: undefined });
-      this.#options.onEnd(to, false);
-      if (this.#options.leaderTerm() === undefined) this.#clearAlarm();
+      this.#report(to, false);
+      if (this.#options.raft.softState.role !== 'leader') this.#clearAlarm();
     }, pauseMs);
     this.#retries.set(to, { pauseMs, timer });
     if (pauseMs < alarmFromPauseMs) return;

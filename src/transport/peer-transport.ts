@@ -22,20 +22,6 @@ import { openPeerListener, type PeerListener } from './peer-listener.ts';
 import { IncomingTransfer, OutgoingTransfer } from './snapshot-transfer.ts';
 import type { OutgoingSnapshot, Transport, TransportOptions } from './transport.ts';
 
-/**
- * Opens the peer port. Dialing starts with `setPeers`.
- * @throws CodedError `address_in_use`, `config_invalid`
- */
-export const openTransport = async (options: TransportOptions): Promise<Transport> => {
-  const { engine, advertise } = options;
-  const isPrintable = /^[\x20-\x7e]*$/.test(engine + advertise);
-  const isShort = engine.length <= engineBytesMax && advertise.length <= addressBytesMax;
-  invariant(isPrintable && isShort, 'the engine and address in a hello are short printable ASCII');
-  const transport = new PeerTransport(options);
-  await transport.listen();
-  return transport;
-};
-
 const connected = 'connected';
 
 const hangUp = (socket: TLSSocket): void => {
@@ -58,12 +44,12 @@ interface DialedPeer {
   readonly dialers: readonly Dialer[];
 }
 
-class PeerTransport implements Transport {
+export class PeerTransport implements Transport {
   readonly #options: TransportOptions;
   readonly #owner: ConnectionOwner;
   /** All connections that completed the TLS handshake. */
   readonly #connections = new Set<PeerConnection>();
-  readonly #links = new Map<NodeName, PeerLinks>();
+  readonly #links = new Map<string, PeerLinks>();
   readonly #dialed = new Map<NodeName, DialedPeer>();
   /** The last state passed to `onLink`, and the reasons reported in the current outage. */
   readonly #reported = new Map<NodeName, { readonly up: boolean; readonly reasons: Set<string> }>();
@@ -78,6 +64,13 @@ class PeerTransport implements Transport {
   #closed = false;
 
   constructor(options: TransportOptions) {
+    const { engine, advertise } = options;
+    const isPrintable = /^[\x20-\x7e]*$/.test(engine + advertise);
+    const isShort = engine.length <= engineBytesMax && advertise.length <= addressBytesMax;
+    invariant(
+      isPrintable && isShort,
+      'the engine and address in a hello are short printable ASCII',
+    );
     this.#options = options;
     this.#owner = {
       options,
@@ -100,6 +93,10 @@ class PeerTransport implements Transport {
     return this.#listener.port;
   }
 
+  /**
+   * Opens the peer port. Dialing starts with `setPeers`.
+   * @throws CodedError `address_in_use`, `config_invalid`
+   */
   async listen(): Promise<void> {
     const { listenHost, listenPort, cluster, material, onRefused, storeId, policy } = this.#options;
     try {
@@ -209,15 +206,15 @@ class PeerTransport implements Transport {
     };
   }
 
-  isUp(name: NodeName): boolean {
+  isUp(name: string): boolean {
     return this.#links.get(name)?.up ?? false;
   }
 
-  certificatesOf(name: NodeName): readonly CertificateId[] {
+  certificatesOf(name: string): readonly CertificateId[] {
     return this.#links.get(name)?.certificates ?? [];
   }
 
-  silentMs(name: NodeName): number {
+  silentMs(name: string): number {
     const links = this.#links.get(name);
     if (links === undefined) return Number.POSITIVE_INFINITY;
     return this.#options.monotonicMs() - links.receivedMs;

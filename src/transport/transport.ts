@@ -180,11 +180,11 @@ export interface Transport {
    * Sends a snapshot on a new connection, with a size-based deadline. Returns a cancel function.
    */
   sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void;
-  isUp(name: NodeName): boolean;
+  isUp(name: string): boolean;
   /** The certificates that a peer presented on its open connections. */
-  certificatesOf(name: NodeName): readonly CertificateId[];
+  certificatesOf(name: string): readonly CertificateId[];
   /** Milliseconds since something arrived from this node, Infinity when never. */
-  silentMs(name: NodeName): number;
+  silentMs(name: string): number;
   /**
    * Closes connections that `admit` now refuses, or whose certificate is untrusted or expired
    * beyond the grace period. Call it when the membership or deny-list changes, and once a minute.

@@ -1,9 +1,9 @@
 // Deciding by majority which replicas have diverged.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { HashResult } from '#consistency/calls.ts';
 import { type ComparisonResult, compareReplicas } from '#consistency/comparison.ts';
 import { compareHashes } from '#consistency/content-check.ts';
+import type { HashResult } from '#consistency/content-hasher.ts';
 
 /** Content by node, `?` if unknown. Upper case are voters, lower case learners. A is leader. */
 const compare = (contents: Readonly<Record<string, string>>): ComparisonResult => {

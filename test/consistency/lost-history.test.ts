@@ -14,8 +14,8 @@ const createNode = (
   const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => 0);
   const raft = { softState: { role: role as string }, commitIndex };
-  const members = ['n1', 'n2', 'n3'];
-  const options = { self: 'n1', raft, alarms, storedState, members: () => members };
+  const members = ['n1', 'n2', 'n3'].map((name) => ({ name }));
+  const options = { self: 'n1', raft, alarms, storedState, members: { all: members } };
   const history = new LostHistory(options as unknown as LostHistoryOptions);
   return {
     history,

@@ -3,29 +3,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ticksUntilLeaderStops } from '#consistency/limits.ts';
 import { DivergencePolicy, type DivergencePolicyOptions } from '#consistency/policy.ts';
-import { logIndex, nodeId } from '#raft/types.ts';
+import { createLeadership } from '#test/cluster/membership/support.ts';
 
 /** The policy of leader n1. The logs of voters n2 to n4 are successively longer. */
 const createLeader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {}) => {
-  const events: string[] = [];
-  const followers = ['n2', 'n3', 'n4'].map((name, at) => ({
-    node: nodeId(name),
-    match: logIndex(at + 1),
-    isStalled: name === stalled,
-    needsSnapshot: name === behind,
-  }));
+  const { leadership, raft, events } = createLeadership({ stalled, down, behind });
   const options = {
     self: 'n1',
-    raft: {
-      membership: { voters: ['n1', 'n2', 'n3', 'n4'] },
-      followers,
-      transferLeadership: (to: string) => events.push(to),
-    },
-    transport: { isUp: (name: string) => name !== down },
+    raft,
+    leadership,
     comparison: { isQuarantined: (name: string) => name === quarantined },
     quarantine: { begin: () => events.push('quarantine') },
     alarms: { raise: (name: string) => events.push(name), clear: () => undefined },
-    drain: () => undefined,
   };
   return { policy: new DivergencePolicy(options as unknown as DivergencePolicyOptions), events };
 };

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { isCheckDue } from '#consistency/consistency-checker.ts';
+import { isCheckDue } from '#consistency/content-check.ts';
 import { repairIntervalMs, snapshotRetryMs } from '#consistency/limits.ts';
 import { Quarantine } from '#consistency/quarantine.ts';
 import { openWriter } from '#db/writer/open-writer.ts';

@@ -1,33 +1,13 @@
 // A quarantined node after a snapshot has repaired it, with real node loops.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Static, TSchema } from 'typebox';
-import {
-  type ConsistencyCall,
-  callPeer,
-  requestDigests,
-  requestQuarantine,
-} from '#consistency/calls.ts';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { makeLeader, openNodePair, type PairedNode } from '#test/server/node-pair.ts';
 import { until } from '#test/transport/nodes.ts';
-import type { Transport } from '#transport/transport.ts';
 
 process.umask(0o077);
 
-/** The reply of `to` to a call from `from`. */
-const callNode = <Request extends TSchema, Reply extends TSchema>(
-  from: PairedNode,
-  to: PairedNode,
-  peerCall: ConsistencyCall<Request, Reply>,
-  request: Static<Request>,
-): Promise<Static<Reply> | undefined> => {
-  const call: Transport['call'] = (_to, method, payload, _deadlineMs, done) =>
-    to.raftNode.onCall(from.name, method, Buffer.from(payload), (response) => {
-      assert.ok(response !== 'declined');
-      done({ kind: 'reply', payload: Buffer.from(response) });
-    });
-  return callPeer({ call }, to.name, peerCall, request, 0);
-};
+const callTimeoutMs = 60_000;
 
 /** Whether a follower enters quarantine on an order about the data up to `index`. */
 const acceptsOrder = async (
@@ -35,26 +15,27 @@ const acceptsOrder = async (
   leader: PairedNode,
   index: number,
 ): Promise<boolean> => {
-  const response = await callNode(leader, follower, requestQuarantine, {
-    reason: 'it differs',
-    index,
-  });
-  assert.deepEqual(
-    response,
-    { done: true },
-    'the order is acknowledged, so the leader does not repeat it',
+  const response = await leader.raftNode.peers.calls.call(
+    follower.name,
+    peerCalls.requestQuarantine,
+    {
+      reason: 'it differs',
+      index,
+    },
+    callTimeoutMs,
   );
-  return follower.raftNode.view().quarantined;
+  assert.deepEqual(response, true, 'the order is acknowledged, so the leader does not repeat it');
+  return follower.raftNode.state.view().quarantined;
 };
 
-const appliedBy = ({ raftNode }: PairedNode): number => raftNode.view().appliedIndex;
+const appliedBy = ({ raftNode }: PairedNode): number => raftNode.state.view().appliedIndex;
 
 const waitForRepair = async (follower: PairedNode, leader: PairedNode): Promise<void> => {
-  const { generation } = follower.raftNode.view();
+  const { generation } = follower.raftNode.state.view();
   assert.equal(await acceptsOrder(follower, leader, appliedBy(follower)), true);
-  await until('the snapshot is installed', () => !follower.raftNode.view().quarantined);
+  await until('the snapshot is installed', () => !follower.raftNode.state.view().quarantined);
   assert.equal(
-    follower.raftNode.view().generation,
+    follower.raftNode.state.view().generation,
     generation + 1,
     'API servers clear their authorization caches',
   );
@@ -66,7 +47,10 @@ test('after a repair snapshot, findings about the old data are ignored', async (
   // The first node accepts a write but receives its effect only through the snapshot.
   first.halt();
   const waiting = first.write('CREATE TABLE t (a)');
-  await until('the other node has applied the write', () => second.raftNode.view().schemaIndex > 0);
+  await until(
+    'the other node has applied the write',
+    () => second.raftNode.state.view().schemaIndex > 0,
+  );
   await makeLeader(second, first);
   const repairedIndex = appliedBy(second);
   await waitForRepair(first, second);
@@ -90,12 +74,23 @@ test('after a repair snapshot, findings about the old data are ignored', async (
     async () => {
       const range = { from: repairedIndex, through: repairedIndex + 1 };
       await second.write('INSERT INTO t VALUES (1)');
-      const [inSnapshot, afterSnapshot] =
-        (await callNode(first, second, requestDigests, range))?.entries ?? [];
+      const [inSnapshot, afterSnapshot] = (
+        await first.raftNode.peers.calls.call(
+          second.name,
+          peerCalls.requestDigests,
+          range,
+          callTimeoutMs,
+        )
+      ).entries;
       assert.deepEqual([inSnapshot?.digest.length, afterSnapshot?.digest.length], [64, 64]);
       await makeLeader(first, second);
-      const response = await callNode(second, first, requestDigests, range);
-      assert.deepEqual(response?.entries, [{ index: repairedIndex, digest: '' }, afterSnapshot]);
+      const response = await second.raftNode.peers.calls.call(
+        first.name,
+        peerCalls.requestDigests,
+        range,
+        callTimeoutMs,
+      );
+      assert.deepEqual(response.entries, [{ index: repairedIndex, digest: '' }, afterSnapshot]);
     },
   );
 
@@ -104,9 +99,12 @@ test('after a repair snapshot, findings about the old data are ignored', async (
     async () => {
       await makeLeader(first, second);
       first.halt();
-      const { schemaIndex } = second.raftNode.view();
+      const { schemaIndex } = second.raftNode.state.view();
       const written = first.write('CREATE TABLE u (a)');
-      await until('the follower is ahead', () => second.raftNode.view().schemaIndex > schemaIndex);
+      await until(
+        'the follower is ahead',
+        () => second.raftNode.state.view().schemaIndex > schemaIndex,
+      );
       const wrongIndex = appliedBy(second);
       await waitForRepair(second, first);
       assert.ok(appliedBy(first) < wrongIndex, 'the snapshot is older than the replaced database');

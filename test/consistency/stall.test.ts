@@ -1,4 +1,5 @@
 // Detection of stalled entries.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { stallMs, tickMs } from '#consistency/limits.ts';
@@ -6,6 +7,7 @@ import { StallDetector, type StallDetectorOptions } from '#consistency/stall.ts'
 import { logIndex } from '#raft/types.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
+import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 
 /** A node whose entry 7 is committed but not applied. It ticks whenever time advances. */
 const createStalledNode = () => {
@@ -14,7 +16,7 @@ const createStalledNode = () => {
   const from = logIndex(7);
   const feed = { overdueMs: 0, stuckAt: { from, through: from, suspects: [from] } };
   let diskError = '';
-  const options = { feed, alarms, diskError: () => diskError };
+  const options = { feed, calls: createCallNetwork()('n1'), alarms, diskError: () => diskError };
   const stall = new StallDetector(options as unknown as StallDetectorOptions);
   return {
     stall,

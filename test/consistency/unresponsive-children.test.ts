@@ -1,4 +1,5 @@
 // Unresponsive child processes must not block the next snapshot, load or checkpoint.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openLoad } from '#backup/load/load-process.ts';
@@ -6,6 +7,8 @@ import { ContentHasher } from '#consistency/content-hasher.ts';
 import { hashingWalBytesMax, tickMs } from '#consistency/limits.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { logIndex } from '#raft/types.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
 import {
   ReceiveProcess,
   type ReceiveProcessOptions,
@@ -49,11 +52,12 @@ test('a content check is cancelled when the WAL exceeds its limit', async (t) =>
     const found = systemFiles.status(path);
     return found && path.endsWith('-wal') ? { ...found, bytes: hashingWalBytesMax + 1 } : found;
   };
-  const hasher = new ContentHasher(directory, { ...systemFiles, status });
+  const pauseAtBarrier = t.mock.fn<ApplyFeed['pauseAtBarrier']>();
+  const hasher = new ContentHasher(directory, { ...systemFiles, status }, { pauseAtBarrier });
   t.after(() => hasher.close());
   assert.equal(await hasher.prepare('01'), true);
   t.mock.timers.enable({ apis: ['setInterval'] });
-  hasher.begin(0, () => undefined);
+  pauseAtBarrier.mock.calls[0]?.arguments[1](logIndex(0), () => undefined);
   t.mock.timers.tick(tickMs);
   assert.match((await hasher.collect('01')).reason, /write-ahead log/);
 });

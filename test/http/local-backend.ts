@@ -15,7 +15,7 @@ import type { KillResult } from '#http/service/running-requests.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import type { BackendRefusal, ClusterNode, ProposeReply } from '#protocol/backend.ts';
+import type { BackendRefusal, ClusterNode } from '#protocol/backend.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -133,11 +133,9 @@ export class LocalBackend implements Backend {
       const statements = [{ text: 0, positional: [], named: [] }];
       const common = { transaction: false, changesSchema: true, user: 'other', requestId: '' };
       const command = encodeCommand({ texts, statements, schemaIndex, ...common });
-      this.#local.writes.submit({ ...proposal, command }, () => {});
+      void this.#local.writes.submit({ ...proposal, command });
     }
-    const reply = await new Promise<ProposeReply>((resolve) =>
-      this.#local.writes.submit(proposal, resolve),
-    );
+    const reply = await this.#local.writes.submit(proposal);
     return this.lostOutcomes.shift() ?? reply;
   };
 

@@ -2,11 +2,19 @@
 // proposed in the next turn of the event loop, and the writer cannot be killed.
 
 import assert from 'node:assert/strict';
-import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
+import type {
+  AppliedBatch,
+  HeldBegin,
+  HeldFinish,
+  HeldStep,
+  WriteBatch,
+  Writer,
+} from '#db/writer/writer.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { logIndex, term } from '#raft/types.ts';
-import { WritePath } from '#replication/write-path.ts';
-import type { ExecutingWriter } from '#replication/writer-client.ts';
+import { WritePath, type WritePathOptions } from '#replication/write-path.ts';
+import { createDriver } from '#test/replication/events.ts';
+import type { WriterSupervisorEvents } from '#workers/writer/writer-supervisor.ts';
 
 /** `onApplied` is called before a batch's responses are sent. */
 export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch) => void) => {
@@ -17,19 +25,23 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
   };
   const call = <Result>(step: () => Result) =>
     new Promise<Result>((resolve) => later(() => resolve(step())));
-  const current: ExecutingWriter = {
+  const current = {
+    started: writer.state,
     calls: {
-      execute: (batch) => call(() => writer.execute(batch).map((one) => ({ ...one, wallMs: 0 }))),
-      stepHeld: (step) => call(() => writer.stepHeld(step)),
-      finishHeld: (finish) => call(() => writer.finishHeld(finish)),
+      execute: (batch: WriteBatch) =>
+        call(() => writer.execute(batch).map((one) => ({ ...one, wallMs: 0 }))),
+      commit: () => call(() => writer.commit()),
+      stepHeld: (step: HeldStep) => call(() => writer.stepHeld(step)),
+      finishHeld: (finish: HeldFinish) => call(() => writer.finishHeld(finish)),
     },
     notify: {
-      beginHeld: (begin) => later(() => writer.beginHeld(begin)),
+      beginHeld: (begin: HeldBegin) => later(() => writer.beginHeld(begin)),
       rollback: () => later(() => writer.rollback()),
     },
     abandon: () => assert.fail('a writer in this process cannot be killed'),
   };
-  const writes: WritePath = new WritePath({
+  const driver = createDriver();
+  const options = {
     raft: {
       softState: { role: 'leader', term: term(1), leader: undefined },
       get lastIndex() {
@@ -38,28 +50,22 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
       get commitIndex() {
         return writer.state.appliedIndex;
       },
-      proposeAll: (commands) => {
+      proposeAll: (commands: readonly Uint8Array[]) => {
         const index = logIndex(lastIndex + 1);
         lastIndex = logIndex(lastIndex + commands.length);
-        later(() => writes.sequencer.committed(lastIndex));
+        later(() => driver.emit('commit', lastIndex));
         return { kind: 'accepted', index, term: term(1) };
       },
+      applied: () => undefined,
       proposeBarrier: () => ({ kind: 'refused', refusal: { kind: 'too-much-uncommitted' } }),
     },
-    driver: { drain: () => undefined },
-    feed: {
-      committed: () => undefined,
-      commitExecuted: (entries) =>
-        later(() => {
-          const batch = writer.commit();
-          onApplied(batch);
-          writes.sequencer.applied(entries, batch.outcomes);
-        }),
-    },
+    driver,
     supervisor: {
       current,
       usage: () => ({ ticket: 0, cpuMs: 0, residentBytes: 0 }),
       prepareSpare: () => undefined,
+      loaded: () => undefined,
+      attach: ({ onReady }: WriterSupervisorEvents) => onReady(current as never),
     },
     settings: {
       writeTimeoutMs: 5000,
@@ -72,9 +78,10 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
     // Time is frozen, so that a slow machine causes neither debts nor evictions.
     clock: { wallMs: () => Date.now(), monotonicMs: () => 0 },
     random: cryptoRandom,
-    log: { warn: () => undefined },
-  });
-  writes.sequencer.writerReady({ index: lastIndex, term: 1 });
+    log: { info: () => undefined, warn: () => undefined },
+  };
+  const writes = new WritePath(options as unknown as WritePathOptions);
+  writes.feed.on('applied', onApplied).start();
   const close = (): void => {
     closed = true;
     writes.stop();

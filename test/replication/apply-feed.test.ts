@@ -4,12 +4,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AppliedBatch, CommittedEntry } from '#db/writer/writer.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
-import type { DurableLog } from '#log/durable-log.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
-import type { Raft } from '#raft/raft.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
-import { ApplyFeed } from '#replication/apply-feed.ts';
+import { ApplyFeed, type ApplyFeedOptions } from '#replication/apply-feed.ts';
+import { createDriver } from '#test/replication/events.ts';
 
 const mib = 1024 * 1024;
 
@@ -21,20 +20,21 @@ const createNode = (data: Uint8Array, nowMs = () => 0) => {
     kind: 'command',
     data,
   });
-  const raft = { commitIndex: 0, cachedEntries: (from: number) => [entryAt(from)] };
-  const feed = new ApplyFeed(raft as unknown as Raft, {} as DurableLog, logIndex(0), nowMs, {
-    databaseBytes: () => 1000 * mib,
-    renderOf: () => 0,
-    onApplied: () => undefined,
-    onBlocked: () => undefined,
-    pausesAfter: () => false,
-    onPaused: () => undefined,
-    onFailed: assert.ifError,
-  });
   const sent: [readonly CommittedEntry[], (batch: AppliedBatch) => void][] = [];
   const apply = (entries: readonly CommittedEntry[]) =>
     new Promise<AppliedBatch>((done) => sent.push([entries, done]));
-  feed.attach({ apply, commit: () => assert.fail() }, logIndex(0));
+  const writer = { calls: { apply }, started: { appliedIndex: 0 } };
+  const ignore = (): void => undefined;
+  const options = {
+    raft: { commitIndex: 0, cachedEntries: (from: number) => [entryAt(from)], applied: ignore },
+    driver: createDriver(),
+    supervisor: { attach: ({ onReady }: { onReady: (ready: object) => void }) => onReady(writer) },
+    sequencer: { renderOf: () => 0, applied: ignore, writerReady: ignore },
+    databaseBytes: () => 1000 * mib,
+    clock: { monotonicMs: nowMs },
+  };
+  const feed = new ApplyFeed(options as unknown as ApplyFeedOptions);
+  feed.start();
   const applyOne = async (): Promise<void> => {
     const [entries, done] = sent.shift() ?? assert.fail();
     done({

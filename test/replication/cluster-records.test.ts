@@ -53,17 +53,17 @@ const setUp = () => new ClusterRecords(logIndex(4), encodeClusterRecord(both));
 
 test('a removal changes membership at once, but denies access only when committed', () => {
   const records = setUp();
-  const members = new Members(nodeNameFrom('n1'), records);
-  assert.equal(members.appended([removalAt(5, 2)]), true);
+  const members = new Members(nodeNameFrom('n1'), records, () => 0);
+  members.appended([removalAt(5, 2)]);
   assert.equal(members.record('n2'), undefined);
   assert.equal(members.admit(peer).kind, 'admitted');
-  assert.equal(members.committedTo(logIndex(5)), true);
+  members.committedTo(logIndex(5));
   const refusal = members.admit(peer);
   assert.ok(refusal.kind === 'refused' && refusal.reason.startsWith('removed_from_cluster:'));
 });
 
 test('a removal is undone when another leader truncates it', () => {
-  const members = new Members(nodeNameFrom('n1'), setUp());
+  const members = new Members(nodeNameFrom('n1'), setUp(), () => 0);
   members.appended([removalAt(5, 2)]);
   const barrier: Entry = {
     index: logIndex(5),
@@ -71,8 +71,8 @@ test('a removal is undone when another leader truncates it', () => {
     kind: 'barrier',
     data: new Uint8Array(0),
   };
-  assert.equal(members.appended([barrier]), true);
-  assert.equal(members.committedTo(logIndex(5)), false);
+  members.appended([barrier]);
+  members.committedTo(logIndex(5));
   assert.equal(members.record('n2')?.name, 'n2');
   assert.equal(members.admit(peer).kind, 'admitted');
   assert.equal(members.termAt(logIndex(5)), undefined);
@@ -86,14 +86,14 @@ test('an entry that only leaves a joint configuration keeps the members', () => 
 });
 
 test('AMNESIA a member with a different store id or key is refused', () => {
-  const members = new Members(nodeNameFrom('n1'), setUp());
+  const members = new Members(nodeNameFrom('n1'), setUp(), () => 0);
   const otherDisk = { ...peer, storeId: storeIdFrom('2'.repeat(32)) };
   assert.equal(members.admit(otherDisk).kind, 'refused');
   assert.equal(members.admit({ ...peer, keyPin: 'another' }).kind, 'refused');
 });
 
 test('a removed node is no longer dialled at any address that it announced', () => {
-  const members = new Members(nodeNameFrom('n1'), setUp());
+  const members = new Members(nodeNameFrom('n1'), setUp(), () => 0);
   members.setAddress(peer.name, 'elsewhere.lan:4002');
   members.appended([removalAt(5, 2)]);
   assert.deepEqual([...members.addresses()], [['n2', 'elsewhere.lan:4002']]);

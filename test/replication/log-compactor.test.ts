@@ -1,14 +1,20 @@
 // Log compaction against real Raft cores, which must keep working after every compaction.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { AppliedBatch } from '#db/writer/writer.ts';
 import { logIndex } from '#raft/types.ts';
 import { LogCompactor, type LogCompactorOptions } from '#replication/log-compactor.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
 import { type Cluster, command, createClusterWithLeader } from '#test/raft/cluster.ts';
+import { createDriver, createFeed } from '#test/replication/events.ts';
 
 const entryBytes = 1000;
 
 interface CompactionFixture {
   readonly cluster: Cluster;
+  readonly compactor: LogCompactor;
+  readonly driver: RaftDriver;
   /** The last discarded entry. */
   readonly compactedIndex: () => number;
   readonly appliedIndex: () => number;
@@ -16,32 +22,56 @@ interface CompactionFixture {
   readonly write: (count: number) => Promise<void>;
 }
 
+type Settings = LogCompactorOptions['settings'];
+
+interface Conditions extends Partial<Settings> {
+  readonly databaseBytes?: () => number;
+  readonly durableIndex?: () => Promise<number>;
+  readonly heldIndex?: () => number | undefined;
+  readonly suspectIndex?: number;
+}
+
 const withCompactor = (
   voters: readonly string[],
-  options: Partial<LogCompactorOptions>,
+  conditions: Conditions,
   cluster = createClusterWithLeader(voters, { uncommittedBytesMax: 1e9, inFlightBytesMax: 1e9 }),
 ): CompactionFixture => {
   const { node } = cluster.member('a');
   let reportedIndex = node.database.appliedIndex as number;
-  const compactor = new LogCompactor(
-    {
-      raft: node.raft,
-      log: node.disk,
-      trailingEntries: 100,
-      trailingBytes: 1e9,
-      segmentBytes: 10 * entryBytes,
-      databaseBytes: () => 1e9,
-      isAlone: () => false,
-      durableIndex: () => Promise.resolve(node.database.appliedIndex),
-      heldIndex: () => undefined,
-      suspectIndex: () => 0,
-      ...options,
+  const { databaseBytes = () => 1e9, heldIndex, suspectIndex = 0 } = conditions;
+  const { durableIndex = () => Promise.resolve(node.database.appliedIndex) } = conditions;
+  const [driver, feed] = [createDriver(), createFeed()];
+  const holder = {
+    get heldIndex() {
+      return heldIndex?.();
     },
+  };
+  const settings = {
+    trailingEntries: 100,
+    trailingBytes: 1e9,
+    segmentBytes: 10 * entryBytes,
+    ...conditions,
+  };
+  const options = {
+    raft: node.raft,
+    log: node.disk,
+    driver,
+    feed,
+    supervisor: { durableIndex },
+    settings,
+    databaseBytes,
+    holders: [holder],
+    quarantine: { suspectIndex },
+  };
+  const compactor = new LogCompactor(
+    options,
     node.disk.durable.compactedIndex,
     node.database.appliedIndex,
   );
   return {
     cluster,
+    compactor,
+    driver,
     compactedIndex: () => node.disk.durable.compactedIndex,
     appliedIndex: () => node.database.appliedIndex,
     write: async (count) => {
@@ -51,7 +81,7 @@ const withCompactor = (
         cluster.deliverAll();
         const entries = node.database.applied.filter(({ index }) => index > reportedIndex);
         reportedIndex = node.database.appliedIndex;
-        compactor.applied(entries);
+        feed.emit('applied', {} as AppliedBatch, entries);
         await new Promise(setImmediate);
       }
     },
@@ -59,7 +89,7 @@ const withCompactor = (
 };
 
 test('trailing entries are retained and older ones discarded', async () => {
-  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {});
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a', 'b'], {});
   await write(90);
   assert.equal(compactedIndex(), 0);
   await write(400);
@@ -68,7 +98,7 @@ test('trailing entries are retained and older ones discarded', async () => {
 });
 
 test('fewer entries are retained if they exceed the byte limit', async () => {
-  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a', 'b'], {
     trailingEntries: 1_000_000,
     trailingBytes: 50 * entryBytes,
   });
@@ -79,7 +109,7 @@ test('fewer entries are retained if they exceed the byte limit', async () => {
 
 test('a small database retains a quarter of its size, but at least four segments', async () => {
   let databaseBytes = 400 * entryBytes;
-  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a', 'b'], {
     trailingEntries: 1_000_000,
     trailingBytes: 300 * entryBytes,
     databaseBytes: () => databaseBytes,
@@ -93,7 +123,7 @@ test('a small database retains a quarter of its size, but at least four segments
 });
 
 test('a single node retains one segment', async () => {
-  const options = { trailingEntries: 1e6, trailingBytes: 300 * entryBytes, isAlone: () => true };
+  const options = { trailingEntries: 1e6, trailingBytes: 300 * entryBytes };
   const { write, compactedIndex, appliedIndex } = withCompactor(['a'], options);
   await write(400);
   const retained = appliedIndex() - compactedIndex();
@@ -101,7 +131,7 @@ test('a single node retains one segment', async () => {
 });
 
 test('the configured limit applies if the database size is unknown', async () => {
-  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a', 'b'], {
     trailingEntries: 1_000_000,
     trailingBytes: 100 * entryBytes,
     databaseBytes: () => {
@@ -115,7 +145,7 @@ test('the configured limit applies if the database size is unknown', async () =>
 
 test('entries that are not durable in the database are retained', async () => {
   let durable = 30;
-  const { write, compactedIndex } = withCompactor(['a'], {
+  const { write, compactedIndex } = withCompactor(['a', 'b'], {
     trailingEntries: 0,
     durableIndex: () => Promise.resolve(durable),
   });
@@ -128,7 +158,7 @@ test('entries that are not durable in the database are retained', async () => {
 
 test('compaction pauses without a writer and resumes with the next one', async () => {
   let hasWriter = false;
-  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a', 'b'], {
     trailingEntries: 0,
     durableIndex: () =>
       hasWriter ? Promise.resolve(appliedIndex()) : Promise.reject(new Error('no writer')),
@@ -171,7 +201,7 @@ test('no entries are retained for an inactive follower', async () => {
 
 test('entries after a snapshot in progress are retained', async () => {
   let held: number | undefined = 42;
-  const { write, compactedIndex } = withCompactor(['a'], {
+  const { write, compactedIndex } = withCompactor(['a', 'b'], {
     trailingEntries: 0,
     heldIndex: () => held,
   });
@@ -183,30 +213,17 @@ test('entries after a snapshot in progress are retained', async () => {
 });
 
 test("installing a snapshot resets the compactor's accounting", async () => {
-  const cluster = createClusterWithLeader(['a']);
-  const { raft, disk, database } = cluster.member('a').node;
-  const compactions: number[] = [];
-  const compactor = new LogCompactor(
-    {
-      raft,
-      log: { compact: (index) => compactions.push(index) },
-      trailingEntries: 0,
-      trailingBytes: 1e9,
-      segmentBytes: 1,
-      databaseBytes: () => 0,
-      isAlone: () => false,
-      durableIndex: () => Promise.resolve(2),
-      heldIndex: () => undefined,
-      suspectIndex: () => 0,
-    },
-    disk.durable.compactedIndex,
-    database.appliedIndex,
-  );
+  const reply = Promise.withResolvers<number>();
+  const { write, compactor, driver, compactedIndex } = withCompactor(['a', 'b'], {
+    trailingEntries: 0,
+    durableIndex: () => reply.promise,
+  });
+  await write(20);
   // The reply arrives when the log already starts after entry 1000.
-  compactor.applied([...database.applied]);
-  compactor.snapshotInstalled(logIndex(1000));
+  driver.emit('snapshot', logIndex(1000));
+  reply.resolve(20);
   await new Promise(setImmediate);
-  assert.deepEqual(compactions, []);
+  assert.deepEqual([compactedIndex(), compactor.compactedIndex], [0, 1000]);
 });
 
 test('a suspect entry is not sent to a follower, even though it is still on disk', async () => {
@@ -216,7 +233,7 @@ test('a suspect entry is not sent to a follower, even though it is still on disk
     [1000, true],
   ] as const) {
     const { cluster, write, compactedIndex } = withCompactor(['a', 'b', 'c'], {
-      suspectIndex: () => suspectIndex,
+      suspectIndex,
     });
     cluster.isolate('c');
     await write(30);

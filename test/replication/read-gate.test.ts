@@ -4,8 +4,9 @@ import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { visibleWaitMs } from '#limits.ts';
 import { logIndex } from '#raft/types.ts';
-import { CatchUp } from '#replication/catch-up.ts';
 import { ReadGate } from '#replication/read-gate.ts';
+import { NodeState, type NodeStateOptions } from '#server/node-state.ts';
+import { createDriver, createFeed } from '#test/replication/events.ts';
 
 /** What happens to a read without further time passing. */
 const resultOf = (read: ReturnType<ReadGate['pass']>): Promise<string> =>
@@ -25,25 +26,23 @@ test('when catch-up is overdue only stale reads proceed', async (t) => {
 
 test('a restarted leader keeps refusing reads if its disk fails, but not if an entry never finishes', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
-  const feed = { appliedIndex: logIndex(7), overdueMs: 10 * visibleWaitMs };
-  let isHealthy = false;
-  const catchUp = new CatchUp({
-    feed,
-    lastIndex: () => 9,
-    isLeaderOrAlone: () => true,
-    isWriterHealthy: () => isHealthy,
-  });
+  const feed = createFeed({ appliedIndex: logIndex(7) });
+  const progress = Object.assign(feed, { overdueMs: 10 * visibleWaitMs });
+  const supervisor = { current: {}, diskError: 'disk I/O error' };
+  const raft = { softState: { role: 'leader' }, lastIndex: 9 };
+  const options = { raft, driver: createDriver(), feed, supervisor, disk: { isStalled: false } };
+  const state = new NodeState(options as unknown as NodeStateOptions);
   const gate = new ReadGate();
   const read = (): Promise<string> => {
-    gate.update(catchUp.isBehind);
+    gate.update(state.isCatchingUp);
     return resultOf(gate.pass(false));
   };
   assert.equal(await read(), 'waits');
   t.mock.timers.tick(10 * visibleWaitMs);
   assert.equal(await read(), 'not_ready');
-  isHealthy = true;
+  supervisor.diskError = '';
   assert.equal(await read(), 'reads');
-  feed.overdueMs = 0;
+  progress.overdueMs = 0;
   assert.equal(await read(), 'waits');
   feed.appliedIndex = logIndex(9);
   assert.equal(await read(), 'reads');

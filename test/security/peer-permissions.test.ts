@@ -11,7 +11,7 @@ import {
   removedMessage,
 } from '#cluster/membership/members.ts';
 import { Introductions } from '#cluster/peers/introductions.ts';
-import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import { PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { isolatedAfterMs, PeerGate } from '#cluster/peers/peer-gate.ts';
 import { EngineFingerprints } from '#cluster/peers/sqlite-versions.ts';
 import { firstTermOf, isReachableTerm, termFloorAt } from '#data-directory/epoch.ts';
@@ -103,30 +103,23 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     members: [self.record, voter.record, { ...replica.record, readReplica: true }],
     tombstones: [removed.record],
   });
-  const members = new Members(self.name, new ClusterRecords(logIndex(1), record));
+  const members = new Members(self.name, new ClusterRecords(logIndex(1), record), () => 0);
   const engines = new EngineFingerprints('own');
   const clock = { ms: 0 };
   const delivered: string[] = [];
   const alarms = new Map<string, string>();
-  const shared = {
+  const nodeClock = { monotonicMs: () => clock.ms };
+  const gate: PeerGate = new PeerGate({
     self: self.name,
     members,
-    transport: (): Transport => node.transport,
-    monotonicMs: () => clock.ms,
-  };
-  const introductions = new Introductions({ ...shared, onAddressChanged: () => undefined });
-  const gate: PeerGate = new PeerGate({
-    ...shared,
     engines,
-    introductions,
     trustedVoters: trusted.map(({ name }) => name),
     raft: { softState: { role: 'follower', term: ownTerm, leader: undefined }, lastTerm: ownTerm },
+    transport: (): Transport => node.transport,
+    onUnknownVoter: () => introductions.refresh(),
+    alarms: { raise: (name, text) => alarms.set(name, text), clear: (name) => alarms.delete(name) },
+    clock: nodeClock,
     log: new ThrottledLog({ warn: () => undefined }, () => 0),
-    onAddressChanged: () => delivered.push('address'),
-  });
-  gate.attachAlarms({
-    raise: (name, text) => alarms.set(name, text),
-    clear: (name) => alarms.delete(name),
   });
   const node = await openNode('n1', {
     ...frozenClock,
@@ -143,6 +136,15 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     },
   });
   t.after(() => node.transport.close());
+  const { transport } = node;
+  const call = t.mock.fn<Transport['call']>((...args) => transport.call(...args));
+  const introductions = new Introductions({
+    self: self.name,
+    members,
+    transport,
+    calls: new PeerCalls({ call }),
+    clock: nodeClock,
+  });
   /** Connects, sends, and resolves when the target has read everything. */
   const exchange = async (
     peer: Peer,
@@ -169,7 +171,19 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     node.transport.setPeers(new Map([[peer.name, other.address]]));
     await until('the outcome', () => node.links.some((line) => line.startsWith(peer.name)));
   };
-  return { node, gate, members, engines, introductions, clock, delivered, alarms, exchange, dial };
+  return {
+    node,
+    gate,
+    members,
+    engines,
+    introductions,
+    call,
+    clock,
+    delivered,
+    alarms,
+    exchange,
+    dial,
+  };
 };
 type Target = Awaited<ReturnType<typeof openTarget>>;
 
@@ -278,18 +292,18 @@ for (const [role, peer] of Object.entries(peers)) {
 
   test(`PEER-01 ${role} makes every call`, async (t) => {
     const { exchange, delivered } = await openTarget(t);
-    const calls = Object.entries({ ...peerCalls, unknown: 999 });
+    const calls = Object.entries({ ...peerCalls, unknown: { method: 999 } });
     await exchange(peer, {}, (link) => {
-      for (const [, method] of calls)
+      for (const [, { method }] of calls)
         link.sendFrame(frameKind.call, encodeCall(method, method, Buffer.alloc(0)));
     });
-    for (const [name, method] of calls) {
+    for (const [name, { method }] of calls) {
       assert.equal(delivered.includes(`call ${method}`), isExpected(peer, name), name);
     }
   });
 
   test(`PEER-01 ${role} forges every handshake field`, async (t) => {
-    const { exchange, delivered, engines } = await openTarget(t);
+    const { exchange, members, engines } = await openTarget(t);
     const forged: Hello = {
       version: 99,
       cluster: 'f'.repeat(32) as Hello['cluster'],
@@ -306,7 +320,7 @@ for (const [role, peer] of Object.entries(peers)) {
       const isAccepted = await exchange(peer, { engine: '', [field]: value });
       assert.equal(isAccepted, peer !== removed && !fatal.includes(field), field);
     }
-    assert.equal(delivered.includes('address'), isExpected(peer, 'address'));
+    assert.equal(members.advertisedAddress(peer.name) !== undefined, isExpected(peer, 'address'));
     assert.equal(engines.others.has(peer.name), isExpected(peer, 'engine'));
   });
 
@@ -327,7 +341,7 @@ for (const [role, peer] of Object.entries(peers)) {
 
 const reportsMember = (peer: Peer): Partial<TransportOptions> => ({
   onCall: (_from, _method, _payload, reply) =>
-    reply(encodeClusterRecord({ ...noClusterRecord, members: [peer.record] })),
+    reply(Buffer.from(JSON.stringify({ reply: [peer.record] }))),
 });
 
 for (const peer of [replica, outsider]) {
@@ -367,13 +381,14 @@ for (const peer of [replica, outsider]) {
   });
 
   test(`PEER-03 named by the operator, ${peer.name} can lead a node that has long reached no voter`, async (t) => {
-    const { gate, dial, clock, introductions } = await openTarget(t, [peer, removed]);
+    const { gate, dial, clock, introductions, call } = await openTarget(t, [peer, removed]);
     await dial(peer, reportsMember(peer));
-    assert.deepEqual(introductions.connectedVoters, []);
+    introductions.refresh();
+    assert.equal(call.mock.callCount(), 0, 'it is not asked for the members');
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), false);
     clock.ms += isolatedAfterMs;
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), true);
-    assert.equal(gate.allowsCall(peer, peerCalls.requestQuarantine), false);
+    assert.equal(gate.allowsCall(peer, peerCalls.requestQuarantine.method), false);
     assert.equal(gate.allowsMessage(removed, 'heartbeat', 9), false);
   });
 }

@@ -1,6 +1,6 @@
 // Scheduling of VACUUM and ANALYZE on the leader.
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome } from '#protocol/outcome.ts';
 import { Maintenance, maintenanceBytesMax, retryMs } from '#server/maintenance.ts';
@@ -14,7 +14,7 @@ const outcomeWith = (error = '') =>
   encodeOutcome({ kind: 'results', json: Buffer.alloc(0), error, microseconds: 0 });
 
 /** A leader with one daily maintenance task. Its proposals are recorded. */
-const createLeader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
+const createLeader = (kind: MaintenanceKind = 'vacuum') => {
   const state = {
     nowMs: noonMs,
     clockErrorMs: 0,
@@ -34,22 +34,22 @@ const createLeader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     intervals: { vacuum: undefined, optimize: undefined, [kind]: dayMs },
     log: { info: emit, warn: emit },
     mayRun: () => state.isLeader,
-    samples,
+    supervisor: { samples },
     databaseBytes: () => state.bytes,
-    propose: (_write, done) => {
-      state.proposals += 1;
-      if (!state.hasSpace) state.skipped += 1;
-      done({ kind: 'outcome', index: 1, outcome: outcomeWith(state.error) });
+    writes: {
+      submit: async () => {
+        state.proposals += 1;
+        if (!state.hasSpace) state.skipped += 1;
+        return { kind: 'outcome', index: 1, outcome: outcomeWith(state.error) };
+      },
     },
-    wallMs: () => state.nowMs + state.clockErrorMs,
-    monotonicMs: () => state.nowMs,
+    clock: { wallMs: () => state.nowMs + state.clockErrorMs, monotonicMs: () => state.nowMs },
   });
-  t.after(() => maintenance.stop());
   return { state, poll: () => maintenance.poll() };
 };
 
-test("maintenance is proposed once, even while the writer's metrics are stale", async (t) => {
-  const { state, poll } = createLeader(t);
+test("maintenance is proposed once, even while the writer's metrics are stale", async () => {
+  const { state, poll } = createLeader();
   await poll();
   await poll();
   assert.equal(state.proposals, 1);
@@ -61,8 +61,8 @@ test("maintenance is proposed once, even while the writer's metrics are stale", 
   assert.equal(state.proposals, 2);
 });
 
-test('a new leader continues the schedule, and followers propose nothing', async (t) => {
-  const { state, poll } = createLeader(t);
+test('a new leader continues the schedule, and followers propose nothing', async () => {
+  const { state, poll } = createLeader();
   state.lastMs = { vacuum: noonMs - dayMs + 1000 };
   await poll();
   assert.equal(state.proposals, 0);
@@ -75,8 +75,8 @@ test('a new leader continues the schedule, and followers propose nothing', async
   assert.equal(state.proposals, 1);
 });
 
-test('maintenance is skipped for an oversized database and delayed after a failure', async (t) => {
-  const { state, poll } = createLeader(t);
+test('maintenance is skipped for an oversized database and delayed after a failure', async () => {
+  const { state, poll } = createLeader();
   state.bytes = maintenanceBytesMax + 1;
   await poll();
   assert.equal(state.proposals, 0);
@@ -92,8 +92,8 @@ test('maintenance is skipped for an oversized database and delayed after a failu
   assert.equal(state.proposals, 2);
 });
 
-test('a VACUUM skipped for lack of disk space is not logged as done', async (t) => {
-  const { state, poll } = createLeader(t);
+test('a VACUUM skipped for lack of disk space is not logged as done', async () => {
+  const { state, poll } = createLeader();
   for (const hasSpace of [false, true]) {
     state.hasSpace = hasSpace;
     await poll();
@@ -102,8 +102,8 @@ test('a VACUUM skipped for lack of disk space is not logged as done', async (t) 
   assert.match(state.output.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);
 });
 
-test('jumps of the clock neither hasten nor delay maintenance', async (t) => {
-  const { state, poll } = createLeader(t);
+test('jumps of the clock neither hasten nor delay maintenance', async () => {
+  const { state, poll } = createLeader();
   await poll();
   state.lastMs = { vacuum: noonMs };
   state.clockErrorMs = 400 * dayMs;
@@ -115,8 +115,8 @@ test('jumps of the clock neither hasten nor delay maintenance', async (t) => {
   assert.equal(state.proposals, 2);
 });
 
-test('a new leader does not wait for a last run that is dated in the future', async (t) => {
-  const { state, poll } = createLeader(t);
+test('a new leader does not wait for a last run that is dated in the future', async () => {
+  const { state, poll } = createLeader();
   state.lastMs = { vacuum: noonMs + 400 * dayMs };
   await poll();
   await poll();

@@ -16,13 +16,16 @@ import { Channel } from '#ipc/channel.ts';
 import { frameBytesMax } from '#limits.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
-import { createNodeService, type NodeService } from '#server/api/node-service.ts';
+import {
+  createNodeService,
+  type NodeService,
+  type NodeServiceParts,
+} from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
-import { openRaftNode } from '#server/open-raft-node.ts';
+import { openRaftNode } from '#server/raft-node.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import { ProbeTracker } from '#transport/tls-self-test.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const { files } = systemEffects;
@@ -53,7 +56,6 @@ const openNode = async (path: string) => {
     material: () => material.current(),
     bootstrap: readMemberList(directory, 'bootstrap.json', files),
     discovery: openDiscovery(config, files),
-    probes: new ProbeTracker(),
     restore: undefined,
     onFatal: assert.fail,
   });
@@ -61,8 +63,8 @@ const openNode = async (path: string) => {
   const link = { frameBytesMax, onClose: () => undefined };
   const apiServer = new Channel(near, link).remote<NodeService>();
   const channel = new Channel(far, link);
-  const unused = { users: { reload: () => assert.fail() }, audit: { record: () => assert.fail() } };
-  channel.serve(createNodeService(channel, { node: raftNode, permits: new Permits(), ...unused }));
+  const parts = { node: raftNode, permits: new Permits() };
+  channel.serve(createNodeService(channel, parts as NodeServiceParts));
   const signal = (what: NodeJS.Signals): void => {
     // The pid is 0 without a writer, which would signal the whole process group.
     if (supervisor.pid !== 0) process.kill(supervisor.pid, what);
@@ -73,7 +75,7 @@ const openNode = async (path: string) => {
     supervisor,
     /** Proposes a statement, as an API server does. */
     write: (text: string): Promise<ProposeReply> => {
-      const authorized = { schemaIndex: raftNode.view().schemaIndex, changesSchema: false };
+      const authorized = { schemaIndex: raftNode.state.view().schemaIndex, changesSchema: false };
       const { command } = decodeProposal(commandEntry(0, [text], authorized).data);
       return apiServer.propose({
         command,
@@ -124,15 +126,15 @@ export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode
   const open = (name: string) => openNode(join(root, name, 'node.yaml'));
   const pair = await Promise.all([open('n1'), open('n2')]);
   nodes = pair;
-  await Promise.all(pair.map(({ raftNode }) => raftNode.serving));
+  await Promise.all(pair.map(({ raftNode }) => raftNode.state.serving));
   return pair;
 };
 
 /** Resolves when `successor` is the leader, has applied its log, and is known to `other`. */
 export const makeLeader = (successor: PairedNode, other: PairedNode): Promise<true> =>
   eventually(`${successor.name} is the leader`, async () => {
-    if (other.raftNode.view().role === 'leader') void other.raftNode.resign();
-    const { role, appliedIndex, inheritedIndex } = successor.raftNode.view();
-    const isKnown = other.raftNode.view().leader?.name === successor.name;
+    if (other.raftNode.state.view().role === 'leader') void other.raftNode.leadership.resign();
+    const { role, appliedIndex, inheritedIndex } = successor.raftNode.state.view();
+    const isKnown = other.raftNode.state.view().leader?.name === successor.name;
     return role === 'leader' && appliedIndex >= inheritedIndex && isKnown;
   });

@@ -12,7 +12,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
 import { type Entry, logIndex, nodeId, term } from '#raft/types.ts';
 import { planRaftStart } from '#replication/raft-start.ts';
-import { recoverInstallation } from '#snapshot/snapshots.ts';
+import { recoverInstallation } from '#snapshot/snapshot-receiver.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import {
   bytesOf,

@@ -1,9 +1,8 @@
 // Accepting and refusing snapshots, with real Raft, writer and receiving process.
+
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import { nodeId } from '#raft/types.ts';
+import { type ClusterId, nodeNameFrom } from '#identity/names.ts';
 import { SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import {
@@ -15,6 +14,7 @@ import {
 } from '#test/db/snapshot/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { createClusterWithLeader } from '#test/raft/cluster.ts';
+import { createDriver } from '#test/replication/events.ts';
 import { until } from '#test/transport/nodes.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#transport/transport.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
@@ -64,28 +64,35 @@ const setUp = async (t: TestContext) => {
     silent,
   );
   const { raft } = createClusterWithLeader(['a', 'b']).member('b').node;
-  const restarts: ReceivedSnapshot[] = [];
-  const history = { mustPreserveDatabase: false };
-  const receiver: SnapshotReceiver = new SnapshotReceiver({
-    directory,
-    cluster,
-    self: nodeId('b'),
-    log: silent,
-    raft,
-    supervisor,
-    step: (message) => {
-      raft.step(message);
+  /** The indexes at which the log has restarted. */
+  const restarts: number[] = [];
+  const history = {
+    hasLostHistory: false,
+    wantsSnapshot: () => false,
+    onSnapshotAccepted: () => undefined,
+  };
+  const driver = createDriver({
+    step: (messages) => {
+      for (const message of messages) raft.step(message);
       while (raft.hasReady()) {
-        const { snapshot } = raft.ready();
-        if (snapshot !== undefined) receiver.snapshotInstalled(snapshot);
+        const { snapshot: accepted } = raft.ready();
+        if (accepted !== undefined) driver.emit('snapshot', accepted.index);
       }
     },
-    onRestart: (complete) => restarts.push(complete),
-    repairs: { isWanted: () => false, compactedIndex: () => 0, onInstalled: () => undefined },
-    mustPreserveDatabase: () => history.mustPreserveDatabase,
-    onFailed: (error) => {
-      throw error;
-    },
+  });
+  const receiver = new SnapshotReceiver({
+    directory,
+    identity: { cluster: cluster as ClusterId, name: nodeNameFrom('b') },
+    raft,
+    driver,
+    gate: { mayInstallSnapshotOf: () => true },
+    members: { restart: (index) => restarts.push(index) },
+    supervisor,
+    sequencer: { outcomesUnknown: () => undefined },
+    compactor: { compactedIndex: 0 },
+    checker: history,
+    log: silent,
+    onFatal: assert.fail,
   });
   t.after(async () => {
     receiver.stop();
@@ -96,7 +103,17 @@ const setUp = async (t: TestContext) => {
     formatVersion: 1,
     senderTerm: raft.softState.term,
   };
-  return { directory, snapshot, supervisor, raft, receiver, restarts, announcement, history };
+  return {
+    directory,
+    snapshot,
+    supervisor,
+    raft,
+    receiver,
+    restarts,
+    announcement,
+    history,
+    driver,
+  };
 };
 
 test('FRM-10 an offer with a wrong version, an earlier term or from a non-leader is refused', async (t) => {
@@ -122,7 +139,7 @@ test('a snapshot of committed entries is acknowledged without a transfer', async
 });
 
 test('a snapshot is streamed to disk, accepted by Raft, and used once its record is durable', async (t) => {
-  const { receiver, announcement, snapshot, directory, supervisor, restarts, raft } =
+  const { receiver, announcement, snapshot, directory, supervisor, restarts, raft, driver } =
     await setUp(t);
   const transfer = createTransfer();
   receiver.handleOffer(leader, announcement, transfer.incoming);
@@ -137,7 +154,7 @@ test('a snapshot is streamed to disk, accepted by Raft, and used once its record
   await until('the transfer has finished', () => transfer.result !== undefined);
   assert.equal(transfer.result, 'complete');
   assert.equal(raft.commitIndex, announcement.index);
-  assert.equal(restarts[0]?.index, announcement.index);
+  assert.equal(restarts[0], announcement.index);
   // Its record is not durable yet: the old database is still the one to start with.
   const generation = `i${announcement.index}t${announcement.term}`;
   assert.deepEqual(listSnapshotFiles(directory)['db'], ['00000001', 'CURRENT', generation]);
@@ -145,7 +162,7 @@ test('a snapshot is streamed to disk, accepted by Raft, and used once its record
   const late = createTransfer();
   receiver.handleOffer(leader, { ...announcement, index: announcement.index + 1 }, late.incoming);
   assert.match(late.result ?? '', /another snapshot is being received/);
-  receiver.durable();
+  driver.emit('snapshotDurable');
   await until('the new generation is in use', () => supervisor.installCount === 1);
   await until(
     'the old generation is deleted',
@@ -197,7 +214,7 @@ test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next
 test('no snapshot replaces data that has another history', async (t) => {
   const { receiver, announcement, history } = await setUp(t);
   const transfer = createTransfer();
-  history.mustPreserveDatabase = true;
+  history.hasLostHistory = true;
   receiver.handleOffer(leader, announcement, transfer.incoming);
   assert.match(transfer.result ?? '', /history_lost/);
 });

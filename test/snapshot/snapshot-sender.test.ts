@@ -1,4 +1,5 @@
 // Scheduling of outgoing snapshots, with a real database and snapshot process and a fake transport.
+
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -6,10 +7,14 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+import type { Role } from '#raft/ready.ts';
+import { logIndex, term } from '#raft/types.ts';
 import { SnapshotSender } from '#snapshot/snapshot-sender.ts';
 import { createLogger } from '#telemetry/logger.ts';
+import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import { filledWriter, listSnapshotFiles } from '#test/db/snapshot/support.ts';
 import { effects, execute, temporaryDirectory } from '#test/db/support.ts';
+import { createDriver } from '#test/replication/events.ts';
 import { until } from '#test/transport/nodes.ts';
 import type { OutgoingSnapshot } from '#transport/transport.ts';
 
@@ -22,7 +27,14 @@ const setUp = (t: TestContext) => {
   const aborted: NodeName[] = [];
   const results: string[] = [];
   const events: string[] = [];
-  const node = { leaderTerm: 5 as number | undefined, isQuarantined: false };
+  const softState = { role: 'leader' as Role, term: term(5), leader: undefined };
+  const checker = {
+    canServe: true,
+    hasDiverged: false,
+    outcomes: { index: 2 },
+    onDatabaseDamaged: (follower: string) => events.push(`damaged, for ${follower}`),
+  };
+  const node = { softState, checker };
   const sender = new SnapshotSender({
     directory,
     log: createLogger('fatal', 'json', { node: 'a', part: 'test' }),
@@ -35,11 +47,15 @@ const setUp = (t: TestContext) => {
         };
       },
     },
-    leaderTerm: () => node.leaderTerm,
-    isQuarantined: () => node.isQuarantined,
+    raft: {
+      softState,
+      commitIndex: logIndex(2),
+      reportSnapshot: (to, complete) => results.push(`${to} ${complete ? 'complete' : 'failed'}`),
+    },
+    driver: createDriver(),
+    calls: createCallNetwork()('a'),
+    checker,
     alarms: { raise: (name) => events.push(name), clear: () => events.push('cleared') },
-    onDamaged: (follower) => events.push(`damaged, for ${follower}`),
-    onEnd: (to, complete) => results.push(`${to} ${complete ? 'complete' : 'failed'}`),
   });
   t.after(() => sender.stop());
   const isClean = (): boolean => listSnapshotFiles(directory)['snapshots']?.length === 0;
@@ -122,12 +138,12 @@ test('a stopping node aborts its transfers and leaves no files', async (t) => {
 test('a quarantined or deposed node sends no snapshot', async (t) => {
   const { node, sender, sent, results } = setUp(t);
   sender.request(b, 2);
-  node.isQuarantined = true;
+  node.checker.hasDiverged = true;
   sender.request(c, 2);
   await until('both have failed', () => results.length === 2);
-  node.isQuarantined = false;
+  node.checker.hasDiverged = false;
   sender.request(d, 2);
-  node.leaderTerm = undefined;
+  node.softState.role = 'follower';
   await until('the third has failed', () => results.length === 3);
   assert.deepEqual([results.toSorted(), sent.size], [['b failed', 'c failed', 'd failed'], 0]);
 });
@@ -136,7 +152,7 @@ test('a quarantine aborts a running transfer', async (t) => {
   const { node, sender, sent } = setUp(t);
   sender.request(b, 2);
   await until('the transfer has started', () => sent.size === 1);
-  node.isQuarantined = true;
+  node.checker.hasDiverged = true;
   await assert.rejects(async () => sent.get(b)?.read(0, 1), /quarantined/);
 });
 

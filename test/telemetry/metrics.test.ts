@@ -1,5 +1,7 @@
 // Which events change each node metric, and which must not.
+
 import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,10 +13,12 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { Role, SoftState } from '#raft/ready.ts';
 import { type Entry, logIndex, nodeId, term } from '#raft/types.ts';
+import type { LogEvents } from '#replication/consensus.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { diskSamples } from '#server/disk/disk-monitor.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { ProcessMetrics, residentSamples } from '#telemetry/process-metrics.ts';
+import { createDriver } from '#test/replication/events.ts';
 import { WriterMetrics } from '#workers/writer/writer-metrics.ts';
 
 const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
@@ -36,14 +40,19 @@ const barriers = (...indexes: readonly number[]): readonly Entry[] =>
     data: Buffer.alloc(0),
   }));
 
+const createRaftMetrics = (monotonicMs = () => 0) => {
+  const [driver, logEvents] = [createDriver(), new EventEmitter<LogEvents>()];
+  return { metrics: new RaftMetrics(driver, logEvents, { monotonicMs }), driver, logEvents };
+};
+
 test('a campaign counts once regardless of its PreVote result, as does an unchanged leader', () => {
-  const metrics = new RaftMetrics(() => 0);
-  metrics.roleChanged(state('follower', 1, 'n2'));
-  metrics.roleChanged(state('pre-candidate', 1));
-  metrics.roleChanged(state('candidate', 2));
-  metrics.roleChanged(state('leader', 2, 'n1'));
-  metrics.roleChanged(state('follower', 3));
-  metrics.roleChanged(state('follower', 3, 'n1'));
+  const { metrics, driver } = createRaftMetrics();
+  driver.emit('role', state('follower', 1, 'n2'));
+  driver.emit('role', state('pre-candidate', 1));
+  driver.emit('role', state('candidate', 2));
+  driver.emit('role', state('leader', 2, 'n1'));
+  driver.emit('role', state('follower', 3));
+  driver.emit('role', state('follower', 3, 'n1'));
   const samples = metrics.samples();
   assert.equal(sampleValue(samples, 'stockade_raft_campaigns_total'), 1);
   assert.equal(sampleValue(samples, 'stockade_raft_elections_won_total'), 1);
@@ -52,29 +61,29 @@ test('a campaign counts once regardless of its PreVote result, as does an unchan
 
 test('commit latency is measured per batch on the leader only', () => {
   let nowMs = 0;
-  const metrics = new RaftMetrics(() => nowMs);
+  const { metrics, driver } = createRaftMetrics(() => nowMs);
   const count = (): number | undefined =>
     sampleValue(metrics.samples(), 'stockade_raft_commit_duration_seconds_count');
-  metrics.appended(barriers(1));
-  metrics.committed(logIndex(1));
+  driver.emit('append', barriers(1));
+  driver.emit('commit', logIndex(1));
   assert.equal(count(), 0);
-  metrics.roleChanged(state('leader', 2, 'n1'));
-  metrics.appended(barriers(2, 3));
-  metrics.appended(barriers(4));
+  driver.emit('role', state('leader', 2, 'n1'));
+  driver.emit('append', barriers(2, 3));
+  driver.emit('append', barriers(4));
   nowMs = 30;
-  metrics.committed(logIndex(3));
+  driver.emit('commit', logIndex(3));
   assert.equal(count(), 1);
   assert.equal(sampleValue(metrics.samples(), 'stockade_raft_commit_duration_seconds_sum'), 0.03);
   // After leadership is lost, pending batches may never commit.
-  metrics.roleChanged(state('follower', 3, 'n2'));
-  metrics.committed(logIndex(4));
+  driver.emit('role', state('follower', 3, 'n2'));
+  driver.emit('commit', logIndex(4));
   assert.equal(count(), 1);
 });
 
 test('log syncs are recorded by duration', () => {
-  const metrics = new RaftMetrics(() => 0);
-  metrics.synced(400);
-  metrics.synced(30_000);
+  const { metrics, logEvents } = createRaftMetrics();
+  logEvents.emit('synced', 400);
+  logEvents.emit('synced', 30_000);
   const samples = metrics.samples();
   const upTo = (le: string): number | undefined =>
     samples.find(

@@ -6,7 +6,7 @@ import type { Append, Heartbeat, Message } from '#raft/message.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { openTransport } from '#transport/peer-transport.ts';
+import { PeerTransport } from '#transport/peer-transport.ts';
 import type { CallReply, PeerPolicy, Transport, TransportOptions } from '#transport/transport.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
@@ -143,3 +143,9 @@ export const append = (from: string, to: string, data: Uint8Array, prevIndex = 0
   commitIndex: logIndex(prevIndex),
   entries: [{ index: logIndex(prevIndex + 1), term: term(3), kind: 'command', data }],
 });
+
+export const openTransport = async (options: TransportOptions): Promise<Transport> => {
+  const transport = new PeerTransport(options);
+  await transport.listen();
+  return transport;
+};

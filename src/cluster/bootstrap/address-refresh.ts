@@ -4,6 +4,7 @@
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { peerPermissions } from '#cluster/peers/peer-permissions.ts';
+import type { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { type ClusterId, storeIdFrom } from '#identity/names.ts';
@@ -12,12 +13,7 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { type Introduction, ownInitialMember } from './introduction.ts';
-import {
-  type Contact,
-  contactAll,
-  type IntroductionSocket,
-  respondToIntroduction,
-} from './introduction-exchange.ts';
+import { type Contact, contactAll, respondToIntroduction } from './introduction-exchange.ts';
 
 /** Each poll also renews this node's registration in Consul or etcd. */
 const pollIntervalMs = 5000;
@@ -32,11 +28,7 @@ export interface AddressRefreshContext {
   readonly material: () => PeerMaterial;
   readonly members: Members;
   readonly discovery: Discovery;
-  readonly isUp: (name: string) => boolean;
-  /** Requests the other members' addresses from the reachable voters. */
-  readonly requestAddresses: () => void;
-  /** Called when a peer address has changed. */
-  readonly onAddressChanged: () => void;
+  readonly peers: Peers;
 }
 
 export class AddressRefresh {
@@ -50,6 +42,11 @@ export class AddressRefresh {
     this.#context = context;
     this.#runId = Buffer.from(context.random.bytes(16)).toString('hex');
     this.#timer = setTimeout(() => void this.#poll(), firstPollMs);
+    context.peers.on('introduction', (socket, authenticated) => {
+      respondToIntroduction(socket, authenticated, (contact) =>
+        this.#introduction(this.#checkMember(contact, authenticated)),
+      );
+    });
   }
 
   close(): void {
@@ -57,31 +54,20 @@ export class AddressRefresh {
     clearTimeout(this.#timer);
   }
 
-  /** Responds to an incoming introduction. */
-  respond(socket: IntroductionSocket, authenticated: AuthenticatedNode): void {
-    respondToIntroduction(socket, authenticated, (contact) => {
-      const nonMemberReason = this.#checkMember(contact, authenticated);
-      return this.#introduction(nonMemberReason);
-    });
-  }
-
   /** Returns why the node is not a member. For a member, records its address and returns ''. */
   #checkMember(
     { introduction }: Contact,
     authenticated: Pick<AuthenticatedNode, 'name' | 'keyPin'>,
   ): string {
-    const { members, onAddressChanged } = this.#context;
+    const { members } = this.#context;
     const nonMemberReason = members.nonMemberReason({
       ...authenticated,
       storeId: storeIdFrom(introduction.storeId),
     });
     const isTrusted = peerPermissions.hello.address.includes(members.roleOf(authenticated));
-    if (
-      nonMemberReason === '' &&
-      isTrusted &&
-      members.setAddress(authenticated.name, introduction.peerAddress)
-    )
-      onAddressChanged();
+    if (nonMemberReason === '' && isTrusted) {
+      members.setAddress(authenticated.name, introduction.peerAddress);
+    }
     return nonMemberReason;
   }
 
@@ -108,7 +94,7 @@ export class AddressRefresh {
     const { discovery, identity, material, log } = this.#context;
     try {
       if (this.#hasMissingMember()) {
-        this.#context.requestAddresses();
+        this.#context.peers.introductions.refresh();
         const cluster: ClusterId = identity.cluster;
         const round = await contactAll(discovery, this.#introduction(''), { cluster, material });
         for (const contact of round.contacts) {
@@ -125,8 +111,11 @@ export class AddressRefresh {
   }
 
   #hasMissingMember(): boolean {
-    const { members, identity, isUp } = this.#context;
+    const { members, identity, peers } = this.#context;
     const { all } = members;
-    return all.length === 0 || all.some(({ name }) => name !== identity.name && !isUp(name));
+    return (
+      all.length === 0 ||
+      all.some(({ name }) => name !== identity.name && !peers.transport.isUp(name))
+    );
   }
 }

@@ -6,7 +6,7 @@ import { X509Certificate } from 'node:crypto';
 import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
-import { withMember } from '#cluster/membership/membership-records.ts';
+import { areValidAddresses, withMember } from '#cluster/membership/membership-records.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { CodedError } from '#errors.ts';
 import {
@@ -31,7 +31,6 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { certificateBlocksIn, certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
 import { verifyGrantSignature } from './grant-key.ts';
 import { type JoinAttempt, type JoinListener, openJoinListener } from './join-listener.ts';
 import { type JoinResponse, joinProofDigest } from './join-messages.ts';
@@ -306,9 +305,7 @@ const joiningNodeOf = (
   { name, storeId, peerAddress, apiUrl }: Omit<MemberRecord, 'keyPin'>,
   keyPin: string,
 ): MemberRecord => {
-  const api = /^https:\/\/(.+)$/.exec(apiUrl)?.[1] ?? '';
-  if (!isNodeName(name) || !parseHostPort(peerAddress) || !parseHostPort(api))
-    throw malformedRequest();
+  if (!isNodeName(name) || !areValidAddresses(peerAddress, apiUrl)) throw malformedRequest();
   return { name, storeId: storeIdFrom(storeId), keyPin, peerAddress, apiUrl };
 };
 

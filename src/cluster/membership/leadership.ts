@@ -1,189 +1,164 @@
-// Leadership transfers requested by an operator or needed for a membership change. These are only
-// requests: the Raft election decides the result.
+// Leadership transfers: at an operator's request, before a shutdown, or because this node cannot
+// lead well. These are only requests: the Raft election decides the result.
 
-import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
-import { isNodeName, type NodeName } from '#identity/names.ts';
-import type { BackendRefusal } from '#protocol/backend.ts';
+import type { NodeName } from '#identity/names.ts';
+import type { Clock } from '#io/clock.ts';
+import { pollUntil } from '#io/timers.ts';
+import { backendRefusalOf } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
-
-/** The target that means any voter. An empty target means the caller. */
-const anyVoter = '?';
 
 /** How long the leader may take to acknowledge a transfer request. */
 const transferRequestMs = 1000;
 /** How long the transfer may then take. */
 const transferMs = 5000;
-const pollIntervalMs = 25;
+/** How long a node that resigns waits for the transfer. */
+const resignMs = 2000;
+/** Raft aborts a transfer after one election timeout (dissertation 3.10). */
+const electionsMax = 2;
 
-export interface LeadershipContext {
+export interface LeadershipOptions {
   readonly self: NodeName;
-  readonly raft: Raft;
-  readonly transport: Pick<Transport, 'isUp' | 'call'>;
-  readonly log: Pick<Logger, 'info' | 'warn'>;
-  readonly monotonicMs: () => number;
-  /** Transfers leadership to a voter (empty for any) and waits up to `waitMs` for a new leader. */
-  readonly stepDown: (to: string, waitMs: number) => Promise<{ kind: 'done' } | BackendRefusal>;
+  readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'transferLeadership'>;
+  readonly driver: Pick<RaftDriver, 'drain'>;
+  readonly transport: Pick<Transport, 'isUp'>;
+  readonly calls: PeerCalls;
+  /** `raft.electionMs`. */
+  readonly electionMs: number;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly log: Pick<Logger, 'info'>;
 }
 
 export class Leadership {
-  readonly #context: LeadershipContext;
-  #closed = false;
+  readonly #options: LeadershipOptions;
 
-  constructor(context: LeadershipContext) {
-    this.#context = context;
+  constructor(options: LeadershipOptions) {
+    this.#options = options;
+    options.calls.serve(peerCalls.transferLeadership, (to, requestedBy) => {
+      options.log.info({ to, requestedBy }, 'leadership transfer requested');
+      return this.stepDown(to, 0);
+    });
   }
 
-  /** Aborts pending attempts to become leader. */
-  close(): void {
-    this.#closed = true;
+  get isLeader(): boolean {
+    return this.#options.raft.softState.role === 'leader';
   }
 
-  /** @throws CodedError `not_leader` if this node is not a voter, `shutting_down` */
-  requireVoter(): void {
-    const { raft, self } = this.#context;
-    if (!raft.membership.voters.includes(nodeId(self))) {
-      throw new CodedError('not_leader', `${self} is not a voter and cannot change the cluster`, {
-        hint: 'Run the command on a voter.',
-      });
+  /** The reachable voter with the longest log whose database is not stalled, if any. */
+  successor(isEligible: (name: NodeId) => boolean = () => true): NodeId | undefined {
+    const { raft, transport } = this.#options;
+    const candidates = raft.followers
+      .filter(({ node, isStalled }) => raft.membership.voters.includes(node) && !isStalled)
+      .filter(({ node }) => transport.isUp(node) && isEligible(node))
+      .sort((left, right) => right.match - left.match);
+    return candidates[0]?.node;
+  }
+
+  /** Passes leadership to the `successor`, if there is one, and waits briefly. Never rejects. */
+  async resign(isEligible?: (name: NodeId) => boolean): Promise<void> {
+    const { raft, driver, clock } = this.#options;
+    const successor = this.successor(isEligible);
+    if (successor === undefined || raft.transferLeadership(successor) !== undefined) return;
+    driver.drain();
+    await pollUntil(() => !this.isLeader, resignMs, clock);
+  }
+
+  /**
+   * On the leader: starts a transfer to the voter `to`, or to any if it is empty. Unless `waitMs`
+   * is 0, waits for another node to become the leader. The messages match rqlite's, for clients
+   * that test them.
+   *
+   * @throws CodedError `not_leader`, `bad_request`, `unreachable`, `not_ready`, `timeout`
+   */
+  async stepDown(to: string, waitMs: number): Promise<void> {
+    const { raft, driver, electionMs, clock } = this.#options;
+    if (!this.isLeader) throw new CodedError('not_leader', 'this node is not the leader');
+    const successor = to === '' ? this.successor() : this.#requireTarget(to);
+    if (successor === undefined) throw new CodedError('unreachable', 'cannot find peer');
+    const refusal = raft.transferLeadership(successor);
+    if (refusal?.kind === 'transfer-in-progress') {
+      throw new CodedError('not_ready', 'a leadership transfer is already in progress');
     }
-    if (this.#closed) throw new CodedError('shutting_down', 'this node is stopping');
+    if (refusal !== undefined) {
+      const { code, message } = backendRefusalOf(refusal);
+      throw new CodedError(code, message);
+    }
+    driver.drain();
+    if (waitMs === 0) return;
+    const abortedMs = clock.monotonicMs() + electionsMax * electionMs;
+    const hasSuccessor = (): boolean => {
+      if (this.isLeader && clock.monotonicMs() > abortedMs) {
+        throw new CodedError('unreachable', `${successor} did not take over`);
+      }
+      return !this.isLeader && raft.softState.leader !== undefined;
+    };
+    if (await pollUntil(hasSuccessor, waitMs, clock)) return;
+    throw new CodedError('timeout', 'no other node has become leader yet', { applied: 'unknown' });
+  }
+
+  /**
+   * On any voter: transfers leadership to the voter `to`, or to any other if it is empty. Returns
+   * the new leader.
+   *
+   * @throws CodedError as `stepDown`, or `no_leader`
+   */
+  async transfer(to: string): Promise<string> {
+    const { self, raft, calls, clock } = this.#options;
+    if (raft.membership.learners.includes(nodeId(self))) {
+      const message = `${self} is not a voter and cannot transfer the leadership`;
+      throw new CodedError('not_leader', message, { hint: 'Run the command on a voter.' });
+    }
+    const previous = raft.softState.leader;
+    if (to === self) await this.acquire(transferMs);
+    else if (this.isLeader) await this.stepDown(to, transferMs);
+    else if (to !== previous)
+      await calls.call(previous, peerCalls.transferLeadership, to, transferMs);
+    const isDone = (): boolean => {
+      const { leader } = raft.softState;
+      return to === '' ? leader !== undefined && leader !== previous : leader === to;
+    };
+    if (await pollUntil(isDone, transferMs, clock)) return raft.softState.leader ?? to;
+    const message = `the leadership transfer${to === '' ? '' : ` to ${to}`} has not completed`;
+    throw new CodedError('timeout', message, {
+      hint: 'Check the current leader with: stockade nodes',
+    });
   }
 
   /**
    * Asks for leadership until this node has it, or `isNeeded` turns false.
-   * @throws CodedError `not_leader` if it is not a voter, `no_leader`, `shutting_down`
+   * @throws CodedError `no_leader`
    */
-  async acquire(deadlineMs: number, isNeeded = (): boolean => true): Promise<void> {
-    const { raft, self, monotonicMs } = this.#context;
-    let retryAtMs = 0;
-    while (raft.softState.role !== 'leader' && isNeeded()) {
-      this.requireVoter();
-      if (monotonicMs() > deadlineMs) {
+  async acquire(timeoutMs: number, isNeeded = (): boolean => true): Promise<void> {
+    const { self, raft, calls, clock } = this.#options;
+    const isDone = (): boolean => this.isLeader || !isNeeded();
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
+    while (!isDone()) {
+      if (clock.monotonicMs() > deadlineMs) {
         throw new CodedError('no_leader', `${self} could not take over the leadership in time`, {
           hint: 'Check that a majority of the voters are running and connected, then try again.',
         });
       }
-      if (monotonicMs() >= retryAtMs) {
-        retryAtMs = monotonicMs() + transferRequestMs;
-        void this.#requestTransfer('', transferRequestMs);
-      }
-      await pause();
-    }
-  }
-
-  /**
-   * Transfers leadership to the voter `to`, or to any other voter if empty. Returns the new leader.
-   * @throws CodedError `bad_request` if `to` is not a voter, `unreachable`, `no_leader`, `timeout`
-   */
-  async transfer(to: string): Promise<string> {
-    const { raft, self, stepDown, monotonicMs } = this.#context;
-    if (raft.membership.learners.includes(nodeId(self))) {
-      throw new CodedError(
-        'not_leader',
-        `${self} is not a voter and cannot transfer the leadership`,
-        {
-          hint: 'Run the command on a voter.',
-        },
-      );
-    }
-    const previousLeader = raft.softState.leader;
-    if (to === self) await this.acquire(monotonicMs() + transferMs);
-    else if (raft.softState.role === 'leader') throwIfRefused(await stepDown(to, transferMs));
-    else if (to !== previousLeader || to === '') {
-      const refusal = await this.#requestTransfer(to === '' ? anyVoter : to, transferMs);
-      if (refusal !== '') throw new CodedError('unreachable', refusal);
-    }
-    const isNewLeader = (leader: NodeId): boolean =>
-      to === '' ? leader !== previousLeader : leader === to;
-    const leader = await this.#waitForLeader(transferMs, isNewLeader);
-    if (leader !== undefined) return leader;
-    throw new CodedError(
-      'timeout',
-      `the leadership transfer${to === '' ? '' : ` to ${to}`} has not completed`,
-      {
-        hint: 'Check the current leader with: stockade nodes',
-      },
-    );
-  }
-
-  /**
-   * Steps down if this node is the leader. Returns the leader.
-   * @throws CodedError if no other node becomes leader
-   */
-  async resign(): Promise<NodeName> {
-    const { raft, self, stepDown } = this.#context;
-    if (raft.softState.role === 'leader') throwIfRefused(await stepDown('', transferMs));
-    // A former leader learns of its successor only after the election.
-    const leader = await this.#waitForLeader(transferMs, (name) => name !== nodeId(self));
-    if (leader !== undefined && isNodeName(leader)) return leader;
-    throw new CodedError('no_leader', 'no other node became leader');
-  }
-
-  /** Waits for a leader that satisfies `predicate`. Returns undefined after `waitMs`. */
-  async #waitForLeader(
-    waitMs: number,
-    predicate: (leader: NodeId) => boolean,
-  ): Promise<NodeId | undefined> {
-    const { raft, monotonicMs } = this.#context;
-    const deadlineMs = monotonicMs() + waitMs;
-    for (;;) {
       const { leader } = raft.softState;
-      if (leader !== undefined && predicate(leader)) return leader;
-      if (monotonicMs() > deadlineMs) return undefined;
-      await pause();
+      void calls.tryCall(leader, peerCalls.transferLeadership, self, transferRequestMs);
+      await pollUntil(isDone, transferRequestMs, clock);
     }
   }
 
-  /** Handles a peer's transfer request. Returns false for other methods. */
-  handleCall(
-    from: NodeName,
-    method: number,
-    payload: Buffer,
-    reply: (payload: Uint8Array) => void,
-  ): boolean {
-    if (method !== peerCalls.transferLeadership) return false;
-    const target = payload.toString('utf8');
-    if (target === '') {
-      void this.#transferTo(from);
-      reply(Buffer.alloc(0));
-      return true;
+  #requireTarget(to: string): NodeId {
+    const { self, raft, transport } = this.#options;
+    if (to === self) throw new CodedError('bad_request', 'cannot step down to the current Leader');
+    const voter = raft.membership.voters.find((name) => name === to);
+    if (voter === undefined) {
+      const isLearner = raft.membership.learners.some((name) => name === to);
+      const message = isLearner ? `${to} is not a voter` : 'node not found in cluster';
+      throw new CodedError('bad_request', message);
     }
-    const { stepDown, log } = this.#context;
-    log.info({ to: target, requestedBy: from }, 'leadership transfer requested');
-    void stepDown(target === anyVoter ? '' : target, 0).then((result) => {
-      reply(Buffer.from(result.kind === 'done' ? '' : result.message));
-    });
-    return true;
-  }
-
-  async #transferTo(to: NodeName): Promise<void> {
-    const { stepDown, log } = this.#context;
-    const result = await stepDown(to, 0);
-    if (result.kind === 'done') log.info({ to }, 'transferring leadership on request');
-  }
-
-  /** Requests a transfer from the leader. Returns the error message, or '' on success. */
-  #requestTransfer(target: string, waitMs: number): Promise<string> {
-    const { raft, transport } = this.#context;
-    const { leader } = raft.softState;
-    if (leader === undefined || !isNodeName(leader)) return Promise.resolve('there is no leader');
-    return new Promise((resolve) => {
-      transport.call(leader, peerCalls.transferLeadership, Buffer.from(target), waitMs, (reply) => {
-        resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
-      });
-    });
+    if (!transport.isUp(voter)) throw new CodedError('unreachable', `${to} cannot be reached`);
+    return voter;
   }
 }
-
-/** The pause between two looks at a condition. */
-export const pause = (): Promise<void> =>
-  new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
-
-/** Throws a refusal as a CodedError. */
-const throwIfRefused = (reply: { kind: 'done' } | BackendRefusal): void => {
-  if (reply.kind === 'refused') throw new CodedError(reply.code, reply.message);
-};

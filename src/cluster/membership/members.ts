@@ -1,13 +1,9 @@
 // This node's view of the members: the replicated records and the addresses that peers advertise.
 // Decides whether a peer with a valid certificate may connect.
+import { EventEmitter } from 'node:events';
 import { epochOf, isRecoveryTerm } from '#data-directory/epoch.ts';
-import { isNodeName, type NodeName, nodeNameFrom } from '#identity/names.ts';
-import type {
-  ClusterRecord,
-  DeniedRecord,
-  MemberRecord,
-  TombstoneRecord,
-} from '#protocol/member.ts';
+import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+import type { ClusterRecord, MemberRecord, TombstoneRecord } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterRecords, type LoggedRecord } from '#replication/cluster-records.ts';
@@ -29,15 +25,16 @@ export const removedMessage = (name: NodeName): string =>
 export const recoveredMessage = (name: NodeName): string =>
   `recovered_without: this cluster was recovered without ${name}`;
 
-/** The prefix of the refusal sent to a denied node. */
-const deniedPrefix = 'denied';
+export interface MemberEvents {
+  /** The records or the addresses have changed, so connections must be checked again. */
+  change: [];
+  commit: [record: ClusterRecord];
+}
 
-export class Members {
+export class Members extends EventEmitter<MemberEvents> {
   readonly #self: NodeName;
   #records: ClusterRecords;
   #byName = new Map<string, MemberRecord>();
-  #onDenied: (denied: readonly DeniedRecord[]) => void = () => undefined;
-  #onUsers: () => void = () => undefined;
   /** Voters according to other voters, whose records may be newer. Cleared on each new record. */
   readonly #introducedVoters = new Map<string, MemberRecord>();
   /**
@@ -46,7 +43,7 @@ export class Members {
    */
   #seeds: { readonly voters: readonly MemberRecord[]; readonly ownStoreId: string } | undefined;
   /** Addresses advertised by peers. */
-  readonly #advertisedAddresses = new Map<NodeName, string>();
+  readonly #advertisedAddresses = new Map<string, string>();
 
   /** The store ID of the member that each open connection was admitted as. */
   readonly #admittedStoreIds = new WeakMap<PeerKey, string>();
@@ -54,49 +51,31 @@ export class Members {
   readonly #term: () => number;
 
   /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
-  constructor(self: NodeName, records: ClusterRecords, term: () => number = () => 0) {
+  constructor(self: NodeName, records: ClusterRecords, term: () => number) {
+    super();
     this.#term = term;
     this.#self = self;
     this.#records = records;
     this.#rebuildIndex();
   }
 
-  /** Observes entries being appended. Returns true if the cluster record changed. */
-  appended(entries: readonly Entry[]): boolean {
-    const changed = this.#records.appended(entries);
-    if (changed) this.#rebuildIndex();
-    return changed;
+  /** Observes entries being appended. */
+  appended(entries: readonly Entry[]): void {
+    if (!this.#records.appended(entries)) return;
+    this.#rebuildIndex();
+    this.emit('change');
   }
 
-  /** Advances the commit index. Returns true if the committed record changed. */
-  committedTo(index: LogIndex): boolean {
-    const previousDenied = this.committed.denied;
-    const changed = this.#records.committedTo(index);
-    if (!changed) return false;
-    this.#forgetRemoved();
-    if (this.committed.denied !== previousDenied) this.#onDenied(this.committed.denied);
-    this.#onUsers();
-    return true;
+  /** Advances the commit index. */
+  committedTo(index: LogIndex): void {
+    if (this.#records.committedTo(index)) this.#onCommitted();
   }
 
   /** Resets to the cluster record of an installed snapshot. */
   restart(index: LogIndex, encoded: Uint8Array): void {
     this.#records = new ClusterRecords(index, encoded);
     this.#rebuildIndex();
-    this.#forgetRemoved();
-    this.#onDenied(this.committed.denied);
-    this.#onUsers();
-  }
-
-  /** Sets the one listener for the committed deny-list. It is called now and on each change. */
-  watchDenied(listener: (denied: readonly DeniedRecord[]) => void): void {
-    this.#onDenied = listener;
-    listener(this.committed.denied);
-  }
-
-  /** Sets the one listener that is called whenever the committed users may have changed. */
-  watchUsers(listener: () => void): void {
-    this.#onUsers = listener;
+    this.#onCommitted();
   }
 
   /** The refusal for a node on the deny-list, or undefined if it is not denied. */
@@ -105,7 +84,7 @@ export class Members {
     if (denial === undefined) return undefined;
     const subject = denial.name === '' ? `certificate ${denial.serial}` : `node ${denial.name}`;
     const reason = denial.reason === '' ? '' : ` (${denial.reason})`;
-    return `${deniedPrefix}: ${subject} is on the deny-list of this cluster${reason}; to allow it again, run: stockade deny --lift`;
+    return `denied: ${subject} is on the deny-list of this cluster${reason}; to allow it again, run: stockade deny --lift`;
   }
 
   /** The record in the log's newest configuration entry. */
@@ -196,28 +175,25 @@ export class Members {
     return this.#byName.get(name);
   }
 
-  /** Records a peer's advertised address. Returns true if it changed. */
-  setAddress(name: NodeName, address: string): boolean {
-    if (name === this.#self || address === '' || this.#advertisedAddresses.get(name) === address)
-      return false;
+  /** Records a peer's advertised address. */
+  setAddress(name: NodeName, address: string): void {
+    if (name === this.#self || address === '' || this.advertisedAddress(name) === address) return;
     this.#advertisedAddresses.set(name, address);
-    return true;
+    this.emit('change');
   }
 
   /** The address that a peer last advertised, if any. */
-  advertisedAddress(name: NodeName): string | undefined {
+  advertisedAddress(name: string): string | undefined {
     return this.#advertisedAddresses.get(name);
   }
 
   /** The addresses to dial, excluding denied nodes. Advertised addresses override the record. */
   addresses(): ReadonlyMap<NodeName, string> {
-    const addresses = new Map<NodeName, string>();
-    for (const { name, peerAddress } of this.#byName.values()) {
-      if (name !== this.#self) addresses.set(nodeNameFrom(name), peerAddress);
-    }
+    const addresses = new Map(this.all.map(({ name, peerAddress }) => [name, peerAddress]));
     for (const [name, address] of this.#advertisedAddresses) addresses.set(name, address);
-    for (const { name } of this.committed.denied) if (isNodeName(name)) addresses.delete(name);
-    return addresses;
+    for (const { name } of this.committed.denied) addresses.delete(name);
+    addresses.delete(this.#self);
+    return new Map([...addresses].map(([name, address]) => [nodeNameFrom(name), address]));
   }
 
   /**
@@ -282,13 +258,14 @@ export class Members {
     }
   }
 
-  /** Stops dialing removed nodes at their advertised addresses. */
-  #forgetRemoved(): void {
+  #onCommitted(): void {
     const { members, tombstones } = this.committed;
+    // Stop dialing removed nodes at their advertised addresses.
     for (const { name } of tombstones) {
-      if (!members.some((member) => member.name === name))
-        this.#advertisedAddresses.delete(nodeNameFrom(name));
+      if (!members.some((member) => member.name === name)) this.#advertisedAddresses.delete(name);
     }
+    this.emit('commit', this.committed);
+    this.emit('change');
   }
 }
 

@@ -2,19 +2,22 @@
 // leadership moves only to remove or deny the leader itself. Any member may request its own removal
 // or register its own new key.
 
-import * as Type from 'typebox';
-import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import { X509Certificate } from 'node:crypto';
+import type { ChangeOf, ClusterChange } from '#cluster/peers/cluster-change.ts';
+import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
-import { isNodeName, type NodeName, nodeNameFrom } from '#identity/names.ts';
+import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { unreachable } from '#invariant.ts';
-import type { ClusterRecord } from '#protocol/member.ts';
-import { type Entry, type LogIndex, nodeId } from '#raft/types.ts';
-import type { CertificateId } from '#tls/deny-list.ts';
+import type { Clock } from '#io/clock.ts';
+import { pollUntil } from '#io/timers.ts';
+import type { Raft } from '#raft/raft.ts';
+import { nodeId } from '#raft/types.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import { certificateIdOf } from '#tls/deny-list.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
+import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { Transport } from '#transport/transport.ts';
-import { type ChangeOf, type ClusterChange, clusterChangeSchema } from './cluster-change.ts';
-import { forwardChange, serveChange } from './forwarded-changes.ts';
-import { Leadership, type LeadershipContext, pause } from './leadership.ts';
+import type { Leadership } from './leadership.ts';
 import { type Members, votingNames } from './members.ts';
 import {
   asVoter,
@@ -26,7 +29,7 @@ import {
   withoutMember,
   withUsers,
 } from './membership-records.ts';
-import { type BuildChange, changeTimeoutMs, RecordChanges } from './record-changes.ts';
+import { changeTimeoutMs, type RecordChanges } from './record-changes.ts';
 import {
   deniedMembers,
   type LeaderView,
@@ -40,117 +43,86 @@ import {
 /** A learner within this many entries of the commit index has caught up. */
 const caughtUpLagMax = 256;
 
-export interface MembershipContext extends LeadershipContext {
-  /** Processes the pending output of the Raft core. */
-  readonly drain: () => void;
-  readonly transport: Pick<Transport, 'isUp' | 'certificatesOf' | 'call' | 'silentMs'>;
-  /** Identifies this node's current certificate. */
-  readonly ownCertificate: () => CertificateId;
+/** Long enough to receive the leader's own timeout. */
+const forwardMsMax = changeTimeoutMs + 2000;
+
+export interface MembershipChangesOptions {
+  readonly self: NodeName;
+  readonly raft: Raft;
   readonly members: Members;
-  readonly wallMs: () => number;
+  readonly records: RecordChanges;
+  readonly leadership: Pick<Leadership, 'isLeader' | 'acquire' | 'transfer'>;
+  readonly transport: Pick<Transport, 'isUp' | 'certificatesOf' | 'silentMs'>;
+  readonly calls: PeerCalls;
+  readonly material: () => Pick<PeerMaterial, 'certificate'>;
+  readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
+  readonly log: Pick<Logger, 'info'>;
 }
 
-/** A member's new key. `history` is a KeyHistory in base64, which that key has signed last. */
-const keyRegistration = Type.Object({ keyPin: Type.String(), history: Type.String() });
-export type KeyRegistration = Type.Static<typeof keyRegistration>;
+/** See the peer call `registerKey`. */
+export interface KeyRegistration {
+  readonly keyPin: string;
+  readonly history: string;
+}
 
 export class MembershipChanges {
-  readonly #context: MembershipContext;
-  readonly leadership: Leadership;
-  readonly #changes: RecordChanges;
+  readonly #options: MembershipChangesOptions;
+  readonly #records: RecordChanges;
 
-  constructor(context: MembershipContext) {
-    this.#context = context;
-    this.leadership = new Leadership(context);
-    this.#changes = new RecordChanges(context);
-  }
-
-  /** Aborts pending changes at shutdown. */
-  close(): void {
-    this.leadership.close();
-    this.#changes.close();
+  constructor(options: MembershipChangesOptions) {
+    this.#options = options;
+    this.#records = options.records;
+    const { raft, calls, log } = options;
+    calls.serve(peerCalls.changeMembers, async (change, from) => {
+      // The peer gate also passes a learner that awaits its promotion.
+      if (!this.isVoter(from)) throw new CodedError('permission_denied', `${from} is not a voter`);
+      if ('member' in change) nodeNameFrom(change.member.name);
+      log.info({ from, change: change.type }, 'a voter requested a cluster change');
+      await this.#apply(change);
+      return raft.commitIndex;
+    });
+    calls.serve(peerCalls.registerKey, async (key, from) => {
+      await this.#recordKey(from, key);
+      return raft.commitIndex;
+    });
+    calls.serve(peerCalls.leave, async (_request, name) => {
+      await this.removeAsLeader(name);
+      log.info({ audit: 'left', name }, 'a member left at its own request');
+      return raft.commitIndex;
+    });
   }
 
   isVoter(name: string): boolean {
-    return votingNames(this.#context.raft.membership).has(name);
-  }
-
-  /** Whether another member is connected to this node. */
-  isUp(name: string): boolean {
-    return isNodeName(name) && this.#context.transport.isUp(name);
-  }
-
-  /** See {@link RecordChanges.change}. */
-  change(build: BuildChange): Promise<void> {
-    return this.#changes.change(build);
-  }
-
-  /** Whether a change is in progress or queued. */
-  get busy(): boolean {
-    return this.#changes.busy;
+    return votingNames(this.#options.raft.membership).has(name);
   }
 
   /** The voters, and which of them are connected. */
   get voterStatus(): VoterStatus {
-    const { raft, self } = this.#context;
+    const { raft, self } = this.#options;
     const { voters } = raft.membership;
-    const up = voters.filter((voter) => voter === nodeId(self) || this.isUp(voter));
+    const up = voters.filter(
+      (voter) => voter === nodeId(self) || this.#options.transport.isUp(voter),
+    );
     return { voters, up };
   }
 
   /** A member's replication lag and, if it is disconnected, the time since its last message. */
   progressOf(name: string): { readonly entriesBehind?: number; readonly silentMs?: number } {
-    const { raft, transport } = this.#context;
+    const { raft, transport } = this.#options;
     const match = raft.matchOf(nodeId(name));
-    const silentMs = isNodeName(name) ? transport.silentMs(name) : Number.POSITIVE_INFINITY;
+    const silentMs = transport.silentMs(name);
     return {
       ...(match === undefined ? {} : { entriesBehind: Math.max(0, raft.commitIndex - match) }),
-      ...(this.isUp(name) || !Number.isFinite(silentMs) ? {} : { silentMs }),
+      ...(transport.isUp(name) || !Number.isFinite(silentMs) ? {} : { silentMs }),
     };
   }
 
   /** Why a learner cannot be promoted yet, or undefined. Meaningful only on the leader. */
   promotionBlocker(learner: string): string | undefined {
-    const { raft } = this.#context;
-    if (!this.isUp(learner)) return `${learner} does not respond`;
+    const { raft } = this.#options;
+    if (!this.#options.transport.isUp(learner)) return `${learner} does not respond`;
     const behind = raft.commitIndex - (raft.matchOf(nodeId(learner)) ?? 0);
     return behind <= caughtUpLagMax ? undefined : `${learner} is ${behind} entries behind`;
-  }
-
-  /** Observes entries being appended. Returns true if peer addresses may have changed. */
-  appended(entries: readonly Entry[]): boolean {
-    return this.#context.members.appended(entries);
-  }
-
-  /** Advances the commit index. Returns true if open connections must be checked again. */
-  committed(index: LogIndex): boolean {
-    this.#changes.committed(index);
-    return this.#context.members.committedTo(index);
-  }
-
-  /** Resets after a snapshot is installed. */
-  snapshotInstalled(index: LogIndex, clusterRecord: Uint8Array): void {
-    this.#changes.snapshotInstalled(index);
-    this.#context.members.restart(index, clusterRecord);
-  }
-
-  /** Handles a peer's membership call. Returns false for other methods. */
-  handleCall(
-    from: NodeName,
-    method: number,
-    payload: Buffer,
-    reply: (payload: Uint8Array) => void,
-  ): boolean {
-    const { raft } = this.#context;
-    if (method === peerCalls.leave) this.#handleLeave(from, reply);
-    else if (method === peerCalls.registerKey) {
-      const record = (key: KeyRegistration) => this.#recordKey(from, key);
-      void serveChange(raft, keyRegistration, payload, record).then(reply);
-    } else if (method === peerCalls.changeMembers) {
-      const apply = (change: ClusterChange) => this.#applyForwarded(from, change);
-      void serveChange(raft, clusterChangeSchema, payload, apply).then(reply);
-    } else return this.leadership.handleCall(from, method, payload, reply);
-    return true;
   }
 
   /**
@@ -160,27 +132,27 @@ export class MembershipChanges {
    *   would remove or deny this node, `timeout` if the outcome is unknown, or the leader's refusal
    */
   async request(change: ClusterChange): Promise<void> {
-    const { self, raft, monotonicMs } = this.#context;
+    const { self, raft, leadership, calls, clock } = this.#options;
     const evicted = this.#evictedBy(change);
     if (evicted.includes(self))
       throw ownNodeError(self, change.type === 'deny' ? 'denies' : 'removes');
-    const deadlineMs = monotonicMs() + changeTimeoutMs;
-    do {
-      this.leadership.requireVoter();
+    const attempt = async (): Promise<boolean> => {
+      if (!raft.membership.voters.includes(nodeId(self))) {
+        throw new CodedError('not_leader', `${self} is not a voter and cannot change the cluster`, {
+          hint: 'Run the command on a voter.',
+        });
+      }
       // The leader does not evict itself, so this node takes over.
-      await this.leadership.acquire(deadlineMs, () =>
+      await leadership.acquire(changeTimeoutMs, () =>
         evicted.includes(raft.softState.leader ?? ''),
       );
-      try {
-        if (raft.softState.role === 'leader') await this.#apply(change);
-        else await this.#forward(peerCalls.changeMembers, change);
-        return;
-      } catch (error) {
-        // Nothing was changed, so the next leader can be asked.
-        if (!(error instanceof CodedError && error.code === 'not_leader')) throw error;
-      }
-      await pause();
-    } while (monotonicMs() < deadlineMs);
+      const { leader } = raft.softState;
+      const outcome = leadership.isLeader
+        ? this.#apply(change)
+        : this.#awaitCommit(calls.call(leader, peerCalls.changeMembers, change, forwardMsMax));
+      return outcome.then(() => true, retryAtNextLeader);
+    };
+    if (await pollUntil(attempt, changeTimeoutMs, clock)) return;
     throw new CodedError('no_leader', 'no leader could be reached in time', {
       hint: 'Check that a majority of the voters are running and connected, then try again.',
     });
@@ -189,36 +161,24 @@ export class MembershipChanges {
   #evictedBy(change: ClusterChange): readonly string[] {
     if (change.type === 'remove') return [change.name];
     if (change.type !== 'deny') return [];
-    return deniedMembers(this.#context.members.latest.record, change.targets, this.#view);
+    return deniedMembers(this.#options.members.latest.record, change.targets, this.#view);
   }
 
-  async #forward(method: number, request: ClusterChange | KeyRegistration): Promise<void> {
-    const { monotonicMs } = this.#context;
-    const index = await forwardChange(this.#context, method, request);
-    const deadlineMs = monotonicMs() + changeTimeoutMs;
-    while (this.#changes.commitIndex < index) {
-      if (monotonicMs() > deadlineMs) {
-        const message = 'the change is committed, but has not reached this node yet';
-        throw new CodedError('timeout', message, { applied: 'yes' });
-      }
-      await pause();
-    }
-  }
-
-  #applyForwarded(from: NodeName, change: ClusterChange): Promise<void> {
-    // The peer gate also passes a learner that awaits its promotion.
-    if (!this.isVoter(from)) throw new CodedError('permission_denied', `${from} is not a voter`);
-    if ('member' in change) nodeNameFrom(change.member.name);
-    this.#context.log.info({ from, change: change.type }, 'a voter requested a cluster change');
-    return this.#apply(change);
+  /** Waits until this node has seen the commit of a change that the leader makes for it. */
+  async #awaitCommit(leaderCommitIndex: Promise<number>): Promise<void> {
+    const { records, clock } = this.#options;
+    const index = await leaderCommitIndex;
+    if (await pollUntil(() => records.commitIndex >= index, changeTimeoutMs, clock)) return;
+    const message = 'the change is committed, but has not reached this node yet';
+    throw new CodedError('timeout', message, { applied: 'yes' });
   }
 
   /** @throws CodedError `not_leader`, or as the functions in membership-records.ts */
   #apply(change: ClusterChange): Promise<void> {
-    const { wallMs } = this.#context;
+    const { clock } = this.#options;
     switch (change.type) {
       case 'grant':
-        return this.#edit((record) => withGrants(record, change.grants, wallMs()));
+        return this.#records.edit((record) => withGrants(record, change.grants, clock.wallMs()));
       case 'admit':
         return this.#admit(change);
       case 'admit-offline':
@@ -228,57 +188,45 @@ export class MembershipChanges {
       case 'promote':
         return this.#promote(change.name);
       case 'deny':
-        return this.#edit((record) => {
+        return this.#records.edit((record) => {
           const denials = validateDenials(record, change.targets, this.#view);
-          return withDenied(record, denials, { reason: change.reason, nowMs: wallMs() });
+          return withDenied(record, denials, { reason: change.reason, nowMs: clock.wallMs() });
         });
       case 'lift':
-        return this.#edit((record) => withoutDenied(record, change.targets));
+        return this.#records.edit((record) => withoutDenied(record, change.targets));
       case 'users':
-        return this.#edit((record) => withUsers(record, change));
+        return this.#records.edit((record) => withUsers(record, change));
       default:
         return unreachable(change);
     }
   }
 
-  /** A change that leaves Raft's membership as it is. */
-  #edit(edit: (record: ClusterRecord) => ClusterRecord): Promise<void> {
-    return this.change((record) => ({ changes: [], record: edit(record) }));
-  }
-
   /** Puts this node's new key on record. Does nothing without a leader. */
   async registerKey(key: KeyRegistration): Promise<void> {
-    const { raft, self } = this.#context;
-    if (raft.softState.role === 'leader') await this.#recordKey(self, key);
-    else if (raft.softState.leader !== undefined) await this.#forward(peerCalls.registerKey, key);
+    const { raft, self, calls } = this.#options;
+    const { role, leader } = raft.softState;
+    if (role === 'leader') await this.#recordKey(self, key);
+    else if (leader !== undefined) {
+      await this.#awaitCommit(calls.call(leader, peerCalls.registerKey, key, forwardMsMax));
+    }
   }
 
   async #recordKey(name: NodeName, { keyPin, history }: KeyRegistration): Promise<void> {
-    const { members, log } = this.#context;
+    const { members, log } = this.#options;
     if (members.record(name)?.keyPin === keyPin) return;
     // One at a time, so that a member cannot queue up work ahead of its own removal.
-    if (this.busy) throw new CodedError('not_ready', 'another change is in progress');
+    if (this.#records.busy) throw new CodedError('not_ready', 'another change is in progress');
     const signers = formerKeyPins(Buffer.from(history, 'base64'), name, keyPin);
-    await this.#edit((record) => withKey(record, name, keyPin, signers));
+    await this.#records.edit((record) => withKey(record, name, keyPin, signers));
     log.info({ audit: 'key', name, keyPin }, 'a member has a new key');
   }
 
-  /** Removes a member at its own request. */
-  #handleLeave(name: NodeName, reply: (payload: Uint8Array) => void): void {
-    const { log } = this.#context;
-    this.removeAsLeader(name).then(
-      () => {
-        log.info({ audit: 'left', name }, 'a member left at its own request');
-        reply(Buffer.alloc(0));
-      },
-      (error: unknown) =>
-        reply(Buffer.from(error instanceof Error ? error.message : 'unknown error')),
-    );
-  }
-
   #admit({ publicKey, member, from }: ChangeOf<'admit'>): Promise<void> {
-    return this.change((record) => {
-      const next = withMember(record, publicKey, member, { nowMs: this.#context.wallMs(), from });
+    return this.#records.change((record) => {
+      const next = withMember(record, publicKey, member, {
+        nowMs: this.#options.clock.wallMs(),
+        from,
+      });
       this.#requireRemovalReplicated(member.name);
       const isMember = record.members.some(({ name }) => name === member.name);
       const node = nodeId(member.name);
@@ -289,12 +237,12 @@ export class MembershipChanges {
   /** Creates and consumes a grant in one entry. */
   #admitOffline({ member: joiningNode, readReplica }: ChangeOf<'admit-offline'>): Promise<void> {
     const { name, keyPin, storeId } = joiningNode;
-    return this.change((record) => {
+    return this.#records.change((record) => {
       const isAlreadyMember = record.members.some(
         (member) => member.name === name && member.keyPin === keyPin && member.storeId === storeId,
       );
       if (isAlreadyMember) return { changes: [], record };
-      const nowMs = this.#context.wallMs();
+      const nowMs = this.#options.clock.wallMs();
       // The pin is a placeholder for the public key. The grant is consumed before it is visible.
       const grant = { name, publicKey: keyPin, expiresMs: nowMs, readReplica };
       const granted = withGrants(record, [{ ...grant, usedMs: 0, usedFrom: '' }], nowMs);
@@ -306,8 +254,8 @@ export class MembershipChanges {
 
   /** @throws CodedError `not_leader`, `not_found`, `not_ready` if the quorum would be lost */
   removeAsLeader(name: string): Promise<void> {
-    return this.change((record) => {
-      if (name === this.#context.self) throw ownNodeError(name, 'removes');
+    return this.#records.change((record) => {
+      if (name === this.#options.self) throw ownNodeError(name, 'removes');
       const next = withoutMember(record, name);
       const problem = removalProblem(this.voterStatus, name);
       if (problem !== undefined) {
@@ -322,7 +270,7 @@ export class MembershipChanges {
   async #promote(name: string): Promise<void> {
     // The role is committed before the vote. Every later quorum then includes a voter that can
     // confirm the role to nodes that missed both entries (peer-gate.ts).
-    await this.change((record) => {
+    await this.#records.change((record) => {
       const next = asVoter(record, name);
       if (this.isVoter(name)) {
         throw new CodedError('already_exists', `${name} is already a voter`);
@@ -337,7 +285,7 @@ export class MembershipChanges {
       if (promotionBlocker !== undefined) return promotionBlocker;
       return { changes: [], record: next };
     });
-    await this.change((record) => ({
+    await this.#records.change((record) => ({
       changes: this.isVoter(name) ? [] : [{ kind: 'add-voter', node: nodeId(name) }],
       record: asVoter(record, name),
     }));
@@ -346,7 +294,7 @@ export class MembershipChanges {
   /** Requests a removal. Unlike in {@link request}, a name that was removed before is a success. */
   async removeOnce(name: string): Promise<void> {
     await this.request({ type: 'remove', name }).catch((error: unknown) => {
-      const { latest, committed } = this.#context.members;
+      const { latest, committed } = this.#options.members;
       const isNamed = (entry: { readonly name: string }): boolean => entry.name === name;
       const isNotFound = error instanceof CodedError && error.code === 'not_found';
       if (!isNotFound || !latest.record.tombstones.some(isNamed)) throw error;
@@ -357,32 +305,31 @@ export class MembershipChanges {
   }
 
   get #view(): LeaderView {
-    const { self, transport, ownCertificate } = this.#context;
+    const { self, transport, material } = this.#options;
+    const ownCertificates = () => [certificateIdOf(new X509Certificate(material().certificate))];
     return {
       self,
       voters: this.voterStatus,
-      certificatesOf: (name) => {
-        if (name === self) return [ownCertificate()];
-        return isNodeName(name) ? transport.certificatesOf(name) : [];
-      },
+      certificatesOf: (name) =>
+        name === self ? ownCertificates() : transport.certificatesOf(name),
     };
   }
 
   /**
    * Steps down if necessary and requests this node's removal from the leader.
-   * @throws CodedError `not_ready` if it remains a member
+   * @throws CodedError if it remains a member
    */
   async leave(): Promise<void> {
-    const { self, transport } = this.#context;
-    const leader = await this.leadership.resign();
-    const refusal = await new Promise<string>((resolve) => {
-      transport.call(leader, peerCalls.leave, Buffer.alloc(0), changeTimeoutMs, (reply) => {
-        resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
-      });
-    });
-    // Removal closes the connection, so the response may be lost.
-    if (refusal === '' || this.#context.members.record(self) === undefined) return;
-    throw new CodedError('not_ready', refusal);
+    const { self, raft, members, leadership, calls, clock } = this.#options;
+    if (leadership.isLeader) await leadership.transfer('');
+    // A former leader learns of its successor only after the election.
+    await pollUntil(() => raft.softState.leader !== undefined, changeTimeoutMs / 2, clock);
+    try {
+      await calls.call(raft.softState.leader, peerCalls.leave, null, changeTimeoutMs);
+    } catch (error) {
+      // Removal closes the connection, so the response may be lost.
+      if (members.record(self) !== undefined) throw error;
+    }
   }
 
   /**
@@ -390,7 +337,7 @@ export class MembershipChanges {
    * would reject the new node, and would do so indefinitely as leader.
    */
   #requireRemovalReplicated(name: string): void {
-    const { members, raft, self } = this.#context;
+    const { members, raft, self } = this.#options;
     const { record, index } = members.latest;
     if (!record.tombstones.some((tombstone) => tombstone.name === name)) return;
     const laggingMember = record.members.find(
@@ -406,3 +353,16 @@ export class MembershipChanges {
     );
   }
 }
+
+/** Returns false after an error that changed nothing, because no leader was reached. */
+const retryAtNextLeader = (error: unknown): false => {
+  if (!(error instanceof CodedError)) throw error;
+  const { code, message, details } = error;
+  if (code === 'not_leader' || code === 'no_leader') return false;
+  if (code !== 'unreachable') throw error;
+  if (details.applied === 'no') return false;
+  throw new CodedError('timeout', `the outcome of the change is unknown: ${message}`, {
+    applied: 'unknown',
+    hint: 'Check the result with: stockade nodes',
+  });
+};

@@ -2,56 +2,37 @@
 // addresses and, if configured, removing unreachable members. It makes one change at a time and
 // yields to other changes.
 
-import { X509Certificate } from 'node:crypto';
-import { describeNode } from '#cluster/peers/peer-calls.ts';
+import type { Peers } from '#cluster/peers/peers.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import type { NodeEffects } from '#io/effects.ts';
+import type { Clock } from '#io/clock.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { Consensus } from '#replication/consensus.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { certificateIdOf } from '#tls/deny-list.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
-import type { Transport } from '#transport/transport.ts';
 import type { Members } from './members.ts';
-import { MembershipChanges, type MembershipContext } from './membership-changes.ts';
-import { asVoter, withAddresses } from './membership-records.ts';
+import type { MembershipChanges } from './membership-changes.ts';
+import { areValidAddresses, asVoter, withAddresses } from './membership-records.ts';
+import type { RecordChanges } from './record-changes.ts';
 import { promotionProblem, reapProblem } from './safety-checks.ts';
 
-const pollIntervalMs = 200;
+export const membershipPollMs = 200;
 /** The delay before retrying after a failed change. */
 const retryDelayMs = 5000;
+/** The timeout for fetching a member's addresses. */
+const describeTimeoutMs = 1000;
 
-/** How long a member may be unreachable before it is removed. Undefined disables removal. */
-export interface ReapSettings {
-  readonly voterMs: number | undefined;
-  readonly readReplicaMs: number | undefined;
-}
-
-/** A node's advertised host:port and https://host:port. */
-export interface AdvertisedAddresses {
-  readonly peerAddress: string;
-  readonly apiUrl: string;
-}
-
-export interface MembershipMaintenanceContext {
+export interface MembershipMaintenanceOptions {
   readonly self: string;
+  readonly config: Pick<NodeConfig, 'cluster' | 'peer'>;
   readonly raft: Raft;
   readonly members: Members;
+  readonly records: RecordChanges;
   readonly membership: MembershipChanges;
-  readonly transport: Pick<Transport, 'silentMs'>;
-  readonly reap: ReapSettings;
-  /** Fetches a member's advertised addresses. Undefined if it does not respond. */
-  readonly fetchAddresses: (name: string) => Promise<AdvertisedAddresses | undefined>;
+  readonly peers: Pick<Peers, 'transport' | 'describe'>;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
-  readonly monotonicMs: () => number;
 }
 
 export class MembershipMaintenance {
-  readonly #context: MembershipMaintenanceContext;
-  readonly #timer: NodeJS.Timeout;
+  readonly #options: MembershipMaintenanceOptions;
   #polling = false;
   /** Downtime counts from here, since a new leader may have had no contact with a member. */
   #leadingSinceMs: number | undefined;
@@ -61,31 +42,27 @@ export class MembershipMaintenance {
   /** Members whose addresses were fetched since they connected. */
   readonly #addressesFetched = new Set<string>();
 
-  constructor(context: MembershipMaintenanceContext) {
-    this.#context = context;
-    this.#timer = setInterval(() => void this.#poll(), pollIntervalMs);
+  constructor(options: MembershipMaintenanceOptions) {
+    this.#options = options;
   }
 
-  close(): void {
-    clearInterval(this.#timer);
-  }
-
-  async #poll(): Promise<void> {
-    const { raft, membership, monotonicMs, log } = this.#context;
+  /** Call it every `membershipPollMs`. */
+  async poll(): Promise<void> {
+    const { raft, records, clock, log } = this.#options;
     if (raft.softState.role !== 'leader') {
       this.#leadingSinceMs = undefined;
       this.#addressesFetched.clear();
       return;
     }
-    this.#leadingSinceMs ??= monotonicMs();
-    if (this.#polling || membership.busy || monotonicMs() < this.#retryAtMs) return;
+    this.#leadingSinceMs ??= clock.monotonicMs();
+    if (this.#polling || records.busy || clock.monotonicMs() < this.#retryAtMs) return;
     this.#polling = true;
     try {
       if (await this.#promote()) return;
       if (await this.#reap()) return;
       await this.#recordAddresses();
     } catch (error) {
-      this.#retryAtMs = monotonicMs() + retryDelayMs;
+      this.#retryAtMs = clock.monotonicMs() + retryDelayMs;
       log.warn({ err: error }, 'automatic membership change failed; will retry');
     } finally {
       this.#polling = false;
@@ -93,7 +70,7 @@ export class MembershipMaintenance {
   }
 
   async #promote(): Promise<boolean> {
-    const { raft, members, membership, log } = this.#context;
+    const { raft, members, records, membership, log } = this.#options;
     const caughtUp = raft.membership.learners.find((learner) => {
       const record = members.record(learner);
       if (record === undefined || record.readReplica === true) return false;
@@ -101,7 +78,7 @@ export class MembershipMaintenance {
     });
     if (caughtUp === undefined || promotionProblem(membership.voterStatus) !== undefined)
       return false;
-    await membership.change((record) => ({
+    await records.change((record) => ({
       changes: [{ kind: 'add-voter', node: caughtUp }],
       record: asVoter(record, caughtUp),
     }));
@@ -110,7 +87,7 @@ export class MembershipMaintenance {
   }
 
   async #reap(): Promise<boolean> {
-    const { members, membership, log } = this.#context;
+    const { members, membership, log } = this.#options;
     for (const { name } of members.all) {
       const silentMs = this.#silentMs(name);
       if (silentMs === undefined) {
@@ -133,103 +110,38 @@ export class MembershipMaintenance {
 
   /** How long a member has been unreachable, if that exceeds the configured limit. */
   #silentMs(name: string): number | undefined {
-    const { self, membership, transport, reap, monotonicMs } = this.#context;
-    const allowedMs = membership.isVoter(name) ? reap.voterMs : reap.readReplicaMs;
-    if (name === self || allowedMs === undefined || membership.isUp(name)) return undefined;
-    const leadingMs = monotonicMs() - (this.#leadingSinceMs ?? monotonicMs());
-    const silentMs = Math.min(transport.silentMs(nodeNameFrom(name)), leadingMs);
+    const { self, config, membership, peers, clock } = this.#options;
+    const { transport } = peers;
+    const { reap } = config.cluster;
+    const allowedMs = membership.isVoter(name) ? reap.voter : reap.readReplica;
+    if (name === self || allowedMs === undefined || transport.isUp(name)) return undefined;
+    const leadingMs = clock.monotonicMs() - (this.#leadingSinceMs ?? clock.monotonicMs());
+    const silentMs = Math.min(transport.silentMs(name), leadingMs);
     return silentMs >= allowedMs ? silentMs : undefined;
   }
 
   /** Fetches the addresses of newly connected members and records any change. */
   async #recordAddresses(): Promise<void> {
-    const { self, members, membership, fetchAddresses, log } = this.#context;
+    const { self, config, members, records, peers, log } = this.#options;
     for (const { name } of members.all) {
-      if (name !== self && !membership.isUp(name)) this.#addressesFetched.delete(name);
+      if (name !== self && !peers.transport.isUp(name)) this.#addressesFetched.delete(name);
       else if (!this.#addressesFetched.has(name)) {
         this.#addressesFetched.add(name);
-        const advertised = await fetchAddresses(name);
+        const description = await peers.describe(name, describeTimeoutMs).catch(() => undefined);
+        const apiUrl = description?.apiUrl ?? '';
+        const peerAddress =
+          name === self ? formatAddress(config.peer.advertise) : members.advertisedAddress(name);
         const record = members.record(name);
-        if (advertised === undefined || record === undefined || !areValidAddresses(advertised))
+        if (peerAddress === undefined || !areValidAddresses(peerAddress, apiUrl)) continue;
+        if (
+          record === undefined ||
+          (record.peerAddress === peerAddress && record.apiUrl === apiUrl)
+        )
           continue;
-        if (record.peerAddress === advertised.peerAddress && record.apiUrl === advertised.apiUrl)
-          continue;
-        await membership.change((latest) => ({
-          changes: [],
-          record: withAddresses(latest, name, advertised),
-        }));
-        log.info({ member: name, ...advertised }, 'a member has a new address');
+        await records.edit((latest) => withAddresses(latest, name, { peerAddress, apiUrl }));
+        log.info({ member: name, peerAddress, apiUrl }, 'a member has a new address');
         return;
       }
     }
   }
 }
-
-/** Recorded addresses are dialed and returned to clients, so they must be well formed. */
-const areValidAddresses = ({ peerAddress, apiUrl }: AdvertisedAddresses): boolean => {
-  const api = /^https:\/\/(.+)$/.exec(apiUrl)?.[1] ?? '';
-  return parseHostPort(peerAddress) !== undefined && parseHostPort(api) !== undefined;
-};
-
-export interface OpenMembership {
-  readonly membership: MembershipChanges;
-  readonly membershipMaintenance: MembershipMaintenance;
-}
-
-/** The timeout for fetching a member's addresses. */
-const describeTimeoutMs = 1000;
-
-/** The Raft driver operations that membership changes need. */
-export type DriverOperations = Pick<MembershipContext, 'drain' | 'stepDown'>;
-
-interface MembershipOptions {
-  readonly config: NodeConfig;
-  readonly effects: NodeEffects;
-  readonly log: Logger;
-  readonly identity: DirectoryIdentity;
-  readonly material: () => PeerMaterial;
-}
-
-/** Creates the membership operations and starts automatic maintenance. */
-export const openMembership = (
-  { config, identity, effects, log, material }: MembershipOptions,
-  { raft }: Consensus,
-  members: Members,
-  transport: Transport,
-  driver: DriverOperations,
-): OpenMembership => {
-  const { clock } = effects;
-  const self = identity.name;
-  const shared = { raft, members, transport, log, monotonicMs: () => clock.monotonicMs() };
-  const wallMs = (): number => clock.wallMs();
-  const membership = new MembershipChanges({
-    ...shared,
-    ...driver,
-    self,
-    wallMs,
-    ownCertificate: () => certificateIdOf(new X509Certificate(material().certificate)),
-  });
-  const ownAddresses = {
-    peerAddress: formatAddress(config.peer.advertise),
-    apiUrl: `https://${formatAddress(config.http.advertise)}`,
-  };
-  const fetchAddresses = async (name: string): Promise<AdvertisedAddresses | undefined> => {
-    if (name === self) return ownAddresses;
-    const caller = { self, apiUrl: ownAddresses.apiUrl, transport };
-    const { description } = await describeNode(caller, name, describeTimeoutMs);
-    const peerAddress = members.advertisedAddress(nodeNameFrom(name));
-    if (description === undefined || peerAddress === undefined) return undefined;
-    return { peerAddress, apiUrl: description.apiUrl };
-  };
-  const { reap } = config.cluster;
-  return {
-    membership,
-    membershipMaintenance: new MembershipMaintenance({
-      ...shared,
-      self,
-      membership,
-      reap: { voterMs: reap.voter, readReplicaMs: reap.readReplica },
-      fetchAddresses,
-    }),
-  };
-};

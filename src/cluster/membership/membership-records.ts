@@ -3,11 +3,12 @@
 
 import { usersDigest } from '#auth/auth-file.ts';
 import { tokenTtlMsMax } from '#cluster/limits.ts';
+import type { ChangeOf } from '#cluster/peers/cluster-change.ts';
 import { CodedError } from '#errors.ts';
 import { clockSkewMsMax } from '#io/clock.ts';
 import { deniedMax, grantsMax, tombstonesMax } from '#protocol/cluster-record-codec.ts';
 import type { ClusterRecord, DeniedRecord, GrantRecord, MemberRecord } from '#protocol/member.ts';
-import type { ChangeOf } from './cluster-change.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 
 /**
  * Grants are kept this long after expiry, so that errors can distinguish them from unknown ones.
@@ -164,6 +165,12 @@ export const asVoter = (record: ClusterRecord, name: string): ClusterRecord => {
     ...record,
     members: record.members.map((other) => (other === member ? voter : other)),
   };
+};
+
+/** Recorded addresses are dialed and returned to clients, so they must be well formed. */
+export const areValidAddresses = (peerAddress: string, apiUrl: string): boolean => {
+  const api = /^https:\/\/(.+)$/.exec(apiUrl)?.[1] ?? '';
+  return parseHostPort(peerAddress) !== undefined && parseHostPort(api) !== undefined;
 };
 
 /**

@@ -1,25 +1,25 @@
-// Serializes changes to the cluster record. The leader proposes each as one configuration entry and
-// waits for its commit before starting the next.
+// Keeps `Members` in step with the log, and serializes changes to the cluster record. The leader
+// proposes each as one configuration entry and waits for its commit before starting the next.
 
 import { CodedError } from '#errors.ts';
+import type { Clock } from '#io/clock.ts';
+import { pollUntil, withTimeout } from '#io/timers.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import type { MembershipChange } from '#raft/membership.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { Refusal } from '#raft/ready.ts';
 import type { LogIndex, Term } from '#raft/types.ts';
-import { pause } from './leadership.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Members } from './members.ts';
 
 /** After this time, the outcome of an uncommitted change is reported as unknown. */
 export const changeTimeoutMs = 10_000;
 
-interface RecordContext {
+export interface RecordChangesOptions {
   readonly raft: Raft;
+  readonly driver: Pick<RaftDriver, 'on' | 'drain'>;
   readonly members: Members;
-  /** Processes the pending output of the Raft core. */
-  readonly drain: () => void;
-  readonly monotonicMs: () => number;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
 }
 
 interface Change {
@@ -30,7 +30,7 @@ interface Change {
 /**
  * Computes a change from the latest record. Returns a reason to retry later, or throws to abort.
  */
-export type BuildChange = (record: ClusterRecord) => Change | string;
+type BuildChange = (record: ClusterRecord) => Change | string;
 
 type ChangeOutcome = 'committed' | 'lost' | 'unknown';
 
@@ -41,20 +41,33 @@ interface PendingChange {
 }
 
 export class RecordChanges {
-  readonly #context: RecordContext;
   /** The last entry that `Members` knows to be committed. */
   commitIndex: number;
+  readonly #options: RecordChangesOptions;
   #pending: PendingChange | undefined;
   /** Settles when all queued changes have finished. */
   #queueTail: Promise<unknown> = Promise.resolve();
   #queueLength = 0;
 
-  constructor(context: RecordContext) {
-    this.#context = context;
-    this.commitIndex = context.raft.commitIndex;
+  constructor(options: RecordChangesOptions) {
+    const { raft, driver, members } = options;
+    this.#options = options;
+    this.commitIndex = raft.commitIndex;
+    driver.on('append', (entries) => members.appended(entries));
+    driver.on('commit', (index) => {
+      this.commitIndex = index;
+      const pending = this.#pending;
+      if (pending !== undefined && pending.index <= index) {
+        pending.done(members.termAt(pending.index) === pending.term ? 'committed' : 'lost');
+      }
+      members.committedTo(index);
+    });
+    driver.on('snapshot', (index) => {
+      if (this.#pending !== undefined && this.#pending.index <= index) this.close();
+    });
   }
 
-  /** Stops waiting for the pending change at shutdown. */
+  /** Stops waiting for the pending change. */
   close(): void {
     this.#pending?.done('unknown');
   }
@@ -64,30 +77,14 @@ export class RecordChanges {
     return this.#queueLength > 0;
   }
 
-  /** Advances the commit index. Must be called before `Members.committedTo`. */
-  committed(index: LogIndex): void {
-    this.commitIndex = index;
-    const proposed = this.#pending;
-    if (proposed === undefined || index < proposed.index) return;
-    const isSameTerm = this.#context.members.termAt(proposed.index) === proposed.term;
-    proposed.done(isSameTerm ? 'committed' : 'lost');
-  }
-
-  /** Called after a snapshot is installed. The outcome of a change that it covers is unknown. */
-  snapshotInstalled(index: LogIndex): void {
-    if (this.#pending !== undefined && this.#pending.index <= index) {
-      this.#pending.done('unknown');
-    }
-  }
-
   /**
    * Queues a change and waits for its commit.
-   * @throws CodedError from `build`, `not_leader`, `not_ready`, or `timeout` if the
-   *   outcome is unknown
+   * @throws CodedError from `build`, `not_leader`, `not_ready`, or `timeout` if the outcome is
+   *   unknown
    */
   change(build: BuildChange): Promise<void> {
     this.#queueLength += 1;
-    const result = this.#queueTail.then(() => this.#attempt(build));
+    const result = this.#queueTail.then(() => this.#run(build));
     this.#queueTail = result
       .catch(() => undefined)
       .then(() => {
@@ -96,67 +93,58 @@ export class RecordChanges {
     return result;
   }
 
-  async #attempt(build: BuildChange): Promise<void> {
-    const { raft, members, drain, monotonicMs } = this.#context;
-    const deadlineMs = monotonicMs() + changeTimeoutMs;
-    for (;;) {
-      if (raft.softState.role !== 'leader') throw notLeaderError();
-      const change = build(members.latest.record);
-      if (typeof change === 'string') {
-        if (monotonicMs() > deadlineMs) throw notReadyError(change);
-        await pause();
-        continue;
-      }
-      const { changes, record } = change;
-      // For example, a repeated join request.
-      if (changes.length === 0 && record === members.committed) return;
-      const proposed = raft.proposeConfiguration(changes, encodeClusterRecord(record));
-      drain();
-      if (proposed.kind === 'accepted') {
-        const outcome = await this.#waitForOutcome(proposed.index, proposed.term, deadlineMs);
-        if (outcome === 'committed') return;
-        if (outcome === 'unknown') throw unknownOutcomeError();
-      } else if (proposed.refusal.kind === 'invalid' || monotonicMs() > deadlineMs) {
-        throw refusalError(proposed.refusal);
-      } else {
-        await pause();
-      }
-    }
+  /** A change that leaves Raft's membership as it is. */
+  edit(edit: (record: ClusterRecord) => ClusterRecord): Promise<void> {
+    return this.change((record) => ({ changes: [], record: edit(record) }));
   }
 
-  #waitForOutcome(index: LogIndex, term: Term, deadlineMs: number): Promise<ChangeOutcome> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(
-        () => this.#pending?.done('unknown'),
-        deadlineMs - this.#context.monotonicMs(),
-      );
-      const done = (outcome: ChangeOutcome): void => {
-        clearTimeout(timer);
-        this.#pending = undefined;
-        resolve(outcome);
-      };
-      // In a single-node cluster the entry may already be committed.
-      if (this.#context.raft.commitIndex >= index) {
-        done(this.#context.members.termAt(index) === term ? 'committed' : 'lost');
-      } else this.#pending = { index, term, done };
+  async #run(build: BuildChange): Promise<void> {
+    const { clock } = this.#options;
+    const deadlineMs = clock.monotonicMs() + changeTimeoutMs;
+    let obstacle: CodedError | undefined;
+    const attempt = async (): Promise<boolean> => {
+      obstacle = await this.#attempt(build, deadlineMs - clock.monotonicMs());
+      return obstacle === undefined;
+    };
+    await pollUntil(attempt, changeTimeoutMs, clock);
+    if (obstacle !== undefined) throw obstacle;
+  }
+
+  /** Returns the error to report if another attempt does no better. */
+  async #attempt(build: BuildChange, timeoutMs: number): Promise<CodedError | undefined> {
+    const { raft, driver, members } = this.#options;
+    if (raft.softState.role !== 'leader') {
+      throw new CodedError('not_leader', 'this node is no longer the leader');
+    }
+    const change = build(members.latest.record);
+    if (typeof change === 'string') {
+      const hint = 'Try again when it has caught up.';
+      return new CodedError('not_ready', change, { applied: 'no', hint });
+    }
+    const { changes, record } = change;
+    // For example, a repeated join request.
+    if (changes.length === 0 && record === members.committed) return undefined;
+    const proposed = raft.proposeConfiguration(changes, encodeClusterRecord(record));
+    if (proposed.kind === 'refused') {
+      if (proposed.refusal.kind === 'invalid') throw busyError(proposed.refusal.kind);
+      return busyError(proposed.refusal.kind);
+    }
+    const { promise, resolve } = Promise.withResolvers<ChangeOutcome>();
+    this.#pending = { index: proposed.index, term: proposed.term, done: resolve };
+    driver.drain();
+    const outcome = await withTimeout(promise, timeoutMs, 'unknown');
+    this.#pending = undefined;
+    if (outcome === 'committed') return undefined;
+    if (outcome === 'lost') return busyError('another leader replaced the entry');
+    throw new CodedError('timeout', 'the outcome of the change is unknown: no quorum in time', {
+      applied: 'unknown',
+      hint: 'Check `stockade nodes` when a majority is reachable again.',
     });
   }
 }
 
-const unknownOutcomeError = (): CodedError =>
-  new CodedError('timeout', 'the outcome of the change is unknown: no quorum in time', {
-    applied: 'unknown',
-    hint: 'Check `stockade nodes` when a majority is reachable again.',
-  });
-
-const notLeaderError = (): CodedError =>
-  new CodedError('not_leader', 'this node is no longer the leader');
-
-const notReadyError = (reason: string): CodedError =>
-  new CodedError('not_ready', reason, { applied: 'no', hint: 'Try again when it has caught up.' });
-
-const refusalError = (refusal: Refusal): CodedError =>
-  new CodedError('not_ready', `the cluster cannot be changed now (${refusal.kind})`, {
+const busyError = (reason: string): CodedError =>
+  new CodedError('not_ready', `the cluster cannot be changed now (${reason})`, {
     applied: 'no',
     hint: 'Another change is in progress, or the leader is new; try again.',
   });

@@ -2,102 +2,68 @@
 // the meantime. A certificate alone does not prove that a peer is a voter.
 
 import type { Members } from '#cluster/membership/members.ts';
-import { CodedError } from '#errors.ts';
-import { isNodeName, type NodeName, nodeNameFrom } from '#identity/names.ts';
-import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
+import type { Clock } from '#io/clock.ts';
+import type { MemberRecord } from '#protocol/member.ts';
 import type { Transport } from '#transport/transport.ts';
-import { peerCalls } from './peer-calls.ts';
+import { type PeerCalls, peerCalls } from './peer-calls.ts';
 import { peerPermissions } from './peer-permissions.ts';
 
 const responseTimeoutMs = 1000;
 const requestIntervalMs = 200;
 
-export interface IntroductionsContext {
+export interface IntroductionsOptions {
   readonly self: NodeName;
   readonly members: Members;
-  readonly transport: () => Pick<Transport, 'isUp' | 'call' | 'sweep'> | undefined;
-  readonly monotonicMs: () => number;
-  /** Called when a peer address has changed. */
-  readonly onAddressChanged: () => void;
+  readonly transport: Pick<Transport, 'isUp' | 'sweep'>;
+  readonly calls: PeerCalls;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
 }
 
 export class Introductions {
-  readonly #context: IntroductionsContext;
+  readonly #options: IntroductionsOptions;
   #requestedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(context: IntroductionsContext) {
-    this.#context = context;
-  }
-
-  /** The other voters that are connected. */
-  get connectedVoters(): readonly NodeName[] {
-    const { self, members, transport } = this.#context;
-    return members.contacts.flatMap(({ name, keyPin }) => {
-      if (!isNodeName(name) || name === self || transport()?.isUp(name) !== true) return [];
-      return peerPermissions.claims.otherMembers.includes(members.roleOf({ name, keyPin }))
-        ? [name]
-        : [];
-    });
+  constructor(options: IntroductionsOptions) {
+    this.#options = options;
+    const { calls, members } = options;
+    calls.serve(peerCalls.introduce, () => members.all.map((one) => this.#withCurrentAddress(one)));
   }
 
   /** Requests the member list from each connected voter. Rate limited. */
   refresh(): void {
-    const nowMs = this.#context.monotonicMs();
+    const { self, members, transport, clock } = this.#options;
+    const nowMs = clock.monotonicMs();
     if (nowMs - this.#requestedMs < requestIntervalMs) return;
     this.#requestedMs = nowMs;
-    for (const name of this.connectedVoters) {
-      const emptyPayload = Buffer.alloc(0);
-      this.#context
-        .transport()
-        ?.call(name, peerCalls.introduce, emptyPayload, responseTimeoutMs, (reply) => {
-          if (reply.kind === 'reply') this.#applyMemberList(reply.payload);
-        });
+    for (const { name, keyPin } of members.contacts) {
+      if (!isNodeName(name) || name === self || !transport.isUp(name)) continue;
+      const role = members.roleOf({ name, keyPin });
+      if (peerPermissions.claims.otherMembers.includes(role)) void this.#ask(name);
     }
-  }
-
-  /** Handles a request for the member list. Returns false for other methods. */
-  handleCall(method: number, reply: (payload: Uint8Array) => void): boolean {
-    if (method !== peerCalls.introduce) return false;
-    const members = this.#context.members.all.map(this.#withCurrentAddress);
-    reply(encodeClusterRecord({ ...noClusterRecord, members }));
-    return true;
   }
 
   /** Prefers a connected member's advertised address, which may be newer than its record. */
-  readonly #withCurrentAddress = (member: MemberRecord): MemberRecord => {
-    const name = nodeNameFrom(member.name);
-    if (this.#context.transport()?.isUp(name) !== true) return member;
-    return {
-      ...member,
-      peerAddress: this.#context.members.advertisedAddress(name) ?? member.peerAddress,
-    };
-  };
-
-  /** Returns whether it changed. The node there must still match the recorded key and store ID. */
-  #updateAddress({ name, peerAddress }: MemberRecord): boolean {
-    const { members, transport } = this.#context;
-    const record = members.record(name);
-    const hasMoved = record !== undefined && record.peerAddress !== peerAddress;
-    const nodeName = nodeNameFrom(name);
-    return (
-      hasMoved && transport()?.isUp(nodeName) !== true && members.setAddress(nodeName, peerAddress)
-    );
+  #withCurrentAddress(member: MemberRecord): MemberRecord {
+    const { members, transport } = this.#options;
+    const address = transport.isUp(member.name)
+      ? members.advertisedAddress(member.name)
+      : undefined;
+    return { ...member, peerAddress: address ?? member.peerAddress };
   }
 
-  #applyMemberList(payload: Buffer): void {
-    const { members, transport } = this.#context;
-    try {
-      const introduced = decodeClusterRecord(payload).members;
-      members.introduce(introduced);
-      if (introduced.filter((member) => this.#updateAddress(member)).length > 0)
-        this.#context.onAddressChanged();
-    } catch (error) {
-      // Ignore a malformed response, or one from a later version.
-      if (error instanceof CodedError) return;
-      throw error;
+  async #ask(voter: NodeName): Promise<void> {
+    const { members, transport, calls } = this.#options;
+    const introduced = await calls.tryCall(voter, peerCalls.introduce, null, responseTimeoutMs);
+    if (introduced === undefined) return;
+    members.introduce(introduced.filter(({ name }) => isNodeName(name)));
+    // The node at a new address must still match the recorded key and store ID.
+    for (const { name, peerAddress } of introduced) {
+      const hasMoved = (members.record(name)?.peerAddress ?? peerAddress) !== peerAddress;
+      if (hasMoved && isNodeName(name) && !transport.isUp(name))
+        members.setAddress(name, peerAddress);
     }
     // Disconnect peers that use one of these names with a different key.
-    transport()?.sweep();
+    transport.sweep();
   }
 }

@@ -1,236 +1,213 @@
-// Calls between nodes outside Raft: request forwarding, read indexes and node descriptions.
+// Calls between nodes outside Raft. A component serves one with `calls.serve(peerCalls.NAME, ...)`,
+// so "find references" on a call leads to both of its ends. Messages are JSON, and are checked
+// against their schemas on arrival. peer-permissions.ts says who may make each call.
 
 import * as Type from 'typebox';
-import { type Members, votingNames } from '#cluster/membership/members.ts';
-import { isNodeName, nodeNameFrom } from '#identity/names.ts';
+import { CodedError, isErrorCode, toCodedError } from '#errors.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import { parseMessage } from '#json/schema.ts';
-import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#protocol/backend.ts';
-import { refused } from '#protocol/write-request.ts';
-import type { Raft } from '#raft/raft.ts';
-import type { ReadRounds } from '#replication/read-rounds.ts';
-import type { CallResponse, Transport } from '#transport/transport.ts';
-import { version } from '#version.ts';
+import { count } from '#json/shapes.ts';
+import type { CallReply, CallResponse, Transport } from '#transport/transport.ts';
+import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
 
-/**
- * Method numbers on the wire. Never reuse one. `transferLeadership` requests a leadership transfer,
- * `leave` the caller's removal, and `introduce` the member list. `abandon` cancels a forwarded
- * query.
- */
+/** A call's method number on the wire, and the schemas of its messages. */
+export interface PeerCall<Request extends Type.TSchema, Reply extends Type.TSchema> {
+  readonly method: number;
+  readonly request: Request;
+  readonly response: Type.TUnsafe<Response<Type.Static<Reply>>>;
+}
+
+type Response<Reply> = { readonly reply: Reply } | { readonly error: Type.Static<typeof failure> };
+
+const text = (maxLength: number) => Type.String({ maxLength });
+const list = <Item extends Type.TSchema>(item: Item, maxItems: number) =>
+  Type.Immutable(Type.Array(item, { maxItems }));
+
+const failure = Type.Object({
+  code: text(64),
+  message: Type.String(),
+  hint: Type.Optional(Type.String()),
+  applied: Type.Optional(Type.Enum(['yes', 'no', 'unknown'])),
+});
+
+const define = <Request extends Type.TSchema, Reply extends Type.TSchema>(
+  method: number,
+  request: Request,
+  reply: Reply,
+): PeerCall<Request, Reply> => ({
+  method,
+  request,
+  response: Type.Unsafe({
+    type: 'object',
+    properties: { reply, error: failure },
+    anyOf: [{ required: ['reply'] }, { required: ['error'] }],
+  }),
+});
+
+const none = Type.Null();
+const digest = text(64);
+const reason = text(1000);
+/** 32 hexadecimal digits. */
+const checkId = text(32);
+
+/** The bounds are far above any real schema. */
+const contentHash = Type.Object({
+  appliedIndex: count(),
+  appliedTerm: count(),
+  schemaIndex: count(),
+  outcomeChain: digest,
+  digest,
+  schemaDigest: digest,
+  rows: count(),
+  tables: list(Type.Object({ name: text(10_000), rows: count(), digest }), 100_000),
+});
+
+/** The most entries that a stalled node compares with the leader's: one apply batch. */
+export const digestEntriesMax = 1024;
+
+/** Never reuse a method number. */
 export const peerCalls = {
-  forward: 1,
-  describe: 2,
-  readIndex: 3,
-  transferLeadership: 4,
-  prepareCheck: 5,
-  collectCheck: 6,
-  requestQuarantine: 7,
-  requestSnapshot: 8,
-  requestReport: 9,
-  requestDigests: 10,
-  leave: 11,
-  health: 12,
-  introduce: 13,
-  changesSent: 14,
-  abandon: 15,
-  usersDigest: 20,
-  registerKey: 24,
-  changeMembers: 25,
+  /** To the leader: an encoded ForwardRequest, for an encoded ForwardReply. Not JSON. */
+  forward: { method: 1 },
+  /** To the leader: cancel the forwarded query with this request ID. */
+  abandon: define(15, text(256), none),
+  /** To the leader: the index that must be applied before a linearizable read. */
+  readIndex: define(3, none, count()),
+  /** To the leader: begin a transfer to this voter, or to any if the name is empty. */
+  transferLeadership: define(4, text(256), none),
+
+  describe: define(2, none, Type.Object({ version: text(256), apiUrl: text(1024) })),
+  /** To a voter: the members, with their current addresses. */
+  introduce: define(13, none, list(memberSchema, 1024)),
+  /** To a voter: its clock, for how long its database has made no progress, and its disk. */
+  health: define(
+    12,
+    none,
+    Type.Object({ wallMs: count(), stalledMs: count(), isFull: Type.Boolean() }),
+  ),
+  /** The digest of the users that the peer enforces. */
+  usersDigest: define(20, none, digest),
+  /** From the leader: the webhook has received the changes up to this index. */
+  changesSent: define(14, count(), none),
+
+  /** To the leader. Returns its commit index after the change, as do the next two. */
+  changeMembers: define(25, clusterChangeSchema, count()),
+  /** To the leader: remove the caller. */
+  leave: define(11, none, count()),
+  /** To the leader: the caller's new key, and a KeyHistory in base64 that it has signed last. */
+  registerKey: define(24, Type.Object({ keyPin: digest, history: Type.String() }), count()),
+
+  /** From the leader: start a reader for this content check. Returns whether it is ready. */
+  prepareCheck: define(5, checkId, Type.Boolean()),
+  /** From the leader: return the hash when it is ready, or the reason why there is none. */
+  collectCheck: define(6, checkId, Type.Object({ content: Type.Optional(contentHash), reason })),
+  /** From the leader: stop serving data that differs. Returns whether the order was accepted. */
+  requestQuarantine: define(7, Type.Object({ reason, index: count() }), Type.Boolean()),
+  /** To the leader: send a snapshot that includes this entry, even if the log would suffice. */
+  requestSnapshot: define(8, count(), none),
+  /** To the leader: the body of `/consistency`, optionally after a new content check. */
+  requestReport: define(
+    9,
+    Type.Object({ check: Type.Boolean(), waitMs: count() }),
+    text(4 * 1024 * 1024),
+  ),
+  /** To the leader: the digests of these entries, omitting compacted ones. */
+  requestDigests: define(
+    10,
+    Type.Object({ from: count(), through: count() }),
+    Type.Object({
+      entries: list(Type.Object({ index: count(), digest }), digestEntriesMax),
+      appliedIndex: count(),
+    }),
+  ),
 } as const;
 
-const readIndexTimeoutMs = 5000;
+type BytesHandler = (payload: Buffer, from: NodeName) => Promise<CallResponse>;
 
-/** The response is ignored. This only limits how long the call stays pending. */
-const abandonTimeoutMs = 1000;
-/** Longer than any request ID. */
-const idBytesMax = 256;
-const descriptionBytesMax = 4096;
+/** Makes this node's calls, and routes those of its peers to their handlers. */
+export class PeerCalls {
+  readonly #transport: Pick<Transport, 'call'>;
+  readonly #handlers = new Map<number, BytesHandler>();
 
-/** The response to `describe`. Unknown fields are ignored. */
-interface NodeDescription {
-  readonly version: string;
-  readonly apiUrl: string;
-}
-
-export interface PeerCallsContext {
-  readonly raft: Raft;
-  readonly transport: Transport;
-  readonly members: Members;
-  readonly rounds: ReadRounds;
-  readonly self: string;
-  /** https://host:port of this node's API. */
-  readonly apiUrl: string;
-  /** Monotonic milliseconds. */
-  readonly now: () => number;
-}
-
-const noLeader = refused('no_leader', 'there is currently no leader');
-
-/** Passes a data request to the leader. */
-export const forwardToLeader = (
-  context: PeerCallsContext,
-  { request, deadlineMs }: { readonly request: Uint8Array; readonly deadlineMs: number },
-  done: (reply: { readonly kind: 'reply'; readonly bytes: Buffer } | BackendRefusal) => void,
-): void => {
-  const { leader } = context.raft.softState;
-  if (leader === undefined || !isNodeName(leader)) {
-    done(noLeader);
-    return;
+  constructor(transport: Pick<Transport, 'call'>) {
+    this.#transport = transport;
   }
-  context.transport.call(leader, peerCalls.forward, request, deadlineMs, (reply) => {
-    if (reply.kind === 'reply') done({ kind: 'reply', bytes: reply.payload });
-    else done(forwardFailure(leader, reply.reason, reply.sent));
-  });
-};
 
-/** Cancels a query that was forwarded to the leader. */
-export const abandonAtLeader = ({ raft, transport, self }: PeerCallsContext, id: string): void => {
-  const { leader } = raft.softState;
-  if (leader === undefined || !isNodeName(leader) || leader === self) return;
-  transport.call(leader, peerCalls.abandon, Buffer.from(id), abandonTimeoutMs, () => undefined);
-};
-
-/** Requests the index that this follower must apply before serving a linearizable read. */
-export const requestLeaderReadIndex = (
-  context: PeerCallsContext,
-  done: (reply: ReadIndexReply) => void,
-): void => {
-  const { leader } = context.raft.softState;
-  if (leader === undefined || !isNodeName(leader)) {
-    done(noLeader);
-    return;
+  /**
+   * @param to undefined stands for a leader that is not known
+   * @throws CodedError from the peer's handler, or as `callBytes`
+   */
+  async call<Request extends Type.TSchema, Reply extends Type.TSchema>(
+    to: string | undefined,
+    call: PeerCall<Request, Reply>,
+    request: Type.Static<Request>,
+    timeoutMs: number,
+  ): Promise<Type.Static<Reply>> {
+    const payload = await this.callBytes(to, call, Buffer.from(JSON.stringify(request)), timeoutMs);
+    const response = parseMessage(call.response, payload.toString());
+    if (response === undefined) {
+      throw new CodedError('unreachable', 'its response is malformed', { applied: 'unknown' });
+    }
+    if ('reply' in response) return response.reply;
+    const { code, message, ...details } = response.error;
+    throw new CodedError(isErrorCode(code) ? code : 'internal', message, details);
   }
-  const emptyPayload = Buffer.alloc(0);
-  context.transport.call(leader, peerCalls.readIndex, emptyPayload, readIndexTimeoutMs, (reply) => {
-    if (reply.kind === 'failed') {
-      done(
-        refused(
-          'unreachable',
-          `the read index request to the leader ${leader} failed: ${reply.reason}`,
-        ),
-      );
-    } else done(decodeReadIndex(reply.payload));
-  });
-};
 
-/** The index is a little-endian u64. A payload of any other size means a refusal. */
-const decodeReadIndex = (payload: Buffer): ReadIndexReply => {
-  const index = payload.length === 8 ? Number(payload.readBigUInt64LE()) : Number.NaN;
-  return Number.isSafeInteger(index)
-    ? { kind: 'index', index }
-    : refused('not_leader', 'the contacted node is not the leader');
-};
-
-const encodeReadIndex = (reply: ReadIndexReply): Buffer => {
-  if (reply.kind === 'refused') return Buffer.alloc(0);
-  const payload = Buffer.alloc(8);
-  payload.writeBigUInt64LE(BigInt(reply.index));
-  return payload;
-};
-
-const forwardFailure = (leader: string, reason: string, sent: boolean): BackendRefusal => ({
-  kind: 'refused',
-  code: 'unreachable',
-  message: sent
-    ? `the leader ${leader} did not respond: ${reason}; whether a write was applied is not known`
-    : `the leader ${leader} cannot be reached: ${reason}`,
-  applied: sent ? 'unknown' : 'no',
-});
-
-/** Reports each member's reachability, version and response time. */
-export const probeMembers = async (
-  context: PeerCallsContext,
-  includeReplicas: boolean,
-  timeoutMs: number,
-): Promise<readonly ClusterNode[]> => {
-  const voting = votingNames(context.raft.membership);
-  const members = context.members.all.filter(({ name }) => includeReplicas || voting.has(name));
-  const nodes = await Promise.all(
-    members.map(async ({ name, apiUrl, peerAddress }) => {
-      const startMs = context.now();
-      const response = await describeNode(context, name, timeoutMs);
-      return {
-        name,
-        apiUrl,
-        peerAddress,
-        voter: voting.has(name),
-        version: response.description?.version ?? '',
-        reachable: response.description !== undefined,
-        seconds: (context.now() - startMs) / 1000,
-        error: response.error,
-      };
-    }),
-  );
-  // Read last, because the leader may have changed during the probes.
-  const { leader } = context.raft.softState;
-  return nodes.map((node) => ({ ...node, leader: node.name === leader }));
-};
-
-interface DescribeResult {
-  readonly description: NodeDescription | undefined;
-  readonly error: string;
-}
-
-/** Fetches a member's version and API URL. */
-export const describeNode = (
-  context: Pick<PeerCallsContext, 'self' | 'apiUrl'> & {
-    readonly transport: Pick<Transport, 'call'>;
-  },
-  name: string,
-  timeoutMs: number,
-): Promise<DescribeResult> => {
-  if (name === context.self) {
-    return Promise.resolve({ description: ownDescription(context.apiUrl), error: '' });
+  /** As `call`, but resolves to undefined if it fails. */
+  tryCall<Request extends Type.TSchema, Reply extends Type.TSchema>(
+    to: string | undefined,
+    call: PeerCall<Request, Reply>,
+    request: Type.Static<Request>,
+    timeoutMs: number,
+  ): Promise<Type.Static<Reply> | undefined> {
+    return this.call(to, call, request, timeoutMs).catch(() => undefined);
   }
-  return new Promise((resolve) => {
-    const to = nodeNameFrom(name);
-    context.transport.call(to, peerCalls.describe, Buffer.alloc(0), timeoutMs, (reply) => {
-      if (reply.kind === 'failed') resolve({ description: undefined, error: reply.reason });
-      else resolve({ description: decodeDescription(reply.payload), error: '' });
+
+  /** @throws CodedError `no_leader`, or `unreachable` with `applied` as `no` or `unknown` */
+  async callBytes(
+    to: string | undefined,
+    { method }: { readonly method: number },
+    payload: Uint8Array,
+    timeoutMs: number,
+  ): Promise<Buffer> {
+    if (to === undefined || !isNodeName(to)) {
+      throw new CodedError('no_leader', 'there is currently no leader', { applied: 'no' });
+    }
+    const reply = await new Promise<CallReply>((resolve) => {
+      this.#transport.call(to, method, payload, timeoutMs, resolve);
     });
-  });
-};
+    if (reply.kind === 'reply') return reply.payload;
+    throw new CodedError('unreachable', reply.reason, { applied: reply.sent ? 'unknown' : 'no' });
+  }
 
-const ownDescription = (apiUrl: string): NodeDescription => ({
-  version,
-  apiUrl,
-});
+  /** Sets the handler of a call. What it throws is thrown at the caller. */
+  serve<Request extends Type.TSchema, Reply extends Type.TSchema>(
+    call: PeerCall<Request, Reply>,
+    handler: (
+      request: Type.Static<Request>,
+      from: NodeName,
+    ) => Type.Static<Reply> | Promise<Type.Static<Reply>> | void | Promise<void>,
+  ): void {
+    this.serveBytes(call, async (payload, from) => {
+      try {
+        const request = parseMessage(call.request, payload.toString());
+        if (request === undefined) throw new CodedError('bad_request', 'the call is malformed');
+        return Buffer.from(JSON.stringify({ reply: (await handler(request, from)) ?? null }));
+      } catch (thrown) {
+        const { code, message, details } = toCodedError(thrown);
+        const error = { code, message, hint: details.hint, applied: details.applied };
+        return Buffer.from(JSON.stringify({ error }));
+      }
+    });
+  }
 
-const descriptionMessage = Type.Object({ version: Type.String(), apiUrl: Type.String() });
+  /** Sets the handler of a call that is not JSON. It must not reject. */
+  serveBytes({ method }: { readonly method: number }, handler: BytesHandler): void {
+    this.#handlers.set(method, handler);
+  }
 
-/** A malformed reply is ignored and must not crash this node. */
-const decodeDescription = (payload: Buffer): NodeDescription => {
-  const text = payload.length <= descriptionBytesMax ? payload.toString('utf8') : '';
-  return parseMessage(descriptionMessage, text) ?? { version: '', apiUrl: '' };
-};
-
-const encodeDescription = (description: NodeDescription): Buffer =>
-  Buffer.from(JSON.stringify(description));
-
-/** Executes and cancels forwarded requests. The node's API servers implement it. */
-interface ForwardHandler {
-  serveForwarded(request: Uint8Array, done: (response: CallResponse) => void): void;
-  kill(id: string): Promise<unknown>;
+  /** Handles a peer's call. Declines it if no component serves it yet. */
+  dispatch(from: NodeName, method: number, payload: Buffer): Promise<CallResponse> {
+    return this.#handlers.get(method)?.(payload, from) ?? Promise.resolve('declined');
+  }
 }
-
-/** Handles the calls of this module and declines all others. */
-export const handlePeerCall = (
-  context: PeerCallsContext,
-  apiServers: ForwardHandler | undefined,
-  method: number,
-  payload: Buffer,
-  reply: (response: CallResponse) => void,
-): void => {
-  if (method === peerCalls.describe) {
-    reply(encodeDescription(ownDescription(context.apiUrl)));
-  } else if (method === peerCalls.readIndex) {
-    context.rounds.request((response) => reply(encodeReadIndex(response)));
-  } else if (method === peerCalls.forward && apiServers !== undefined) {
-    apiServers.serveForwarded(payload, reply);
-  } else if (
-    method === peerCalls.abandon &&
-    apiServers !== undefined &&
-    payload.length <= idBytesMax
-  ) {
-    void apiServers.kill(payload.toString()).then(() => reply(Buffer.alloc(0)));
-  } else reply('declined');
-};

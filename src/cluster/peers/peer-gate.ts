@@ -4,6 +4,7 @@
 import type { Members, PeerRole } from '#cluster/membership/members.ts';
 import { isReachableTerm } from '#data-directory/epoch.ts';
 import type { NodeName } from '#identity/names.ts';
+import type { Clock } from '#io/clock.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -16,7 +17,6 @@ import type {
   PeerPolicy,
   Transport,
 } from '#transport/transport.ts';
-import type { Introductions } from './introductions.ts';
 import { peerCalls } from './peer-calls.ts';
 import { framesWhileIsolated, peerPermissions } from './peer-permissions.ts';
 import { RemovalNotices } from './removal-notice.ts';
@@ -29,7 +29,7 @@ export const isolatedAfterMs = 10_000;
 const termAlarmMs = 10 * 60_000;
 
 const callNames = new Map<number, string>(
-  Object.entries(peerCalls).map(([name, method]) => [method, name]),
+  Object.entries(peerCalls).map(([name, { method }]) => [method, name]),
 );
 const callRoles = new Map(Object.entries(peerPermissions.calls));
 
@@ -40,19 +40,19 @@ export interface PeerGateOptions {
   readonly engines: EngineFingerprints;
   /** `insecure.trustedVoters`: peers that may lead this node while no known voter is reachable. */
   readonly trustedVoters: readonly NodeName[];
-  readonly introductions: Pick<Introductions, 'refresh'>;
-  /** Undefined until the peer port is open. */
-  readonly transport: () => Pick<Transport, 'isUp' | 'silentMs'> | undefined;
+  /** A function, because the transport is created with this gate. */
+  readonly transport: () => Pick<Transport, 'isUp' | 'silentMs'>;
+  /** A peer acts as a voter, and may have become one while this node was down. */
+  readonly onUnknownVoter: () => void;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly log: ThrottledLog;
-  readonly monotonicMs: () => number;
-  readonly onAddressChanged: () => void;
 }
 
 export class PeerGate implements PeerPolicy {
   readonly removal: RemovalNotices;
   readonly #options: PeerGateOptions;
   readonly #startedMs: number;
-  #alarms: Pick<Alarms, 'raise' | 'clear'> | undefined;
   #impossibleTerm: { readonly peer: PeerKey; readonly atMs: number } | undefined;
   /**
    * Raises the term limit by one for each term of a voter that it rejected. Otherwise a forged term
@@ -62,24 +62,19 @@ export class PeerGate implements PeerPolicy {
 
   constructor(options: PeerGateOptions) {
     this.#options = options;
-    this.#startedMs = options.monotonicMs();
+    this.#startedMs = options.clock.monotonicMs();
     this.removal = new RemovalNotices(options.self, () => options.members.otherVoters.length);
-  }
-
-  attachAlarms(alarms: Pick<Alarms, 'raise' | 'clear'>): void {
-    this.#alarms = alarms;
   }
 
   /** Checks a handshake and uses its fields. Runs again for open connections when roles change. */
   admit(peer: PeerIdentity): Admission {
-    const { members, engines, onAddressChanged } = this.#options;
+    const { members, engines } = this.#options;
     const { hello } = peerPermissions;
     const role = members.roleOf(peer);
     let admission = members.admit(peer);
     if (hello.engine.includes(role)) admission = engines.admit(peer, admission);
     if (admission.kind === 'refused') return admission;
-    if (hello.address.includes(role) && members.setAddress(peer.name, peer.address))
-      onAddressChanged();
+    if (hello.address.includes(role)) members.setAddress(peer.name, peer.address);
     return admission;
   }
 
@@ -97,8 +92,8 @@ export class PeerGate implements PeerPolicy {
     if (peerPermissions.frames[frame].includes(role)) return true;
     if (role !== 'removed' && framesWhileIsolated.includes(frame)) {
       if (this.#mayLeadUnverified(peer)) return true;
-      // The peer may have joined or been promoted while this node was down. Raft sends again.
-      this.#options.introductions.refresh();
+      // The frame is dropped meanwhile. Raft sends it again.
+      this.#options.onUnknownVoter();
     }
     return this.#drop(peer, role, frame);
   }
@@ -140,7 +135,7 @@ export class PeerGate implements PeerPolicy {
     const { members, transport } = this.#options;
     if (!peerPermissions.claims.removal.includes(members.roleOf(peer))) return;
     // A voter that has really removed this node keeps no connection to it.
-    if (transport()?.isUp(peer.name) === true) return;
+    if (transport().isUp(peer.name)) return;
     this.removal.refused(peer.name, reason);
     this.updateAlarms();
   }
@@ -153,25 +148,25 @@ export class PeerGate implements PeerPolicy {
 
   /** Updates the alarms. Call it periodically and when the membership changes. */
   updateAlarms(): void {
-    if (this.removal.removed) this.#alarms?.raise('removed', this.removal.advice);
-    else this.#alarms?.clear('removed');
+    if (this.removal.removed) this.#options.alarms.raise('removed', this.removal.advice);
+    else this.#options.alarms.clear('removed');
     if (this.#impossibleTerm === undefined) return;
     const { peer, atMs } = this.#impossibleTerm;
-    if (this.isMember(peer) && this.#options.monotonicMs() - atMs < termAlarmMs) return;
+    if (this.isMember(peer) && this.#options.clock.monotonicMs() - atMs < termAlarmMs) return;
     this.#impossibleTerm = undefined;
-    this.#alarms?.clear('impossible_term');
+    this.#options.alarms.clear('impossible_term');
   }
 
   /** See `framesWhileIsolated`. */
   #mayLeadUnverified({ name }: PeerKey): boolean {
-    const { raft, members, monotonicMs, log, trustedVoters } = this.#options;
+    const { raft, members, clock, log, trustedVoters } = this.#options;
     const { role, leader } = raft.softState;
     // A node that replays the log passes through records from before its leader joined.
     if (leader === nodeId(name)) return true;
     const transport = this.#options.transport();
-    if (role === 'leader' || transport === undefined) return false;
+    if (role === 'leader') return false;
     const isIsolated =
-      monotonicMs() - this.#startedMs >= isolatedAfterMs &&
+      clock.monotonicMs() - this.#startedMs >= isolatedAfterMs &&
       members.otherVoters.every(
         (voter) => !transport.isUp(voter) && transport.silentMs(voter) >= isolatedAfterMs,
       );
@@ -187,12 +182,12 @@ export class PeerGate implements PeerPolicy {
 
   #raiseTermAlarm(peer: PeerKey, term: number): void {
     if (this.#impossibleTerm === undefined) {
-      this.#alarms?.raise(
+      this.#options.alarms.raise(
         'impossible_term',
         `${peer.name} sent term ${term}, which no election or recovery can have reached. The message was dropped. The node is faulty or its key was stolen: run "stockade remove ${peer.name}".`,
       );
     }
-    this.#impossibleTerm = { peer, atMs: this.#options.monotonicMs() };
+    this.#impossibleTerm = { peer, atMs: this.#options.clock.monotonicMs() };
   }
 
   #drop({ name }: PeerKey, role: PeerRole, sent: string): false {

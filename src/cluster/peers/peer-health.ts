@@ -2,12 +2,15 @@
 // not use clocks, but 'now' in a write is the leader's time. Clock skew therefore raises an alarm,
 // and a leader whose clock is far off steps down. This is a call rather than a heartbeat field so
 // that the round trip bounds the error and the Raft core needs no clock.
-import { isNodeName, type NodeName } from '#identity/names.ts';
+import type { Leadership } from '#cluster/membership/leadership.ts';
+import type { NodeName } from '#identity/names.ts';
+import type { Clock } from '#io/clock.ts';
 import type { Raft } from '#raft/raft.ts';
-import { nodeId } from '#raft/types.ts';
+import { type NodeId, nodeId } from '#raft/types.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
-import { peerCalls } from './peer-calls.ts';
+import { type PeerCalls, peerCalls } from './peer-calls.ts';
 
 export const healthPollIntervalMs = 1000;
 /** A slower response is too imprecise for comparing clocks. */
@@ -21,21 +24,16 @@ const leaderSkewMsMax = 10_000;
 /** A voter whose database has stalled this long is not chosen for a leadership transfer. */
 const stalledMsMax = 1000;
 
-/** Wall clock in ms (u64), time the database has been stalled in ms (u64), disk full (u8). */
-const replyBytes = 17;
-
-export interface PeerHealthContext {
+export interface PeerHealthOptions {
   readonly self: NodeName;
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'reportStalled'>;
-  readonly transport: Pick<Transport, 'isUp' | 'call'>;
-  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
-  readonly wallMs: () => number;
-  readonly monotonicMs: () => number;
-  /** How long this node's database has made no progress on committed entries. */
-  readonly stalledMs: () => number;
+  readonly transport: Pick<Transport, 'isUp'>;
+  readonly calls: PeerCalls;
+  readonly feed: Pick<ApplyFeed, 'stalledMs'>;
   readonly disk: { readonly canAppend: boolean; setFullVoters(names: readonly string[]): void };
-  /** Transfers leadership to another node. */
-  readonly giveUpLeadership: () => void;
+  readonly leadership: Pick<Leadership, 'resign'>;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
+  readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
 }
 
 interface HealthReport {
@@ -46,16 +44,22 @@ interface HealthReport {
 }
 
 export class PeerHealth {
-  readonly #context: PeerHealthContext;
+  readonly #options: PeerHealthOptions;
   readonly #reports = new Map<string, HealthReport>();
 
-  constructor(context: PeerHealthContext) {
-    this.#context = context;
+  constructor(options: PeerHealthOptions) {
+    this.#options = options;
+    const { calls, feed, disk, clock } = options;
+    calls.serve(peerCalls.health, () => ({
+      wallMs: clock.wallMs(),
+      stalledMs: Math.round(feed.stalledMs),
+      isFull: !disk.canAppend,
+    }));
   }
 
   /** Evaluates the last responses and polls again. Call it every `healthPollIntervalMs`. */
   poll(): void {
-    const { raft, transport, alarms, self, disk } = this.#context;
+    const { raft, transport, alarms, self, disk } = this.#options;
     if (raft.softState.role !== 'leader') {
       this.#reports.clear();
       alarms.clear('clock_differs');
@@ -65,42 +69,24 @@ export class PeerHealth {
     this.#checkClocks();
     this.#checkDisks();
     for (const name of raft.membership.voters) {
-      if (name !== nodeId(self) && isNodeName(name) && transport.isUp(name)) this.#request(name);
+      if (name !== nodeId(self) && transport.isUp(name)) void this.#request(name);
     }
   }
 
-  /** Handles a health request. Returns false for other methods. */
-  handleCall(method: number, reply: (payload: Uint8Array) => void): boolean {
-    if (method !== peerCalls.health) return false;
-    const { wallMs, stalledMs, disk } = this.#context;
-    const payload = Buffer.alloc(replyBytes);
-    payload.writeBigUInt64LE(BigInt(wallMs()), 0);
-    payload.writeBigUInt64LE(BigInt(Math.round(stalledMs())), 8);
-    payload.writeUInt8(disk.canAppend ? 0 : 1, 16);
-    reply(payload);
-    return true;
-  }
-
-  #request(name: NodeName): void {
-    const { raft, transport, monotonicMs, wallMs } = this.#context;
-    const requestedMs = monotonicMs();
-    transport.call(name, peerCalls.health, new Uint8Array(), roundTripMsMax, (reply) => {
-      if (reply.kind === 'failed' || reply.payload.length < replyBytes) return;
-      const atMs = monotonicMs();
-      const halfWayMs = wallMs() - (atMs - requestedMs) / 2;
-      this.#reports.set(name, {
-        offsetMs: Number(reply.payload.readBigUInt64LE(0)) - halfWayMs,
-        atMs,
-        isFull: reply.payload[16] === 1,
-      });
-      const stalledMs = Number(reply.payload.readBigUInt64LE(8));
-      raft.reportStalled(nodeId(name), stalledMs >= stalledMsMax);
-    });
+  async #request(name: NodeId): Promise<void> {
+    const { raft, calls, clock } = this.#options;
+    const requestedMs = clock.monotonicMs();
+    const health = await calls.tryCall(name, peerCalls.health, null, roundTripMsMax);
+    if (health === undefined) return;
+    const atMs = clock.monotonicMs();
+    const halfWayMs = clock.wallMs() - (atMs - requestedMs) / 2;
+    this.#reports.set(name, { offsetMs: health.wallMs - halfWayMs, atMs, isFull: health.isFull });
+    raft.reportStalled(name, health.stalledMs >= stalledMsMax);
   }
 
   #recentReport(name: string): HealthReport | undefined {
     const health = this.#reports.get(name);
-    return health !== undefined && this.#context.monotonicMs() - health.atMs <= reportTtlMs
+    return health !== undefined && this.#options.clock.monotonicMs() - health.atMs <= reportTtlMs
       ? health
       : undefined;
   }
@@ -109,20 +95,18 @@ export class PeerHealth {
    * Voters with full disks still acknowledge heartbeats, so writes would wait until they time out.
    */
   #checkDisks(): void {
-    const { raft, self, disk, transport } = this.#context;
+    const { raft, self, disk, transport } = this.#options;
     const { voters } = raft.membership;
     const fullVoters = voters.filter((name) => this.#recentReport(name)?.isFull === true);
     const writableVoters = voters.filter(
-      (name) =>
-        name === nodeId(self) ||
-        (isNodeName(name) && transport.isUp(name) && !fullVoters.includes(name)),
+      (name) => name === nodeId(self) || (transport.isUp(name) && !fullVoters.includes(name)),
     );
     disk.setFullVoters(writableVoters.length * 2 > voters.length ? [] : fullVoters);
   }
 
   /** Needs readings from a quorum of voters. */
   #checkClocks(): void {
-    const { raft, alarms, self, giveUpLeadership } = this.#context;
+    const { raft, alarms, self, leadership } = this.#options;
     const { voters } = raft.membership;
     const offsets = new Map<string, number>();
     for (const name of voters) {
@@ -139,7 +123,7 @@ export class PeerHealth {
     const isAhead = (offsets.get(self) ?? median) - median > leaderSkewMsMax;
     // Not the median: two voters would pass the leadership back and forth.
     const laterClocks = [...offsets.values()].filter((offsetMs) => offsetMs > leaderSkewMsMax);
-    if (isAhead || laterClocks.length * 2 > voters.length) giveUpLeadership();
+    if (isAhead || laterClocks.length * 2 > voters.length) void leadership.resign();
   }
 }
 

@@ -2,9 +2,6 @@
 // the commit.
 
 import type { Admission } from '#cluster/join/admission.ts';
-import type { Members } from '#cluster/membership/members.ts';
-import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
-import type { ClusterId, NodeName } from '#identity/names.ts';
 import type {
   AdminDeny,
   AdminGrant,
@@ -15,31 +12,26 @@ import type {
 } from '#ipc/admin-rpc.ts';
 import type { Channel } from '#ipc/channel.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import type { ViewPush } from '#server/api/node-rpc.ts';
 import type { NodeUsers } from '#server/node-users.ts';
+import type { RaftNode } from '#server/raft-node.ts';
 import { version } from '#version.ts';
 import type { AuditedRunner } from './admin-socket.ts';
 
 export interface AdminContext {
-  readonly self: NodeName;
-  readonly cluster: ClusterId;
-  readonly members: Members;
-  readonly membership: MembershipChanges;
+  readonly node: RaftNode;
   readonly admission: Admission;
   readonly users: NodeUsers;
   readonly runAudited: AuditedRunner;
-  readonly view: () => ViewPush;
-  /** Messages of the active alarms. */
-  readonly alarms: () => readonly string[];
 }
 
 export type AdminService = ReturnType<typeof createAdminService>;
 
 /** The methods for one connection. */
 export const createAdminService = (channel: Channel, context: AdminContext) => {
-  const { members, membership, admission, users, runAudited } = context;
+  const { node, admission, users, runAudited } = context;
+  const { members, membership, leadership } = node;
   return {
-    status: () => describeNode(context),
+    status: () => describeNode(node),
 
     remove: (name: string) =>
       runAudited(`remove ${name}`, () => membership.request({ type: 'remove', name })),
@@ -49,8 +41,7 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
       runAudited(`promote ${name}`, () => membership.request({ type: 'promote', name })),
 
     /** Transfers leadership to a voter (empty: any). Returns the new leader. */
-    transfer: (to: string) =>
-      runAudited(`transfer ${to}`.trim(), () => membership.leadership.transfer(to)),
+    transfer: (to: string) => runAudited(`transfer ${to}`.trim(), () => leadership.transfer(to)),
 
     /** Applies the changes, if any, and returns the committed deny list. */
     deny: ({ deny, lift, reason }: AdminDeny) =>
@@ -86,11 +77,11 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
   };
 };
 
-const describeNode = (context: AdminContext): AdminStatus => {
-  const { leader, ready, role, voter, term, commitIndex, appliedIndex } = context.view();
+const describeNode = (node: RaftNode): AdminStatus => {
+  const { leader, ready, role, voter, term, commitIndex, appliedIndex } = node.state.view();
   return {
-    name: context.self,
-    cluster: context.cluster,
+    name: node.identity.name,
+    cluster: node.identity.cluster,
     version,
     role,
     voter,
@@ -100,17 +91,22 @@ const describeNode = (context: AdminContext): AdminStatus => {
     leader: leader?.name ?? '',
     // As in /readyz, a node without a leader is not ready.
     ready: ready && (leader !== undefined || role === 'leader'),
-    alarms: context.alarms(),
-    members: describeMembers(context),
+    alarms: node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
+    members: describeMembers(node),
   };
 };
 
 const formatDenials = (denials: AdminDeny['deny']): string =>
   `[${denials.map(({ name, serial }) => (name === '' ? serial : name)).join(', ')}]`;
 
-const describeMembers = ({ self, members, membership }: AdminContext): readonly AdminMember[] =>
+const describeMembers = ({
+  identity,
+  members,
+  membership,
+  peers,
+}: RaftNode): readonly AdminMember[] =>
   members.all.map(({ name, readReplica, keyPin, peerAddress, apiUrl }) => {
-    const up = name === self || membership.isUp(name);
+    const up = name === identity.name || peers.transport.isUp(name);
     // A connected member has a new certificate, even if an old one with the same key is denied.
     const denied = members.committed.denied.some(
       (denial) => denial.name === name || (!up && denial.keyPin === keyPin),
@@ -123,6 +119,6 @@ const describeMembers = ({ self, members, membership }: AdminContext): readonly 
       role: membership.isVoter(name) ? 'voter' : readReplica === true ? 'read-replica' : 'learner',
       up,
       ...(denied ? { denied } : {}),
-      ...(name === self ? {} : membership.progressOf(name)),
+      ...(name === identity.name ? {} : membership.progressOf(name)),
     };
   });

@@ -5,22 +5,28 @@ import { Admission } from '#cluster/join/admission.ts';
 import { toCodedError } from '#errors.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
+import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
+import type { PeerMaterial } from '#tls/tls-options.ts';
 import { createAdminService } from './admin-service.ts';
 import { createAuditedRunner, openAdminSocket } from './admin-socket.ts';
+
+export interface AdminOptions {
+  readonly node: RaftNode;
+  readonly material: () => PeerMaterial;
+  readonly audit: AuditLog;
+  readonly users: NodeUsers;
+  readonly log: Logger;
+}
 
 export interface OpenAdmin {
   close(): Promise<void>;
 }
 
 /** @throws CodedError `storage_failed` when the socket cannot be opened */
-export const openAdmin = async (
-  node: RaftNode,
-  audit: AuditLog,
-  users: NodeUsers,
-): Promise<OpenAdmin> => {
-  const { config, effects, log, identity, material } = node.options;
-  const { members, membership } = node.cluster;
+export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
+  const { node, material, audit, users, log } = options;
+  const { config, effects, identity, members, membership } = node;
   const admission = new Admission({
     cluster: identity.cluster,
     config,
@@ -34,17 +40,7 @@ export const openAdmin = async (
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
     const runAudited = createAuditedRunner(audit, config.audit.onFailure === 'refuse');
-    const service = createAdminService(channel, {
-      self: identity.name,
-      cluster: identity.cluster,
-      members,
-      membership,
-      admission,
-      users,
-      runAudited,
-      view: () => node.view(),
-      alarms: () => node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
-    });
+    const service = createAdminService(channel, { node, admission, users, runAudited });
     // A malformed request must not end the node.
     channel.serve(service, { errorOf: toCodedError });
     return { onClose: () => admission.removeSigner(channel) };

@@ -57,7 +57,7 @@ export interface ApiServersOptions {
   /** Expiry times of the peer certificates. */
   readonly certificates: () => readonly CertificateExpiry[];
   /** The node's methods for a new API server. */
-  readonly serviceFor: (channel: Channel) => object;
+  readonly serviceFor: (channel: Channel, apiServers: ApiServers) => object;
   /** All messages of one read from a pipe were dispatched. */
   readonly onBatchEnd: () => void;
   /** Cancels a write that is not in the log yet. Returns whether there was one. */
@@ -114,11 +114,10 @@ export class ApiServers {
   }
 
   /** Passes a follower's forwarded request to an API server, round robin. */
-  serveForwarded(request: Uint8Array, respond: (response: CallResponse) => void): void {
+  async serveForwarded(request: Uint8Array): Promise<CallResponse> {
     this.#next += 1;
     const server = this.#running[this.#next % this.#running.length];
-    if (server === undefined) respond('declined');
-    else server.calls.serveForwarded(request).then(respond, () => respond('lost'));
+    return server?.calls.serveForwarded(request).catch(() => 'lost' as const) ?? 'declined';
   }
 
   /** Sends validated users to all API servers synchronously. Resolves when all have replied. */
@@ -189,7 +188,7 @@ export class ApiServers {
         }),
       onClose: () => this.#onExit(server),
     });
-    channel.serve(serviceFor(channel));
+    channel.serve(serviceFor(channel, this));
     const server: ApiServerProcess = { child, calls: channel.remote(), notify: channel.notifier() };
     this.#all.add(server);
     server.notify.setDenied(denied());

@@ -1,5 +1,6 @@
-// A node that forwards a request vouches for its user. The leader records that in its audit log for
-// every request that can write, and refuses read replicas if `cluster.replicaWrites` is off.
+// Checks the requests that other nodes forward. Such a node vouches for its user. The leader
+// records that in its audit log for every request that can write, and refuses read replicas if
+// `cluster.replicaWrites` is off.
 
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';

@@ -22,12 +22,6 @@ export interface ViewPush extends Omit<NodeView, 'name' | 'leader'> {
   readonly leader: LeaderView | undefined;
   /** When the view was produced, by `machineMs`. It may have been delayed in the pipe. */
   readonly atMs: number;
-  /** Reads must wait; see replication/catch-up.ts. */
+  /** Reads must wait; see `NodeState.isCatchingUp`. */
   readonly catchingUp: boolean;
-}
-
-/** The new leader's name (empty: any voter), and how long to wait for the transfer. */
-export interface StepDownRequest {
-  readonly to: string;
-  readonly waitMs: number;
 }

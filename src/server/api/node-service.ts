@@ -2,29 +2,25 @@
 
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
-import {
-  abandonAtLeader,
-  forwardToLeader,
-  probeMembers,
-  requestLeaderReadIndex,
-} from '#cluster/peers/peer-calls.ts';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import type { BackendProposal, ReapReply, RunningQuery, SnapshotReply } from '#http/backend.ts';
 import type { Channel } from '#ipc/channel.ts';
-import type { BackendRefusal, DoneReply, ReadIndexReply } from '#protocol/backend.ts';
+import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
 import { collectMetrics } from '#server/metrics.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { collectStatus } from '#server/status.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
-import type { StepDownRequest } from './node-rpc.ts';
+import type { ApiServers } from './api-servers.ts';
 import type { PermitKind, Permits } from './permits.ts';
 
 export interface NodeServiceParts {
   readonly node: RaftNode;
+  readonly apiServers: ApiServers;
   readonly users: Pick<NodeUsers, 'reload'>;
-  readonly audit: Pick<AuditLog, 'record'>;
+  readonly audit: Pick<AuditLog, 'record' | 'state'>;
   readonly permits: Permits;
 }
 
@@ -32,54 +28,57 @@ export type NodeService = ReturnType<typeof createNodeService>;
 
 type LeaderReply = { readonly kind: 'reply'; readonly bytes: Buffer } | BackendRefusal;
 
+const readIndexTimeoutMs = 5000;
+/** The response is ignored. This only limits how long the call stays pending. */
+const abandonTimeoutMs = 1000;
+
 /** The methods for the API server at the other end of `channel`. */
 export const createNodeService = (
   channel: Channel,
-  { node, users, audit, permits }: NodeServiceParts,
+  { node, apiServers, users, audit, permits }: NodeServiceParts,
 ) => ({
   /** Replicates a command. */
-  propose: (proposal: BackendProposal) =>
-    new Promise<WriteReply>((reply) => {
-      const refusal = node.writeRefusal(proposal.frees);
-      if (refusal !== undefined) reply(refusal);
-      // The command waits in a queue, where it must not retain the chunk that it came in.
-      else node.writes.submit({ ...proposal, command: Buffer.from(proposal.command) }, reply);
-    }),
+  propose: async (proposal: BackendProposal): Promise<WriteReply> =>
+    node.state.writeRefusal(proposal.frees) ??
+    // The command waits in a queue, where it must not retain the chunk that it came in.
+    node.writes.submit({ ...proposal, command: Buffer.from(proposal.command) }),
 
   /** Runs a step of an interactive transaction. */
   transact: (step: TransactionStep) =>
     new Promise<TransactionReply>((reply) => {
       const refusal =
-        step.kind === 'rollback' || 'baton' in step ? undefined : node.writeRefusal(false);
-      if (!node.isLeader) reply(notLeader);
+        step.kind === 'rollback' || 'baton' in step ? undefined : node.state.writeRefusal(false);
+      if (!node.leadership.isLeader) reply(notLeader);
       else if (refusal === undefined) node.transactions.transact(step, reply);
       else reply(refusal);
     }),
 
   /** The index that must be applied before a read. */
-  readIndex: (kind: 'linearizable' | 'strong') =>
-    new Promise<ReadIndexReply>((reply) => {
-      const { sequencer } = node.writes;
-      const onConfirmed = (result: ReadIndexReply | WriteReply): void => {
-        if (result.kind === 'refused') reply(result);
-        else reply({ kind: 'index', index: sequencer.readableIndex(result.index) });
-      };
-      if (kind === 'strong') sequencer.submitBarrier(onConfirmed);
-      else if (node.isLeader) node.rounds.request(onConfirmed);
-      else requestLeaderReadIndex(node.peerCallsContext, reply);
-    }),
+  readIndex: async (kind: 'linearizable' | 'strong'): Promise<ReadIndexReply> => {
+    if (kind === 'linearizable' && !node.leadership.isLeader) return readIndexAtLeader(node);
+    const { sequencer } = node.writes;
+    const result = await (kind === 'strong'
+      ? new Promise<WriteReply>((reply) => sequencer.submitBarrier(reply))
+      : node.rounds.request());
+    if (result.kind === 'refused') return result;
+    return { kind: 'index', index: sequencer.readableIndex(result.index) };
+  },
 
   /** Passes an encoded ForwardRequest to the leader, and returns its encoded ForwardReply. */
-  forward: (forward: { request: Uint8Array; deadlineMs: number }) =>
-    new Promise<LeaderReply>((reply) => forwardToLeader(node.peerCallsContext, forward, reply)),
+  forward: ({ request, deadlineMs }: { request: Uint8Array; deadlineMs: number }) =>
+    forwardToLeader(node, request, deadlineMs),
 
   /** The client of a forwarded query has disconnected. */
-  abandon: (id: string) => abandonAtLeader(node.peerCallsContext, id),
+  abandon: (id: string): void => {
+    const { leader } = node.raft.softState;
+    void node.peers.calls.tryCall(leader, peerCalls.abandon, id, abandonTimeoutMs);
+  },
 
   probeNodes: ({ replicas, timeoutMs }: { replicas: boolean; timeoutMs: number }) =>
-    probeMembers(node.peerCallsContext, replicas, timeoutMs),
+    node.peers.probe(replicas, timeoutMs),
 
-  stepDown: (request: StepDownRequest) => node.stepDown(request),
+  stepDown: ({ to, waitMs }: { to: string; waitMs: number }): Promise<DoneReply> =>
+    node.leadership.stepDown(to, waitMs).then(() => ({ kind: 'done' }), refusalFrom),
 
   /** Syncs the database and compacts the log. */
   snapshot: (trailing: number): Promise<SnapshotReply> =>
@@ -89,28 +88,28 @@ export const createNodeService = (
     ),
 
   removeMember: (name: string): Promise<DoneReply> =>
-    node.cluster.membership.removeOnce(name).then(() => ({ kind: 'done' }), refusalFrom),
+    node.membership.removeOnce(name).then(() => ({ kind: 'done' }), refusalFrom),
 
   /** Deletes unused files. */
   reap: (): Promise<ReapReply> =>
     node.supervisor.reap().then((reaped) => ({ kind: 'reaped', ...reaped }), refusalFrom),
 
   /** Compares replicas. `check` starts a content check and waits `waitMs`. */
-  consistency: ({ check, waitMs }: { check: boolean; waitMs: number }) =>
-    node.checker.report(check, waitMs),
+  consistency: ({ check, waitMs }: { check: boolean; waitMs: number }): Promise<ReportReply> =>
+    node.checker.report(check, waitMs).then((report) => ({ kind: 'report', report }), refusalFrom),
 
   acquirePermit: (kind: PermitKind) => permits.acquire(channel, kind),
   releasePermit: (kind: PermitKind) => permits.release(channel, kind),
 
   /** The node's part of /status. */
-  status: () => collectStatus(node),
+  status: () => collectStatus(node, apiServers, audit.state),
 
   /** The metrics of all processes. */
-  metrics: () => collectMetrics(node),
+  metrics: () => collectMetrics(node, apiServers, audit.state),
 
   /** The requests of all API servers. */
-  queries: () => runningQueries(node),
-  kill: (id: string) => killRunningQuery(id, node),
+  queries: () => runningQueries(node, apiServers),
+  kill: (id: string) => killRunningQuery(id, node, apiServers),
 
   /** Reads the auth file again, for all API servers. */
   reloadUsers: (requestId: string) => users.reload('API', requestId),
@@ -127,29 +126,66 @@ const refusalFrom = (error: unknown): BackendRefusal => {
   return { ...refused(error.code, hint === undefined ? message : `${message}. ${hint}`), applied };
 };
 
+const forwardToLeader = async (
+  { raft, peers }: RaftNode,
+  request: Uint8Array,
+  deadlineMs: number,
+): Promise<LeaderReply> => {
+  const { leader } = raft.softState;
+  try {
+    const bytes = await peers.calls.callBytes(leader, peerCalls.forward, request, deadlineMs);
+    return { kind: 'reply', bytes };
+  } catch (error) {
+    const refusal = refusalFrom(error);
+    if (refusal.code !== 'unreachable') return refusal;
+    const message =
+      refusal.applied === 'no'
+        ? `the leader ${leader} cannot be reached: ${refusal.message}`
+        : `the leader ${leader} did not respond: ${refusal.message}; whether a write was applied is not known`;
+    return { ...refusal, message };
+  }
+};
+
+const readIndexAtLeader = async ({ raft, peers }: RaftNode): Promise<ReadIndexReply> => {
+  const { leader } = raft.softState;
+  try {
+    const index = await peers.calls.call(leader, peerCalls.readIndex, null, readIndexTimeoutMs);
+    return { kind: 'index', index };
+  } catch (error) {
+    const { code, message } = refusalFrom(error);
+    const context =
+      code === 'unreachable' ? `the read index request to the leader ${leader} failed: ` : '';
+    return refused(code, context + message);
+  }
+};
+
 export const killedWrite: BackendRefusal = refused(
   'killed',
   'this write was killed before it was in the log',
 );
 
-const runningQueries = async ({
-  apiServers,
-  writes: { sequencer },
-}: RaftNode): Promise<readonly RunningQuery[]> => {
-  const running = (await apiServers?.queries()) ?? [];
-  const executing = sequencer.running?.requestId;
+const runningQueries = async (
+  node: RaftNode,
+  apiServers: ApiServers,
+): Promise<readonly RunningQuery[]> => {
+  const running = await apiServers.queries();
+  const executing = node.writes.sequencer.running?.requestId;
   return running.map((query) =>
     query.state === 'proposed' && query.id === executing ? { ...query, state: 'executing' } : query,
   );
 };
 
 /** A request can be killed in its API server or in the sequencer, but not once it is logged. */
-const killRunningQuery = async (id: string, node: RaftNode): Promise<DoneReply> => {
-  const states = (await node.apiServers?.kill(id)) ?? [];
+const killRunningQuery = async (
+  id: string,
+  node: RaftNode,
+  apiServers: ApiServers,
+): Promise<DoneReply> => {
+  const states = await apiServers.kill(id);
   if (states.includes('killed')) return { kind: 'done' };
   if (states.includes('proposed')) return refused('not_killable', alreadyLoggedMessage);
   if (states.includes('forwarded')) {
-    const url = node.view().leader?.apiUrl;
+    const url = node.state.view().leader?.apiUrl;
     const location = url ? ` (${url})` : '';
     return refused(
       'not_killable',

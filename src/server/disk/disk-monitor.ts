@@ -1,12 +1,17 @@
 // Reacts to a full or unresponsive disk: raises alarms, refuses writes, suspends the log, gives up
 // leadership and frees the reserve file. Each measure is undone when the disk recovers.
 
+import type { EventEmitter } from 'node:events';
 import { join } from 'node:path';
+import type { Leadership } from '#cluster/membership/leadership.ts';
 import { databaseSizes, fileBytes } from '#db/storage/database-files.ts';
 import type { FileSystem, FileSystemSpace } from '#io/file-system.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
+import type { LogEvents } from '#replication/consensus.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { Sequencer } from '#replication/sequencer.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -29,17 +34,17 @@ export interface DiskMonitorOptions {
   readonly log: Logger;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly raftLog: Pick<DurableLog, 'hold'>;
+  readonly logEvents: EventEmitter<LogEvents>;
+  readonly driver: Pick<RaftDriver, 'on' | 'pendingAppend'>;
+  readonly sequencer: Pick<Sequencer, 'outcomesUnknown'>;
+  readonly leadership: Pick<Leadership, 'isLeader' | 'resign'>;
   readonly quota: Pick<Quota, 'poll' | 'writeRefusal'>;
   /** The Raft log grows in steps of this size. */
   readonly segmentBytes: number;
   /** Size of the database's free pages. Undefined, or rejected, without a writer. */
   readonly reusableBytes: () => Promise<number> | undefined;
-  /** The oldest log append that is not yet durable, if any. */
-  readonly pendingAppend: () => number | undefined;
   /** Calls back once the file system accepts writes. */
   readonly whenWritable: (done: () => void) => void;
-  /** Transfers leadership if this node is the leader. */
-  readonly giveUpLeadership: () => void;
 }
 
 const levelMessages: Readonly<Record<DiskState['level'], string>> = {
@@ -86,7 +91,14 @@ export class DiskMonitor {
     this.#options = options;
     this.#watch = new DiskWatch(options.files, options.directory);
     this.#reserve = new ReserveFile(options.files, options.directory);
-    this.#stall = new LogStall(options.pendingAppend);
+    this.#stall = new LogStall(() => options.driver.pendingAppend);
+    options.logEvents.on('diskFull', (full) => {
+      this.#isLogFull = full;
+      if (full) this.#transferLeadership();
+    });
+    options.driver.on('role', ({ role }) => {
+      if (role !== 'leader' && this.#isBlocked) this.#transferLeadership();
+    });
   }
 
   get state(): DiskState {
@@ -113,7 +125,7 @@ export class DiskMonitor {
   }
 
   /** Whether appends are blocked indefinitely. */
-  get isBlocked(): boolean {
+  get #isBlocked(): boolean {
     return this.#isLogFull || this.isStalled;
   }
 
@@ -127,16 +139,6 @@ export class DiskMonitor {
     }
     if (!this.isStalled) return frees ? undefined : this.#options.quota.writeRefusal;
     return refused('not_ready', 'the disk of the leader does not respond; try again later');
-  }
-
-  /** The log ran out of space, or has space again. Reads continue meanwhile. */
-  setLogFull(full: boolean): void {
-    this.#isLogFull = full;
-    const message = full
-      ? 'the disk is full: writes wait, new ones are refused'
-      : 'the disk has free space';
-    this.#options.log.warn(message);
-    if (full) this.#transferLeadership();
   }
 
   /** Reports the voters that cannot append. Empty if the leader has a quorum without them. */
@@ -160,7 +162,7 @@ export class DiskMonitor {
     const isCritical = this.#watch.state.level === 'critical';
     if (isCritical) this.#releaseReserveIfFull();
     this.#checkLog(isCritical);
-    if (!isCritical && !this.isBlocked) return;
+    if (!isCritical && !this.#isBlocked) return;
     this.#pollsSinceTransfer += 1;
     if (this.#pollsSinceTransfer * pollIntervalMs >= transferIntervalMs) this.#transferLeadership();
   }
@@ -242,7 +244,10 @@ export class DiskMonitor {
 
   #transferLeadership(): void {
     this.#pollsSinceTransfer = 0;
-    this.#options.giveUpLeadership();
+    const { leadership, sequencer } = this.#options;
+    if (leadership.isLeader) void leadership.resign();
+    // The new leader decides the fate of pending writes, and this disk may never record it.
+    else sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
   }
 
   #releaseReserveIfFull(): void {
@@ -296,7 +301,7 @@ export const freeReserveForStart = (files: FileSystem, directory: string): boole
  * Nothing fails in that case and heartbeats need no disk, so a leader would otherwise keep leading
  * while no write completes.
  */
-export class LogStall {
+class LogStall {
   readonly #pendingAppend: () => number | undefined;
   #oldest: number | undefined;
   /** Consecutive polls that saw the same append. Unlike elapsed time, a pause counts only once. */

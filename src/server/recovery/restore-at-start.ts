@@ -6,14 +6,16 @@ import { join } from 'node:path';
 import type { BackupOrigin } from '#backup/restore/fetch-main.ts';
 import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-process.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
+import type { Leadership } from '#cluster/membership/leadership.ts';
 import type { Settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
-import type { Backend } from '#http/backend.ts';
 import { LoadReplication } from '#http/service/load.ts';
 import { proposeLoadStep } from '#http/service/writes.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type AtomicWriteEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
+import type { WritePath } from '#replication/write-path.ts';
 import type { Logger } from '#telemetry/logger.ts';
 
 const leaderPollMs = 100;
@@ -32,12 +34,10 @@ export interface RestoreOptions {
 
 /** What the restore needs from the running node. */
 export interface RestoreContext {
-  readonly isLeader: () => boolean;
-  readonly schemaIndex: () => number;
-  /** Proposes even though the node refuses other writes. */
-  readonly propose: Backend['propose'];
-  /** Called when the node may start serving. */
-  readonly done: () => void;
+  readonly leadership: Pick<Leadership, 'isLeader'>;
+  readonly feed: Pick<ApplyFeed, 'schemaIndex'>;
+  /** Used directly, because the node refuses other writes meanwhile. */
+  readonly writes: Pick<WritePath, 'submit'>;
 }
 
 /** A verified backup that has yet to be replicated. */
@@ -64,10 +64,10 @@ export class RestoreAtStart {
   async run(context: RestoreContext): Promise<void> {
     const { log } = this.#options;
     while (this.#isPending && !this.#stopped) {
-      if (context.schemaIndex() > 0) {
-        this.#finish(context);
+      if (context.feed.schemaIndex > 0) {
+        this.#finish();
         log.error('the backup was not restored: the cluster has data already');
-      } else if (context.isLeader()) await this.#attempt(context);
+      } else if (context.leadership.isLeader) await this.#attempt(context);
       else await new Promise((resolve) => setTimeout(resolve, leaderPollMs));
     }
   }
@@ -87,28 +87,28 @@ export class RestoreAtStart {
       await new LoadReplication(
         client,
         () => performance.now(),
-        (step) => proposeLoadStep(context, client, step),
+        (step) =>
+          proposeLoadStep({ propose: (write) => context.writes.submit(write) }, client, step),
       ).send(file);
     } catch (error) {
       if (this.#stopped) return;
       log.error({ err: error }, 'restoring the backup failed; retrying');
       await new Promise((resolve) => setTimeout(resolve, retryMs));
       // The last step may have been applied even though its reply was lost.
-      if (context.schemaIndex() > 0) this.#finish(context);
+      if (context.feed.schemaIndex > 0) this.#finish();
       return;
     }
-    this.#finish(context);
+    this.#finish();
     const { name, rows, content, bytes } = info;
     const tookMs = Math.round(performance.now() - startMs);
     log.info({ name, rows, content, bytes, tookMs }, 'the cluster was initialized from a backup');
   }
 
-  #finish({ done }: RestoreContext): void {
+  #finish(): void {
     this.#isPending = false;
     const { directory, effects } = this.#options;
     removeRestoreMarker(directory, effects.files);
     this.#source.release();
-    done();
   }
 }
 

@@ -1,60 +1,39 @@
-// Leadership transfers wait for the next leader.
+// The choice of the next leader, and transfers that another voter requests.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Leadership, type LeadershipContext } from '#cluster/membership/leadership.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import { nodeId } from '#raft/types.ts';
+import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
+import { createLeadership } from './support.ts';
 
-const self = nodeNameFrom('n1');
-
-/** A node that learns of a leader only on poll number `knownAt`. */
-const leadershipOf = (knownAt: number) => {
-  let polls = 0;
-  let nowMs = 0;
-  const raft = {
-    get softState() {
-      polls += 1;
-      return { role: 'follower', ...(polls >= knownAt ? { leader: nodeId('n2') } : {}) };
-    },
-  };
-  const context = {
-    self,
-    raft,
-    monotonicMs: () => {
-      nowMs += 1000;
-      return nowMs;
-    },
-    stepDown: () => Promise.reject(new Error('a follower cannot step down')),
-  };
-  return new Leadership(context as unknown as LeadershipContext);
-};
-
-test('a node that has stepped down waits for the next leader before leaving', async () => {
-  assert.equal(await leadershipOf(4).resign(), 'n2');
-});
-
-test('resigning fails with no_leader if no node takes over in time', async () => {
-  await assert.rejects(leadershipOf(1000).resign(), { code: 'no_leader' });
-});
-
-test("a peer's request for leadership goes through stepDown, which may refuse it", () => {
-  const requested: string[] = [];
-  const reported: unknown[] = [];
-  const context = {
-    self,
-    stepDown: (to: string, waitMs: number) => {
-      requested.push(`${to} ${waitMs}`);
-      return Promise.resolve({ kind: 'refused', code: 'not_ready', message: 'it lags' });
-    },
-    log: { info: (line: unknown) => reported.push(line) },
-  };
-  const leadership = new Leadership(context as unknown as LeadershipContext);
-  let replied = false;
-  assert.ok(
-    leadership.handleCall(nodeNameFrom('n2'), peerCalls.transferLeadership, Buffer.alloc(0), () => {
-      replied = true;
-    }),
+test('the successor has the longest log, and is reachable, not stalled and eligible', () => {
+  assert.equal(createLeadership().leadership.successor(), 'n4');
+  assert.equal(createLeadership({ down: 'n4' }).leadership.successor(), 'n3');
+  assert.equal(createLeadership({ stalled: 'n4' }).leadership.successor(), 'n3');
+  assert.equal(
+    createLeadership().leadership.successor((name) => name === 'n2'),
+    'n2',
   );
-  assert.deepEqual([requested, replied, reported], [['n2 0'], true, []]);
+  assert.equal(
+    createLeadership().leadership.successor(() => false),
+    undefined,
+  );
+});
+
+test("a peer's request for leadership is checked like an operator's", async () => {
+  const callsOf = createCallNetwork();
+  const { events } = createLeadership({ down: 'n3' }, callsOf('n1'));
+  const request = (to: string) => callsOf('n2').call('n1', peerCalls.transferLeadership, to, 1000);
+  await assert.rejects(request('n3'), { code: 'unreachable', message: 'n3 cannot be reached' });
+  await assert.rejects(request('n9'), { code: 'bad_request' });
+  assert.deepEqual(events, []);
+  await request('n2');
+  await request('');
+  assert.deepEqual(events, ['n2', 'n4']);
+});
+
+test('stepping down fails if the successor does not take over', async () => {
+  await assert.rejects(createLeadership().leadership.stepDown('n2', 60_000), {
+    code: 'unreachable',
+    message: 'n2 did not take over',
+  });
 });

@@ -1,9 +1,12 @@
 // Outcomes of membership changes, with one real Raft core and scripted peers.
+
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { Leadership } from '#cluster/membership/leadership.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
+import { RecordChanges } from '#cluster/membership/record-changes.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
@@ -14,6 +17,9 @@ import type { Message } from '#raft/message.ts';
 import { createRaft } from '#raft/raft.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
+import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
+import { createDriver } from '#test/replication/events.ts';
+import { materialOf } from '#test/transport/nodes.ts';
 
 const names = ['n1', 'n2', 'n3'];
 const [self, other, third] = names.map(nodeId);
@@ -60,44 +66,50 @@ const createLeader = (context: TestContext) => {
     },
   );
   const encoded = encodeClusterRecord(record);
-  const members = new Members(nodeNameFrom('n1'), new ClusterRecords(logIndex(1), encoded));
+  const members = new Members(
+    nodeNameFrom('n1'),
+    new ClusterRecords(logIndex(1), encoded),
+    () => 0,
+  );
   let snapshot = encoded;
   let committed = 1;
-  /** The methods of the calls to the leader, which grants them all. */
-  const calls: number[] = [];
   const drain = (): void => {
     while (raft.hasReady()) {
       const ready = raft.ready();
-      if (ready.snapshot !== undefined) changes.snapshotInstalled(ready.snapshot.index, snapshot);
-      changes.appended(ready.entries);
+      if (ready.snapshot !== undefined) {
+        driver.emit('snapshot', ready.snapshot.index);
+        members.restart(ready.snapshot.index, snapshot);
+      }
+      driver.emit('append', ready.entries);
       if (ready.mustSync) raft.durable(ready.sequence);
       if (ready.commitIndex <= committed) continue;
       committed = ready.commitIndex;
-      changes.committed(ready.commitIndex);
+      driver.emit('commit', ready.commitIndex);
     }
   };
-  const changes = new MembershipChanges({
+  const driver = createDriver({ drain });
+  const callsOf = createCallNetwork();
+  // A frozen clock keeps changes from timing out on a slow machine.
+  const time = { ms: 0 };
+  const options = {
     self: nodeNameFrom('n1'),
     raft,
+    driver,
     members,
-    transport: {
-      isUp: () => true,
-      certificatesOf: () => [],
-      call: (_to, method, _payload, _deadlineMs, done) => {
-        calls.push(method);
-        done({ kind: 'reply', payload: Buffer.from('{"index":9}') });
-      },
-      silentMs: () => 0,
-    },
-    log: { info: () => undefined, warn: () => undefined },
-    drain,
-    ownCertificate: () => ({ serial: 'A1', issuer: '' }),
-    stepDown: () => Promise.resolve({ kind: 'done' }),
-    // A frozen clock keeps changes from timing out on a slow machine.
-    monotonicMs: () => 0,
-    wallMs: () => Date.now(),
+    transport: { isUp: () => true, certificatesOf: () => [], silentMs: () => 0 },
+    calls: callsOf('n1'),
+    material: () => materialOf('n1'),
+    electionMs: 600,
+    clock: { monotonicMs: () => time.ms, wallMs: () => Date.now() },
+    log: { info: () => undefined },
+  };
+  const records = new RecordChanges(options);
+  const changes = new MembershipChanges({
+    ...options,
+    records,
+    leadership: new Leadership(options),
   });
-  context.after(() => changes.close());
+  context.after(() => records.close());
   const envelope = (inTerm: number) => ({ from: other, to: self, term: term(inTerm) });
   const receive = (message: Message): void => {
     raft.step(message);
@@ -117,7 +129,8 @@ const createLeader = (context: TestContext) => {
   return {
     raft,
     changes,
-    calls,
+    callsOf,
+    time,
     receive,
     acknowledge,
     envelope,
@@ -198,7 +211,10 @@ test('a change overwritten by another leader is retried once this node is leader
 });
 
 test('a follower sends a change to the leader, and asks for leadership only to evict it', async (context) => {
-  const { changes, install, calls } = createLeader(context);
+  const { changes, install, callsOf, time } = createLeader(context);
+  const calls: string[] = [];
+  callsOf('n2').serve(peerCalls.changeMembers, ({ type }) => (calls.push(type) ? 9 : 0));
+  callsOf('n2').serve(peerCalls.transferLeadership, (to) => void calls.push(`transfer to ${to}`));
   install(9, record);
   const targets = [{ name: 'n3', serial: '', issuer: '' }];
   for (const change of [
@@ -209,27 +225,47 @@ test('a follower sends a change to the leader, and asks for leadership only to e
     { type: 'users', text: '[]', fileDigest: '' },
   ] as const) {
     await changes.request(change);
-    assert.deepEqual(calls.splice(0), [peerCalls.changeMembers], change.type);
+    assert.deepEqual(calls.splice(0), [change.type]);
   }
   const removal = changes.request({ type: 'remove', name: 'n2' });
-  assert.deepEqual(calls, [peerCalls.transferLeadership]);
-  changes.close();
-  await assert.rejects(removal, { code: 'shutting_down' });
+  assert.deepEqual(calls, ['transfer to n1']);
+  time.ms = 60_000;
+  await assert.rejects(removal, { code: 'no_leader' });
 });
 
 test('the leader refuses a change that is malformed, or not from a voter', async (context) => {
-  const { changes, raft } = createLeader(context);
-  const send = (from: string, change: object) =>
-    new Promise<string>((resolve) => {
-      const payload = Buffer.from(JSON.stringify(change));
-      changes.handleCall(nodeNameFrom(from), peerCalls.changeMembers, payload, (reply) =>
-        resolve(Buffer.from(reply).toString()),
-      );
-    });
+  const { callsOf, raft } = createLeader(context);
+  const send = async (from: string, change: object): Promise<string> => {
+    const payload = Buffer.from(JSON.stringify(change));
+    return String(await callsOf(from).callBytes('n1', peerCalls.changeMembers, payload, 1000));
+  };
   assert.match(await send('r1', { type: 'users', text: '[]', fileDigest: '' }), /not a voter/);
   assert.match(await send('n2', { type: 'users', text: 1, fileDigest: '' }), /malformed/);
   assert.match(await send('n2', { type: 'settings' }), /malformed/);
   assert.equal(raft.lastIndex, 2);
+});
+
+test('a node that leaves waits for the next leader, and fails without one', async (context) => {
+  const { changes, callsOf, receive, envelope, time } = createLeader(context);
+  const leavers: string[] = [];
+  callsOf('n2').serve(peerCalls.leave, (_request, from) => leavers.push(from));
+  const startElection = (inTerm: number): void =>
+    receive({
+      kind: 'vote-request',
+      ...envelope(inTerm),
+      preVote: false,
+      transfer: true,
+      lastIndex: logIndex(2),
+      lastTerm: term(2),
+    });
+  startElection(3);
+  const failing = changes.leave();
+  time.ms = 60_000;
+  await assert.rejects(failing, { code: 'no_leader' });
+  const leaving = changes.leave();
+  receive({ kind: 'heartbeat', ...envelope(3), commitIndex: logIndex(2), readContext: 0 });
+  await leaving;
+  assert.deepEqual(leavers, ['n1']);
 });
 
 test('a repeated removal does not succeed before the first is committed', async (context) => {

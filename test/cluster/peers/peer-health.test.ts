@@ -1,13 +1,14 @@
 // The leader's monitoring of the voters' clocks, databases and disks.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { transferTarget } from '#cluster/membership/step-down.ts';
-import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PeerHealth } from '#cluster/peers/peer-health.ts';
-import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import type { Role } from '#raft/ready.ts';
 import { logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
+import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 
 interface Peer {
   /** Its clock minus that of n1. */
@@ -15,12 +16,10 @@ interface Peer {
   stalledMs?: number;
   isFull?: boolean;
   isUp?: boolean;
-  /** The response time. */
-  tripMs?: number;
 }
 
 /** The leader n1 with the given peers. */
-const createLeader = (peers: Readonly<Record<string, Peer>>) => {
+const createLeader = (peers: Readonly<Record<string, Peer>>, tripMs = 0) => {
   const names = ['n1', ...Object.keys(peers)];
   const stalled = new Set<string>();
   const state = { nowMs: 1000, role: 'leader' as Role, alarm: '', stepDowns: 0, full: '' };
@@ -51,7 +50,22 @@ const createLeader = (peers: Readonly<Record<string, Peer>>) => {
       else stalled.delete(name);
     },
   };
-  const effects = {
+  const callsOf = createCallNetwork();
+  const options = {
+    raft,
+    transport: { isUp: (name: string): boolean => peers[name]?.isUp !== false },
+    feed: { stalledMs: 0 },
+    disk: {
+      canAppend: true,
+      setFullVoters: (full: readonly string[]) => {
+        state.full = full.join();
+      },
+    },
+    leadership: {
+      resign: async () => {
+        state.stepDowns += 1;
+      },
+    },
     alarms: {
       raise: (_name: string, message: string) => {
         state.alarm = message;
@@ -60,124 +74,92 @@ const createLeader = (peers: Readonly<Record<string, Peer>>) => {
         state.alarm = '';
       },
     },
-    monotonicMs: () => state.nowMs,
-    stalledMs: () => 0,
-    disk: {
-      canAppend: true,
-      setFullVoters: (full: readonly string[]) => {
-        state.full = full.join();
-      },
-    },
-    giveUpLeadership: () => {
-      state.stepDowns += 1;
-    },
+    clock: { wallMs, monotonicMs: () => state.nowMs },
   };
-  const isUp = (name: NodeName): boolean => peers[name]?.isUp !== false;
-  const health: PeerHealth = new PeerHealth({
-    ...effects,
-    self: nodeNameFrom('n1'),
-    raft,
-    wallMs,
-    transport: {
-      isUp,
-      call: (to, method, _payload, _deadlineMs, done) => {
-        const { offsetMs = 0, stalledMs = 0, tripMs = 0 } = peers[to] ?? {};
-        // The peer responds halfway through the round trip.
-        const other = new PeerHealth({
-          ...effects,
-          self: to,
-          raft,
-          transport: { isUp, call: () => undefined },
-          wallMs: () => wallMs() + offsetMs,
-          stalledMs: () => stalledMs,
-          disk: { ...effects.disk, canAppend: peers[to]?.isFull !== true },
-        });
-        state.nowMs += tripMs / 2;
-        let payload = Buffer.alloc(0);
-        assert.ok(
-          other.handleCall(method, (bytes) => {
-            payload = Buffer.from(bytes);
-          }),
-        );
-        state.nowMs += tripMs / 2;
-        done({ kind: 'reply', payload });
-      },
-    },
-  });
+  const health = new PeerHealth({ ...options, self: nodeNameFrom('n1'), calls: callsOf('n1') });
+  /** Polls, and waits for the responses. They take `tripMs`, and are made halfway through it. */
+  const request = async (): Promise<void> => {
+    for (const [name, { offsetMs, stalledMs = 0, isFull }] of Object.entries(peers)) {
+      const clock = { ...options.clock, wallMs: () => wallMs() + tripMs / 2 + offsetMs };
+      const disk = { ...options.disk, canAppend: isFull !== true };
+      const peer = { self: nodeNameFrom(name), calls: callsOf(name), feed: { stalledMs } };
+      new PeerHealth({ ...options, ...peer, disk, clock });
+    }
+    health.poll();
+    state.nowMs += tripMs;
+    await nextTurn();
+  };
   /** Polls, then evaluates the responses a second later. */
-  const poll = (): void => {
-    health.poll();
+  const poll = async (): Promise<void> => {
+    await request();
     state.nowMs += 1000;
-    health.poll();
+    await request();
   };
-  return { health, state, poll, raft, isUp };
+  return { request, state, poll, raft };
 };
 
-test('skew under two seconds raises no alarm, regardless of round-trip time', () => {
-  const { poll, state } = createLeader({
-    n2: { offsetMs: 1900, tripMs: 900 },
-    n3: { offsetMs: -1900, tripMs: 10 },
-  });
-  poll();
+test('skew under two seconds raises no alarm, regardless of round-trip time', async () => {
+  const { poll, state } = createLeader({ n2: { offsetMs: 1900 }, n3: { offsetMs: -1900 } }, 900);
+  await poll();
   assert.equal(state.alarm, '');
 });
 
-test('larger skew raises an alarm that names the node, until it is corrected', () => {
+test('larger skew raises an alarm that names the node, until it is corrected', async () => {
   const n3 = { offsetMs: -7000 };
   const { poll, state } = createLeader({ n2: { offsetMs: 100 }, n3 });
-  poll();
+  await poll();
   assert.match(state.alarm, /^the clock of n3 is about 7 s behind the median/);
   assert.equal(state.stepDowns, 0);
   n3.offsetMs = 0;
-  poll();
+  await poll();
   assert.equal(state.alarm, '');
 });
 
-test('a leader whose clock is ten seconds ahead or behind steps down', () => {
+test('a leader whose clock is ten seconds ahead or behind steps down', async () => {
   const ahead = createLeader({ n2: { offsetMs: -10_500 }, n3: { offsetMs: -10_400 } });
-  ahead.poll();
+  await ahead.poll();
   assert.ok(ahead.state.stepDowns > 0);
   assert.match(ahead.state.alarm, /the clock of n1 is about 10 s ahead/);
   const behind = createLeader({ n2: { offsetMs: 60_000 }, n3: { offsetMs: 60_000 } });
-  behind.poll();
+  await behind.poll();
   assert.ok(behind.state.stepDowns > 0);
   assert.match(behind.state.alarm, /the clock of n1 is about 60 s behind/);
 });
 
-test('of two voters whose clocks differ, only one steps down', () => {
-  const stepDowns = [-60_000, 60_000].map((offsetMs) => {
+test('of two voters whose clocks differ, only one steps down', async () => {
+  const stepDowns = [-60_000, 60_000].map(async (offsetMs) => {
     const leader = createLeader({ n2: { offsetMs } });
-    leader.poll();
+    await leader.poll();
     return leader.state.stepDowns > 0;
   });
-  assert.deepEqual(stepDowns, [true, false]);
+  assert.deepEqual(await Promise.all(stepDowns), [true, false]);
 });
 
-test('stale readings and fewer than a quorum of readings are ignored', () => {
+test('stale readings and fewer than a quorum of readings are ignored', async () => {
   const far = { offsetMs: 60_000 };
   const alone = createLeader({ n2: far, n3: { ...far, isUp: false }, n4: { ...far, isUp: false } });
-  alone.poll();
+  await alone.poll();
   assert.equal(alone.state.alarm, '');
   const peers = { n2: { ...far, isUp: true }, n3: { ...far, isUp: true } };
   const late = createLeader(peers);
-  late.health.poll();
+  await late.request();
   peers.n2.isUp = false;
   peers.n3.isUp = false;
   late.state.nowMs += 5001;
-  late.health.poll();
+  await late.request();
   assert.equal(late.state.alarm, '');
 });
 
-test('a follower neither polls nor raises the clock alarm', () => {
+test('a follower neither polls nor raises the clock alarm', async () => {
   const { poll, state, raft } = createLeader({
     n2: { offsetMs: 9000 },
     n3: { offsetMs: 0 },
   });
-  poll();
+  await poll();
   assert.notEqual(state.alarm, '');
   state.role = 'follower';
   raft.reportStalled(nodeId('n2'), true);
-  poll();
+  await poll();
   assert.equal(state.alarm, '');
   assert.ok(
     raft.followers.some(({ isStalled }) => isStalled),
@@ -185,39 +167,28 @@ test('a follower neither polls nor raises the clock alarm', () => {
   );
 });
 
-test('the transfer target is neither stalled nor excluded by the caller', () => {
+test('a voter whose database has stalled for a second is reported to Raft', async () => {
   const n2: Peer = { offsetMs: 0, stalledMs: 1000 };
-  const { poll, raft, isUp } = createLeader({ n2, n3: { offsetMs: 0, stalledMs: 999 } });
-  poll();
-  const context = { raft, transport: { isUp } };
-  assert.equal(transferTarget(context), 'n3');
-  assert.equal(
-    transferTarget(context, (name) => name === 'n2'),
-    undefined,
-  );
+  const { poll, raft } = createLeader({ n2, n3: { offsetMs: 0, stalledMs: 999 } });
+  const stalled = () => raft.followers.map(({ isStalled }) => isStalled);
+  await poll();
+  assert.deepEqual(stalled(), [true, false]);
   n2.stalledMs = 0;
-  poll();
-  assert.equal(
-    transferTarget(context, (name) => name === 'n2'),
-    'n2',
-  );
+  await poll();
+  assert.deepEqual(stalled(), [false, false]);
 });
 
-test('peer call numbers are unique', () => {
-  const numbers = Object.values(peerCalls);
-  assert.equal(new Set(numbers).size, numbers.length);
-});
-
-test('voters with full disks are reported if the quorum depends on them', () => {
+test('voters with full disks are reported if the quorum depends on them', async () => {
   const [n2, n3]: [Peer, Peer] = [{ offsetMs: 0, isFull: true }, { offsetMs: 0 }];
   const { poll, state } = createLeader({ n2, n3 });
-  const seen = [{}, { isFull: true }, { isFull: false }, { isUp: false }].map((change) => {
+  const seen: string[] = [];
+  for (const change of [{}, { isFull: true }, { isFull: false }, { isUp: false }]) {
     Object.assign(n3, change);
-    poll();
-    return state.full;
-  });
+    await poll();
+    seen.push(state.full);
+  }
   assert.deepEqual(seen, ['', 'n2,n3', '', 'n2']);
   state.role = 'follower';
-  poll();
+  await poll();
   assert.equal(state.full, '');
 });

@@ -33,10 +33,9 @@ import {
   tagged,
 } from '#test/tls/der.ts';
 import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
-import { allowEverything } from '#test/transport/nodes.ts';
+import { allowEverything, openTransport } from '#test/transport/nodes.ts';
 import { encodePem } from '#tls/build-certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { openTransport } from '#transport/peer-transport.ts';
 
 let cluster: FormedCluster;
 let token: JoinToken;

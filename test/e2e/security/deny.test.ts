@@ -17,8 +17,7 @@ import {
   stockade,
 } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { allowEverything } from '#test/transport/nodes.ts';
-import { openTransport } from '#transport/peer-transport.ts';
+import { allowEverything, openTransport } from '#test/transport/nodes.ts';
 import type { Transport } from '#transport/transport.ts';
 
 /** The target time from the command to the last closed connection. */

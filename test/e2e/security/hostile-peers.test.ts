@@ -227,7 +227,7 @@ test('PEER-03 PEER-04 the key of a replica cannot lead, move the term or crash t
     transport.send([message, { ...message, kind: 'heartbeat-reply' }]);
   }
   await leader.waitForOutput(/"alarm":"impossible_term"/);
-  for (const method of Object.values(peerCalls).filter((one) => one !== peerCalls.leave)) {
+  for (const { method } of Object.values(peerCalls).filter((one) => one !== peerCalls.leave)) {
     for (const payload of ['', '{', 'null', '{"from":0,"through":0}']) {
       await new Promise<CallReply>((done) =>
         transport.call(n1, method, Buffer.from(payload), 60_000, done),

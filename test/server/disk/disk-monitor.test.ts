@@ -1,10 +1,13 @@
 // Free-space levels and the reserve file, with real files and a simulated disk size.
+
 import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import type { LogEvents } from '#replication/consensus.ts';
 import {
   DiskMonitor,
   type DiskMonitorOptions,
@@ -20,6 +23,7 @@ import {
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
+import { createDriver } from '#test/replication/events.ts';
 
 const mib = 1024 * 1024;
 const gib = 1024 * mib;
@@ -95,6 +99,11 @@ test('startup frees the reserve only if the disk is too full to start', () =>
     assert.equal(freeReserveForStart(files, directory), false);
   }));
 
+const leaderThat = (resigns: () => unknown): DiskMonitorOptions['leadership'] => ({
+  isLeader: true,
+  resign: async () => void resigns(),
+});
+
 /** A monitor whose log has no pending appends by default. */
 const createMonitor = (
   options: Partial<DiskMonitorOptions> & Pick<DiskMonitorOptions, 'files' | 'directory'>,
@@ -107,9 +116,11 @@ const createMonitor = (
     quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, log }),
     segmentBytes: 16 * mib,
     reusableBytes: () => undefined,
-    pendingAppend: () => undefined,
+    logEvents: new EventEmitter(),
+    driver: createDriver(),
+    sequencer: { outcomesUnknown: () => undefined },
     whenWritable: (done) => done(),
-    giveUpLeadership: () => undefined,
+    leadership: leaderThat(() => undefined),
     ...options,
   });
 };
@@ -123,9 +134,7 @@ test('at the critical level the monitor suspends the log, resigns and finally fr
       files: createDisk(space),
       directory,
       raftLog: { hold: (value) => held.push(value) },
-      giveUpLeadership: () => {
-        transfers += 1;
-      },
+      leadership: leaderThat(() => (transfers += 1)),
     });
     monitor.start();
     try {
@@ -170,10 +179,8 @@ test('a stalled append raises an alarm and transfers leadership until it complet
       files: createDisk({ freeBytes: 100 * gib }),
       directory,
       alarms,
-      pendingAppend: () => pendingAppend,
-      giveUpLeadership: () => {
-        transfers += 1;
-      },
+      driver: Object.defineProperty(createDriver(), 'pendingAppend', { get: () => pendingAppend }),
+      leadership: leaderThat(() => (transfers += 1)),
     });
     const poll = (times: number): void => {
       for (let polls = 0; polls < times; polls++) monitor.poll();
@@ -201,20 +208,19 @@ test('a stalled append raises an alarm and transfers leadership until it complet
 test('a log that exceeds a file system quota gives up leadership at once', () =>
   inDirectory((directory) => {
     let transfers = 0;
+    const logEvents = new EventEmitter<LogEvents>();
     const monitor = createMonitor({
+      logEvents,
       files: createDisk({ freeBytes: 100 * gib }),
       directory,
-      giveUpLeadership: () => {
-        transfers += 1;
-      },
+      leadership: leaderThat(() => (transfers += 1)),
     });
-    monitor.setLogFull(true);
+    logEvents.emit('diskFull', true);
     assert.equal(transfers, 1);
-    assert.equal(monitor.isBlocked, true);
     assert.equal(monitor.writeRefusal(true)?.code, 'disk_full');
     for (let polls = 0; polls < 5; polls++) monitor.poll();
     assert.equal(transfers, 2);
-    monitor.setLogFull(false);
+    logEvents.emit('diskFull', false);
     assert.equal(monitor.writeRefusal(false), undefined);
     monitor.stop();
   }));
@@ -247,7 +253,7 @@ test('a frozen file system raises an alarm and transfers leadership without a pe
       directory,
       whenWritable: (thaw) => probes.push(thaw),
       alarms: { raise: (name) => events.push(name), clear: () => undefined },
-      giveUpLeadership: () => events.push('transfer'),
+      leadership: leaderThat(() => events.push('transfer')),
     });
     for (let polls = 0; polls < 7; polls++) monitor.poll();
     assert.deepEqual([probes.length, monitor.canAppend], [1, false]);

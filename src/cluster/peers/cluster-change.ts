@@ -5,13 +5,16 @@ import { count, taggedUnion } from '#json/shapes.ts';
 /** Far longer than any name, address, key or reason. */
 const text = Type.String({ maxLength: 4096 });
 
-const member = Type.Object({
+export const memberSchema = Type.Object({
   name: text,
   storeId: text,
   keyPin: text,
   peerAddress: text,
   apiUrl: text,
+  readReplica: Type.Optional(Type.Boolean()),
 });
+
+const member = Type.Omit(memberSchema, ['readReplica']);
 
 const grant = Type.Object({
   name: text,

@@ -1,0 +1,144 @@
+// Sums up the components of a node for its API servers: its role, its progress, and whether it may
+// serve reads and writes.
+
+import { EventEmitter } from 'node:events';
+import { type Members, votingNames } from '#cluster/membership/members.ts';
+import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
+import type { ConsistencyChecker } from '#consistency/consistency-checker.ts';
+import type { NodeName } from '#identity/names.ts';
+import { visibleWaitMs } from '#limits.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
+import { refused } from '#protocol/write-request.ts';
+import type { Raft } from '#raft/raft.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
+import type { LeaderContact } from '#replication/leader-contact.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { ViewPush } from '#server/api/node-rpc.ts';
+import type { DiskMonitor } from '#server/disk/disk-monitor.ts';
+import type { RestoreAtStart } from '#server/recovery/restore-at-start.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+
+export interface NodeStateOptions {
+  readonly self: NodeName;
+  readonly raft: Raft;
+  readonly driver: RaftDriver;
+  readonly feed: ApplyFeed;
+  readonly supervisor: WriterSupervisor;
+  readonly members: Members;
+  readonly contact: LeaderContact;
+  readonly checker: ConsistencyChecker;
+  readonly disk: DiskMonitor;
+  readonly removal: RemovalNotices;
+  readonly restore: RestoreAtStart | undefined;
+}
+
+/** Emits `view` after each applied batch and change of role, and whenever `publish` is called. */
+export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
+  isStopping = false;
+  readonly #options: NodeStateOptions;
+  readonly #serving = Promise.withResolvers<void>();
+  /** The commit index at startup. The first entry is needed in any case, for the membership. */
+  readonly #readyIndex: number;
+  /** The last log index at startup, lowered if a leader truncates the log. */
+  #startIndex: number;
+  #isReady = false;
+
+  constructor(options: NodeStateOptions) {
+    super();
+    const { raft, driver, feed } = options;
+    this.#options = options;
+    this.#readyIndex = Math.max(1, raft.commitIndex);
+    this.#startIndex = raft.lastIndex;
+    driver.on('role', () => this.publish());
+    feed.on('opened', () => this.publish());
+    feed.on('applied', () => this.publish());
+    feed.on('blocked', () => this.publish());
+    // Not after a killed write, which must not take the node out of a load balancer.
+    feed.on('lost', () => {
+      this.#isReady = false;
+    });
+  }
+
+  /** Resolves when a leader is known and all entries committed before the start are applied. */
+  get serving(): Promise<void> {
+    return this.#serving.promise;
+  }
+
+  /** Whether this node is the leader and its data can be trusted, as background work requires. */
+  get isTrustedLeader(): boolean {
+    const { raft, checker } = this.#options;
+    return raft.softState.role === 'leader' && checker.canServe && !this.#isRestoring;
+  }
+
+  /**
+   * After a power failure the log may hold acknowledged writes that the database lacks. A leader,
+   * or a single node about to become one, serves no reads until it has applied them again.
+   */
+  get isCatchingUp(): boolean {
+    const { self, raft, feed, supervisor, disk } = this.#options;
+    this.#startIndex = Math.min(this.#startIndex, raft.lastIndex);
+    if (feed.appliedIndex >= this.#startIndex) return false;
+    if (raft.softState.role !== 'leader' && raft.membership.voters.join() !== self) return false;
+    // An entry that never finishes must not block reads forever.
+    const isWriterHealthy =
+      supervisor.current !== undefined && supervisor.diskError === '' && !disk.isStalled;
+    return !(feed.overdueMs > visibleWaitMs / 2 && isWriterHealthy);
+  }
+
+  /** Why the node accepts no write now, if so. `frees`: the write can only free space. */
+  writeRefusal(frees: boolean): BackendRefusal | undefined {
+    if (this.isStopping) return refused('shutting_down', 'this node is stopping');
+    if (this.#isRestoring)
+      return refused('not_ready', 'a backup is being restored; try again later');
+    const { disk, checker } = this.#options;
+    return disk.writeRefusal(frees) ?? checker.writeRefusal;
+  }
+
+  /** Call it every few milliseconds too, because the ages in the view grow. */
+  publish(): void {
+    const { raft, feed, supervisor } = this.#options;
+    this.#isReady ||=
+      feed.appliedIndex >= this.#readyIndex &&
+      raft.softState.leader !== undefined &&
+      supervisor.current !== undefined &&
+      !this.#isRestoring &&
+      !this.isCatchingUp;
+    if (this.#isReady) this.#serving.resolve();
+    this.emit('view', this.view());
+  }
+
+  view(): ViewPush {
+    const { self, raft, feed, supervisor, members, contact, checker, disk, removal } =
+      this.#options;
+    const { role, term, leader } = raft.softState;
+    const record = leader === undefined ? undefined : members.record(leader);
+    return {
+      ...contact.ages(feed.appliedIndex),
+      role: role === 'pre-candidate' ? 'candidate' : role,
+      voter: votingNames(raft.membership).has(self),
+      term,
+      leader: record && {
+        name: record.name,
+        apiUrl: record.apiUrl,
+        peerAddress: record.peerAddress,
+      },
+      commitIndex: raft.commitIndex,
+      appliedIndex: feed.appliedIndex,
+      schemaIndex: feed.schemaIndex,
+      // Without `contact`, a rolling restart would proceed while this node awaits a snapshot.
+      ready:
+        this.#isReady &&
+        checker.canServe &&
+        disk.canAppend &&
+        !removal.removed &&
+        !contact.isCatchingUp,
+      quarantined: checker.refusesReads,
+      catchingUp: this.isCatchingUp,
+      generation: supervisor.installCount,
+    };
+  }
+
+  get #isRestoring(): boolean {
+    return this.#options.restore?.isPending === true;
+  }
+}

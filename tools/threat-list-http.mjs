@@ -23,6 +23,19 @@ export const httpThreats = [
     'hiding behind a listed proxy',
     "limits, allow_from and logs use the client's address",
   ),
+  t('WS-01', 'requests on a WebSocket without a valid token', 'nothing runs; the socket is closed'),
+  t(
+    'WS-02',
+    "a page opens a WebSocket with its visitor's cached login",
+    'passwords and certificates of browsers are ignored; origin and host are checked',
+  ),
+  t('WS-03', 'a WebSocket outlives its credential', 'closed within a second'),
+  t('WS-04', 'malformed frames and messages', 'the socket is closed'),
+  t(
+    'WS-05..07',
+    'WebSockets that stay silent, hoard, flood or never read',
+    'bounded in time and, per user, in memory; then closed',
+  ),
   t('CORS-01..04', "other sites' pages", 'no CORS permission is granted, nothing is changed'),
   t('CORS-05..06', 'allowed origins and lookalikes', 'exactly those, without cookies'),
   t(

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import type { Server, ServerOptions } from 'node:https';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { QueueSettings } from '#config/settings.ts';
-import { connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
+import { connectionsMax, connectionsUnauthenticatedMax, resultBytesInFlightMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import { type AppOptions, startApp } from './app.ts';
@@ -14,6 +14,7 @@ import { type ClientCertificateOptions, ClientCertificates } from './client-cert
 import { ConnectionTable } from './connections/connection-table.ts';
 import { Listener } from './connections/listener.ts';
 import { ApiServerCounters } from './counters.ts';
+import { MemoryBudget } from './memory-budget.ts';
 import { type AuditOptions, RequestAudit } from './plugins/audit.ts';
 import type { Denial } from './plugins/auth.ts';
 import { RequestBodies } from './plugins/bodies.ts';
@@ -177,6 +178,7 @@ const createServices = async (options: ApiServerOptions, data: DataService): Pro
     listener,
     connections,
     bodies: new RequestBodies(options.bodyBytesMax, nowMs),
+    collectedResults: new MemoryBudget(resultBytesInFlightMax),
     unsentResponses: new UnsentResponses(nowMs),
     audit: new RequestAudit(options.audit, nowMs),
     counters,

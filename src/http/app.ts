@@ -3,8 +3,10 @@
 import fastify, { type FastifyInstance, type RouteOptions } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
+import { registerWebSockets } from './connections/bounded-socket.ts';
 import { RequestQueue } from './connections/request-queue.ts';
 import { hranaRoutes } from './hrana/routes.ts';
+import { hranaSubprotocols } from './hrana/socket-session.ts';
 import { registerOpenApi } from './openapi/document.ts';
 import { type AuthOptions, registerAuth } from './plugins/auth.ts';
 import { registerBodyParser } from './plugins/bodies.ts';
@@ -36,6 +38,7 @@ export interface AppOptions extends AuthOptions {
 /** Attaches the application to the server of `services.listener`. */
 export const startApp = async (services: Services, options: AppOptions): Promise<void> => {
   const app = createFastify(services, options.requestIdPrefix);
+  await registerWebSockets(app, services.bodies.bytesMax, hranaSubprotocols);
   registerContext(app, services);
   await registerSecurity(app, options.hosts);
   registerAuth(app, options);

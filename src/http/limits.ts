@@ -77,6 +77,20 @@ export const responseGraceMs = 10_000;
 /** After `requestTimeoutMs`, a request body must arrive at this rate. */
 export const bodyBytesPerSecondMin = 64 * 1024;
 
+/** The time that a WebSocket has to log in, and to answer a close frame. */
+export const socketLoginMs = 5000;
+export const socketCloseMs = 2000;
+/** Shorter than the idle timeout of load balancers, which is 60 s or more. */
+export const socketPingMs = 30_000;
+/** A WebSocket is not read while its unanswered requests exceed this size. */
+export const socketPendingBytesMax = 2 * 1024 * 1024;
+/** What a request, stream or cursor of a WebSocket costs besides its text. */
+export const socketMessageOverheadBytes = 1024;
+/** A smaller piece of a message still costs about this much memory. */
+export const socketChunkBytesMin = 512;
+/** The streams, cursors and stored texts of all WebSockets of one API server. */
+export const socketStateBytesMax = 64 * 1024 * 1024;
+
 /** The total size of queued writes. */
 export const queueBytesMax = 16 * 1024 * 1024;
 /** The size of a batch. A larger write runs alone. */

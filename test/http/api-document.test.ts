@@ -229,7 +229,15 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     const expected = [...new Set(statuses.map(String))].sort();
     assert.deepEqual(Object.keys(operation.responses).sort(), expected);
   }
-  const hrana = ['get /v2', 'get /v3', 'post /v2/pipeline', 'post /v3/pipeline', 'post /v3/cursor'];
+  const hrana = [
+    'get /v2',
+    'get /v3',
+    'post /v1/execute',
+    'post /v1/batch',
+    'post /v2/pipeline',
+    'post /v3/pipeline',
+    'post /v3/cursor',
+  ];
   for (const [method = '', path = ''] of hrana.map((name) => name.split(' '))) {
     const operation = paths[path]?.[method] ?? assert.fail(path);
     ids.add(operation.operationId);

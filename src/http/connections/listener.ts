@@ -1,6 +1,7 @@
 // The HTTPS server beneath fastify. It takes a connection from accept, through the optional PROXY
 // header, to the end of the TLS handshake, and bounds the time and work spent on each step.
 
+import type { IncomingMessage } from 'node:http';
 import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
 import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#auth/addresses.ts';
@@ -78,6 +79,10 @@ export class Listener {
       if (error.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') setTimeout(close, handshakeGraceMs).unref();
       else close();
     });
+    // Node has taken its timers off such a socket. This one lasts until the upgrade succeeds.
+    server.on('upgrade', ({ socket }) =>
+      socket.setTimeout(headersTimeoutMs, () => socket.destroy()),
+    );
     server.on('checkExpectation', ({ socket }) => {
       rejectConnection(socket, 417, 'The only supported Expect header is 100-continue');
     });
@@ -193,6 +198,10 @@ export class Listener {
 const endpointsOf = (socket: Socket): string =>
   `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
 
+/** Any other Upgrade header is ignored, as by nginx. Java's client always sends `h2c`. */
+const opensWebSocket = ({ method, url = '', headers }: IncomingMessage): boolean =>
+  method === 'GET' && /^\/(?:\?|$)/.test(url) && headers.upgrade?.toLowerCase() === 'websocket';
+
 const createHttpsServer = ({ tls, responseWaitMs }: ListenerOptions): Server => {
   const server = createServer({
     ...tls,
@@ -207,6 +216,7 @@ const createHttpsServer = ({ tls, responseWaitMs }: ListenerOptions): Server => 
     insecureHTTPParser: false,
     // Checked in plugins/security.ts, which explains the refusal.
     requireHostHeader: false,
+    shouldUpgradeCallback: opensWebSocket,
   });
   server.maxHeadersCount = headersMax;
   server.timeout = Math.max(socketIdleMsMin, responseWaitMs + idleReserveMs);

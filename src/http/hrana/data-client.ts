@@ -53,7 +53,7 @@ const smallResultLength = 256;
 /** Steps that need no I/O run for this long before other requests get a turn. */
 const turnMsMax = 5;
 
-/** Lives as long as one HTTP request. */
+/** Lives as long as one HTTP request, or one request on a WebSocket. */
 export class DataClient {
   readonly #request: FastifyRequest;
   readonly #caller: Caller;
@@ -61,11 +61,10 @@ export class DataClient {
   #reservedBytes = 0;
   #turnStartMs = performance.now();
 
-  /** `budget` is shared by all requests, for the results that they have collected so far. */
-  constructor(request: FastifyRequest, budget: MemoryBudget) {
+  constructor(request: FastifyRequest, requestId = request.id) {
     this.#request = request;
-    this.#caller = callerOf(request);
-    this.#budget = budget;
+    this.#caller = callerOf(request, requestId);
+    this.#budget = request.server.services.collectedResults;
   }
 
   /** A stored text counts against the size limit of the request each time that it is used. */

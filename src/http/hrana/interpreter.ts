@@ -53,12 +53,12 @@ const manyStatements = new Failure(
 );
 const tooManyStatements = new Failure(
   'BODY_TOO_LARGE',
-  `One HTTP request may run at most ${statementsMax} statements; split it`,
+  `One request may run at most ${statementsMax} statements; split it`,
 );
 const tooMuchSql = (charactersMax: number): Failure =>
   new Failure(
     'BODY_TOO_LARGE',
-    `One HTTP request may run at most ${charactersMax} characters of SQL, counting a stored text each time it is used; split it`,
+    `One request may run at most ${charactersMax} characters of SQL, counting a stored text each time it is used; split it`,
   );
 /** `drizzle-kit push` would go on to rebuild a table on other streams, and lose its child rows. */
 const foreignKeysOffIneffective = new Failure(
@@ -172,7 +172,7 @@ export class Interpreter {
       case 'get_autocommit':
         // Python's client keeps this value after a failed COMMIT has closed its stream. If it were
         // false, the client would omit its next BEGIN, and each write would commit by itself.
-        return `,"is_autocommit":${stream.isAutocommit || (closesNext && stream.isAborted)}`;
+        return `,"is_autocommit":${stream.noteAutocommit() || (closesNext && stream.isAborted)}`;
       case 'close':
         await stream.close();
         return '';
@@ -265,7 +265,7 @@ export class Interpreter {
       case 'or':
         return condition.conds.some((inner) => this.#evaluate(inner, results));
       case 'is_autocommit':
-        return this.#stream.isAutocommit;
+        return this.#stream.noteAutocommit();
       default:
         return unreachable(condition);
     }
@@ -346,6 +346,14 @@ export const isFinalRollback = ([first, ...others]: readonly StreamRequest[]): b
     /^ROLLBACK;?$/.test(String(first.steps[0]?.statement.sql)) &&
     others.map(({ type }) => type).join() === 'get_autocommit,close'
   );
+};
+
+/** Whether `closesNext` can change how a request runs. */
+export const dependsOnClose = (request: StreamRequest): boolean => {
+  if (request.type !== 'execute' && request.type !== 'batch') return request.type === 'sequence';
+  const last = request.type === 'batch' ? request.steps.at(-1) : request;
+  const text = String(last?.statement.sql);
+  return /foreign_keys/i.test(text) && disablesForeignKeys(splitSql(text)[0]);
 };
 
 /** The index of the last request that runs SQL before `close`, or -1 if there is none. */

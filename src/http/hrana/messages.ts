@@ -2,7 +2,7 @@
 // completely before any of it runs. Unknown keys are ignored, as the specification requires:
 // https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 import { count, nullable, taggedUnion } from '#json/shapes.ts';
 import { parametersMax, statementsMax } from '#limits.ts';
@@ -49,6 +49,10 @@ export class Failure {
   }
 }
 
+/** The failure of a request as a whole. */
+export const requestFailure = ({ code, message }: { code: ErrorCode; message: string }): Failure =>
+  new Failure(code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(), message);
+
 /** A result as JSON text, or an error. */
 export type Result = string | Failure;
 
@@ -72,13 +76,14 @@ const optional = <Schema extends Type.TSchema & { readonly type: string }>(schem
   Type.Optional(nullable(schema));
 
 const text = Type.String({ format: 'unicode', title: 'a string of valid Unicode' });
-const sqlId = Type.Integer({ minimum: -(2 ** 31), maximum: 2 ** 31 - 1 });
-const sqlSource = { sql: optional(text), sql_id: optional(sqlId) };
+const int32 = Type.Integer({ minimum: -(2 ** 31), maximum: 2 ** 31 - 1 });
+const sqlSource = { sql: optional(text), sql_id: optional(int32) };
 
 const value = taggedUnion([
   Type.Object({ type: Type.Literal('null') }),
   Type.Object({ type: Type.Literal('text'), value: text }),
-  Type.Object({ type: Type.Literal('float'), value: Type.Number() }),
+  // Django's backend sends `real`.
+  Type.Object({ type: Type.Enum(['float', 'real']), value: Type.Number() }),
   Type.Object({
     type: Type.Literal('integer'),
     value: Type.String({ format: 'int64', title: 'a decimal string within 64 bits' }),
@@ -123,13 +128,37 @@ const batch = Type.Object({
   ),
 });
 
-const request = taggedUnion([
-  Type.Object({ type: Type.Literal('execute'), stmt: statement }),
-  Type.Object({ type: Type.Literal('batch'), batch }),
-  Type.Object({ type: Type.Enum(['sequence', 'describe']), ...sqlSource }),
-  Type.Object({ type: Type.Literal('store_sql'), sql_id: sqlId, sql: text }),
-  Type.Object({ type: Type.Literal('close_sql'), sql_id: sqlId }),
-  Type.Object({ type: Type.Enum(['get_autocommit', 'close']) }),
+/** The requests of both transports. `stream` has the fields that name a stream. */
+const commonRequests = <Fields extends Type.TProperties>(stream: Fields) =>
+  [
+    Type.Object({ type: Type.Literal('execute'), stmt: statement, ...stream }),
+    Type.Object({ type: Type.Literal('batch'), batch, ...stream }),
+    Type.Object({ type: Type.Enum(['sequence', 'describe']), ...sqlSource, ...stream }),
+    Type.Object({ type: Type.Literal('get_autocommit'), ...stream }),
+    Type.Object({ type: Type.Literal('store_sql'), sql_id: int32, sql: text }),
+    Type.Object({ type: Type.Literal('close_sql'), sql_id: int32 }),
+  ] as const;
+
+const request = taggedUnion([...commonRequests({}), Type.Object({ type: Type.Literal('close') })]);
+
+export const socketRequest = taggedUnion([
+  ...commonRequests({ stream_id: int32 }),
+  Type.Object({ type: Type.Enum(['open_stream', 'close_stream']), stream_id: int32 }),
+  // `batchBody` checks the rest: one schema cannot define `condition` twice.
+  Type.Object({ type: Type.Literal('open_cursor'), stream_id: int32, cursor_id: int32 }),
+  Type.Object({ type: Type.Literal('fetch_cursor'), cursor_id: int32, max_count: count() }),
+  Type.Object({ type: Type.Literal('close_cursor'), cursor_id: int32 }),
+]);
+export type SocketRequest = Type.Static<typeof socketRequest>;
+
+/** Leaves the request to `socketRequest`, so that a malformed one can be answered. */
+export const socketMessage = taggedUnion([
+  Type.Object({ type: Type.Literal('hello'), jwt: optional(Type.String()) }),
+  Type.Object({
+    type: Type.Literal('request'),
+    request_id: int32,
+    request: Type.Object({ stream_id: Type.Optional(int32) }),
+  }),
 ]);
 
 const baton = optional(Type.String({ description: 'Continues a stream.' }));
@@ -139,20 +168,25 @@ export const pipelineBody = Type.Object({
   requests: Type.Array(request, { maxItems: statementsMax }),
 });
 export const cursorBody = Type.Object({ baton, batch });
+export const executeBody = Type.Object({ stmt: statement });
+export const batchBody = Type.Object({ batch });
+
+/** Returns a stored text. An id without one is left for the stream to look up. */
+type LookUp = (id: number) => string | undefined;
 
 const malformed = (subject: string, expected: string): CodedError =>
   new CodedError('bad_request', `Malformed Hrana request: ${subject} must be ${expected}`);
 
 /** Checks what the schema cannot. @throws CodedError `bad_request` */
-export const requestFrom = (json: Type.Static<typeof request>): StreamRequest => {
+export const requestFrom = (json: Type.Static<typeof request>, lookUp?: LookUp): StreamRequest => {
   switch (json.type) {
     case 'execute':
-      return { type: json.type, statement: statementFrom(json.stmt) };
+      return { type: json.type, statement: statementFrom(json.stmt, lookUp) };
     case 'batch':
-      return { type: json.type, steps: stepsFrom(json.batch) };
+      return { type: json.type, steps: stepsFrom(json.batch, lookUp) };
     case 'sequence':
     case 'describe':
-      return { type: json.type, sql: sqlSourceFrom(json) };
+      return { type: json.type, sql: sqlSourceFrom(json, lookUp) };
     case 'store_sql':
       return { type: json.type, id: json.sql_id, sql: json.sql };
     case 'close_sql':
@@ -166,12 +200,15 @@ export const requestFrom = (json: Type.Static<typeof request>): StreamRequest =>
 };
 
 /** Checks what the schema cannot. @throws CodedError `bad_request` */
-export const stepsFrom = ({ steps }: Type.Static<typeof batch>): readonly BatchStep[] =>
+export const stepsFrom = (
+  { steps }: Type.Static<typeof batch>,
+  lookUp?: LookUp,
+): readonly BatchStep[] =>
   steps.map((step, index) => {
     if (step.condition && !refersToStepsBefore(index, step.condition)) {
       throw malformed('the step of a condition', 'an earlier one');
     }
-    return { condition: step.condition ?? undefined, statement: statementFrom(step.stmt) };
+    return { condition: step.condition ?? undefined, statement: statementFrom(step.stmt, lookUp) };
   });
 
 const refersToStepsBefore = (index: number, json: Condition): boolean => {
@@ -191,19 +228,19 @@ const refersToStepsBefore = (index: number, json: Condition): boolean => {
   }
 };
 
-const statementFrom = (json: Type.Static<typeof statement>): HranaStatement => ({
-  sql: sqlSourceFrom(json),
+const statementFrom = (json: Type.Static<typeof statement>, lookUp?: LookUp): HranaStatement => ({
+  sql: sqlSourceFrom(json, lookUp),
   args: json.args?.map(valueFrom) ?? [],
   namedArgs: json.named_args?.map((named) => [named.name, valueFrom(named.value)]) ?? [],
   wantRows: json.want_rows !== false,
 });
 
-const sqlSourceFrom = ({
-  sql = null,
-  sql_id: id = null,
-}: Type.Static<typeof statement>): SqlSource => {
+const sqlSourceFrom = (
+  { sql = null, sql_id: id = null }: Type.Static<typeof statement>,
+  lookUp?: LookUp,
+): SqlSource => {
   if (sql !== null && id === null) return sql;
-  if (sql === null && id !== null) return id;
+  if (sql === null && id !== null) return lookUp?.(id) ?? id;
   throw malformed('exactly one of sql and sql_id', 'given');
 };
 

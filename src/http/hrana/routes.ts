@@ -4,15 +4,26 @@
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply } from 'fastify';
 import * as Type from 'typebox';
-import { MemoryBudget } from '#http/memory-budget.ts';
+import { isErrorCode } from '#errors.ts';
+import { statusOf } from '#http/error-response.ts';
 import { empty, textOf } from '#http/openapi/schemas.ts';
 import { prepareError } from '#http/plugins/errors.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { closedObject, nullable } from '#json/shapes.ts';
-import { firstChunkBytes, resultBytesInFlightMax } from '#limits.ts';
+import { firstChunkBytes } from '#limits.ts';
 import { DataClient } from './data-client.ts';
 import { Interpreter, isFinalRollback } from './interpreter.ts';
-import { cursorBody, Failure, pipelineBody, requestFrom, stepsFrom } from './messages.ts';
+import {
+  batchBody,
+  cursorBody,
+  executeBody,
+  Failure,
+  pipelineBody,
+  requestFailure,
+  requestFrom,
+  type StreamRequest,
+  stepsFrom,
+} from './messages.ts';
 import { Stream } from './stream.ts';
 
 /** Writes and transactions need further permissions, which the stream checks per statement. */
@@ -32,6 +43,20 @@ const probeSchema = {
   summary: 'Tells a libSQL client that this version of Hrana is served.',
   response: { 200: empty('It is served.'), default: failed },
 };
+const singleResult = closedObject(
+  { result: Type.Object({}) },
+  { description: "The result, as in Hrana's specification." },
+);
+const executeSchema = {
+  summary: 'Runs one statement of a libSQL client on a new stream.',
+  body: executeBody,
+  response: { 200: singleResult, default: failed },
+};
+const batchSchema = {
+  summary: 'Runs one batch of a libSQL client on a new stream.',
+  body: batchBody,
+  response: { 200: singleResult, default: failed },
+};
 const pipelineSchema = {
   summary: 'Runs the requests of a libSQL client on a stream.',
   body: pipelineBody,
@@ -49,30 +74,32 @@ const streamExpired = new Failure(
 );
 
 export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
-  const budget = new MemoryBudget(resultBytesInFlightMax);
+  app.setErrorHandler(async (error, _request, reply) =>
+    error instanceof FailedRequest
+      ? sendFailure(reply.code(error.status), error.failure)
+      : sendFailure(reply, requestFailure(prepareError(reply, error))),
+  );
 
-  app.setErrorHandler(async (error, _request, reply) => {
-    const { code, message } = prepareError(reply, error);
-    const failure = new Failure(
-      code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(),
-      message,
-    );
-    return sendFailure(reply, failure);
-  });
+  app.post('/v1/execute', { config, schema: executeSchema }, async ({ body }, reply) =>
+    serveAlone(reply, requestFrom({ type: 'execute', stmt: body.stmt })),
+  );
+  app.post('/v1/batch', { config, schema: batchSchema }, async ({ body }, reply) =>
+    serveAlone(reply, requestFrom({ type: 'batch', batch: body.batch })),
+  );
 
   for (const version of ['/v2', '/v3']) {
-    // Clients may probe which versions are served.
+    // Clients probe which versions are served, some without their token.
     app.get(
       version,
-      { config: { permissions: ['query'], hrana: true }, schema: probeSchema },
+      { config: { permissions: [], anonymous: true, hrana: true }, schema: probeSchema },
       async (_request, reply) => reply.code(200).send(),
     );
 
     app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, async ({ body }, reply) => {
       const { baton = null } = body;
-      const requests = body.requests.map(requestFrom);
+      const requests = body.requests.map((request) => requestFrom(request));
       const opening = { baton, mayBeExpired: isFinalRollback(requests) };
-      return serve(reply, budget, opening, async function* (interpreter, stream) {
+      return serve(reply, opening, async function* (interpreter, stream) {
         yield '{"results":[';
         yield* interpreter.runPipeline(requests);
         yield `],${batonMembers(await stream.suspend())}}`;
@@ -83,7 +110,7 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.post('/v3/cursor', { config, schema: cursorSchema }, async ({ body }, reply) => {
     const { baton = null } = body;
     const steps = stepsFrom(body.batch);
-    return serve(reply, budget, { baton, mayBeExpired: false }, (interpreter, stream) =>
+    return serve(reply, { baton, mayBeExpired: false }, (interpreter, stream) =>
       cursorLines(stream, interpreter.runCursor(steps)),
     );
   });
@@ -114,14 +141,48 @@ async function* cursorLines(
   if (sentBaton === undefined) yield `{${batonMembers(baton)}}\n${unsent}`;
 }
 
+/** Django's backend raises IntegrityError only for 400. */
+const statusOfLibsqlCode: Readonly<Record<string, number>> = {
+  UNAUTHORIZED: 401,
+  OUTCOME_UNKNOWN: 500,
+  SQLITE_BUSY: 503,
+  SQLITE_FULL: 507,
+};
+
+class FailedRequest extends Error {
+  readonly failure: Failure;
+  readonly status: number;
+
+  constructor(failure: Failure) {
+    super(failure.message);
+    const ownCode = failure.code.toLowerCase();
+    this.failure = failure;
+    this.status = isErrorCode(ownCode)
+      ? statusOf(ownCode)
+      : (statusOfLibsqlCode[failure.code] ?? 400);
+  }
+}
+
+/** Version 1 has a stream for each request, and reports a failure by its status. */
+const serveAlone = (reply: FastifyReply, request: StreamRequest): Promise<FastifyReply> =>
+  serve(reply, { baton: null, mayBeExpired: false }, async function* (interpreter, stream) {
+    let hasBegun = false;
+    for await (const part of interpreter.run(request, true)) {
+      if (part instanceof Failure) throw new FailedRequest(part);
+      yield hasBegun ? part : `{${part.slice(1)}`;
+      hasBegun = true;
+    }
+    await stream.close();
+    yield '}';
+  });
+
 /** Runs a request on its stream. `run` yields the body, and suspends the stream. */
 const serve = async (
   reply: FastifyReply,
-  budget: MemoryBudget,
   { baton, mayBeExpired }: { readonly baton: string | null; readonly mayBeExpired: boolean },
   run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
 ): Promise<FastifyReply> => {
-  const client = new DataClient(reply.request, budget);
+  const client = new DataClient(reply.request);
   let stream = await Stream.open(client, baton);
   if (mayBeExpired) stream ??= Stream.expired(client, streamExpired);
   if (stream === undefined) return sendFailure(reply.code(400), streamExpired);

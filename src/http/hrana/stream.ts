@@ -68,17 +68,21 @@ const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a rea
 const foreignKeyViolation = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
 const streamClosed = new Failure('STREAM_CLOSED', 'The stream is closed; open a new one');
 const tooLarge = new Failure('RESPONSE_TOO_LARGE', 'The results are too large; select fewer rows');
+const rolledBack = new Failure(
+  'TRANSACTION_CLOSED',
+  'A statement has rolled the transaction back, so this one did not run; roll back and start again',
+);
 const bareSavepoint = sqlError('savepoints need a transaction here; send BEGIN first');
 
 export class Stream {
-  readonly #client: DataClient;
+  #client: DataClient;
   readonly #storedTexts: Map<number, string>;
   /** The request-scoped pragmas that are on. */
   readonly #pragmas: Set<string>;
   #transaction: Transaction | undefined;
   /**
-   * Why the transaction was lost, or could not begin. Statements fail with this until ROLLBACK.
-   * Otherwise those that the client meant for the transaction would commit one by one.
+   * Why the transaction was lost, or could not begin. Statements fail with this until ROLLBACK, or
+   * until `noteAutocommit`. Otherwise those meant for the transaction would commit one by one.
    */
   #abortReason: Failure | undefined;
   #counters: Counters;
@@ -94,13 +98,17 @@ export class Stream {
     this.#abortReason = aborted && new Failure(aborted.code, aborted.message);
   }
 
+  static create(client: DataClient): Stream {
+    return new Stream(client, initialState);
+  }
+
   /**
    * Opens a stream or resumes one. Undefined if the baton is unknown, used or another user's.
    *
    * @throws CodedError if the leader cannot be asked
    */
   static async open(client: DataClient, baton: string | null): Promise<Stream | undefined> {
-    if (baton === null) return new Stream(client, initialState);
+    if (baton === null) return Stream.create(client);
     const stateless = statelessBaton.exec(baton);
     if (stateless !== null) {
       const [, rowid = '0', changes = '0'] = stateless;
@@ -146,15 +154,17 @@ export class Stream {
       return null;
     }
     const hasInitialPragmas = this.#foreignKeys && this.#pragmas.size === 1;
-    const isStateless = this.isAutocommit && this.#storedTexts.size === 0 && hasInitialPragmas;
+    // By its next request the client knows that BEGIN failed, but not that a statement rolled back.
+    if (this.#abortReason?.code !== rolledBack.code) this.noteAutocommit();
+    const isStateless =
+      this.isAutocommit && !this.isAborted && this.#storedTexts.size === 0 && hasInitialPragmas;
     if (isStateless && sentBaton === undefined) return statelessBatonOf(this.#counters);
     const saved: SavedStream = {
       stored: [...this.#storedTexts],
       pragmas: [...this.#pragmas],
       counters: this.#counters,
       transaction: this.#transaction,
-      // By its next request the client knows that BEGIN failed.
-      aborted: this.isAutocommit ? undefined : this.#abortReason,
+      aborted: this.#abortReason,
     };
     const baton = sentBaton ?? this.newBaton();
     const args = [baton, JSON.stringify(saved)];
@@ -165,6 +175,12 @@ export class Stream {
     // The results must still be delivered. The next request will find the stream expired.
     if (reply.kind === 'refused') this.#releaseWriter();
     return baton;
+  }
+
+  /** Continues with another request of the same WebSocket. */
+  servedBy(client: DataClient): this {
+    this.#client = client;
+    return this;
   }
 
   newBaton(): string {
@@ -183,6 +199,12 @@ export class Stream {
 
   get isAutocommit(): boolean {
     return this.#transaction === undefined;
+  }
+
+  /** `isAutocommit`, for a client that asks or sends BEGIN, and so expects no transaction. */
+  noteAutocommit(): boolean {
+    if (this.isAutocommit) this.#abortReason = undefined;
+    return this.isAutocommit;
   }
 
   get isAborted(): boolean {
@@ -218,6 +240,7 @@ export class Stream {
 
   async #executeBuffered(statement: BoundSql): Promise<Result> {
     const { sql } = statement;
+    if (sql.kind === 'begin') this.noteAutocommit();
     const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#abortReason);
     if (failure !== undefined) return failure;
     switch (sql.kind) {
@@ -258,8 +281,8 @@ export class Stream {
     statements: readonly BoundSql[],
     isReadOnly: boolean,
   ): Promise<readonly Result[]> {
-    const failure = this.closedError ?? this.#abortReason;
-    if (failure !== undefined) return [failure];
+    this.noteAutocommit();
+    if (this.closedError !== undefined) return [this.closedError];
     if (isReadOnly && statements.some(({ sql }) => sql.kind === 'write'))
       return [readOnlyViolation];
     const results = await this.#runAutocommit(statements, true);
@@ -380,6 +403,10 @@ export class Stream {
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
     const results = this.#parseResults(reply.json, sql.kind === 'write');
     this.#updateCounters([{ sql, args }], results);
+    if (reply.error !== '') {
+      this.#endTransaction();
+      this.#abortReason = rolledBack;
+    }
     return results;
   }
 

@@ -32,7 +32,13 @@ export interface AuthOptions {
 /** Protects every route of `app`, including those of plugins that are registered later. */
 export const registerAuth = (app: FastifyInstance, options: AuthOptions): void => {
   const authenticator = new Authenticator(options);
-  app.addHook('onRequest', async (request) => authenticator.check(request));
+  // A browser adds its cached password to the handshake of any page's WebSocket.
+  app.addHook('onRequest', async (request) => {
+    if (!request.ws) await authenticator.check(request, request.headers.authorization);
+  });
+  app.decorate('authenticateSocket', (request: FastifyRequest, token: string | undefined) =>
+    authenticator.check(request, token === undefined ? undefined : `Bearer ${token}`),
+  );
   // The body, or the audit log, may have taken long.
   app.addHook('preHandler', async (request) => {
     if (request.state.login !== undefined) checkAccess(callerOf(request), permissionsOf(request));
@@ -45,9 +51,9 @@ export const principalOf = ({ state }: FastifyRequest): Principal => {
   return state.login.principal;
 };
 
-/** Who sent a request, for the data service. */
-export const callerOf = (request: FastifyRequest): Caller => {
-  const { id, state, server, socket } = request;
+/** Who sent a request, for the data service. Each message of a WebSocket has its own `id`. */
+export const callerOf = (request: FastifyRequest, id = request.id): Caller => {
+  const { state, server, socket } = request;
   invariant(state.login !== undefined, 'handlers must run after authentication');
   const { tokenId, current } = state.login;
   const { certificates, audit } = server.services;
@@ -71,6 +77,11 @@ const unauthenticated = errorResponse(
   'Valid credentials are needed (HTTP Basic, a token or a client certificate)',
 );
 
+const otherUser = errorResponse(
+  'permission_denied',
+  'A WebSocket cannot change its user; open another one',
+);
+
 const tooManyAttempts =
   'Too many logins failed from this address or for this user, or too many are in progress; wait, then try again';
 
@@ -87,17 +98,22 @@ class Authenticator {
   }
 
   /** @throws HttpError for a denial, or CodedError `audit_failed` */
-  async check(request: FastifyRequest): Promise<void> {
+  async check(request: FastifyRequest, authorization: string | undefined): Promise<void> {
     const { state, headers, socket, server } = request;
     const { certificates, connections, audit } = server.services;
     const certificate = certificates?.identityOf(socket);
     // An invalid certificate is never treated as absent, whatever else the request carries.
     if (certificate?.kind === 'refused') throw this.#deny(request, '', unauthenticated);
+    // A browser presents its certificate unasked, and names an origin for every WebSocket.
+    const mayBeBrowser = request.ws && headers.origin !== undefined;
+    const holder = certificate?.kind === 'user' && !mayBeBrowser ? certificate : undefined;
     const login =
-      headers.authorization === undefined
-        ? this.#loginWithoutHeader(request, certificate?.kind === 'user' ? certificate : undefined)
-        : await this.#loginByHeader(request, headers.authorization);
+      authorization === undefined
+        ? this.#loginWithoutHeader(request, holder)
+        : await this.#loginByHeader(request, authorization);
     if (login === undefined) return;
+    if (state.login !== undefined && state.user !== login.principal.name)
+      throw this.#deny(request, login.principal.name, otherUser);
 
     state.login = login;
     state.user = login.principal.name;

@@ -111,6 +111,15 @@ export class RequestBodies {
     state.reservedBytes = 0;
   }
 
+  /** Sets the reservation of a WebSocket to what it holds now. False if that does not fit. */
+  resize(request: FastifyRequest, totalBytes: number): boolean {
+    const { state } = request;
+    if (totalBytes > state.reservedBytes) return this.#reserve(request, totalBytes) === undefined;
+    this.#budget.release(state.user, state.reservedBytes - totalBytes);
+    state.reservedBytes = totalBytes;
+    return true;
+  }
+
   /** Aborts the uploads of users whose permissions have changed since they were authorized. */
   abortUploadsOf(users: readonly string[]): void {
     for (const [message, { user }] of this.#uploads) {

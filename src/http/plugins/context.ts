@@ -9,6 +9,7 @@ import type { ClientCertificates } from '#http/client-certificates.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
 import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
+import type { MemoryBudget } from '#http/memory-budget.ts';
 import type { Content } from '#http/openapi/schemas.ts';
 import { parametersFrom, type QueryParameters } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
@@ -24,6 +25,11 @@ declare module 'fastify' {
   interface FastifyInstance {
     services: Services;
     routeList: readonly RouteOptions[];
+    /**
+     * Logs a WebSocket in, with the checks and the audit of a request. It may be repeated with
+     * another credential of the same user. @throws HttpError, CodedError
+     */
+    authenticateSocket(request: FastifyRequest, token: string | undefined): Promise<void>;
   }
 
   interface FastifyRequest {
@@ -45,6 +51,8 @@ declare module 'fastify' {
     readonly errors?: readonly ErrorCode[];
     /** The route belongs to libSQL's protocol, which has its own error format. */
     readonly hrana?: boolean;
+    /** Replaces this configuration if the request opens a WebSocket. */
+    readonly webSocket?: FastifyContextConfig;
   }
 }
 
@@ -68,6 +76,8 @@ export interface Services {
   readonly listener: Listener;
   readonly connections: ConnectionTable;
   readonly bodies: RequestBodies;
+  /** The results that libSQL's requests have collected so far. */
+  readonly collectedResults: MemoryBudget;
   readonly unsentResponses: UnsentResponses;
   readonly audit: RequestAudit;
   readonly counters: ApiServerCounters;
@@ -126,7 +136,7 @@ export const registerContext = (app: FastifyInstance, services: Services): void 
     request.state = {
       connection,
       route,
-      config,
+      config: (request.ws && config.webSocket) || config,
       path: queryStart < 0 ? request.url : request.url.slice(0, queryStart),
       startedMs: services.nowMs(),
       parameters: noParameters,

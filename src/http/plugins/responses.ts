@@ -2,7 +2,7 @@
 // time that a slow reader can hold.
 import type { ServerResponse } from 'node:http';
 import { PassThrough, Readable } from 'node:stream';
-import type { FastifyInstance, FastifyReply } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import type { ByteSource } from '#http/backend.ts';
 import { jsonType, prettyJson } from '#http/go-json.ts';
@@ -29,7 +29,7 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
       throw new CodedError('queue_full', 'Too many large responses are still unread; try again');
     }
     addCommonHeaders(reply);
-    recordCompletion(reply);
+    recordCompletion(reply.request, reply.statusCode);
     const hasUnwantedBody = !raw.complete && (reply.statusCode >= 400 || isBodyless(method));
     if (hasUnwantedBody || leavesErrorUnread(reply)) reply.header('connection', 'close');
     if (!Buffer.isBuffer(body) || reply.raw.destroyed) return body;
@@ -79,17 +79,18 @@ const addCommonHeaders = (reply: FastifyReply): void => {
   }
 };
 
-const recordCompletion = ({ request, server, statusCode }: FastifyReply): void => {
+/** Counts and audits a response. A handler that takes over the connection must call it. */
+export const recordCompletion = (request: FastifyRequest, statusCode: number): void => {
   if (request.state.responded) return;
   request.state.responded = true;
-  const { bodies, counters, audit } = server.services;
+  const { bodies, counters, audit } = request.server.services;
   bodies.release(request);
   counters.countResponse(request.state, statusCode);
   audit.recordOutcome(request, statusCode);
 };
 
 /** The time that a client has to read `bytes`, in milliseconds. */
-const readingTimeMs = (bytes: number): number =>
+export const readingTimeMs = (bytes: number): number =>
   responseGraceMs + (bytes / responseBytesPerSecondMin) * 1000;
 
 /**
@@ -121,7 +122,7 @@ export const sendStream = async (reply: FastifyReply, source: ByteSource): Promi
     raw.destroy();
   } finally {
     source.release();
-    recordCompletion(reply);
+    recordCompletion(reply.request, reply.statusCode);
   }
 };
 

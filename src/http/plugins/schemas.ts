@@ -5,6 +5,7 @@ import { isUtf8 } from 'node:buffer';
 import { Ajv, type ErrorObject } from 'ajv';
 import buildSerializer from 'fast-json-stringify';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { Static, TSchema } from 'typebox';
 import { CodedError } from '#errors.ts';
 import { isTooDeep } from '#http/json-scan.ts';
 import {
@@ -28,8 +29,7 @@ const ajv = new Ajv({
 /** Must follow authentication, so that nothing is parsed for an unknown client. */
 export const registerSchemas = (app: FastifyInstance): void => {
   app.setValidatorCompiler(({ schema, httpPart }) => (data: unknown) => {
-    const validate = ajv.compile(schema);
-    const [error] = validate(data) ? [] : (validate.errors ?? []);
+    const error = firstMismatch(schema, data);
     return error === undefined ? true : { error: mismatchError(error, httpPart) };
   });
   app.setSerializerCompiler(({ schema }) => {
@@ -51,6 +51,21 @@ export const registerSchemas = (app: FastifyInstance): void => {
   });
 };
 
+const firstMismatch = (schema: object, data: unknown): ErrorObject | undefined => {
+  const validate = ajv.compile(schema);
+  return validate(data) ? undefined : validate.errors?.[0];
+};
+
+/** Validates what did not come as a request's body. @throws CodedError `bad_request` */
+export const validated = <Schema extends TSchema>(
+  schema: Schema,
+  data: unknown,
+): Static<Schema> => {
+  const error = firstMismatch(schema, data);
+  if (error !== undefined) throw mismatchError(error, 'body');
+  return data as Static<Schema>;
+};
+
 const noParameters = querySchema();
 
 const mismatchError = (error: ErrorObject, part: string | undefined): CodedError => {
@@ -63,9 +78,8 @@ const mismatchError = (error: ErrorObject, part: string | undefined): CodedError
 const invalidBody = (reason: string): CodedError =>
   new CodedError('bad_request', `invalid JSON: ${reason}`);
 
-/** No body counts as an empty object. */
-const parseJsonBody = (request: FastifyRequest): unknown => {
-  const body = bodyOf(request);
+/** No body counts as an empty object. @throws CodedError `bad_request` */
+export const parseJsonBody = (request: FastifyRequest, body = bodyOf(request)): unknown => {
   if (body.length === 0) return {};
   if (!isUtf8(body)) throw invalidBody('the body must be UTF-8');
   if (isTooDeep(body, jsonDepthMax)) throw invalidBody(`nested deeper than ${jsonDepthMax}`);

@@ -7,6 +7,7 @@ import type { FastifyHelmetOptions } from '@fastify/helmet';
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
+import { hranaSocketConfig, hranaSocketHandler } from '#http/hrana/socket-session.ts';
 import { empty, textOf } from '#http/openapi/schemas.ts';
 import type { ConsoleFiles } from '#http/plugins/context.ts';
 
@@ -80,12 +81,13 @@ export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: ['GET', 'HEAD'],
     url: '/',
-    config: { permissions: [], anonymous: true },
+    config: { permissions: [], anonymous: true, webSocket: hranaSocketConfig },
     schema: {
-      summary: 'Redirects to the web console.',
+      summary: 'Redirects to the web console, or opens the WebSocket of a libSQL client.',
       response: { 302: link },
     },
     handler: async (_request, reply) => redirectToConsole(reply, 302, 'Found'),
+    wsHandler: hranaSocketHandler(),
   });
 
   app.route({

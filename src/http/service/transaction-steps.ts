@@ -50,7 +50,11 @@ export const runTransactionStep = async (
   const action = { kind: 'run', id, revision, command, render, ...timeouts } as const;
   const reply = await transact(backend, running, action);
   if (reply.kind === 'schema-changed') throw new SchemaChanged(reply.schemaIndex);
-  return resultOfStep(reply);
+  const isRolledBack = reply.kind === 'ran' && !reply.open && isHrana(request);
+  return {
+    ...resultOfStep(reply),
+    error: isRolledBack ? 'the statement ended its transaction' : '',
+  };
 };
 
 /** A step is authorized with the settings of its transaction, whatever its request says. */

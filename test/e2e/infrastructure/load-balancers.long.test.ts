@@ -6,15 +6,18 @@ import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import { hashPassword } from '#auth/hash-password.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
+import { codesOf, execute } from '#test/http/hrana/client.ts';
+import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 import { root } from '#test/source-text.ts';
 import { requires } from './programs.ts';
 
 const proxyAddress = '127.0.0.2';
 const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
-const clients = 3;
 const writeIntervalMs = 200;
 
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
@@ -34,6 +37,12 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       return response?.status === 200;
     });
   for (const at of nodes.keys()) await waitUntilReady(at);
+
+  // Its address rule shows that a WebSocket gets the client's address, not the proxy's.
+  const application = newUser('application', { perms: ['all'], allow_from: ['127.0.0.1'] });
+  await setUsers(cluster, [
+    { ...application.entry, password: hashPassword(application.entry.password, 10) },
+  ]);
 
   const port = cluster.portBase + 50;
   const localCopy = (name: string, prefix = ''): string => {
@@ -74,21 +83,48 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       const acknowledged: string[] = [];
       const failures: string[] = [];
       const stop = new AbortController();
-      const writers = Array.from({ length: clients }, async (_, client) => {
+      // Each returns why it failed, or an empty string.
+      const writeByRequest = async (key: string): Promise<string> => {
+        const body = JSON.stringify([['INSERT INTO t VALUES (?)', key]]);
+        const text = await sendRequest(agent, port, '/db/execute', { body, user }).then(
+          (response) => response.text,
+          String,
+        );
+        return text.includes('"rows_affected":1') ? '' : text;
+      };
+      let socket: SocketClient | undefined;
+      const writeBySocket = async (key: string): Promise<string> => {
+        if (socket === undefined || socket.socket.readyState > socket.socket.OPEN) {
+          socket = new SocketClient(port, { ca: readFileSync(ca) });
+          await socket.hello(application.bearer.slice('Bearer '.length));
+        }
+        const transaction = ['BEGIN', `INSERT INTO t VALUES ('${key}')`, 'COMMIT'];
+        const results = await socket.send(
+          1,
+          openStream,
+          ...transaction.map((sql) => execute(sql)),
+          closeStream,
+        );
+        return codesOf(results).find((code) => code !== 'ok') ?? '';
+      };
+      const ways = [writeBySocket, writeByRequest, writeByRequest];
+      const writers = ways.map(async (write, client) => {
         for (let row = 0; !stop.signal.aborted; row++) {
           const key = `${name} ${client} ${row}`;
-          const body = JSON.stringify([['INSERT INTO t VALUES (?)', key]]);
-          const text = await sendRequest(agent, port, '/db/execute', { body, user }).then(
-            (response) => response.text,
-            String,
-          );
-          if (text.includes('"rows_affected":1')) acknowledged.push(key);
-          else failures.push(text);
+          const failure = await write(key);
+          if (failure === '') acknowledged.push(key);
+          else failures.push(failure);
           await setTimeout(writeIntervalMs);
         }
       });
-      const waitForWrites = (target = acknowledged.length + 10) =>
-        eventually('writes continue', () => Promise.resolve(acknowledged.length >= target));
+      const waitForWrites = (start = acknowledged.length) =>
+        eventually('every client writes', async () =>
+          ways.every(
+            (_, client) =>
+              acknowledged.slice(start).filter((key) => key.startsWith(`${name} ${client} `))
+                .length >= 3,
+          ),
+        );
       try {
         for (const [at, { config }] of nodes.entries()) {
           await waitForWrites();
@@ -101,6 +137,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
         stop.abort();
         await Promise.all(writers);
         agent.destroy();
+        socket?.socket.terminate();
       }
 
       subtest.diagnostic(`${acknowledged.length} acknowledged, ${failures.length} failed`);

@@ -16,10 +16,13 @@ import {
   type TestUser,
   type UserEntry,
 } from '#test/e2e/support/token-users.ts';
-import { batch } from '#test/http/hrana/client.ts';
+import { batch, execute } from '#test/http/hrana/client.ts';
+import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 
 /** Sends a body, which is JSON unless it is a string, and returns the body of the response. */
 type Post = (path: string, body: unknown) => Promise<string>;
+/** Sends requests on one stream of a new WebSocket, and returns the responses. */
+type Send = (requests: readonly object[]) => Promise<string>;
 
 interface Way {
   readonly name: string;
@@ -27,7 +30,7 @@ interface Way {
   readonly perms: readonly string[];
   readonly onlyReads?: true;
   /** Runs the statements to their end, and returns what the server said. */
-  readonly run: (post: Post, statements: readonly string[]) => Promise<string>;
+  readonly run: (post: Post, statements: readonly string[], send: Send) => Promise<string>;
 }
 
 const failed = /"error":[{"]|"step_errors":\[[^\]]*\{|^closed$/;
@@ -52,6 +55,21 @@ const pipeline =
     });
 const executeEach = (statements: readonly object[]) =>
   statements.map((stmt) => ({ type: 'execute', stmt }));
+
+const stepsOf = (texts: readonly string[]) => ({ steps: texts.map((sql) => ({ stmt: { sql } })) });
+
+/** The same over a WebSocket, where the size limit applies to each request. */
+const socket =
+  (requestsOf: (statements: readonly object[]) => readonly object[]): Way['run'] =>
+  (_post, statements, send) =>
+    send([
+      { type: 'store_sql', sql_id: 1, sql: statements[0] },
+      ...requestsOf(statements.map(() => ({ sql_id: 1 }))),
+    ]);
+const inOneBatch = (statements: readonly object[]) => ({
+  type: 'batch',
+  batch: { steps: statements.map((stmt) => ({ stmt })) },
+});
 
 const ways: readonly Way[] = [
   { name: 'query', perms: ['query'], onlyReads: true, run: db('/db/query') },
@@ -88,8 +106,37 @@ const ways: readonly Way[] = [
   {
     name: 'libsql-cursor',
     perms: writer,
-    run: (post, texts) =>
-      post('/v3/cursor', { batch: { steps: texts.map((sql) => ({ stmt: { sql } })) } }),
+    run: (post, texts) => post('/v3/cursor', { batch: stepsOf(texts) }),
+  },
+  {
+    name: 'v1-execute',
+    perms: writer,
+    run: (post, texts) => post('/v1/execute', { stmt: { sql: texts.join(';') } }),
+  },
+  {
+    name: 'v1-batch',
+    perms: writer,
+    run: (post, texts) => post('/v1/batch', { batch: stepsOf(texts) }),
+  },
+  {
+    name: 'socket-read',
+    perms: ['query'],
+    onlyReads: true,
+    run: socket((statements) => [inOneBatch(statements)]),
+  },
+  { name: 'socket-batch', perms: writer, run: socket((statements) => [batch(statements)]) },
+  {
+    name: 'socket-transaction',
+    perms: transactor,
+    run: socket((statements) => [execute('BEGIN'), inOneBatch(statements), execute('COMMIT')]),
+  },
+  {
+    name: 'socket-cursor',
+    perms: writer,
+    run: socket((statements) => [
+      { ...inOneBatch(statements), type: 'open_cursor', cursor_id: 1 },
+      { type: 'fetch_cursor', cursor_id: 1, max_count: 100 },
+    ]),
   },
 ];
 
@@ -100,10 +147,11 @@ interface Withdrawal {
   readonly change: (entry: UserEntry, way: Way) => UserEntry | undefined;
   readonly refusal: RegExp;
   readonly credential?: 'basic';
+  /** The beginning of the names of the ways to which it does not apply. */
   readonly except?: string;
 }
 
-const unauthenticated = /unauthenticated|UNAUTHORIZED|leader does not accept|^closed/;
+const unauthenticated = /unauthenticated|UNAUTHORIZED|leader does not accept|^closed|"closed"/;
 
 const withdrawals: readonly Withdrawal[] = [
   {
@@ -142,6 +190,8 @@ const withdrawals: readonly Withdrawal[] = [
     change: (entry) => ({ ...entry, password: 'another password of the tests' }),
     refusal: unauthenticated,
     credential: 'basic',
+    // A WebSocket takes no password.
+    except: 'socket',
   },
   { name: 'a removed user', change: () => undefined, refusal: unauthenticated },
 ];
@@ -185,7 +235,7 @@ interface Cell {
 const createCells = async (rules: object, except?: string): Promise<readonly Cell[]> => {
   usersCreated += 1;
   const cells = ways
-    .filter(({ name }) => name !== except)
+    .filter(({ name }) => except === undefined || !name.startsWith(except))
     .flatMap((way) =>
       [0, 1].map((at) => {
         const user = newUser(`${way.name}-${at}-${usersCreated}`, { perms: way.perms, ...rules });
@@ -204,20 +254,33 @@ const run = (
   statements: readonly string[],
   credential: 'basic' | 'bearer' = 'bearer',
 ): Promise<string> =>
-  way.run(async (path, body) => {
-    const response = await cluster
-      .request(at, path, {
-        user: undefined,
-        timeoutMs,
-        // A revocation closes the connection, so it must not be shared.
-        headers: { authorization: user[credential], connection: 'close' },
-        body: typeof body === 'string' ? body : JSON.stringify(body),
-      })
-      .catch((error: NodeJS.ErrnoException) => {
-        if (error.code !== 'ECONNRESET') throw error;
-      });
-    return response?.text ?? 'closed';
-  }, statements);
+  way.run(
+    async (path, body) => {
+      const response = await cluster
+        .request(at, path, {
+          user: undefined,
+          timeoutMs,
+          // A revocation closes the connection, so it must not be shared.
+          headers: { authorization: user[credential], connection: 'close' },
+          body: typeof body === 'string' ? body : JSON.stringify(body),
+        })
+        .catch((error: NodeJS.ErrnoException) => {
+          if (error.code !== 'ECONNRESET') throw error;
+        });
+      return response?.text ?? 'closed';
+    },
+    statements,
+    (requests) => sendOnSocket(at, user, requests),
+  );
+
+const sendOnSocket = async (at: number, user: TestUser, requests: readonly object[]) => {
+  const { port } = new URL(cluster.file.nodes[at]?.url ?? '');
+  const client = new SocketClient(Number(port), { ca: readFileSync(cluster.file.ca) });
+  const hello = client.hello(user.bearer.slice('Bearer '.length));
+  const responses = await client.send(1, openStream, ...requests, closeStream);
+  client.socket.close();
+  return (await hello) + JSON.stringify(responses);
+};
 
 /** Returns the pending responses, once each statement is with a reader or the writer. */
 const startEndlessWork = async (cells: readonly Cell[], credential?: 'basic') => {

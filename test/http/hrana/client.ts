@@ -11,6 +11,8 @@ export interface StreamResult {
   readonly error?: HranaError;
   readonly response?: {
     readonly is_autocommit?: boolean;
+    readonly entries?: readonly { readonly type: string }[];
+    readonly done?: boolean;
     readonly result?: {
       readonly rows?: readonly (readonly { readonly value?: unknown }[])[];
       readonly step_results?: readonly unknown[];

@@ -158,14 +158,87 @@ test('a transaction is isolated, nests, survives a failed statement and ends wit
 test('after a transaction is lost, none of its later statements commits', async (context) => {
   const { db, connect } = await open(context);
   await db.run('BEGIN', insert(2), 'INSERT OR ROLLBACK INTO parent VALUES (1, 1)');
-  for (const sql of [insert(3), 'COMMIT', insert(4), 'BEGIN', ids])
+  for (const sql of [insert(3), 'COMMIT', insert(4), ids])
     assert.equal(await db.run(sql), 'TRANSACTION_CLOSED', sql);
-  assert.deepEqual(codesOf(await db.send(batch([insert(5)]))), ['TRANSACTION_CLOSED']);
-  // That batch ended with ROLLBACK.
-  assert.equal(await db.run(insert(6)), 'ok');
+  assert.equal(await db.run('ROLLBACK', insert(6)), 'ok ok');
   const neverBegun = await connect('reader-writer').send(execute('BEGIN'), execute(insert(7)));
   assert.deepEqual(codesOf(neverBegun), ['SQLITE_AUTH', 'SQLITE_AUTH']);
   assert.equal(await db.value(ids), '1,6');
+});
+
+test('a statement that rolls its transaction back leaves the stream in autocommit mode', async (context) => {
+  const { db } = await open(
+    context,
+    `${schema}; CREATE TABLE strict(v UNIQUE ON CONFLICT ROLLBACK);
+    CREATE TRIGGER refuse BEFORE UPDATE ON parent BEGIN SELECT RAISE(ROLLBACK, 'no'); END`,
+  );
+  const isAutocommit = async () =>
+    (await db.send({ type: 'get_autocommit' }))[0]?.response?.is_autocommit;
+  const steps = [{ condition: { type: 'is_autocommit' }, stmt: { sql: insert(3) } }];
+  for (const [sql, carryOn] of [
+    ['INSERT OR ROLLBACK INTO parent VALUES (1, 1)', [{ type: 'get_autocommit' }, execute(ids)]],
+    ['INSERT INTO strict VALUES (1), (1)', [{ type: 'batch', batch: { steps } }]],
+    ['UPDATE parent SET v = 5', [execute('BEGIN'), execute(insert(4)), execute('COMMIT')]],
+    ['UPDATE parent SET v = 5', [batch([insert(5)])]],
+  ] as const) {
+    assert.equal(await db.run('BEGIN', insert(2), insert(1)), 'ok ok SQLITE_CONSTRAINT');
+    assert.equal(await isAutocommit(), false);
+    assert.equal(await db.run(sql), 'SQLITE_CONSTRAINT');
+    assert.deepEqual(new Set(codesOf(await db.send(...carryOn))), new Set(['ok']), sql);
+    assert.equal(await isAutocommit(), true);
+  }
+  assert.equal(await db.value(ids), '1,3,4,5');
+});
+
+test('version 1 runs each request on a stream of its own, and reports failures by status', async (context) => {
+  const { follower, db } = await open(context);
+  const post = async (path: string, body: object) => {
+    const options = { user: 'admin', body: JSON.stringify(body) };
+    const { status, text } = await follower.send('POST', `/v1/${path}`, options);
+    assert.equal(status, 200, text);
+    return (JSON.parse(text) as { result: Record<string, unknown> }).result;
+  };
+  const args = [{ type: 'real', value: 0.5 }];
+  assert.deepEqual(await post('execute', { stmt: { sql: 'SELECT ? AS x', args } }), {
+    cols: [{ name: 'x', decltype: null }],
+    rows: [[{ type: 'float', value: 0.5 }]],
+    affected_row_count: 0,
+    last_insert_rowid: null,
+  });
+  const batchOf = (...texts: string[]) => ({
+    batch: { steps: texts.map((sql) => ({ stmt: { sql } })) },
+  });
+  const duplicate = { code: 'SQLITE_CONSTRAINT', message: 'UNIQUE constraint failed: parent.id' };
+  const { step_errors: errors } = await post(
+    'batch',
+    batchOf('BEGIN', insert(2), insert(1), 'COMMIT'),
+  );
+  assert.deepEqual(errors, [null, null, duplicate, null]);
+  await post('batch', batchOf('BEGIN', insert(3)));
+  assert.equal(await db.run(insert(4)), 'ok');
+  assert.equal(await db.value(ids), '1,2,4');
+  for (const [user, sql, expected] of [
+    ['admin', insert(1), '400 SQLITE_CONSTRAINT'],
+    ['admin', 'PRAGMA foreign_keys=OFF', '400 SQLITE_AUTH'],
+    [undefined, ids, '401 UNAUTHORIZED'],
+  ] as const) {
+    assert.equal(await errorOf(follower, user, { stmt: { sql } }, '/v1/execute'), expected);
+  }
+  follower.backend.forward = async () => ({
+    ...refused('unreachable', 'lost'),
+    applied: 'unknown',
+  });
+  const lost = await errorOf(follower, 'admin', { stmt: { sql: insert(5) } }, '/v1/execute');
+  assert.equal(lost, '500 OUTCOME_UNKNOWN');
+});
+
+test('a client can probe the versions without a token', async (context) => {
+  const server = await openTestApiServer(context);
+  for (const path of ['/v2', '/v3']) {
+    const { status, text } = await server.send('GET', path, { user: undefined });
+    assert.deepEqual([status, text], [200, '']);
+  }
+  assert.equal((await server.send('GET', '/v3-protobuf', { user: undefined })).status, 404);
 });
 
 test('a lost response aborts a step, is looked up for COMMIT, and is reported for a lone write', async (context) => {

@@ -1,0 +1,244 @@
+// A WebSocket with the limits that HTTP requests and responses have: on the memory and time that
+// its messages take to arrive, and on the time that the client takes to read. It knows nothing of
+// the protocol inside.
+import websocket, { type WebSocket } from '@fastify/websocket';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
+import {
+  bodyBytesPerSecondMin,
+  connectionCheckMs,
+  pipelinedBytesMax,
+  responseSliceBytes,
+  socketChunkBytesMin,
+  socketCloseMs,
+  socketLoginMs,
+  socketMessageOverheadBytes,
+  socketPendingBytesMax,
+  socketPingMs,
+} from '#http/limits.ts';
+import { readingTimeMs, recordCompletion } from '#http/plugins/responses.ts';
+import { requestTimeoutMs } from '#limits.ts';
+
+/** RFC 6455, 7.4, and IANA's registry. */
+export const closeCodes = {
+  goingAway: 1001,
+  protocolError: 1002,
+  unsupportedData: 1003,
+  invalidData: 1007,
+  policyViolation: 1008,
+  internalError: 1011,
+  tryAgainLater: 1013,
+} as const;
+
+const closeReasonCharactersMax = 123;
+/** Of a ping or pong from a client. */
+const controlHeaderBytes = 6;
+
+/** Lets routes declare a `wsHandler`. The first of `subprotocols` that is offered is chosen. */
+export const registerWebSockets = async (
+  app: FastifyInstance,
+  bytesMax: number,
+  subprotocols: readonly string[],
+): Promise<void> => {
+  // The types of ws lack some of its options.
+  const options = {
+    maxPayload: bytesMax,
+    maxBufferedChunks: Math.ceil(Math.max(bytesMax, pipelinedBytesMax) / socketChunkBytesMin),
+    closeTimeout: socketCloseMs,
+    // One message per turn of the event loop, so that a flood does not stall other clients.
+    allowSynchronousEvents: false,
+    handleProtocols: (offered: Set<string>) =>
+      subprotocols.find((name) => offered.has(name)) ?? false,
+  };
+  // After an invalid frame ws closes the socket itself, with a code that says why.
+  await app.register(websocket, { options, errorHandler: () => undefined });
+};
+
+export interface SocketHandlers {
+  /** The message counts against the user's memory until this settles. */
+  readonly onMessage: (message: Buffer) => Promise<void>;
+  /** Called every `connectionCheckMs`. */
+  readonly onCheck: () => void;
+  readonly onClose: () => void;
+}
+
+/** It counts as unauthenticated until `request.state.login` is set. */
+export class BoundedSocket {
+  readonly #socket: WebSocket;
+  readonly #request: FastifyRequest;
+  readonly #handlers: SocketHandlers;
+  /** Received before authentication. */
+  #anonymousBytes = 0;
+  /** Of a message that is not complete yet. */
+  #arrivingBytes = 0;
+  #arrivingSinceMs = 0;
+  /** Of the messages that are being served. */
+  #pendingCount = 0;
+  #pendingBytes = 0;
+  /** Settles when the messages so far have been sent. Their fragments must not interleave. */
+  #sent: Promise<unknown> = Promise.resolve();
+  /** When the client must have read what is being sent. */
+  #readDeadlineMs = Infinity;
+
+  constructor(socket: WebSocket, request: FastifyRequest, handlers: SocketHandlers) {
+    this.#socket = socket;
+    this.#request = request;
+    this.#handlers = handlers;
+    recordCompletion(request, 101);
+    // ws reports nothing of a message before its end.
+    request.socket.prependListener('data', (chunk: Buffer) => this.#onChunk(chunk.length));
+    socket.on('message', (data: Buffer, isBinary) => void this.#onMessage(data, isBinary));
+    socket.on('ping', (data) => this.#onControlFrame(data));
+    socket.on('pong', (data) => this.#onControlFrame(data));
+    // Check after pending input is read: it may have arrived while this process was paused.
+    const checks = setInterval(() => setImmediate(() => this.#check()), connectionCheckMs);
+    // Keeps proxies from closing an idle socket, and lets TCP notice a peer that has vanished.
+    const pings = setInterval(() => socket.ping(), socketPingMs);
+    socket.once('close', () => {
+      clearInterval(checks);
+      clearInterval(pings);
+      this.#arrivingBytes = 0;
+      this.#account();
+      handlers.onClose();
+    });
+  }
+
+  get isOpen(): boolean {
+    return this.#socket.readyState === this.#socket.OPEN;
+  }
+
+  /** No message is being served. */
+  get isIdle(): boolean {
+    return this.#pendingCount === 0;
+  }
+
+  /**
+   * Sends the pieces as one message, as fast as the client reads. A long message keeps the others
+   * waiting, so it takes its turn only once its first fragment is ready.
+   */
+  async send(
+    pieces: AsyncIterable<string> | Iterable<string>,
+    onFragmentSent?: (length: number) => void,
+  ): Promise<void> {
+    let endTurn: (() => void) | undefined;
+    let text = '';
+    try {
+      for await (const piece of pieces) {
+        text += piece;
+        if (text.length < responseSliceBytes) continue;
+        endTurn ??= await this.#takeTurn();
+        await this.#write(text, false);
+        onFragmentSent?.(text.length);
+        text = '';
+        if (!this.isOpen) return;
+      }
+      endTurn ??= await this.#takeTurn();
+      await this.#write(text, true);
+    } catch (error) {
+      // Before the next message, which would otherwise continue this one.
+      this.fail(error);
+    } finally {
+      endTurn?.();
+    }
+  }
+
+  /** `reason` is cut to fit the frame. */
+  close(code: number, reason: string): void {
+    this.#socket.close(code, reason.replace(/[^ -~]/g, '?').slice(0, closeReasonCharactersMax));
+  }
+
+  /** Logs an unexpected error, and closes the socket. */
+  fail(error: unknown): void {
+    const { id, server } = this.#request;
+    server.services.onFault(id, error);
+    this.close(closeCodes.internalError, `Internal error; the node's log has it under ${id}`);
+  }
+
+  async #takeTurn(): Promise<() => void> {
+    const previous = this.#sent;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#sent = promise;
+    await previous;
+    return resolve;
+  }
+
+  /** Resolves when the kernel has the text, or the socket is closed. */
+  #write(text: string, fin: boolean): Promise<void> {
+    this.#readDeadlineMs = this.#request.server.services.nowMs() + readingTimeMs(text.length);
+    return new Promise((resolve) => {
+      this.#socket.send(text, { fin }, () => {
+        this.#readDeadlineMs = Infinity;
+        resolve();
+      });
+    });
+  }
+
+  get #isAuthenticated(): boolean {
+    return this.#request.state.login !== undefined;
+  }
+
+  #onChunk(bytes: number): void {
+    if (this.#arrivingBytes === 0) this.#arrivingSinceMs = this.#request.server.services.nowMs();
+    this.#arrivingBytes += bytes;
+    if (!this.#isAuthenticated) this.#anonymousBytes += Math.max(bytes, socketChunkBytesMin);
+    this.#account();
+  }
+
+  #onControlFrame({ length }: Buffer): void {
+    this.#arrivingBytes = Math.max(0, this.#arrivingBytes - controlHeaderBytes - length);
+    this.#account();
+  }
+
+  async #onMessage(message: Buffer, isBinary: boolean): Promise<void> {
+    if (isBinary) this.close(closeCodes.unsupportedData, 'Only text messages are accepted');
+    const bytes = message.length + socketMessageOverheadBytes;
+    this.#arrivingBytes = 0;
+    this.#pendingCount += 1;
+    this.#pendingBytes += bytes;
+    this.#account();
+    try {
+      if (this.isOpen) await this.#handlers.onMessage(message);
+    } catch (error) {
+      this.fail(error);
+    } finally {
+      this.#pendingCount -= 1;
+      this.#pendingBytes -= bytes;
+      this.#account();
+    }
+  }
+
+  /** Charges what the socket holds to its user, and stops reading while that is much. */
+  #account(): void {
+    const { bodies } = this.#request.server.services;
+    const fits = this.#isAuthenticated
+      ? bodies.resize(this.#request, this.#arrivingBytes + this.#pendingBytes)
+      : this.#anonymousBytes <= pipelinedBytesMax;
+    if (!fits && this.#isAuthenticated)
+      this.close(closeCodes.tryAgainLater, 'Too many large requests are in progress; try again');
+    else if (!fits) this.close(closeCodes.policyViolation, 'Too much was sent before logging in');
+    // One large request must not keep out the next, which may be what it waits for.
+    const isFull = this.#isAuthenticated
+      ? this.#pendingCount > 1 && this.#pendingBytes > socketPendingBytesMax
+      : this.#pendingCount > 0;
+    if (isFull || !fits) this.#socket.pause();
+    else if (this.#socket.isPaused) this.#resume();
+  }
+
+  #resume(): void {
+    // The pause was not the client's delay.
+    this.#arrivingSinceMs = this.#request.server.services.nowMs();
+    this.#socket.resume();
+  }
+
+  #check(): void {
+    const { state, server } = this.#request;
+    const now = server.services.nowMs();
+    const arrivalMsMax = requestTimeoutMs + (this.#arrivingBytes * 1000) / bodyBytesPerSecondMin;
+    const isArriving = this.#arrivingBytes > 0 && !this.#socket.isPaused;
+    if (now > this.#readDeadlineMs) this.#socket.terminate();
+    else if (!this.#isAuthenticated && now - state.startedMs > socketLoginMs)
+      this.close(closeCodes.policyViolation, 'The client did not log in');
+    else if (isArriving && now - this.#arrivingSinceMs > arrivalMsMax)
+      this.close(closeCodes.policyViolation, 'A message took too long to arrive');
+    else this.#handlers.onCheck();
+  }
+}

@@ -1,0 +1,396 @@
+// Hrana over WebSocket, in JSON. A socket carries many streams. The requests of one stream run in
+// order, each through an interpreter of its own, and different streams run concurrently. Streams
+// stay in this process, so they need no batons. See docs/guides/orms.md.
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { WebSocket } from '@fastify/websocket';
+import type { FastifyContextConfig, FastifyRequest } from 'fastify';
+import { CodedError } from '#errors.ts';
+import { BoundedSocket, closeCodes } from '#http/connections/bounded-socket.ts';
+import {
+  responseSliceBytes,
+  socketMessageOverheadBytes,
+  socketStateBytesMax,
+} from '#http/limits.ts';
+import { MemoryBudget } from '#http/memory-budget.ts';
+import { callerOf } from '#http/plugins/auth.ts';
+import { HttpError } from '#http/plugins/errors.ts';
+import { parseJsonBody, validated } from '#http/plugins/schemas.ts';
+import { unreachable } from '#invariant.ts';
+import { withTimeout } from '#io/timers.ts';
+import { DataClient } from './data-client.ts';
+import { dependsOnClose, Interpreter } from './interpreter.ts';
+import {
+  batchBody,
+  Failure,
+  type Result,
+  requestFailure,
+  requestFrom,
+  type SocketRequest,
+  type StreamRequest,
+  socketMessage,
+  socketRequest,
+  stepsFrom,
+} from './messages.ts';
+import { Stream } from './stream.ts';
+
+/** Each version only adds requests to the one before. */
+export const hranaSubprotocols = ['hrana3', 'hrana2', 'hrana1'];
+
+/** As for a pipeline. The credential comes later, in `hello`. */
+export const hranaSocketConfig: FastifyContextConfig = {
+  permissions: ['query'],
+  mutates: true,
+  hrana: true,
+};
+
+/** Returns the `wsHandler` of a route. */
+export const hranaSocketHandler = () => {
+  const budget = new MemoryBudget(socketStateBytesMax);
+  return (socket: WebSocket, request: FastifyRequest): void => {
+    new SocketSession(socket, request, budget);
+  };
+};
+
+interface OpenStream {
+  readonly stream: Stream;
+  /** Settles when the requests so far have been answered. */
+  queue: Promise<void>;
+  /** Resolves when another request arrives, to whether it closes the stream. */
+  nextRequest: PromiseWithResolvers<boolean>;
+  cursor: Cursor | undefined;
+}
+
+interface Cursor {
+  readonly id: number;
+  readonly client: DataClient;
+  readonly source: AsyncGenerator<readonly string[]>;
+  /** Taken from `source`, and not fetched yet. */
+  readonly entries: string[];
+  /** The size of its request. */
+  readonly bytes: number;
+}
+
+/** A request that has arrived. */
+interface Incoming {
+  readonly id: number;
+  readonly client: DataClient;
+  /** Its size, with the stored texts that it names. */
+  bytes: number;
+}
+
+type RequestOf<Type> = Extract<SocketRequest, { readonly type: Type }>;
+
+/** Clients send `close_stream` right after a lone request, but in a frame of its own. */
+const closeWaitMs = 100;
+
+const storedTextOverheadBytes = 128;
+
+const unknownStream = new Failure(
+  'STREAM_CLOSED',
+  'No stream with this id is open, so nothing ran',
+);
+const unknownCursor = new Failure('CURSOR_CLOSED', 'No cursor with this id is open');
+const cursorOpen = new Failure('CURSOR_OPEN', 'The stream has a cursor; close that first');
+const shuttingDown = new Failure('SHUTTING_DOWN', 'The node is stopping and ran nothing; retry');
+const tooMuchState = new Failure(
+  'SQLITE_BUSY',
+  'This user has too many streams, cursors and stored SQL texts; close some',
+);
+
+class SocketSession {
+  readonly #socket: BoundedSocket;
+  readonly #request: FastifyRequest;
+  readonly #budget: MemoryBudget;
+  readonly #streams = new Map<number, OpenStream>();
+  /** The stream of each cursor. */
+  readonly #cursors = new Map<number, OpenStream>();
+  readonly #storedTexts = new Map<number, string>();
+  /** Settles when the last `hello` has been answered. Later messages wait for it. */
+  #login: Promise<void> = Promise.resolve();
+  #requestCount = 0;
+
+  constructor(socket: WebSocket, request: FastifyRequest, budget: MemoryBudget) {
+    this.#request = request;
+    this.#budget = budget;
+    this.#socket = new BoundedSocket(socket, request, {
+      onMessage: (message) => this.#receive(message),
+      onCheck: () => this.#check(),
+      onClose: () => this.#onClose(),
+    });
+  }
+
+  async #receive(text: Buffer): Promise<void> {
+    const message = refusalOr(() => validated(socketMessage, parseJsonBody(this.#request, text)));
+    if (message instanceof Failure)
+      return this.#socket.close(closeCodes.invalidData, message.message);
+    if (message.type === 'hello') {
+      this.#login = this.#login.then(() => this.#logIn(message.jwt || undefined));
+      return this.#login;
+    }
+    await this.#login;
+    if (this.#request.state.login === undefined) this.#violation('The first message must be hello');
+    if (!this.#socket.isOpen) return;
+    const client = new DataClient(this.#request, `${this.#request.id}-${++this.#requestCount}`);
+    const incoming = { id: message.request_id, client, bytes: text.length };
+    const request = refusalOr(() => validated(socketRequest, message.request));
+    return request instanceof Failure
+      ? this.#refuse(incoming, message.request.stream_id, request)
+      : this.#dispatch(incoming, request);
+  }
+
+  async #logIn(token: string | undefined): Promise<void> {
+    const { server, state } = this.#request;
+    if (!this.#socket.isOpen) return;
+    try {
+      await server.authenticateSocket(this.#request, token);
+    } catch (error) {
+      if (!(error instanceof HttpError || error instanceof CodedError)) throw error;
+      const failure = requestFailure(error instanceof HttpError ? error.response : error);
+      await this.#socket.send([JSON.stringify({ type: 'hello_error', error: failure })]);
+      return this.#socket.close(closeCodes.policyViolation, failure.message);
+    }
+    await this.#socket.send(['{"type":"hello_ok"}']);
+    if (server.services.connections.isExhausted(state.connection))
+      this.#socket.close(closeCodes.goingAway, 'Too many credentials were used; connect again');
+  }
+
+  #dispatch(incoming: Incoming, request: SocketRequest): Promise<void> {
+    const { type } = request;
+    switch (type) {
+      case 'open_stream':
+        return this.#answer(incoming, type, this.#openStream(incoming, request.stream_id));
+      case 'close_stream':
+        return this.#closeStream(request.stream_id, incoming.client).then(() =>
+          this.#answer(incoming, type, ''),
+        );
+      case 'store_sql':
+        return this.#answer(incoming, type, this.#storeSql(request.sql_id, request.sql));
+      case 'close_sql':
+        this.#closeSql(request.sql_id);
+        return this.#answer(incoming, type, '');
+      case 'open_cursor':
+        return this.#openCursor(incoming, request);
+      case 'fetch_cursor':
+        return this.#fetchCursor(incoming, request);
+      case 'close_cursor':
+        return this.#closeCursor(request.cursor_id).then(() => this.#answer(incoming, type, ''));
+      case 'execute':
+      case 'batch':
+      case 'sequence':
+      case 'describe':
+      case 'get_autocommit':
+        return this.#run(incoming, request);
+      default:
+        return unreachable(type);
+    }
+  }
+
+  #openStream({ client }: Incoming, id: number): Result {
+    if (this.#streams.has(id)) return this.#violation(`The stream id ${id} is in use`);
+    if (this.#request.server.services.listener.closing) return shuttingDown;
+    if (!this.#reserve(socketMessageOverheadBytes)) return tooMuchState;
+    this.#streams.set(id, {
+      stream: Stream.create(client),
+      queue: Promise.resolve(),
+      nextRequest: Promise.withResolvers(),
+      cursor: undefined,
+    });
+    return '';
+  }
+
+  /** The id is free at once, and the requests that wait on the stream still run. */
+  async #closeStream(id: number, client: DataClient): Promise<void> {
+    const open = this.#streams.get(id);
+    if (open === undefined) return;
+    this.#streams.delete(id);
+    open.nextRequest.resolve(true);
+    if (open.cursor !== undefined) void this.#closeCursor(open.cursor.id);
+    await this.#enqueue(open, async () => {
+      this.#release(socketMessageOverheadBytes);
+      await open.stream.servedBy(client).close();
+    });
+  }
+
+  /**
+   * As over HTTP, a malformed request ends its stream, whose later requests may depend on it. The
+   * socket stays open: text from an application's own users can make a request malformed.
+   */
+  async #refuse(incoming: Incoming, streamId: number | undefined, failure: Failure): Promise<void> {
+    if (streamId !== undefined) await this.#closeStream(streamId, incoming.client);
+    await this.#answer(incoming, '', failure);
+  }
+
+  #storeSql(id: number, text: string): Result {
+    if (this.#storedTexts.has(id)) return this.#violation(`The SQL id ${id} is in use`);
+    if (!this.#reserve(text.length + storedTextOverheadBytes)) return tooMuchState;
+    this.#storedTexts.set(id, text);
+    return '';
+  }
+
+  #closeSql(id: number): void {
+    const text = this.#storedTexts.get(id);
+    if (text !== undefined) this.#release(text.length + storedTextOverheadBytes);
+    this.#storedTexts.delete(id);
+  }
+
+  /** Texts are looked up on arrival, because `close_sql` overtakes the requests that wait. */
+  #lookUpFor(incoming: Incoming): (id: number) => string | undefined {
+    const counted = new Set<number>();
+    return (id) => {
+      const text = this.#storedTexts.get(id);
+      if (!counted.has(id)) incoming.bytes += text?.length ?? 0;
+      counted.add(id);
+      return text;
+    };
+  }
+
+  async #run(incoming: Incoming, json: RequestOf<StreamRequest['type']> & { stream_id: number }) {
+    const { id, client } = incoming;
+    const open = this.#streams.get(json.stream_id);
+    if (open === undefined) return this.#answer(incoming, '', unknownStream);
+    if (open.cursor !== undefined) return this.#answer(incoming, '', cursorOpen);
+    const request = refusalOr(() => requestFrom(json, this.#lookUpFor(incoming)));
+    if (request instanceof Failure) return this.#refuse(incoming, json.stream_id, request);
+    if (!this.#reserve(incoming.bytes)) return this.#refuse(incoming, json.stream_id, tooMuchState);
+    const answered = this.#enqueue(open, async (nextRequest) => {
+      const closesNext = dependsOnClose(request) && (await isFollowedByClose(nextRequest));
+      const interpreter = new Interpreter(open.stream.servedBy(client), client);
+      const envelope = {
+        members: `"request_id":${id},`,
+        ok: 'response_ok',
+        error: 'response_error',
+      };
+      const pieces = interpreter.respond(request, envelope, closesNext);
+      await this.#socket.send(pieces, (length) => client.release(length));
+    });
+    await answered;
+    client.release();
+    this.#release(incoming.bytes);
+  }
+
+  async #openCursor(incoming: Incoming, json: RequestOf<'open_cursor'>): Promise<void> {
+    const { stream_id: streamId, cursor_id: id } = json;
+    const { client } = incoming;
+    if (this.#cursors.has(id)) return void this.#violation(`The cursor id ${id} is in use`);
+    const open = this.#streams.get(streamId);
+    if (open === undefined) return this.#answer(incoming, '', unknownStream);
+    if (open.cursor !== undefined) return this.#answer(incoming, '', cursorOpen);
+    const steps = refusalOr(() =>
+      stepsFrom(validated(batchBody, json).batch, this.#lookUpFor(incoming)),
+    );
+    if (steps instanceof Failure) return this.#refuse(incoming, streamId, steps);
+    const bytes = incoming.bytes + socketMessageOverheadBytes;
+    if (!this.#reserve(bytes)) return this.#refuse(incoming, streamId, tooMuchState);
+    const source = new Interpreter(open.stream, client).runCursor(steps);
+    open.cursor = { id, client, source, entries: [], bytes };
+    this.#cursors.set(id, open);
+    await this.#enqueue(open, () => {
+      open.stream.servedBy(client);
+      return this.#answer(incoming, json.type, '');
+    });
+  }
+
+  /** The batch runs only as far as its entries are fetched. */
+  #fetchCursor(incoming: Incoming, json: RequestOf<'fetch_cursor'>): Promise<void> {
+    const open = this.#cursors.get(json.cursor_id);
+    if (open?.cursor === undefined) return this.#answer(incoming, '', unknownCursor);
+    const { source, entries, client } = open.cursor;
+    return this.#enqueue(open, async () => {
+      let length = entries.reduce((sum, entry) => sum + entry.length, 0);
+      let done = false;
+      while (!done && entries.length < json.max_count && length < responseSliceBytes) {
+        const next = await source.next();
+        done = next.done === true;
+        for (const entry of next.done === true ? [] : next.value) {
+          entries.push(entry);
+          length += entry.length;
+        }
+      }
+      const text = entries.splice(0, json.max_count).join(',');
+      await this.#answer(incoming, json.type, `,"entries":[${text}],"done":${done}`);
+      client.release(text.length);
+    });
+  }
+
+  async #closeCursor(id: number): Promise<void> {
+    const open = this.#cursors.get(id);
+    if (open?.cursor === undefined) return;
+    const { source, client, bytes } = open.cursor;
+    this.#cursors.delete(id);
+    open.cursor = undefined;
+    await this.#enqueue(open, async () => {
+      await source.return(undefined);
+      client.release();
+      this.#release(bytes);
+    });
+  }
+
+  /** Runs `work` after the stream's earlier requests. Never rejects. */
+  #enqueue(open: OpenStream, work: (nextRequest: Promise<boolean>) => Promise<void>) {
+    open.nextRequest.resolve(false);
+    open.nextRequest = Promise.withResolvers();
+    const { promise } = open.nextRequest;
+    open.queue = open.queue.then(() => work(promise)).catch((error) => this.#socket.fail(error));
+    return open.queue;
+  }
+
+  /** Sends a failure, or the fields of a response that follow its `type`. */
+  #answer({ id }: Incoming, type: string, result: Result): Promise<void> {
+    return this.#socket.send([
+      result instanceof Failure
+        ? JSON.stringify({ type: 'response_error', request_id: id, error: result })
+        : `{"type":"response_ok","request_id":${id},"response":{"type":"${type}"${result}}}`,
+    ]);
+  }
+
+  #violation(message: string): Failure {
+    this.#socket.close(closeCodes.protocolError, message);
+    return new Failure('BAD_REQUEST', message);
+  }
+
+  #reserve(bytes: number): boolean {
+    const { user } = this.#request.state;
+    if (!this.#budget.fits(user, bytes)) return false;
+    this.#budget.reserve(user, bytes);
+    return true;
+  }
+
+  #release(bytes: number): void {
+    this.#budget.release(this.#request.state.user, bytes);
+  }
+
+  /** Ends the socket with its credential, and at shutdown once that interrupts nothing. */
+  #check(): void {
+    const { state, server } = this.#request;
+    if (state.login !== undefined && callerOf(this.#request).principal() === undefined) {
+      this.#socket.close(closeCodes.policyViolation, 'The credential has expired or was revoked');
+    } else if (server.services.listener.closing && this.#socket.isIdle) {
+      const isInUse = ({ stream, cursor }: OpenStream) => !stream.isAutocommit || cursor;
+      if (![...this.#streams.values()].some(isInUse))
+        this.#socket.close(closeCodes.goingAway, 'The node is stopping');
+    }
+  }
+
+  #onClose(): void {
+    for (const id of this.#streams.keys())
+      void this.#closeStream(id, new DataClient(this.#request));
+    for (const id of this.#storedTexts.keys()) this.#closeSql(id);
+  }
+}
+
+/** Returns what `parse` returns, or why it refused. */
+const refusalOr = <Parsed>(parse: () => Parsed): Parsed | Failure => {
+  try {
+    return parse();
+  } catch (error) {
+    if (error instanceof CodedError) return requestFailure(error);
+    throw error;
+  }
+};
+
+const isFollowedByClose = async (nextRequest: Promise<boolean>): Promise<boolean> => {
+  await withTimeout(nextRequest, closeWaitMs, false);
+  // If this process was paused, the frame has yet to be read, and is delivered a turn later.
+  await nextTurn();
+  return Promise.race([nextRequest, nextTurn(false)]);
+};

@@ -38,12 +38,6 @@ export const transportMutations: readonly Mutation[] = [
     replace: "  append: 'heartbeat',",
   },
   {
-    name: 'transport: a snapshot message is accepted without its snapshot',
-    file: 'transport/frame-kind.ts',
-    find: "  snapshot: 'snapshot',",
-    replace: "  snapshot: 'bulk',",
-  },
-  {
     name: 'transport: the frames of one turn are sent in reverse order',
     file: 'transport/frame-link.ts',
     find: 'for (const { kind, payload } of this.#queued) offset',

@@ -77,7 +77,7 @@ const impureLayers = layers
   .map((layer) => `${layer}/`);
 
 /** HTTP servers and clients. */
-const httpUsers = ['http/', 'cli/', 'cluster/', 'backup/store/'];
+const httpUsers = ['auth/jwt/', 'http/', 'cli/', 'cluster/', 'backup/store/'];
 
 /**
  * All permitted external modules. A name that ends in `/` matches a whole scope.
@@ -91,6 +91,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:timers/promises', only: ['http/', 'server/'] },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },
+  { module: 'jose', only: ['auth/jwt/'] },
   { module: 'lru-cache', only: impureLayers },
   { module: 'ajv', only: ['json/', 'http/'] },
   { module: 'typebox', only: ['json/', ...impureLayers] },
@@ -106,7 +107,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:fs', only: ['io/', 'db/writer/marker.ts', 'certs-tool/commands/options.ts'] },
   { module: 'node:fs/promises', only: ['io/'] },
   // The network. TLS policy lives in tls; cli is an ordinary HTTPS client.
-  { module: 'node:tls', only: ['tls/', 'transport/', 'cluster/', 'http/', 'cli/'] },
+  { module: 'node:tls', only: ['tls/', 'auth/jwt/', 'transport/', 'cluster/', 'http/', 'cli/'] },
   {
     module: 'node:net',
     only: [

@@ -90,6 +90,21 @@ export const httpThreats = [
     'statements are authorized with the settings that they run with, through all their effects',
   ),
   t('AUTH-01..09', 'malformed credentials', '401 or 400'),
+  t(
+    'JWT-01',
+    'a forged, expired or foreign JSON Web Token',
+    '401; an issuer names only the users that list it',
+  ),
+  t(
+    'JWT-02',
+    'unknown key IDs, or an issuer that is down',
+    'fetches are spaced; known keys keep working',
+  ),
+  t(
+    'JWT-03',
+    'a restricted libSQL token gains rights',
+    'read-only is enforced; other restrictions are refused',
+  ),
   t('AUTH-10..15', 'a malformed auth file', 'not loaded; the old one stays'),
   t(
     'BF-01..05',

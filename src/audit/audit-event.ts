@@ -25,7 +25,7 @@ export interface AuditEvent {
   readonly requestId?: string;
   /** An existing user. Without `by`, the client only claimed to be this user. */
   readonly user?: string;
-  /** The credential: `password`, `token ID`, `certificate SERIAL`, `socket` or `nothing`. */
+  /** `password`, `token ID`, `jwt SIGNER SUBJECT`, `certificate SERIAL`, `socket` or `nothing`. */
   readonly by?: string;
   /** The client's address. */
   readonly address?: string;

@@ -27,6 +27,31 @@ const token = closedObject({
 
 export type TokenEntry = Type.Static<typeof token>;
 
+const claimText = Type.String({ minLength: 1, maxLength: 1000 });
+
+const signer = closedObject({
+  issuer: Type.Optional(
+    Type.String({
+      description: 'An OpenID Connect issuer, exactly as in the claim iss.',
+      title: 'an https URL without a query or credentials',
+      pattern: '^https://[^?#@\\s]{1,1000}$',
+    }),
+  ),
+  audience: Type.Optional(claimText),
+  claims: Type.Optional(
+    Type.Record(Type.String(), claimText, {
+      description: 'What a token of the issuer must contain.',
+      title: 'an object with at least one claim, such as {"sub": "billing"}',
+      minProperties: 1,
+    }),
+  ),
+  public_key: Type.Optional(
+    Type.String({ description: 'An Ed25519 key, in PEM or base64url.', maxLength: 1000 }),
+  ),
+});
+
+export type SignerEntry = Type.Static<typeof signer>;
+
 export const userSchema = closedObject({
   username: Type.String({
     description: 'The user * applies to requests without credentials.',
@@ -56,6 +81,9 @@ export const userSchema = closedObject({
     ),
   ),
   tokens: Type.Optional(listOf(token, { maxItems: 100 })),
+  signers: Type.Optional(
+    listOf(signer, { description: 'Whose JSON Web Tokens log in as this user.', maxItems: 100 }),
+  ),
   ...userLimits.properties,
 });
 

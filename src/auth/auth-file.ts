@@ -14,7 +14,14 @@ import {
   type FileToken,
   passwordProblem,
 } from './credentials.ts';
-import { type Login, type Permission, permissionNames, TableRules } from './principal.ts';
+import { keySignersMax, type Signer, signerFrom } from './jwt/signer.ts';
+import {
+  credentialIdOf,
+  type Login,
+  type Permission,
+  permissionNames,
+  TableRules,
+} from './principal.ts';
 import type { UserLimits } from './user-limits.ts';
 
 /** Permissions that the anonymous user may hold by default. */
@@ -47,16 +54,20 @@ export const parseAuthFile = (
   const file = parseJsonFile(authFileSchema, text, invalidFile);
   const users = new Map<string, FileUser>();
   const tokenIds = new Set<string>();
+  let keySigners = 0;
   for (const [index, entry] of file.value.entries()) {
     const refusal: Refusal = (reason, ...path) =>
       invalidFile(`line ${file.lineOf(index, ...path)}: ${reason}`);
     const user = { ...userFrom(entry, rules, refusal), line: file.lineOf(index) };
     if (users.has(user.name)) throw refusal(`the user ${user.name} is listed twice`);
     users.set(user.name, user);
-    for (const { id } of user.tokens) {
-      if (tokenIds.has(id)) throw refusal(`the token ${id} is listed twice`);
+    for (const { id } of [...user.tokens, ...user.signers]) {
+      if (tokenIds.has(id)) throw refusal(`the token or signer ${id} is listed twice`);
       tokenIds.add(id);
     }
+    keySigners += user.signers.filter(({ kind }) => kind === 'key').length;
+    if (keySigners > keySignersMax)
+      throw refusal(`more than ${keySignersMax} signers have a "public_key"; use an issuer`);
   }
   if (hasAdministrator(users.values())) return users;
   throw invalidFile(
@@ -98,6 +109,7 @@ export interface FileUser {
   readonly tables: TableRules | undefined;
   readonly limits: UserLimits;
   readonly tokens: readonly FileToken[];
+  readonly signers: readonly Signer[];
   /** Line of the file, from 1. */
   readonly line: number;
 }
@@ -121,7 +133,16 @@ const userFrom = (
   rules: AuthFileRules,
   refusal: Refusal,
 ): Omit<FileUser, 'line'> => {
-  const { username, password, perms, allow_from: ranges, tables, tokens = [], ...limits } = entry;
+  const {
+    username,
+    password,
+    perms,
+    allow_from: ranges,
+    tables,
+    tokens = [],
+    signers = [],
+    ...limits
+  } = entry;
   const unrestricted = allTablePermissions.find((permission) => perms.includes(permission));
   if (tables !== undefined && unrestricted !== undefined) {
     throw refusal(`"tables" cannot restrict a user who holds "${unrestricted}"`);
@@ -140,15 +161,20 @@ const userFrom = (
     tables: tables && new TableRules(tables.read ?? [], tables.write ?? []),
     limits,
     tokens: tokens.map((token) => tokenFrom(token, refusal)),
+    signers: signers.map((signerEntry, index) => {
+      const signer = signerFrom(signerEntry);
+      if (typeof signer === 'string') throw refusal(signer, 'signers', index);
+      return signer;
+    }),
   };
 };
 
 const checkAnonymousUser = (
-  { password, perms, tokens = [] }: UserEntry,
+  { password, perms, tokens = [], signers = [] }: UserEntry,
   rules: AuthFileRules,
   refusal: Refusal,
 ): void => {
-  if (tokens.length > 0) throw refusal('the anonymous user * cannot have tokens');
+  if (tokens.length + signers.length > 0) throw refusal('the anonymous user * cannot have tokens');
   if ((password ?? '') !== '') throw refusal('the anonymous user * cannot have a password');
   const excess = perms.find((permission) => !rules.anonymousPermissions.includes(permission));
   if (excess === undefined) return;
@@ -192,7 +218,7 @@ export interface AuthReload {
   readonly added: readonly string[];
   readonly removed: readonly string[];
   readonly changed: readonly string[];
-  /** Ids of the removed tokens. */
+  /** Ids of the removed tokens and signers. */
   readonly revoked: readonly string[];
   /** Users whose password was changed or removed. */
   readonly newPasswords: readonly string[];
@@ -235,12 +261,12 @@ export const diffUsers = (before: Users, after: Users): AuthReload => {
 export const isLoginRevoked = (login: Login, reload: AuthReload): boolean => {
   const { name } = login.principal;
   if (reload.removed.includes(name)) return true;
-  if (login.by === 'token') return reload.revoked.includes(login.tokenId);
+  if (login.tokenId !== '') return reload.revoked.includes(credentialIdOf(login));
   return login.by === 'password' && reload.newPasswords.includes(name);
 };
 
 const tokenIdsOf = (users: Users): readonly string[] =>
-  [...users.values()].flatMap(({ tokens }) => tokens.map(({ id }) => id));
+  [...users.values()].flatMap(({ tokens, signers }) => [...tokens, ...signers].map(({ id }) => id));
 
 const hasUserChanged = (before: FileUser, after: FileUser): boolean =>
   !sameCredential(before.credential, after.credential) ||
@@ -252,6 +278,7 @@ const describeRules = (user: FileUser): string =>
     user.allowFrom,
     user.tables?.canonicalForm,
     user.tokens,
+    user.signers.map(({ id }) => id),
     Object.entries(user.limits).sort(([left], [right]) => (left < right ? -1 : 1)),
   ]);
 

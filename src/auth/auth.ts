@@ -24,13 +24,15 @@ import {
   normalizePassword,
   parseBasicCredentials,
   parseBearerToken,
+  parseJwt,
   passwordProblem,
 } from './credentials.ts';
 import { Hasher, type HashResult } from './hasher.ts';
+import { grantFrom, type JwtOptions, JwtVerifier, tokenIdOf } from './jwt/jwt-verifier.ts';
 import { type Attempt, type Connection, LoginLimiter } from './login-limiter.ts';
-import { type Login, loginOf, Principal } from './principal.ts';
+import { type Login, loginOf, type Permission, Principal } from './principal.ts';
 
-export interface AuthOptions extends AuthFileRules {
+export interface AuthOptions extends AuthFileRules, Pick<JwtOptions, 'readIssuerCa'> {
   /** Returns the current users in the format of the auth file. */
   readonly readText: () => string;
   /** A monotonic clock. */
@@ -58,6 +60,14 @@ interface Proof {
   usedMs: number;
 }
 
+/** A JSON Web Token whose signature and claims were valid. */
+interface JwtProof {
+  readonly user: string;
+  readonly tokenId: string;
+  readonly subject: string;
+  readonly verifiedMs: number;
+}
+
 interface PasswordAttempt extends Attempt {
   readonly address: string;
   readonly password: string;
@@ -70,6 +80,11 @@ const proofIdleMs = 60_000;
 const proofAgeMsMax = 15 * 60_000;
 const proofsPerConnectionMax = 256;
 const busySeconds = 2;
+/** After this time a token is verified again, because its issuer may have withdrawn the key. */
+const jwtProofAgeMsMax = 60_000;
+
+/** What remains for a JSON Web Token with the claim `"a": "ro"`. */
+const readOnlyPermissions: ReadonlySet<Permission> = new Set(['query', 'ready', 'ui']);
 
 /** Failures from one source, or waiting comparisons, that indicate a flood. See `#verify`. */
 const floodFailures = 20;
@@ -96,12 +111,18 @@ export class Auth {
   readonly #rejected = new LRUCache<string, true>({ max: cacheEntriesMax });
   readonly #principals = new Map<string, Principal>();
   readonly #tokens = new Map<string, { token: FileToken; principal: Principal }>();
+  readonly #jwtVerifier: JwtVerifier;
+  /** By digest of the header. */
+  readonly #jwtProofs = new LRUCache<string, JwtProof>({ max: cacheEntriesMax });
+  /** By the ID of the signer. */
+  readonly #signers = new Map<string, { principal: Principal; readOnly: Principal }>();
   #users: ReadonlyMap<string, FileUser> = new Map();
   #credentials: readonly Credential[] = [];
 
   constructor(options: AuthOptions) {
     this.#options = options;
     this.#limiter = new LoginLimiter(options.nowMs);
+    this.#jwtVerifier = new JwtVerifier(options);
     this.#hasher = new Hasher((source) => this.#limiter.failuresFrom(source) > 0);
   }
 
@@ -118,6 +139,13 @@ export class Auth {
    */
   currentPrincipal(user: string, tokenId: string, address: string): Principal | undefined {
     if (tokenId === '') return allowedFrom(address, this.#principal(user));
+    const grant = grantFrom(tokenId);
+    if (grant !== undefined) {
+      const signer = this.#signers.get(grant.signerId);
+      if (signer?.principal.name !== user || !(this.#options.wallMs() < grant.expiresMs))
+        return undefined;
+      return allowedFrom(address, grant.isReadOnly ? signer.readOnly : signer.principal);
+    }
     const entry = this.#tokens.get(tokenId);
     const isValid = entry?.principal.name === user && !this.#hasExpired(entry.token);
     return isValid ? allowedFrom(address, entry.principal) : undefined;
@@ -130,7 +158,10 @@ export class Auth {
   authenticateCached(header: string, address: string, connection?: Connection): Login | undefined {
     if (isBearer(header)) {
       const decision = this.#authenticateToken(header, address);
-      return decision.kind === 'authenticated' ? decision.login : undefined;
+      if (decision.kind === 'authenticated') return decision.login;
+      const proof = this.#jwtProofs.get(this.#digest(header));
+      const isFresh = proof && this.#options.nowMs() - proof.verifiedMs < jwtProofAgeMsMax;
+      return isFresh ? this.#loginWithJwt(proof, address) : undefined;
     }
     const digest = this.#digest(header);
     const connectionProof = connection && this.#connectionProofs.get(connection)?.get(digest);
@@ -146,6 +177,8 @@ export class Auth {
     address: string,
     connection?: Connection,
   ): Promise<AuthDecision> {
+    const jwt = parseJwt(header);
+    if (jwt !== undefined) return this.#authenticateJwt(jwt, this.#digest(header), address);
     const next = isBearer(header)
       ? this.#authenticateToken(header, address)
       : this.#parseAttempt(header, address, connection);
@@ -167,6 +200,13 @@ export class Auth {
     this.#rejected.clear();
     this.#principals.clear();
     this.#tokens.clear();
+    this.#signers.clear();
+    this.#jwtProofs.clear();
+    this.#jwtVerifier.setSigners(
+      [...users.values()].flatMap(({ name, signers }) =>
+        signers.map((signer) => ({ ...signer, user: name })),
+      ),
+    );
     for (const user of users.values()) {
       const owner = new Principal(user.name, user);
       this.#principals.set(user.name, owner);
@@ -175,6 +215,11 @@ export class Auth {
           token.permissions === undefined ? owner : owner.narrowedTo(new Set(token.permissions));
         this.#tokens.set(token.id, { token, principal });
       }
+      for (const { id } of user.signers)
+        this.#signers.set(id, {
+          principal: owner,
+          readOnly: owner.narrowedTo(readOnlyPermissions),
+        });
     }
     return reload;
   }
@@ -203,6 +248,24 @@ export class Auth {
       name,
       this.#hasExpired(token) ? 'the token has expired' : 'not from this address',
     );
+  }
+
+  /** Not rate-limited either: checking a signature costs less than a TLS handshake. */
+  async #authenticateJwt(jwt: string, digest: string, address: string): Promise<AuthDecision> {
+    const result = await this.#jwtVerifier.verify(jwt);
+    if (result.kind === 'invalid') return this.#reject('', `JSON Web Token: ${result.reason}`);
+    const { user, subject, grant } = result;
+    const proof = { user, subject, tokenId: tokenIdOf(grant), verifiedMs: this.#options.nowMs() };
+    const login = this.#loginWithJwt(proof, address);
+    if (login === undefined)
+      return this.#reject(user, 'JSON Web Token: expired, or not from this address');
+    this.#jwtProofs.set(digest, proof);
+    return { kind: 'authenticated', login };
+  }
+
+  #loginWithJwt({ user, tokenId, subject }: JwtProof, address: string): Login | undefined {
+    const login = loginOf('jwt', tokenId, () => this.currentPrincipal(user, tokenId, address));
+    return login && { ...login, subject };
   }
 
   #hasExpired(token: FileToken): boolean {

@@ -90,6 +90,10 @@ export const newToken = (
   return { id, token, digest: hash('sha256', token) };
 };
 
+/** The JSON Web Token in an Authorization header, if it has the form of one. */
+export const parseJwt = (header: string): string | undefined =>
+  /^bearer +([\w-]+\.[\w-]+\.[\w-]*) *$/i.exec(header)?.[1];
+
 export const isBearer = (header: string): boolean => /^bearer\b/i.test(header);
 
 /** Extracts the token and its id from an Authorization header; undefined if malformed. */

@@ -92,14 +92,19 @@ export class Principal {
 export interface Login {
   readonly principal: Principal;
   /** The kind of credential. `nothing` is used for the anonymous user `*`. */
-  readonly by: 'password' | 'token' | 'certificate' | 'nothing';
-  /** Empty unless it was a token. */
+  readonly by: 'password' | 'token' | 'jwt' | 'certificate' | 'nothing';
+  /** A token's ID, or for a JSON Web Token what `tokenIdOf` returns. Otherwise empty. */
   readonly tokenId: string;
+  /** The claim `sub` of a JSON Web Token. */
+  readonly subject?: string;
   /** Serial number of the client certificate. */
   readonly serial?: string;
   /** The user's rights now, or undefined if the credential would no longer be accepted. */
   readonly current: () => Principal | undefined;
 }
+
+/** The ID of the token or signer in the auth file; empty for other credentials. */
+export const credentialIdOf = ({ tokenId }: Login): string => tokenId.replace(/:.*/, '');
 
 /** Undefined if `current` does not accept the credential. */
 export const loginOf = (

@@ -20,10 +20,17 @@ import { upCommand } from './up/up-command.ts';
 import { editCommands } from './users/edit-commands.ts';
 import { importCommands } from './users/import-command.ts';
 import { listCommands } from './users/list-commands.ts';
+import { signerCommand } from './users/signer-commands.ts';
 import { tokenCommand } from './users/token-commands.ts';
 
 const userCommand = new Command('user').description('manage users and their tokens');
-for (const command of [...editCommands, ...listCommands, ...importCommands, tokenCommand]) {
+for (const command of [
+  ...editCommands,
+  ...listCommands,
+  ...importCommands,
+  tokenCommand,
+  signerCommand,
+]) {
   userCommand.addCommand(command);
 }
 

@@ -210,6 +210,7 @@ export const sections = {
       ['cluster', 'file'],
       '`cluster`: users are replicated from the first `stockade user` change on; `file`: this node always follows its own auth file.',
     ),
+    issuerCa: path('CAs (PEM) of issuers of JSON Web Tokens, in addition to the public ones.'),
   },
   audit: {
     file: path('The audit log (mode 0600); empty: audit/audit.log in the data directory.'),

@@ -1,6 +1,7 @@
 // The `stockade user` commands on real auth files.
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
+import { generateKeyPairSync } from 'node:crypto';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -287,6 +288,29 @@ test('a token is shown once, stored as a digest, listed by id and revoked indivi
   for (const ttl of ['0d', '367d', '1y', '30', '59s']) {
     assert.match((await user(`token add ci --ttl ${ttl}`)).stderr, /--ttl .* is invalid/, ttl);
   }
+});
+
+test('a signer is added from an issuer or a public key, listed and revoked', async (context) => {
+  const { user, text } = setUp(context);
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-keys-'));
+  context.after(() => rmSync(directory, { recursive: true }));
+  const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+  writeFileSync(join(directory, 'public'), publicKey.export({ type: 'spki', format: 'pem' }));
+  writeFileSync(join(directory, 'private'), privateKey.export({ type: 'pkcs8', format: 'pem' }));
+  const issuer = 'signer add root --issuer https://id.example.com --audience stockade';
+  assert.match((await user(issuer)).stderr, /all of "issuer", "audience" and "claims"/);
+  assert.match((await user(`${issuer.replace('https', 'http')} --claim a=b`)).stderr, /https URL/);
+  assert.equal((await user(`${issuer} --claim sub=a=b --claim groups=dba`)).code, 0);
+  assert.match((await user(`${issuer} --claim groups=dba --claim sub=a=b`)).stderr, /twice/);
+  assert.equal((await user(`signer add root --public-key ${directory}/private`)).code, 2);
+  assert.equal((await user(`signer add root --public-key ${directory}/public`)).code, 0);
+  const { stdout } = await user('signer list');
+  assert.match(stdout, /root +public key [\w-]{43}/);
+  const id = /(\w{16}) +root +https:\S+ for stockade with sub=a=b groups=dba/.exec(stdout)?.[1];
+  assert.equal((await user(`signer revoke ${id}`)).code, 0);
+  assert.doesNotMatch(text(), /id\.example|PRIVATE/);
+  assert.match(text(), /PUBLIC KEY/);
+  assert.equal((await user(`signer revoke ${id}`)).code, 2);
 });
 
 test("importing rqlite's auth file hashes the passwords and gives a valid file", async (context) => {

@@ -139,7 +139,8 @@ const groupOf = ({ address }: Connection, stage: Stage): string => `${sourceOf(a
 const isSameLogin = (left: Login, right: Login): boolean =>
   left.principal.name === right.principal.name &&
   left.by === right.by &&
-  left.tokenId === right.tokenId;
+  left.tokenId === right.tokenId &&
+  left.subject === right.subject;
 
 /** Connections partitioned by a key. Iteration is always oldest first. */
 class ConnectionGroups {

@@ -4,7 +4,7 @@
 import type { FastifyRequest } from 'fastify';
 import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
 import { sourceOf } from '#auth/addresses.ts';
-import type { Login, Permission } from '#auth/principal.ts';
+import { credentialIdOf, type Login, type Permission } from '#auth/principal.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Connection } from '#http/connections/connection-table.ts';
 
@@ -135,8 +135,8 @@ const isAdministration = ({ state: { config } }: FastifyRequest): boolean =>
 const describeAction = (request: FastifyRequest): string =>
   `${request.method} ${loggedPath(request)}`;
 
-const describeCredential = ({ by, tokenId, serial = '' }: Login): string =>
-  `${by} ${tokenId}${serial}`.trim();
+const describeCredential = (login: Login): string =>
+  [login.by, credentialIdOf(login), login.serial, login.subject].filter(Boolean).join(' ');
 
 const loginEvent = ({ id, state }: FastifyRequest, login: Login): AuditEvent => ({
   event: 'login',

@@ -20,6 +20,8 @@ export interface Denial {
   /** Empty if the request named no user. */
   readonly user: string;
   readonly code: ErrorCode;
+  /** Why a credential was rejected. The client is not told. */
+  readonly reason: string | undefined;
 }
 
 export interface AuthOptions {
@@ -136,10 +138,14 @@ class Authenticator {
     const decision = await auth.authenticate(header, connection.address, request.socket);
     connections.setStage(connection, 'established');
     if (decision.kind === 'authenticated') return decision.login;
-    const response =
-      decision.kind === 'rejected'
-        ? unauthenticated
-        : errorResponse('too_many_attempts', tooManyAttempts, undefined, decision.seconds);
+    if (decision.kind === 'rejected')
+      throw this.#deny(request, decision.user, unauthenticated, decision.reason);
+    const response = errorResponse(
+      'too_many_attempts',
+      tooManyAttempts,
+      undefined,
+      decision.seconds,
+    );
     throw this.#deny(request, decision.user, response);
   }
 
@@ -164,7 +170,12 @@ class Authenticator {
     throw this.#deny(request, '', unauthenticated);
   }
 
-  #deny(request: FastifyRequest, user: string, response: ErrorResponse): HttpError {
+  #deny(
+    request: FastifyRequest,
+    user: string,
+    response: ErrorResponse,
+    reason?: string,
+  ): HttpError {
     const { onDenied, alwaysUnauthorized } = this.#options;
     request.server.services.audit.recordDenial(request, response.code, user);
     onDenied({
@@ -174,6 +185,7 @@ class Authenticator {
       path: loggedPath(request),
       user,
       code: response.code,
+      reason,
     });
     return new HttpError(alwaysUnauthorized ? { ...response, status: 401 } : response);
   }

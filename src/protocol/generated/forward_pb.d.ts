@@ -112,7 +112,8 @@ export declare type ForwardRequest = Message<"stockade.v1.ForwardRequest"> & {
   doubleQuotedStrings?: boolean | undefined;
 
   /**
-   * The token that the user presented, if any. The leader checks it against its own users.
+   * The token that the user presented, if any, or the signer, access and expiry of a JSON Web
+   * Token. The leader checks it against its own users.
    *
    * @generated from field: string token_id = 19;
    */

@@ -6,6 +6,7 @@ import { availableParallelism } from 'node:os';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
+import { readPublicText } from '#data-directory/node-files.ts';
 import { openHttpsMaterial } from '#data-directory/tls-material.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { type ApiServer, createApiServer } from '#http/api-server.ts';
@@ -70,11 +71,14 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
   const { http, db, compat } = config;
   const material = openHttpsMaterial(http, systemEffects);
   let { authText } = start;
+  const { issuerCa } = config.auth;
   const auth = openAuth({
     readText: () => authText,
     nowMs,
     wallMs: () => systemClock.wallMs(),
     processKey: randomBytes(32).toString('base64'),
+    readIssuerCa:
+      issuerCa === undefined ? undefined : () => readPublicText(issuerCa, systemEffects.files),
     ...authFileRulesOf(config),
   });
   const readers = new ReaderPool({

@@ -1,10 +1,11 @@
 // Every control against every way to run SQL, at the leader and through a follower, on real nodes.
 // A new way in is one row of `ways`, and a new control one row of `withdrawals` or `limits`.
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { bodyBytesMax } from '#limits.ts';
+import { OidcIssuer } from '#test/auth/oidc-issuer.ts';
 import { type Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import {
   endless,
@@ -140,6 +141,9 @@ const ways: readonly Way[] = [
   },
 ];
 
+/** Returns the claims of the next JSON Web Token. */
+type Claims = () => object;
+
 /** A way in which a user can lose access. */
 interface Withdrawal {
   readonly name: string;
@@ -147,6 +151,8 @@ interface Withdrawal {
   readonly change: (entry: UserEntry, way: Way) => UserEntry | undefined;
   readonly refusal: RegExp;
   readonly credential?: 'basic';
+  /** The user logs in with a JSON Web Token. */
+  readonly claims?: Claims;
   /** The beginning of the names of the ways to which it does not apply. */
   readonly except?: string;
 }
@@ -193,6 +199,12 @@ const withdrawals: readonly Withdrawal[] = [
     // A WebSocket takes no password.
     except: 'socket',
   },
+  {
+    name: "a JSON Web Token's revoked signer",
+    change: (entry) => ({ ...entry, signers: [] }),
+    refusal: unauthenticated,
+    claims: () => ({}),
+  },
   { name: 'a removed user', change: () => undefined, refusal: unauthenticated },
 ];
 
@@ -214,13 +226,19 @@ const limits = [
 ];
 
 let cluster: Cluster;
+let issuer: OidcIssuer;
 let usersCreated = 0;
 
 before(async () => {
-  cluster = await startPatientCluster(2);
+  issuer = await OidcIssuer.start();
+  cluster = await startPatientCluster(2, 'auth.issuerCa: ../issuer.crt\n');
+  writeFileSync(join(cluster.directory, 'issuer.crt'), issuer.ca);
   await cluster.execute(0, ['CREATE TABLE t(v)', "INSERT INTO t VALUES ('seed')"]);
 });
-after(() => cluster.remove());
+after(() => {
+  issuer.close();
+  return cluster.remove();
+});
 
 const statementOf = (way: Way, value: string): string =>
   way.onlyReads ? `SELECT ${value} FROM t` : `INSERT INTO t VALUES (${value})`;
@@ -232,14 +250,30 @@ interface Cell {
   readonly user: TestUser;
 }
 
-const createCells = async (rules: object, except?: string): Promise<readonly Cell[]> => {
+/** The user, with a new JSON Web Token for each request. */
+const withSigner = ({ entry, basic }: TestUser, claims: Claims): TestUser => {
+  const sub = `subject:${entry.username}`;
+  return {
+    entry: { ...entry, signers: [issuer.signer({ sub })] },
+    basic,
+    get bearer() {
+      return `Bearer ${issuer.sign({ sub, ...claims() })}`;
+    },
+  };
+};
+
+const createCells = async (
+  rules: object,
+  except?: string,
+  claims?: Claims,
+): Promise<readonly Cell[]> => {
   usersCreated += 1;
   const cells = ways
     .filter(({ name }) => except === undefined || !name.startsWith(except))
     .flatMap((way) =>
       [0, 1].map((at) => {
         const user = newUser(`${way.name}-${at}-${usersCreated}`, { perms: way.perms, ...rules });
-        return { way, at, user };
+        return { way, at, user: claims === undefined ? user : withSigner(user, claims) };
       }),
     );
   await setUsers(
@@ -330,10 +364,10 @@ const assertNothingWritten = async (): Promise<void> => {
   assert.deepEqual(await cluster.query(0, 'SELECT v FROM t', 'strong'), [['seed']]);
 };
 
-const waitForDenials = async (cells: readonly Cell[]): Promise<void> => {
+const waitForDenials = async (cells: readonly Cell[], by = ''): Promise<void> => {
   for (const { at, user } of cells) {
     const path = join(cluster.file.nodes[at]?.data ?? '', 'audit', 'audit.log');
-    const record = new RegExp(`"event":"denied".*"user":"${user.entry.username}"`);
+    const record = new RegExp(`"event":"denied".*"user":"${user.entry.username}"${by}`);
     await eventually(`${path} has ${record}`, async () => record.test(readFileSync(path, 'utf8')));
   }
 };
@@ -352,10 +386,10 @@ test('every way in works for a user with only the permissions that it needs', as
 });
 
 for (const withdrawal of withdrawals) {
-  const { name, refusal, credential, except } = withdrawal;
+  const { name, refusal, credential, except, claims } = withdrawal;
 
   test(`AZ-07 AUD-10 ${name} refuses new work on every way in`, async () => {
-    const cells = await createCells({}, except);
+    const cells = await createCells({}, except, claims);
     await withdraw(cells, withdrawal);
     const responses = cells.map((cell) => run(cell, [statementOf(cell.way, '1')], credential));
     await assertAll(cells, responses, refusal);
@@ -365,7 +399,7 @@ for (const withdrawal of withdrawals) {
   });
 
   test(`AZ-08 AUD-10 ${name} stops running work on every way in`, async () => {
-    const cells = await createCells({}, except);
+    const cells = await createCells({}, except, claims);
     const responses = await startEndlessWork(cells, credential);
     await withdraw(cells, withdrawal);
     // Any change of a user also rolls back its open transaction, which may come first.
@@ -374,6 +408,26 @@ for (const withdrawal of withdrawals) {
     await waitForDenials(cells.filter(({ way }) => !way.perms.includes('transaction')));
   });
 }
+
+test('AZ-08 AUD-10 the expiry of a JSON Web Token stops running work on every way in', async () => {
+  // Lifetimes grow until one suffices to start all the work.
+  const startedMs = Date.now();
+  const claims = () => ({ exp: (2 * Date.now() - startedMs + 3000) / 1000 });
+  const cells = await createCells({}, undefined, claims);
+  await assertAll(cells, await startEndlessWork(cells), unauthenticated);
+  await assertNothingWritten();
+  await waitForDenials(cells, ',"by":"jwt [0-9a-f]{16} subject:');
+});
+
+test('JWT-03 a read-only JSON Web Token reads, and writes on no way in', async () => {
+  const cells = await createCells({}, undefined, () => ({ a: 'ro' }));
+  for (const cell of cells) {
+    const response = run(cell, [statementOf(cell.way, '1')]);
+    if (cell.way.onlyReads) assert.doesNotMatch(await response, failed);
+    else await assertAll([cell], [response], /lacks the permission/);
+  }
+  await assertNothingWritten();
+});
 
 for (const { name, rules, statements, refusal, except } of limits) {
   test(`${name} holds on every way in`, async () => {

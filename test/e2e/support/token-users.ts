@@ -42,12 +42,12 @@ export const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 
 /** Starts a cluster in which no statement reaches the server's time limits during a test. */
-export const startPatientCluster = (nodes: number): Promise<Cluster> =>
+export const startPatientCluster = (nodes: number, settings = ''): Promise<Cluster> =>
   Cluster.startWith(
     `raft: { electionMs: ${steadyElectionMs} }
 compat: { plaintextPasswords: true }
 db: { statementDeadlineMs: 600000, writeTimeoutMs: 600000, transactionBlockMs: 120000 }
-`,
+${settings}`,
     [],
     nodes,
   );

@@ -5,14 +5,11 @@ import { ca } from './commands/ca.ts';
 import { inspect, list } from './commands/inspect.ts';
 import { client, csr, https, node, sign } from './commands/issue.ts';
 import { renew, revoke } from './commands/renew.ts';
-import { rotate } from './commands/rotate.ts';
 import { check, verify } from './commands/verify.ts';
 
 export const program = new Command('stockade-certs')
   .description('Manage the CAs and certificates of a cluster. No running node is required.')
   .version(`stockade-certs ${version}`, '-v, --version', 'print the version');
 
-for (const command of [ca, node, https, client, csr, sign, renew, revoke, rotate]) {
-  program.addCommand(command);
-}
-for (const command of [list, inspect, verify, check]) program.addCommand(command);
+const commands = [ca, node, https, client, csr, sign, renew, revoke, list, inspect, verify, check];
+for (const command of commands) program.addCommand(command);

@@ -88,7 +88,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['tls/build-certificate.ts', 'certs-tool/'] },
-  { module: 'node:timers/promises', only: ['http/', 'server/'] },
+  { module: 'node:timers/promises', only: ['cluster/renewal/', 'http/', 'server/', 'certs-tool/'] },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'jose', only: ['auth/jwt/'] },

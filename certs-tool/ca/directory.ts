@@ -5,10 +5,8 @@
 import { createPublicKey, type KeyObject, randomBytes, type X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
 import { ensureDirectory, exists, readText } from '#certs-tool/files.ts';
+import type { Validity } from '#certs-tool/pki/authority.ts';
 import {
-  type AuthorityKind,
-  authorityIdentityOf,
-  authorityKinds,
   createAuthority,
   issueCertificate,
   type KeyedCertificate,
@@ -24,7 +22,13 @@ import { publicFileMode, systemFiles } from '#io/file-system.ts';
 import { isProcessAlive } from '#io/proc.ts';
 import { replaceFiles, writeNewFile } from '#io/write-file-atomically.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
-import { isIssuedBy, keyPinOf } from '#tls/certificate.ts';
+import {
+  type AuthorityKind,
+  authorityKinds,
+  builtInAuthorityOf,
+  isIssuedBy,
+  keyPinOf,
+} from '#tls/certificate.ts';
 import { type IssuedRecord, RecordFile, type RevokedRecord } from './inventory.ts';
 
 export interface AuthorityState {
@@ -34,6 +38,8 @@ export interface AuthorityState {
   readonly trusted: readonly number[];
   /** The highest generation ever created. */
   readonly latest: number;
+  /** From the creation of a new generation until all members have dropped the old one. */
+  readonly isRotating?: boolean;
 }
 
 /** The content of authority.json. */
@@ -49,10 +55,11 @@ export interface NewAuthorities {
   readonly passphrase?: string | undefined;
 }
 
-export interface IssueOptions {
+export interface IssueOptions extends Omit<Validity, 'nowMs'> {
   /** Empty for a user. */
   readonly hosts: readonly string[];
-  readonly days?: number | undefined;
+  /** For an HTTPS certificate: the node whose renewals get these hosts. */
+  readonly node?: string | undefined;
 }
 
 const version = 1;
@@ -108,7 +115,7 @@ export class AuthorityDirectory {
       const file = readStateFile(path) ?? { cluster };
       if (file.cluster !== cluster || kinds.some((kind) => file[kind] !== undefined)) {
         throw new CodedError('already_exists', `${path} has a CA of cluster ${file.cluster}`, {
-          hint: 'replace it with `stockade-certs rotate`, or choose another directory with --authority',
+          hint: 'replace it with `stockade rotate-ca`, or choose another directory with --authority',
         });
       }
       for (const { kind, ca } of created) directory.#writeGeneration(kind, 1, ca);
@@ -189,12 +196,20 @@ export class AuthorityDirectory {
     return key;
   }
 
+  /** All generations of a CA with their certificates, newest first. Includes retired ones. */
+  generations(kind: AuthorityKind, { latest } = this.state(kind)) {
+    return Array.from({ length: latest }, (_, index) => latest - index).map((generation) => ({
+      kind,
+      generation,
+      certificate: this.certificate(kind, generation),
+    }));
+  }
+
   /** The generation of a CA that signed a certificate, even if it is retired. */
-  issuerOf(kind: AuthorityKind, certificate: X509Certificate): number | undefined {
-    const latest = readStateFile(this.path)?.[kind]?.latest ?? 0;
-    return Array.from({ length: latest }, (_, index) => latest - index).find((generation) =>
-      isIssuedBy(certificate, parseCertificate(this.certificate(kind, generation))),
-    );
+  issuerOf(kind: AuthorityKind, issued: X509Certificate): number | undefined {
+    const generations = this.kinds().includes(kind) ? this.generations(kind) : [];
+    return generations.find(({ certificate }) => isIssuedBy(issued, parseCertificate(certificate)))
+      ?.generation;
   }
 
   /**
@@ -203,12 +218,12 @@ export class AuthorityDirectory {
    *
    * @throws CodedError `certificate_invalid`, `config_invalid`
    */
-  issue(holder: Holder, publicKey: KeyObject, { hosts, days }: IssueOptions): string {
+  issue(holder: Holder, publicKey: KeyObject, { node, ...options }: IssueOptions): string {
     const kind = profiles[holder.kind].ca;
     const generation = this.state(kind).issuing;
     const pem = issueCertificate(
       { certificate: this.certificate(kind, generation), key: this.key(kind, generation) },
-      { cluster: this.cluster, holder, hosts, publicKey, nowMs: Date.now(), days },
+      { cluster: this.cluster, holder, publicKey, nowMs: Date.now(), ...options },
     );
     const certificate = parseCertificate(pem);
     this.issued.append({
@@ -216,6 +231,7 @@ export class AuthorityDirectory {
       holder: formatHolder(holder),
       kind,
       generation,
+      node,
       hosts: altNamesOf(certificate).hosts,
       notAfter: certificate.validToDate.toISOString(),
       keyPin: keyPinOf(certificate),
@@ -229,13 +245,17 @@ export class AuthorityDirectory {
     return { certificate: this.issue(holder, createPublicKey(key), options), key };
   }
 
-  /** Creates the successor of a CA, which is trusted but does not issue yet. Needs the lock. */
-  addGeneration(kind: AuthorityKind, days?: number): void {
-    const { issuing, latest } = this.state(kind);
-    // The new key inherits the passphrase. Decrypting the old key proves that it was not mistyped.
-    this.key(kind);
-    this.#writeGeneration(kind, latest + 1, this.#newGeneration(kind, latest + 1, days));
-    this.saveStates({ [kind]: { issuing, trusted: [issuing, latest + 1], latest: latest + 1 } });
+  /** Creates successors that are trusted but do not issue yet. The caller must hold the lock. */
+  addGenerations(kinds: readonly AuthorityKind[]): void {
+    const states = kinds.map((kind) => {
+      const { issuing, latest: previous } = this.state(kind);
+      const latest = previous + 1;
+      // The new key inherits the passphrase. Decrypting the old key proves that it is right.
+      this.key(kind);
+      this.#writeGeneration(kind, latest, this.#newGeneration(kind, latest));
+      return [kind, { issuing, trusted: [issuing, latest], latest, isRotating: true }] as const;
+    });
+    this.saveStates(Object.fromEntries(states));
   }
 
   /**
@@ -277,7 +297,7 @@ export class AuthorityDirectory {
     // Consult the trust file and the inventory, because the state file may be an old copy.
     const trust = exists(this.trustPath(kind)) ? readText(this.trustPath(kind)) : '';
     const isUsed = [
-      ...parseCertificates(trust).map(authorityIdentityOf),
+      ...parseCertificates(trust).map(({ subject }) => builtInAuthorityOf(subject)),
       ...this.issued.read(),
     ].some((one) => one?.kind === kind && one.generation === generation);
     if (isUsed && exists(keyPath)) {

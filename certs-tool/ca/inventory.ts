@@ -2,10 +2,10 @@
 // authority directory (docs/internals/formats/authority-directory.md).
 
 import { join } from 'node:path';
-import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { openAppend, openFileOf, systemFiles } from '#io/file-system.ts';
+import type { AuthorityKind } from '#tls/certificate.ts';
 
 interface CertificateRecord {
   /** Lowercase hexadecimal. */
@@ -18,6 +18,8 @@ interface CertificateRecord {
 
 export interface IssuedRecord extends CertificateRecord {
   readonly hosts: readonly string[];
+  /** The node that serves with this HTTPS certificate, if known. */
+  readonly node?: string | undefined;
   /** ISO 8601. */
   readonly notAfter: string;
   readonly keyPin: string;

@@ -1,9 +1,9 @@
 // `ca new` creates the CAs of a cluster.
 import { Command } from '@commander-js/extra-typings';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { authorityKinds } from '#certs-tool/pki/authority.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import { clusterIdFrom } from '#identity/names.ts';
+import { authorityKinds } from '#tls/certificate.ts';
 import { kindOption, readPassphrase, signingCommand } from './options.ts';
 import { formatDate, formatFields, printReport } from './report.ts';
 
@@ -38,7 +38,7 @@ const caNew = signingCommand('new', '1825')
         ),
       ],
       advice: [
-        `back up ${path} and keep it off the servers`,
+        `back up ${path}`,
         ...(sealed ? [] : ['the CA keys are not protected by a passphrase']),
         'next: `stockade-certs node NAME --host HOST`',
       ],

@@ -21,6 +21,11 @@ import { formatFields, issuedReport, printReport, type Report } from './report.t
 
 const outOption = new Option('--out <DIR>', 'output directory (default: certs/NAME)');
 
+const nodeOption = new Option(
+  '--node <NAME>',
+  'the node that serves with this HTTPS certificate, for `stockade renew`',
+).argParser(nodeNameFrom);
+
 /** Commander passes no previous value for the first `--host`, whatever its typings say. */
 const hostOption = () =>
   new Option('--host <HOST>', 'DNS name or IP address (repeatable)').argParser(
@@ -30,7 +35,11 @@ const hostOption = () =>
     ],
   );
 
-type IssueOptions = SigningOptions & { readonly out?: string; readonly host?: readonly string[] };
+type IssueOptions = SigningOptions & {
+  readonly out?: string;
+  readonly host?: readonly string[];
+  readonly node?: string;
+};
 
 /** Creates the output directory, and refuses to overwrite the files in `written`. */
 const prepareOutput = (
@@ -58,12 +67,16 @@ const writePublic = (path: string, text: string): void =>
 const issue = (
   directory: AuthorityDirectory,
   holder: Holder,
-  { out, host: hosts = [], days }: IssueOptions,
+  { out, host: hosts = [], days, node: nodeName }: IssueOptions,
   publicKey?: KeyObject,
 ): Report => {
   const key = publicKey === undefined ? newPrivateKey() : '';
   const paths = prepareOutput(holder, out, key === '' ? ['certificate'] : ['key', 'certificate']);
-  const certificate = directory.issue(holder, publicKey ?? createPublicKey(key), { hosts, days });
+  const certificate = directory.issue(holder, publicKey ?? createPublicKey(key), {
+    hosts,
+    days,
+    node: nodeName,
+  });
   if (key !== '') writeKey(paths.key, key);
   writePublic(paths.certificate, certificate);
   const trust = directory.trust(profiles[holder.kind].ca);
@@ -81,7 +94,7 @@ const issue = (
 const issueWithKey = (holder: Holder, options: IssueOptions): void =>
   printReport(options, issue(openAuthority(options), holder, options));
 
-export const node = signingCommand('node', '365, ±10%')
+export const node = signingCommand('node', '365')
   .description('create a key and certificate for a node')
   .argument('<NAME>', 'the name of the node', nodeNameFrom)
   .addOption(hostOption().makeOptionMandatory())
@@ -89,11 +102,15 @@ export const node = signingCommand('node', '365, ±10%')
   .addHelpText('after', '\nExample: stockade-certs node n1 --host n1.example.com --host 10.0.0.1')
   .action((name, options) => issueWithKey({ kind: 'node', name }, options));
 
-export const https = signingCommand('https', '365, ±10%')
+export const https = signingCommand('https', '365')
   .description('create a key and certificate for an HTTPS server, named after its first host')
   .addOption(hostOption().makeOptionMandatory())
+  .addOption(nodeOption)
   .addOption(outOption)
-  .addHelpText('after', '\nExample: stockade-certs https --host n1.example.com --out certs/n1')
+  .addHelpText(
+    'after',
+    '\nExample: stockade-certs https --host n1.example.com --node n1 --out certs/n1',
+  )
   .action((options) => issueWithKey({ kind: 'https', name: options.host[0] ?? '' }, options));
 
 export const client = signingCommand('client', '30, at most 90')
@@ -133,11 +150,12 @@ export const csr = new Command('csr')
     });
   });
 
-export const sign = signingCommand('sign', '365 ±10%, 30 for users')
+export const sign = signingCommand('sign', '365, 30 for users')
   .description('issue a certificate for the key in a CSR; the name and hosts come from the options')
   .argument('<FILE>', 'the CSR')
   .requiredOption('--as <HOLDER>', 'node:NAME, user:NAME or https:HOST', parseHolder)
   .addOption(hostOption())
+  .addOption(nodeOption)
   .addOption(outOption)
   .addHelpText(
     'after',

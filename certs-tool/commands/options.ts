@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs';
 import { Command, Option } from '@commander-js/extra-typings';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { authorityKinds } from '#certs-tool/pki/authority.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { authorityKinds } from '#tls/certificate.ts';
 
 export const jsonOption = new Option('--json', 'print results and errors as JSON');
 

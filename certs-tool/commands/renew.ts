@@ -29,7 +29,7 @@ const readLeaves = (path: string): readonly Leaf[] => {
     .filter(({ current }) => !current.ca);
   if (leaves.length > 0) return leaves;
   throw new CodedError('config_invalid', `${path} contains no certificate to renew`, {
-    hint: 'specify a leaf certificate or its directory; to replace a CA, use `stockade-certs rotate`',
+    hint: 'specify a leaf certificate or its directory; to replace a CA, use `stockade rotate-ca`',
   });
 };
 
@@ -69,7 +69,7 @@ const planRenewal = (
 
 const serialOf = (certificate: X509Certificate): string => certificate.serialNumber.toLowerCase();
 
-export const renew = signingCommand('renew', '365 ±10%, 30 for users')
+export const renew = signingCommand('renew', '365, 30 for users')
   .description('renew certificates in place, including expired ones')
   .argument('<FILE|DIR...>', 'certificates, or their directories')
   .option('--reuse-key', 'keep the existing key (always the case for nodes)')

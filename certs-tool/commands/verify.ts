@@ -11,7 +11,6 @@ import {
   keyPathOf,
   readText,
 } from '#certs-tool/files.ts';
-import { dayMs } from '#certs-tool/pki/authority.ts';
 import { formatHolder, type Holder, holderOf, profiles } from '#certs-tool/pki/holder.ts';
 import {
   commonNameOf,
@@ -26,6 +25,7 @@ import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { leafRefusal, purpose } from '#tls/certificate.ts';
+import { dayMs } from '#tls/certificate-expiry.ts';
 import { checkIssuedMaterial } from '#tls/material.ts';
 import { jsonOption } from './options.ts';
 import { formatDate, printReport } from './report.ts';
@@ -157,7 +157,11 @@ export const check = new Command('check')
         ({ path, what, end, daysLeft, state }) =>
           `${state.padEnd(7)} ${String(daysLeft).padStart(5)} days  ${formatDate(end)}  ${path}  ${what}`,
       ),
-      advice: isOk ? [] : ['use `stockade-certs renew` for certificates and `rotate` for CAs'],
+      advice: isOk
+        ? []
+        : [
+            'use `stockade renew` for nodes, `stockade-certs renew` for users, `stockade rotate-ca` for CAs',
+          ],
     });
     if (!isOk) process.exitCode = exitCodes.failed;
   });

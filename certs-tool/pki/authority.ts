@@ -9,14 +9,13 @@ import {
   type X509Certificate,
 } from 'node:crypto';
 import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFrom } from '#identity/names.ts';
+import type { ClusterId } from '#identity/names.ts';
 import { buildCertificate, type Name, newPrivateKey } from '#tls/build-certificate.ts';
+import { type AuthorityIdentity, backdateMs, builtInAuthorityOf } from '#tls/certificate.ts';
+import { dayMs } from '#tls/certificate-expiry.ts';
 import { altNamesExtension, type Holder, profiles } from './holder.ts';
 import { parseHosts } from './host.ts';
-import { commonNameOf, parseCertificate, parsePrivateKey } from './parse.ts';
-
-export const authorityKinds = ['peer', 'client'] as const;
-export type AuthorityKind = (typeof authorityKinds)[number];
+import { parseCertificate, parsePrivateKey } from './parse.ts';
 
 /** A certificate and its private key, both as PEM. */
 export interface KeyedCertificate {
@@ -24,37 +23,26 @@ export interface KeyedCertificate {
   readonly key: string;
 }
 
-export interface AuthorityIdentity {
-  readonly kind: AuthorityKind;
-  readonly cluster: ClusterId;
-  /** Starts at 1 and increases with each rotation. */
-  readonly generation: number;
-}
-
 export interface Validity {
   readonly nowMs: number;
   /** The lifetime, possibly fractional. Undefined selects the default. */
   readonly days?: number | undefined;
+  /** By default a little before now. */
+  readonly notBeforeMs?: number | undefined;
 }
 
-export const dayMs = 24 * 60 * 60 * 1000;
-
-/** Validity starts slightly in the past, to tolerate clock skew. */
-const backdateMs = 5 * 60 * 1000;
-
-const authorityLifetime = { days: 5 * 365, daysMax: 10 * 365, jitter: 0 };
+const authorityLifetime = { days: 5 * 365, daysMax: 10 * 365 };
 
 const periodOf = (
   lifetime: typeof authorityLifetime,
-  { nowMs, days = lifetime.days }: Validity,
+  { nowMs, days = lifetime.days, notBeforeMs = nowMs - backdateMs }: Validity,
 ) => {
   if (!(days > 0 && days <= lifetime.daysMax)) {
     throw new CodedError('config_invalid', `a lifetime of ${days} days is out of range`, {
       hint: `use more than 0 and at most ${lifetime.daysMax} days`,
     });
   }
-  const lifetimeMs = days * dayMs * (1 + lifetime.jitter * (2 * Math.random() - 1));
-  return { notBeforeMs: nowMs - backdateMs, notAfterMs: nowMs + lifetimeMs };
+  return { notBeforeMs, notAfterMs: nowMs + Math.round(days * dayMs) };
 };
 
 const authorityName = ({ kind, cluster, generation }: AuthorityIdentity): Name => ({
@@ -62,20 +50,6 @@ const authorityName = ({ kind, cluster, generation }: AuthorityIdentity): Name =
   OU: cluster,
   CN: `${cluster} ${kind} CA g${generation}`,
 });
-
-/** Parses the subject of a CA certificate. Returns undefined if it is not a Stockade CA. */
-export const authorityIdentityOf = (
-  certificate: X509Certificate,
-): AuthorityIdentity | undefined => {
-  const pattern = /^([0-9a-f]{32}) (peer|client) CA g([1-9][0-9]{0,5})$/;
-  const [, cluster, kind, generation] = pattern.exec(commonNameOf(certificate.subject)) ?? [];
-  if (!certificate.ca || cluster === undefined) return undefined;
-  return {
-    kind: kind === 'peer' ? 'peer' : 'client',
-    cluster: clusterIdFrom(cluster),
-    generation: Number(generation),
-  };
-};
 
 /**
  * Creates a self-signed CA.
@@ -156,7 +130,7 @@ const requireUsableAuthority = (
 ): AuthorityIdentity => {
   const unusable = (message: string, hint: string): CodedError =>
     new CodedError('certificate_invalid', message, { hint });
-  const identity = authorityIdentityOf(issuer);
+  const identity = builtInAuthorityOf(issuer.subject);
   const { ca } = profiles[holder.kind];
   if (identity?.kind !== ca || identity.cluster !== cluster) {
     throw unusable(
@@ -167,7 +141,7 @@ const requireUsableAuthority = (
   if (nowMs < issuer.validFromDate.getTime() || nowMs >= issuer.validToDate.getTime()) {
     throw unusable(
       `the ${ca} CA has expired or is not yet valid`,
-      'check the clock, or replace the CA with `stockade-certs rotate`',
+      'check the clock, or replace the CA with `stockade rotate-ca`',
     );
   }
   if (issuer.checkPrivateKey(key)) return identity;

@@ -24,20 +24,13 @@ export type Holder =
   | { readonly kind: 'https'; readonly name: string };
 
 /**
- * The CA, extended key usages and lifetime of each kind. `jitter` is a random variation, as a
- * fraction of the lifetime, so that certificates do not expire together. A user's short lifetime
- * limits the damage of a leaked key that is never revoked.
+ * The CA, extended key usages and lifetime of each kind. A user's short lifetime limits the damage
+ * of a leaked key that is never revoked.
  */
 export const profiles = {
-  node: {
-    ca: 'peer',
-    purposes: ['serverAuth', 'clientAuth'],
-    days: 365,
-    daysMax: 825,
-    jitter: 0.1,
-  },
-  https: { ca: 'client', purposes: ['serverAuth'], days: 365, daysMax: 825, jitter: 0.1 },
-  user: { ca: 'client', purposes: ['clientAuth'], days: 30, daysMax: 90, jitter: 0 },
+  node: { ca: 'peer', purposes: ['serverAuth', 'clientAuth'], days: 365, daysMax: 825 },
+  https: { ca: 'client', purposes: ['serverAuth'], days: 365, daysMax: 825 },
+  user: { ca: 'client', purposes: ['clientAuth'], days: 30, daysMax: 90 },
 } as const;
 
 export const formatHolder = ({ kind, name }: Holder): string => `${kind}:${name}`;

@@ -14,13 +14,16 @@ const tableNames = Type.Optional(
   listOf(Type.String({ minLength: 1, maxLength: 200 }), { maxItems: 1000 }),
 );
 
+const time = Type.String({
+  title: 'a time such as 2027-01-31T00:00:00Z',
+  pattern: '^\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\d(\\.\\d{1,3})?Z$',
+});
+
 const token = closedObject({
   id: hexDigits(16),
   sha256: hexDigits(64, { description: 'The digest of the whole token.' }),
-  expires: Type.String({
-    title: 'a time such as 2027-01-31T00:00:00Z',
-    pattern: '^\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\d(\\.\\d{1,3})?Z$',
-  }),
+  created: Type.Optional(time),
+  expires: time,
   note: Type.Optional(Type.String({ maxLength: 200 })),
   perms: Type.Optional(permissions("Restricts the user's permissions for this token.")),
 });

@@ -207,10 +207,17 @@ const credentialFrom = (
   return { kind: 'plaintext', password };
 };
 
-const tokenFrom = ({ id, sha256, expires, perms }: TokenEntry, refusal: Refusal): FileToken => {
+/** For a token without `created`: the default of `stockade user token add`. */
+const lifetimeMsAssumed = 30 * 86_400_000;
+
+const tokenFrom = (
+  { id, sha256, created, expires, perms }: TokenEntry,
+  refusal: Refusal,
+): FileToken => {
   const expiresMs = Date.parse(expires);
   if (Number.isNaN(expiresMs)) throw refusal(`"expires" of the token ${id} is not a valid date`);
-  return { id, digest: sha256, expiresMs, permissions: perms && [...new Set(perms)] };
+  const lifetimeMs = expiresMs - Date.parse(created ?? '') || lifetimeMsAssumed;
+  return { id, digest: sha256, expiresMs, lifetimeMs, permissions: perms && [...new Set(perms)] };
 };
 
 /** The user names and token ids that a reload changed. */

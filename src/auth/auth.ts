@@ -6,6 +6,7 @@
 import { hash, timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { isUserName } from '#identity/names.ts';
+import { dayMs, warningPeriodMs } from '#tls/certificate-expiry.ts';
 import { sourceOf } from './addresses.ts';
 import {
   type AuthFileRules,
@@ -116,6 +117,8 @@ export class Auth {
   readonly #jwtProofs = new LRUCache<string, JwtProof>({ max: cacheEntriesMax });
   /** By the ID of the signer. */
   readonly #signers = new Map<string, { principal: Principal; readOnly: Principal }>();
+  /** When each token was last presented, by ID. */
+  readonly #tokenUsedMs = new LRUCache<string, number>({ max: cacheEntriesMax });
   #users: ReadonlyMap<string, FileUser> = new Map();
   #credentials: readonly Credential[] = [];
 
@@ -224,6 +227,24 @@ export class Auth {
     return reload;
   }
 
+  /** A message for each token that expires soon or has expired, and was used recently. */
+  expiringTokens(): readonly string[] {
+    const nowMs = this.#options.wallMs();
+    return [...this.#tokenUsedMs].flatMap(([id, usedMs]) => {
+      const entry = this.#tokens.get(id);
+      if (entry === undefined) return [];
+      const { token, principal } = entry;
+      const warningMs = warningPeriodMs(token.lifetimeMs);
+      // Two days, so that a nightly job keeps the alarm active.
+      const isInUse = nowMs - usedMs < Math.min(warningMs, 2 * dayMs);
+      if (!isInUse || token.expiresMs - nowMs >= warningMs) return [];
+      const end = `${this.#hasExpired(token) ? 'expired' : 'expires'} on ${new Date(token.expiresMs).toISOString()}`;
+      return [
+        `token ${id} of ${principal.name} is in use and ${end}: replace it with "stockade user token add ${principal.name}", then revoke it`,
+      ];
+    });
+  }
+
   /** Stops the hasher thread. */
   async close(): Promise<void> {
     await this.#hasher.close();
@@ -238,6 +259,7 @@ export class Auth {
     }
     const { token, principal } = entry;
     const { name } = principal;
+    this.#tokenUsedMs.set(token.id, this.#options.wallMs());
     const login = loginOf('token', token.id, () =>
       this.#tokens.get(token.id)?.token.digest === token.digest
         ? this.currentPrincipal(name, token.id, address)

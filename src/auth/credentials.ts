@@ -72,6 +72,8 @@ export interface FileToken {
   readonly digest: string;
   /** Milliseconds since 1970. */
   readonly expiresMs: number;
+  /** From creation to expiry. */
+  readonly lifetimeMs: number;
   /** Restricts the user's permissions. Undefined: no restriction. */
   readonly permissions: readonly Permission[] | undefined;
 }

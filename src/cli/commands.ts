@@ -6,6 +6,7 @@ import { initCommand } from './admission/init-command.ts';
 import { joinCommand } from './admission/join-command.ts';
 import { auditCommand } from './audit-command.ts';
 import { backupsCommand } from './backups/backups-command.ts';
+import { certificatesCommands } from './certificates-commands.ts';
 import { checkCommand } from './check/check-command.ts';
 import { fileCommands } from './client/file-commands.ts';
 import { maintenanceCommands } from './client/maintenance-commands.ts';
@@ -44,6 +45,7 @@ export const commands: readonly CommandUnknownOpts[] = [
   ...membershipCommands,
   recoverCommand,
   denyCommand,
+  ...certificatesCommands,
   userCommand,
   auditCommand,
   checkCommand,

@@ -15,6 +15,8 @@ export interface NodeConfigValues {
   readonly authFile: string;
   /** Must be the same on all nodes. Off by default. */
   readonly foreignKeys?: boolean;
+  /** The authority directory, on the node that renews the certificates. */
+  readonly authority?: string | undefined;
 }
 
 const advertiseLine = (address: string | undefined): string =>
@@ -38,7 +40,7 @@ ${advertiseLine(values.peerAdvertise)}  certificate: certs/peer.crt
   ca: certs/peer-ca.crt
 auth:
   file: ${values.authFile}
-${values.foreignKeys === true ? 'db:\n  foreignKeys: true\n' : ''}`;
+${values.authority === undefined ? '' : `ca:\n  directory: ${values.authority}\n`}${values.foreignKeys === true ? 'db:\n  foreignKeys: true\n' : ''}`;
 
 export const adminName = userNameFrom('admin');
 

@@ -212,6 +212,19 @@ export const sections = {
     ),
     issuerCa: path('CAs (PEM) of issuers of JSON Web Tokens, in addition to the public ones.'),
   },
+  ca: {
+    directory: path(
+      'The authority directory, without a passphrase. Set it on one voter, which then renews the certificates of all members.',
+    ),
+    lifetime: required(
+      duration(
+        '365d',
+        [10_000, 825 * 24 * hourMs],
+        'Lifetime of the certificates that this node renews.',
+      ),
+      '365d',
+    ),
+  },
   audit: {
     file: path('The audit log (mode 0600); empty: audit/audit.log in the data directory.'),
     onFailure: choice(

@@ -9,7 +9,8 @@ import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
+import { waitForRenewal } from '#cluster/renewal/expired-node.ts';
+import { finishInstallation } from '#cluster/renewal/own-certificates.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
 import { bootstrapFileName, type DirectoryIdentity } from '#data-directory/identity-file.ts';
@@ -24,6 +25,7 @@ import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
+import { createAuditedRunner } from '#server/admin/admin-socket.ts';
 import { openAdmin } from '#server/admin/open-admin.ts';
 import { ApiServers } from '#server/api/api-servers.ts';
 import { ForwardedWrites } from '#server/api/forwarded-writes.ts';
@@ -40,6 +42,7 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { NodeUsers } from './node-users.ts';
+import { openCertificates } from './open-certificates.ts';
 import { openRaftNode, type RaftNode } from './raft-node.ts';
 import {
   refuseAuthorityKeys,
@@ -75,13 +78,15 @@ export interface Server {
 /** @throws CodedError if the node cannot start; everything opened so far is closed again */
 export const startServer = async (options: ServerOptions): Promise<Server> => {
   const { config, effects, log } = options;
-  const { files, clock } = effects;
+  const { files } = effects;
 
   // Check the configuration and the data directory.
   warnOfWeakSettings(config, log);
+  finishInstallation(config, files);
   await waitForValidityPeriod(config, effects, log);
   if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
   const identity = readIdentity(config.node.data, config.node.name, files);
+  await waitForRenewal(config, identity, effects, log);
   if (freeReserveForStart(files, config.node.data)) {
     log.error('the disk is full: the reserve was freed for this start');
   }
@@ -157,21 +162,18 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   );
   peers.calls.serve(peerCalls.abandon, async (id) => void (await apiServers.kill(id)));
 
-  // Watch the peer certificates, and open the admin socket.
-  const certificates = watchPeerCertificates({
-    material: peerFiles,
-    log,
-    wallMs: () => clock.wallMs(),
-    keyPinOnRecord: () => members.record(identity.name)?.keyPin,
-    ownKey: peers.ownKey,
-    registerKey: (key) => node.membership.registerKey(key),
-    onReloaded: (expiries) => {
-      apiServers.broadcast((server) => server.setPeerExpiries(expiries));
-      peers.update();
-    },
-  });
+  // Look after the certificates, and open the admin socket.
+  const runAudited = createAuditedRunner(audit, config.audit.onFailure === 'refuse');
+  const certificates = openCertificates({ node, peerFiles, apiServers, runAudited, log });
   onFailure.defer(() => certificates.stop());
-  const admin = await openAdmin({ node, material, audit, users, log });
+  const admin = await openAdmin({
+    node,
+    material,
+    runAudited,
+    users,
+    renewal: certificates.renewal,
+    log,
+  });
 
   // Startup succeeded: from here on, `stop` closes the components.
   onFailure.move();
@@ -179,8 +181,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     serving: state.serving,
     tickCount: () => node.driver.tickCount,
     reload: async () => {
-      log.info({ peer: certificates.reload().kind }, 'peer certificate');
-      for (const report of await apiServers.reload()) log.info({ report }, 'reloaded');
+      await certificates.reload();
       await users.reload('SIGHUP');
     },
     stop: async () => {

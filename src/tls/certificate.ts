@@ -4,6 +4,7 @@
 import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { type CertificateIdentity, identityFromUri } from '#identity/certificate-uri.ts';
+import { type ClusterId, clusterIdFrom } from '#identity/names.ts';
 
 /** Extended key usages (RFC 5280, 4.2.1.12). */
 export const purpose = {
@@ -39,6 +40,36 @@ const pemBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
 /** Splits PEM text into its certificate blocks. */
 export const certificateBlocksIn = (pem: string): readonly string[] => pem.match(pemBlock) ?? [];
+
+export const parseCertificateBlocks = (pem: string): readonly X509Certificate[] =>
+  certificateBlocksIn(pem).map((block) => new X509Certificate(block));
+
+/** The peer CA signs nodes. The client CA signs HTTPS servers and users. */
+export const authorityKinds = ['peer', 'client'] as const;
+export type AuthorityKind = (typeof authorityKinds)[number];
+
+/** One generation of a built-in CA. */
+export interface AuthorityIdentity {
+  readonly kind: AuthorityKind;
+  readonly cluster: ClusterId;
+  /** Starts at 1 and increases with each rotation. */
+  readonly generation: number;
+}
+
+/** The built-in CAs start validity this far in the past, to tolerate clock skew. */
+export const backdateMs = 5 * 60 * 1000;
+
+/** Parses `subject` or `issuer`. Returns undefined unless it is the name of a built-in CA. */
+export const builtInAuthorityOf = (name: string): AuthorityIdentity | undefined => {
+  const [, cluster, kind, generation] =
+    /^CN=([0-9a-f]{32}) (peer|client) CA g([1-9][0-9]{0,5})$/m.exec(name) ?? [];
+  if (cluster === undefined) return undefined;
+  return {
+    kind: kind === 'peer' ? 'peer' : 'client',
+    cluster: clusterIdFrom(cluster),
+    generation: Number(generation),
+  };
+};
 
 /** Whether `issuer` signed `certificate` and may sign certificates at all. */
 export const isIssuedBy = (certificate: X509Certificate, issuer: X509Certificate): boolean =>
@@ -122,7 +153,7 @@ const chainLengthMax = 5;
  * reloaded while connections stay open. Expiry is checked separately, with a grace period.
  */
 export const isStillTrusted = (certificate: X509Certificate, ca: string): boolean => {
-  const authorities = certificateBlocksIn(ca).map((block) => new X509Certificate(block));
+  const authorities = parseCertificateBlocks(ca);
   let link: X509Certificate | undefined = certificate;
   for (let depth = 0; depth < chainLengthMax && link !== undefined; depth++) {
     const current: X509Certificate = link;

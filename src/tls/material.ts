@@ -115,7 +115,7 @@ const requireDates = (certificate: X509Certificate, label: string, nowMs: number
   if (nowMs > certificate.validToDate.getTime()) {
     throw certificateError(
       `${label} expired on ${certificate.validTo}`,
-      'Renew it with `stockade-certs renew` on the machine with the CA keys ("Renewing" in docs/guides/certificates.md). Renewal does not affect data or membership.',
+      'Replace it (docs/guides/certificates.md). Renewal does not affect data or membership.',
     );
   }
   if (nowMs < certificate.validFromDate.getTime()) {

@@ -47,6 +47,16 @@ export class Dialer {
     else this.#connection.close(reason);
   }
 
+  /** The connection, if it is ready. */
+  get connection(): PeerConnection | undefined {
+    return this.#readySinceMs === undefined ? undefined : this.#connection;
+  }
+
+  /** Leaves the connection open, but does not dial again. */
+  release(): void {
+    this.#stopped = true;
+  }
+
   async #dial(): Promise<void> {
     this.#timer = undefined;
     const address = parseHostPort(this.#options.address);

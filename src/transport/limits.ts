@@ -72,3 +72,8 @@ export const closeGraceMs = 1000;
 
 /** Barrier entries are tiny, so the frame size alone would allow millions per append. */
 export const appendEntriesMax = 65_536;
+
+/** A replaced connection stays open at least this long, for calls that are on their way. */
+export const retiredMsMin = 5000;
+/** Per peer. When both sides renew, the connection in each direction is replaced twice. */
+export const retiredConnectionsMax = 8;

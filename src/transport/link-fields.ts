@@ -4,7 +4,7 @@ const hints = [
   {
     // OpenSSL reports these on a node that was offline during a CA rotation.
     pattern: /^(?:SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_)/,
-    hint: 'The peer certificate was issued by a CA that is not in peer.ca. If the CA was replaced meanwhile: "A node that was away" in docs/guides/certificates.md.',
+    hint: 'The peer certificate was issued by a CA that is not in peer.ca. If the CA was replaced meanwhile: "Replacing a CA" in docs/guides/certificates.md.',
   },
   {
     // A normal restart does not cause this, because the previous process has exited.

@@ -43,6 +43,7 @@ import {
   keepaliveIntervalMs,
   outstandingCallsMax,
   peerIdleTimeoutMs,
+  retiredMsMin,
   snapshotFrameBytesMax,
 } from './limits.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
@@ -92,11 +93,13 @@ export class PeerConnection {
   readonly authenticated: AuthenticatedNode;
   readonly dialedFor: ConnectionKind | undefined;
   readonly remoteAddress: string;
+  readonly openedMs: number;
+  /** The serial number of the certificate that this node presented. */
+  readonly ownSerial: string | undefined;
   readonly calls = new OutstandingCalls();
   readonly #socket: TLSSocket;
   readonly #owner: ConnectionOwner;
   readonly #link: FrameLink;
-  readonly #openedMs: number;
   #peer: PeerIdentity | undefined;
   #kind: ConnectionKind | undefined;
   #boot = '';
@@ -108,6 +111,7 @@ export class PeerConnection {
   #snapshot: SnapshotFrameHandler | undefined;
   #pendingReplies = 0;
   #swept = false;
+  #retiredMs = Number.POSITIVE_INFINITY;
 
   constructor(
     socket: TLSSocket,
@@ -121,7 +125,8 @@ export class PeerConnection {
     this.#socket = socket;
     this.#owner = owner;
     this.remoteAddress = `${socket.remoteAddress}:${socket.remotePort}`;
-    this.#openedMs = owner.options.monotonicMs();
+    this.openedMs = owner.options.monotonicMs();
+    this.ownSerial = socket.getX509Certificate()?.serialNumber;
     socket.setNoDelay(true);
     socket.setKeepAlive(true);
     this.#link = new FrameLink(socket, {
@@ -239,11 +244,16 @@ export class PeerConnection {
     return true;
   }
 
+  /** Closes the connection once its calls have ended, because a newer one replaces it. */
+  retire(): void {
+    this.#retiredMs = this.#owner.options.monotonicMs();
+  }
+
   /** Enforces timeouts and sends keepalives. Called periodically. */
   checkTimeouts(nowMs: number): void {
     const link = this.#link;
     if (this.#peer === undefined) {
-      if (nowMs - this.#openedMs >= helloTimeoutMs)
+      if (nowMs - this.openedMs >= helloTimeoutMs)
         this.#closeForViolation('timed out waiting for the hello');
       return;
     }
@@ -253,6 +263,10 @@ export class PeerConnection {
     }
     if (link.partialSinceMs !== undefined && nowMs - link.partialSinceMs >= frameTimeoutMs) {
       this.#closeForViolation('timed out reading a frame');
+      return;
+    }
+    if (nowMs - this.#retiredMs >= retiredMsMin && this.calls.size + this.#pendingReplies === 0) {
+      this.close('replaced by a newer connection');
       return;
     }
     const timeoutReason = this.#snapshot?.checkTimeout(nowMs);

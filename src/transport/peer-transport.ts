@@ -1,7 +1,7 @@
 // Implements Transport. Each node dials a heartbeat connection and a bulk connection to every peer.
 // Both directions have their own, so simultaneous dials need no tie-breaking.
 
-import { randomBytes } from 'node:crypto';
+import { randomBytes, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
@@ -15,6 +15,7 @@ import {
   callDeadlineIntervalMs,
   engineBytesMax,
   reportedReasonsMax,
+  retiredConnectionsMax,
   timeoutCheckIntervalMs,
 } from './limits.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
@@ -139,10 +140,9 @@ export class PeerTransport implements Transport {
     }
     for (const [name, address] of peers) {
       if (name === this.#options.self || this.#dialed.has(name)) continue;
-      const dialers = (['heartbeat', 'bulk'] as const).map((kind) => {
-        const onFailed = (reason: string): void => this.#report(name, reason);
-        return new Dialer({ name, kind, address, owner: this.#owner, onFailed });
-      });
+      const dialers = (['heartbeat', 'bulk'] as const).map((kind) =>
+        this.#dial(name, kind, address),
+      );
       this.#dialed.set(name, { address, dialers });
     }
   }
@@ -222,6 +222,7 @@ export class PeerTransport implements Transport {
 
   sweep(): void {
     for (const connection of [...this.#connections]) connection.sweep();
+    for (const name of this.#dialed.keys()) this.#redialIfRenewed(name);
   }
 
   async close(): Promise<void> {
@@ -235,6 +236,32 @@ export class PeerTransport implements Transport {
     for (const connection of [...this.#connections]) connection.close('this node is stopping');
     clearInterval(this.#callDeadlineTimer);
     await this.#listener?.close();
+  }
+
+  #dial(name: NodeName, kind: ConnectionKind, address: string): Dialer {
+    const onFailed = (reason: string): void => this.#report(name, reason);
+    return new Dialer({ name, kind, address, owner: this.#owner, onFailed });
+  }
+
+  /**
+   * Replaces the connections to a peer after either side has a new certificate. The old ones serve
+   * until then. Otherwise they would be cut, with their calls, when a certificate or CA expires.
+   */
+  #redialIfRenewed(name: NodeName): void {
+    const peer = this.#dialed.get(name);
+    const links = this.#links.get(name);
+    if (peer === undefined || links === undefined || this.#closed) return;
+    const ownSerial = new X509Certificate(this.#options.material().certificate).serialNumber;
+    const dialers = peer.dialers.map((dialer) => {
+      const { connection } = dialer;
+      if (connection === undefined) return dialer;
+      const isCurrent =
+        connection.ownSerial === ownSerial && !links.hasNewerCertificateThan(connection);
+      if (isCurrent) return dialer;
+      dialer.release();
+      return this.#dial(name, connection.kind, peer.address);
+    });
+    this.#dialed.set(name, { ...peer, dialers });
   }
 
   /** NodeId and NodeName are different brands of the same string. */
@@ -271,6 +298,7 @@ export class PeerTransport implements Transport {
     }
     links.add(connection);
     this.#report(name, connected);
+    this.#redialIfRenewed(name);
   }
 
   #receiveSnapshot(connection: PeerConnection, name: NodeName): void {
@@ -321,6 +349,7 @@ const slotOf = (connection: PeerConnection): string =>
  */
 class PeerLinks {
   readonly #ready = new Map<string, PeerConnection>();
+  #retiredCount = 0;
   #lastReceivedMs = Number.NEGATIVE_INFINITY;
 
   /** Whether both a heartbeat and a bulk connection are ready. */
@@ -345,6 +374,16 @@ class PeerLinks {
     );
   }
 
+  /** Whether the peer has connected with another certificate since `dialed` was opened. */
+  hasNewerCertificateThan(dialed: PeerConnection): boolean {
+    const accepted = this.#ready.get(`accepted ${dialed.kind}`);
+    return (
+      accepted !== undefined &&
+      accepted.openedMs > dialed.openedMs &&
+      accepted.authenticated.serial !== dialed.authenticated.serial
+    );
+  }
+
   /** The connection to send on. */
   pick(kind: ConnectionKind): PeerConnection | undefined {
     return this.#ready.get(`dialed ${kind}`) ?? this.#ready.get(`accepted ${kind}`);
@@ -359,8 +398,15 @@ class PeerLinks {
     const older = this.#ready.get(slot);
     this.#ready.set(slot, connection);
     if (older === undefined) return;
-    if (older.boot === connection.boot) older.close('replaced by a newer connection');
-    else older.refuse('replaced by another process of this node');
+    if (older.boot !== connection.boot) older.refuse('replaced by another process of this node');
+    else if (older.kind !== 'bulk') older.close('replaced by a newer connection');
+    else {
+      // After a renewal the old connection still works, and its calls must not fail.
+      const retiredSlot = `retired ${this.#retiredCount++ % retiredConnectionsMax}`;
+      this.#ready.get(retiredSlot)?.close('replaced by a newer connection');
+      this.#ready.set(retiredSlot, older);
+      older.retire();
+    }
   }
 
   /** Removes a closed connection. Returns whether it was present. */

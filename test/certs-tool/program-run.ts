@@ -1,4 +1,4 @@
-// Runs the program in this process, in a temporary directory, with a settable clock and no jitter.
+// Runs the program in this process, in a temporary directory, with a settable clock.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { TestContext } from 'node:test';
@@ -30,7 +30,6 @@ export const createWorkspace = (context: TestContext): Workspace => {
   const previousDirectory = process.cwd();
   process.chdir(temporaryDirectory(context));
   context.after(() => process.chdir(previousDirectory));
-  context.mock.method(Math, 'random', () => 0.5);
   context.mock.timers.enable({ apis: ['Date'] });
   const run = (...args: readonly string[]): RunResult => {
     context.mock.timers.setTime(workspace.now.getTime());

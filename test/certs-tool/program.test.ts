@@ -15,6 +15,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
 import { certsProgram } from '#test/programs.ts';
 import { issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
@@ -80,14 +81,12 @@ test('rotating a sealed CA requires the correct passphrase', (context) => {
   const workspace = createWorkspace(context);
   writeFileSync('passphrase', 'six random words are enough\n', { mode: 0o600 });
   workspace.run('ca', 'new', '--passphrase-file', 'passphrase');
-  assert.equal(runFailing(workspace, 'rotate', '--kind', 'peer').exit, 78);
-  writeFileSync('mistyped', 'six random words are enuogh\n', { mode: 0o600 });
-  assert.equal(
-    runFailing(workspace, 'rotate', '--kind', 'peer', '--passphrase-file', 'mistyped').exit,
-    78,
-  );
+  const rotate = (passphrase?: string) =>
+    AuthorityDirectory.open('authority', passphrase).addGenerations(['peer']);
+  assert.throws(() => rotate(), /encrypted with a passphrase/);
+  assert.throws(() => rotate('six random words are enuogh'), /the passphrase is wrong/);
   assert.ok(!existsSync('authority/peer-ca.g2.key'));
-  workspace.run('rotate', '--kind', 'peer', '--passphrase-file', 'passphrase');
+  rotate('six random words are enough');
   assert.ok(isSealedKey(readText('authority/peer-ca.g2.key')));
 });
 
@@ -251,12 +250,12 @@ test('a serial or file revokes one certificate, and a holder revokes all active 
 });
 
 test('the lock of a live process is respected and a stale lock is taken over', (context) => {
-  const workspace = workspaceWithNode(context);
+  workspaceWithNode(context);
+  const lock = () => AuthorityDirectory.open('authority').withLock(() => undefined);
   writeFileSync('authority/lock', `${process.ppid}\n`);
-  const { exit, code } = runFailing(workspace, 'rotate', '--kind', 'peer');
-  assert.deepEqual([exit, code], [5, 'safety_check']);
+  assert.throws(lock, { code: 'safety_check' });
   writeFileSync('authority/lock', `${spawnSync('true').pid}\n`);
-  workspace.json('rotate', '--kind', 'peer');
+  lock();
   assert.ok(!existsSync('authority/lock'));
 });
 

@@ -28,13 +28,8 @@ const runLine = (line: string, workspace: Workspace): string[] => {
 const steps = (text: string): string[] =>
   text.split('\n').filter((line) => /^(#|@ |\$ )/.test(line));
 
-/** The threats that each transcript covers. */
-const threats: Readonly<Record<string, string>> = {
-  'rotation.txt': 'ROLL-02 ROLL-03 ',
-};
-
 for (const name of readdirSync(directory)) {
-  test(`${threats[name] ?? ''}the output matches scripts/${name}`, (context) => {
+  test(`the output matches scripts/${name}`, (context) => {
     const path = join(directory, name);
     const script = readFileSync(path, 'utf8');
     const workspace = createWorkspace(context);
@@ -64,6 +59,6 @@ test('the output matches the examples in docs/reference/stockade-certs.md', (con
   const regenerated = runPage(page, createWorkspace(context));
   const { STOCKADE_WRITE_SCRIPTS: write } = process.env;
   if (write === '1') writeFileSync(path, regenerated);
-  assert.ok(page.split('$ stockade-certs').length > 10);
+  assert.ok(page.split('$ stockade-certs').length > 9);
   assert.equal(mask(regenerated), mask(page));
 });

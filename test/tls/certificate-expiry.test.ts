@@ -1,6 +1,9 @@
 // Reporting of certificate expiry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { updateExpiryAlarms } from '#server/expiry-alarms.ts';
+import { Alarms } from '#telemetry/alarms.ts';
+import { createLogger } from '#telemetry/logger.ts';
 import { jsonOf, openTestApiServer, testCertificate } from '#test/http/test-api-server.ts';
 import {
   type CertificateExpiry,
@@ -15,19 +18,39 @@ const expiryAfter = (days: number, name = 'peer'): CertificateExpiry => ({
   name,
   notBeforeMs: issuedMs,
   notAfterMs: issuedMs + days * dayMs,
+  isBuiltIn: true,
 });
 
 test('EXP-02 expiry thresholds are relative to the certificate lifetime', () => {
   const year = expiryAfter(360);
   const at = (days: number) => expiryStateOf(year, issuedMs + days * dayMs);
   assert.deepEqual(
-    [at(0), at(239), at(241), at(323), at(325), at(360)],
+    [at(0), at(287), at(289), at(323), at(325), at(360)],
     ['good', 'good', 'warning', 'warning', 'critical', 'expired'],
   );
   assert.equal(expiryStateOf(expiryAfter(1), issuedMs + 0.5 * dayMs), 'good');
   assert.equal(expiryStateOf(expiryAfter(1), issuedMs + 0.95 * dayMs), 'critical');
   assert.equal(daysLeft(year, issuedMs + 347.7 * dayMs), 12.3);
   assert.equal(daysLeft(year, issuedMs + 361 * dayMs), -1);
+});
+
+test('EXP-02 the alarm names the certificate, the date and the command, and ends after a renewal', () => {
+  const alarms = new Alarms(createLogger('fatal', 'json', { node: 'n1', part: 'node' }), () => 0);
+  const alarmAt = (days: number, expiry: CertificateExpiry) => {
+    updateExpiryAlarms([{ certificates: [expiry], tokens: [] }], alarms, issuedMs + days * dayMs);
+    return alarms.active.map(({ message }) => message).join();
+  };
+  assert.equal(alarmAt(280, expiryAfter(360)), '');
+  assert.match(
+    alarmAt(290, expiryAfter(360)),
+    /^certificate peer expires on 2026-12-27.*"stockade renew"/,
+  );
+  assert.match(alarmAt(290, { ...expiryAfter(360), isBuiltIn: false }), /your PKI/);
+  assert.equal(alarmAt(1700, expiryAfter(1800, 'peer-ca')), '');
+  assert.match(
+    alarmAt(1720, expiryAfter(1800, 'peer-ca')),
+    /peer-ca expires .*"stockade rotate-ca"/,
+  );
 });
 
 test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is not ready', async (context) => {
@@ -57,7 +80,7 @@ test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is
   nowMs = issuedMs + 361 * dayMs;
   assert.deepEqual(await ready(), [
     503,
-    ['[+]certificate peer expired on 2026-12-27T00:00:00.000Z: renew it with stockade-certs renew'],
+    ['[+]certificate peer expired on 2026-12-27T00:00:00.000Z'],
   ]);
   const anonymous = await send('GET', '/readyz');
   assert.deepEqual([anonymous.status, anonymous.text], [503, 'not ready']);

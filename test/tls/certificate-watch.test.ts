@@ -1,4 +1,4 @@
-// Expiry logging and certificate reloading in a running node.
+// Certificate reloading in a running node.
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,11 +12,8 @@ import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
 import { createAuthority, issueNode, pinOf } from '#test/tls/test-pki.ts';
-import { ExpiryMonitor } from '#tls/certificate-expiry.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import { MaterialWatch, reloadableMaterial } from '#tls/reloadable-material.ts';
-
-const dayMs = 86_400_000;
 
 /** A log that keeps level and text. */
 const createRecordingLog = () => {
@@ -31,29 +28,6 @@ const createRecordingLog = () => {
     log: { info: recordAt('info'), warn: recordAt('warn'), error: recordAt('error') },
   };
 };
-
-test('EXP-01 expiry is logged on each state change and daily while renewal is due', () => {
-  const { lines, log } = createRecordingLog();
-  let nowMs = 0;
-  let notAfterMs = 300 * dayMs;
-  const expiries = () => [{ name: 'peer', notBeforeMs: 0, notAfterMs }];
-  const expiryMonitor = new ExpiryMonitor(expiries, log, () => nowMs);
-  const pollAt = (days: number): readonly string[] => {
-    nowMs = days * dayMs;
-    lines.length = 0;
-    expiryMonitor.poll();
-    expiryMonitor.poll();
-    return [...lines];
-  };
-  assert.deepEqual(pollAt(0), []);
-  assert.deepEqual(pollAt(210), ['warn certificate peer expires in 90 days']);
-  assert.deepEqual(pollAt(210.5), []);
-  assert.deepEqual(pollAt(211), ['warn certificate peer expires in 89 days']);
-  assert.deepEqual(pollAt(280), ['error certificate peer expires in 20 days']);
-  assert.match(pollAt(300).join(), /^error certificate peer expired on .*: renew it with/);
-  notAfterMs = 900 * dayMs;
-  assert.deepEqual(pollAt(301), ['info certificate peer expires in 599 days']);
-});
 
 test('TLS-26 valid files are reloaded, and invalid ones are ignored and logged once', () => {
   const { lines, log } = createRecordingLog();
@@ -109,7 +83,6 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
   const watch = watchPeerCertificates({
     material,
     log,
-    wallMs: () => Date.now(),
     keyPinOnRecord: () => record.members[0]?.keyPin,
     ownKey: new OwnKey('n1', directory, files, systemEffects),
     registerKey: ({ keyPin, history }) => {
@@ -128,6 +101,8 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
   assert.equal(kindWith(materialOf(renewed)), 'reloaded');
   assert.equal(record, initial);
   assert.equal(kindWith(materialOf(other)), 'reloaded');
+  assert.equal(record, initial, 'the key is registered at the next poll');
+  watch.reload();
   assert.equal(record.members[0]?.keyPin, newPin);
   const { history } = new OwnKey('n1', directory, files, systemEffects);
   assert.deepEqual(formerKeyPins(history, 'n1', newPin), [oldPin]);

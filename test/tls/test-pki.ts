@@ -4,7 +4,7 @@ import * as pki from '#certs-tool/pki/authority.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
 import type { ClusterId, NodeName, UserName } from '#identity/names.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
-import { keyPinOf } from '#tls/certificate.ts';
+import { type AuthorityKind, keyPinOf } from '#tls/certificate.ts';
 
 export type Authority = pki.KeyedCertificate;
 
@@ -20,7 +20,7 @@ const validityOf = ({ now = new Date(), validDays }: Common): pki.Validity => ({
 });
 
 export const createAuthority = (
-  request: Common & { readonly kind: pki.AuthorityKind; readonly generation?: number },
+  request: Common & { readonly kind: AuthorityKind; readonly generation?: number },
 ): Authority => pki.createAuthority({ generation: 1, ...request }, validityOf(request));
 
 interface Request extends Common {

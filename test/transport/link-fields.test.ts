@@ -7,7 +7,7 @@ const hintOf = (reason: string): string =>
   (linkLogFields('n1', false, reason) as { readonly hint?: string }).hint ?? '';
 
 test('an unknown CA gets a hint about CA rotation', () => {
-  assert.match(hintOf('SELF_SIGNED_CERT_IN_CHAIN'), /"A node that was away"/);
+  assert.match(hintOf('SELF_SIGNED_CERT_IN_CHAIN'), /"Replacing a CA"/);
 });
 
 test('being replaced by another process gets a hint about a copied node', () => {

@@ -126,7 +126,6 @@ const consolePictures = async (nodes: Nodes): Promise<void> => {
 
 const nodes = new Nodes(directory, Number(values['port-base']), {
   stockade: program,
-  certs: join(root, 'certs-tool', 'main.ts'),
 });
 try {
   mkdirSync(target, { recursive: true });

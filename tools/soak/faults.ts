@@ -1,7 +1,7 @@
 // The faults of the soak test. Each restores the cluster or throws. The caller checks readiness
 // afterwards.
 import { spawn, spawnSync } from 'node:child_process';
-import { copyFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type Nodes, newDirectory, pause } from './nodes.ts';
@@ -137,36 +137,12 @@ const transfer = async (context: FaultContext): Promise<string> => {
 };
 
 const renew = async ({ nodes }: FaultContext): Promise<string> => {
-  for (const index of voters) {
-    await nodes.certs('renew', join(nodes.directoryOf(index), 'certs'));
-    process.kill(nodes.pidOf(index), 'SIGHUP');
-  }
+  await nodes.stockade('renew', '--data', nodes.directoryOf(0));
   return 'all certificates of all nodes';
 };
 
-/** Rotates the peer CA in three stages, one node at a time. */
 const rotate = async ({ nodes }: FaultContext): Promise<string> => {
-  const certsOf = (index: number): string => join(nodes.directoryOf(index), 'certs');
-  const directories = voters.flatMap((index) => ['--directory', certsOf(index)]);
-  const reload = (index: number): void => void process.kill(nodes.pidOf(index), 'SIGHUP');
-  const distributeTrustFile = async (): Promise<void> => {
-    for (const index of voters) {
-      const file = join(nodes.directoryOf(0), 'authority', 'peer-ca.crt');
-      copyFileSync(file, join(certsOf(index), 'peer-ca.crt'));
-      reload(index);
-    }
-    await pause(2000);
-  };
-  await nodes.certs('rotate', '--kind', 'peer', ...directories);
-  await distributeTrustFile();
-  await nodes.certs('rotate', '--kind', 'peer', ...directories);
-  for (const index of voters) {
-    await nodes.certs('renew', join(certsOf(index), 'peer.crt'));
-    reload(index);
-  }
-  await pause(2000);
-  await nodes.certs('rotate', '--kind', 'peer', ...directories);
-  await distributeTrustFile();
+  await nodes.stockade('rotate-ca', '--kind', 'peer', '--data', nodes.directoryOf(0));
   return 'the peer CA';
 };
 
@@ -223,8 +199,6 @@ const grow = async (context: FaultContext): Promise<string> => {
   await nodes.stockade('promote', 'n4', '--data', nodes.directoryOf(0));
   await pause(randomDurationMs(context, 2, 8));
   await nodes.stockade('remove', 'n4', '--data', nodes.directoryOf(0));
-  // Otherwise a CA rotation would wait for it forever.
-  await nodes.certs('revoke', 'node:n4');
   await nodes.kill(3, 'SIGKILL');
   nodes.forget(3);
   rmSync(directory, { recursive: true, force: true });

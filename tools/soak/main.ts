@@ -39,10 +39,7 @@ const { values } = parseArgs({
 });
 const randomInteger = seededRandom(Number(values.seed));
 const directory = mkdtempSync(join(tmpdir(), 'stockade-soak-'));
-const build = {
-  stockade: fileAt('../../src/cli/main.ts'),
-  certs: fileAt('../../certs-tool/main.ts'),
-};
+const build = { stockade: fileAt('../../src/cli/main.ts') };
 const startMs = performance.now();
 const findings: string[] = [];
 

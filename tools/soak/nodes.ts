@@ -10,9 +10,8 @@ const pollIntervalMs = 100;
 
 /** The program paths of a build. */
 export interface Build {
-  /** The entry points of `stockade` and `stockade-certs`. */
+  /** The entry point of `stockade`. */
   readonly stockade: string;
-  readonly certs: string;
 }
 
 export interface ProgramResult {
@@ -222,12 +221,6 @@ export class Nodes {
   /** Runs a `stockade` command. @throws Error on a nonzero exit code */
   stockade(...args: readonly string[]): Promise<string> {
     return requireSuccess(args, run([this.#build.stockade, ...args]));
-  }
-
-  /** Runs a `stockade-certs` command on the cluster's CAs. @throws Error on a nonzero exit code */
-  certs(...args: readonly string[]): Promise<string> {
-    const authority = ['--authority', join(this.directoryOf(0), 'authority')];
-    return requireSuccess(args, run([this.#build.certs, ...args, ...authority]));
   }
 
   /** Sends a request to node `index` as the administrator. Rejects on timeout. */

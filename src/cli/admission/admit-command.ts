@@ -99,7 +99,7 @@ const upManifestName = 'up.json';
  *
  * @throws CodedError `config_invalid` if `root` does not exist
  */
-const findAdmissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
+export const findAdmissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
   if (files.status(root) === undefined) {
     throw new CodedError('config_invalid', `there is no directory ${root}`, {
       hint: "Name the directory of this machine's node with --data DIR.",

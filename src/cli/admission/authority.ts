@@ -2,7 +2,6 @@
 
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { readPassphrase } from '#certs-tool/commands/options.ts';
-import { type AuthorityKind, authorityKinds } from '#certs-tool/pki/authority.ts';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
@@ -14,19 +13,14 @@ import { loopbackHosts } from './certified-hosts.ts';
  * A token pins one CA. During a rotation the admitting node may have a certificate from the other
  * CA, and the joining node would reject it as an impostor.
  *
- * @param trustOf returns a PEM bundle, which has two CAs during a rotation
- * @throws CodedError `config_invalid` while a CA is being rotated
+ * @param trust the bundle of the peer CA, which has two certificates during a rotation
+ * @throws CodedError `config_invalid` while the peer CA is being rotated
  */
-export const requireNoRotation = (trustOf: (kind: AuthorityKind) => string): void => {
-  const kind = authorityKinds.find((one) => certificateBlocksIn(trustOf(one)).length > 1);
-  if (kind === undefined) return;
-  throw new CodedError(
-    'config_invalid',
-    `the ${kind} CA is being rotated: nodes cannot be admitted`,
-    {
-      hint: `Finish the rotation first. To see its progress: stockade-certs rotate --kind ${kind} --status`,
-    },
-  );
+export const requireNoRotation = (trust: string): void => {
+  if (certificateBlocksIn(trust).length <= 1) return;
+  throw new CodedError('config_invalid', 'the peer CA is being rotated: nodes cannot be admitted', {
+    hint: 'Finish the rotation first: stockade rotate-ca',
+  });
 };
 
 /**
@@ -54,7 +48,10 @@ export const signJoiningNode = (
   return {
     peerCertificate: authority.issue(node, peerKey, { hosts }),
     peerCa: authority.trust('peer'),
-    httpsCertificate: authority.issue(https, httpsKey, { hosts: [...hosts, ...loopbackHosts] }),
+    httpsCertificate: authority.issue(https, httpsKey, {
+      hosts: [...hosts, ...loopbackHosts],
+      node: node.name,
+    }),
     clientCa: authority.trust('client'),
   };
 };

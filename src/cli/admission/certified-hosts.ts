@@ -16,10 +16,8 @@ const parseHostList = (list: string): readonly string[] => {
   return hosts;
 };
 
-export const hostsOption = new Option(
-  '--hosts <HOSTS>',
-  'hosts to add to the certificates, separated by commas',
-).argParser(parseHostList);
+export const hostsOption = (description: string) =>
+  new Option('--hosts <HOSTS>', description).argParser(parseHostList);
 
 /** Every HTTPS certificate names these, for clients on the node's own machine. */
 export const loopbackHosts = ['127.0.0.1', 'localhost'];

@@ -51,9 +51,7 @@ export const initCommand = admissionCommand('init')
     const cluster = prepareFirstNode(directory.root, firstNode, effects);
     report(`${name} is prepared in ${directory.root} as the first node of cluster ${cluster}`);
     report(`administrator admin, password in ${directory.adminPassword}`);
-    report(
-      `the CA keys are in ${directory.authority}; move the directory to a safe place when all have joined`,
-    );
+    report(`the CA keys are in ${directory.authority}; back up that directory`);
     if (names.length === 0) {
       process.stdout.write(`stockade run --config ${directory.config}\n`);
       return;

@@ -103,7 +103,7 @@ const createSigner = (options: OfflineAdmitOptions): Sign => {
     return () => certificates;
   }
   const authority = AuthorityDirectory.open(options.authority, options.passphrase);
-  requireNoRotation((kind) => authority.trust(kind));
+  requireNoRotation(authority.trust('peer'));
   return (request, keyPin) => {
     const hosts = certifiedHosts(request, {
       named: options.hosts ?? [],
@@ -147,7 +147,7 @@ const requestedPin = (request: OfflineRequest): string => {
 /** Reads the output of `stockade-certs sign`. */
 const readCertificates = (directory: string): SignedCertificates => {
   const read = (file: string): string => readPublicText(join(directory, file), systemFiles);
-  requireNoRotation((kind) => read(`${kind}-ca.crt`));
+  requireNoRotation(read('peer-ca.crt'));
   return {
     peerCertificate: read('node.crt'),
     peerCa: read('peer-ca.crt'),

@@ -35,7 +35,7 @@ const parseTtlMs = durationIn(`${tokenTtlMsMin / 1000}s`, `${tokenTtlMsMax / 60_
 export const admissionCommand = (name: string) =>
   new Command(name)
     .addOption(dataOption)
-    .addOption(hostsOption)
+    .addOption(hostsOption('hosts to add to the certificates, separated by commas'))
     .addOption(passphraseOption)
     .addOption(
       new Option('--ttl <TIME>', 'lifetime of the join tokens, at most 60m')
@@ -65,7 +65,7 @@ export interface AdmitOptions {
  */
 export const admitJoiningNodes = async (options: AdmitOptions): Promise<readonly string[]> => {
   const { data, authority, names } = options;
-  requireNoRotation((kind) => authority.trust(kind));
+  requireNoRotation(authority.trust('peer'));
   // Reports a wrong passphrase before any token is printed.
   for (const kind of authority.kinds()) authority.key(kind);
   const signer = new Signer(options);

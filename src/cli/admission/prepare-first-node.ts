@@ -3,7 +3,7 @@
 
 import { join } from 'node:path';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { authorityKinds, type KeyedCertificate } from '#certs-tool/pki/authority.ts';
+import type { KeyedCertificate } from '#certs-tool/pki/authority.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import type { WriteText } from '#cli/atomic-directory.ts';
 import {
@@ -23,7 +23,7 @@ import {
 import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { publicFileMode } from '#io/file-system.ts';
-import { keyPinOf } from '#tls/certificate.ts';
+import { authorityKinds, keyPinOf } from '#tls/certificate.ts';
 import type { NodeAddresses } from './node-location.ts';
 
 const storeIdBytes = 16;
@@ -73,7 +73,16 @@ const populateDirectory = (
     authority.issueWithKey({ kind: 'user', name: adminName }, { hosts: [] }),
     write,
   );
-  write(directory.config, formatMemberConfig('stockade init', name, addresses, node.foreignKeys));
+  write(
+    directory.config,
+    formatMemberConfig(
+      'stockade init',
+      name,
+      addresses,
+      node.foreignKeys,
+      passphrase === undefined ? 'authority' : undefined,
+    ),
+  );
   const { cluster } = authority;
   const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
   files.createDirectory(directory.data);
@@ -108,7 +117,10 @@ export const writeNodeCertificates = (
 ): string => {
   const peer = authority.issueWithKey({ kind: 'node', name }, { hosts: peerHosts });
   writePair(join(certs, 'peer'), peer, write);
-  const https = authority.issueWithKey({ kind: 'https', name: host }, { hosts: httpsHosts });
+  const https = authority.issueWithKey(
+    { kind: 'https', name: host },
+    { hosts: httpsHosts, node: name },
+  );
   writePair(join(certs, 'https'), https, write);
   for (const kind of authorityKinds) {
     write(join(certs, `${kind}-ca.crt`), authority.trust(kind), publicFileMode);
@@ -122,6 +134,7 @@ export const formatMemberConfig = (
   name: NodeName,
   addresses: NodeAddresses,
   foreignKeys: boolean,
+  authority?: string,
 ): string => {
   const httpListen = formatAddress(addresses.httpListen);
   const peerListen = formatAddress(addresses.peerListen);
@@ -134,5 +147,6 @@ export const formatMemberConfig = (
     ...(peerListen === addresses.peerAddress ? {} : { peerAdvertise: addresses.peerAddress }),
     authFile: 'auth.json',
     foreignKeys,
+    authority,
   });
 };

@@ -83,7 +83,7 @@ const checkExpiry = (expiry: CertificateExpiry, nowMs: number): CheckLine => {
     detail: describeExpiry(expiry, nowMs),
     hint: isGood
       ? ''
-      : 'Renew it with `stockade-certs renew` where the CA keys are; a CA with `stockade-certs rotate`.',
+      : 'Renew it with `stockade renew` where the CA keys are; a CA with `stockade rotate-ca`.',
   };
 };
 

@@ -62,7 +62,7 @@ const toDenyTarget = (
     throw noEffectError(
       isAuthority ? 'is the certificate of an authority' : 'names no node and no user',
       isAuthority
-        ? 'Deny what it signed, or replace it: stockade-certs rotate'
+        ? 'Deny what it signed, or replace it: stockade rotate-ca'
         : "Name the certificate of a node's peer port (peer.crt) or of a user.",
     );
   }

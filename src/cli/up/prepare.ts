@@ -123,4 +123,5 @@ const formatConfig = (node: NodeLayout): string =>
     httpListen: `127.0.0.1:${node.httpPort}`,
     peerListen: `127.0.0.1:${node.peerPort}`,
     authFile: '../auth.json',
+    authority: node.name === 'n1' ? '../authority' : undefined,
   });

@@ -9,9 +9,9 @@ import { integerIn } from '#command-line/parsers.ts';
 import { listenForStop, type StopRequest } from '#command-line/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { openAppend, systemFiles } from '#io/file-system.ts';
+import { openAppend, publicFileMode, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { replaceFiles, writeFileAtomically } from '#io/write-file-atomically.ts';
 import {
   formatClusterFile,
   type NodeLayout,
@@ -61,6 +61,7 @@ export const upCommand = new Command('up')
         progress,
       });
     }
+    copyTrustFiles(layout);
     const stop = listenForStop();
     const nodes = startNodes(layout, options.restart);
     try {
@@ -110,6 +111,14 @@ const foreignDirectoryError = (root: string, reason: string): CodedError =>
   new CodedError('data_directory_foreign', `${root} cannot be used: ${reason}`, {
     hint: 'Choose an empty or a new directory with --data DIR.',
   });
+
+/** Copies the first node's CA files for clients. A rotation may have changed them. */
+const copyTrustFiles = ({ nodes, peerCa, httpsCa }: UpLayout): void => {
+  for (const [name, path] of Object.entries({ 'peer-ca.crt': peerCa, 'client-ca.crt': httpsCa })) {
+    const content = Buffer.from(readPublicText(join(nodes[0]?.certs ?? '', name), systemFiles));
+    replaceFiles([{ path, content, mode: publicFileMode }], systemFiles);
+  }
+};
 
 const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode<NodeLayout>[] => {
   const nodes: SupervisedNode<NodeLayout>[] = [];

@@ -32,12 +32,14 @@ const add = userCommand('add')
   .option('--note <TEXT>', 'a description of the token')
   .addHelpText('after', '\nExample: stockade user token add ci --ttl 90d')
   .action(async (name, { ttl, perms = [], note = '', ...options }) => {
-    const expiresMs = systemEffects.clock.wallMs() + ttl;
-    const expires = `${new Date(expiresMs).toISOString().slice(0, 19)}Z`;
+    const fromNow = (ms: number): string =>
+      `${new Date(systemEffects.clock.wallMs() + ms).toISOString().slice(0, 19)}Z`;
+    const expires = fromNow(ttl);
     const { id, token, digest } = newToken(systemEffects.random);
     const record: TokenEntry = {
       id,
       sha256: digest,
+      created: fromNow(0),
       expires,
       ...(note === '' ? {} : { note }),
       ...(perms.length === 0 ? {} : { perms }),

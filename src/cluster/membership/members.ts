@@ -151,7 +151,7 @@ export class Members extends EventEmitter<MemberEvents> {
 
   /**
    * A successor of the recorded key counts, because this record may be older than a renewal. An
-   * open connection outlives a renewal, because closing it would fail forwarded requests.
+   * open connection serves until it is replaced, because closing it would fail forwarded requests.
    */
   #hasKeyOf(peer: PeerKey, record: MemberRecord): boolean {
     return (

@@ -273,7 +273,7 @@ export const withDenied = (
   ];
   if (denied.length > deniedMax) {
     throw new CodedError('queue_full', `the cluster stores at most ${deniedMax} denials`, {
-      hint: 'Lift those of certificates that have expired, or replace the CA: stockade-certs rotate',
+      hint: 'Lift those of certificates that have expired, or replace the CA: stockade rotate-ca',
     });
   }
   return { ...record, denied };

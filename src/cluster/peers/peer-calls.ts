@@ -3,6 +3,7 @@
 // against their schemas on arrival. peer-permissions.ts says who may make each call.
 
 import * as Type from 'typebox';
+import { orderSchema, reportSchema } from '#cluster/renewal/renewal-messages.ts';
 import { CodedError, isErrorCode, toCodedError } from '#errors.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import { parseMessage } from '#json/schema.ts';
@@ -96,6 +97,9 @@ export const peerCalls = {
   leave: define(11, none, count()),
   /** To the leader: the caller's new key, and a KeyHistory in base64 that it has signed last. */
   registerKey: define(24, Type.Object({ keyPin: digest, history: Type.String() }), count()),
+
+  /** From a voter: install this order, if any, and report the certificates. */
+  certificates: define(26, Type.Object({ order: Type.Optional(orderSchema) }), reportSchema),
 
   /** From the leader: start a reader for this content check. Returns whether it is ready. */
   prepareCheck: define(5, checkId, Type.Boolean()),

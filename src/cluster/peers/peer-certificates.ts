@@ -1,13 +1,8 @@
-// Reloads the peer port's certificates, monitors their expiry and registers a new key.
+// Reloads the peer port's certificates and registers a new key.
 
 import type { KeyRegistration } from '#cluster/membership/membership-changes.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import {
-  type CertificateExpiry,
-  ExpiryMonitor,
-  expiryCheckIntervalMs,
-  peerExpiries,
-} from '#tls/certificate-expiry.ts';
+import { type CertificateExpiry, peerExpiries } from '#tls/certificate-expiry.ts';
 import {
   MaterialWatch,
   materialPollIntervalMs,
@@ -20,11 +15,10 @@ import type { OwnKey } from './own-key.ts';
 export interface PeerCertificatesOptions {
   readonly material: ReloadableMaterial<PeerMaterial>;
   readonly log: Pick<Logger, 'info' | 'warn' | 'error'>;
-  readonly wallMs: () => number;
   /** This node's key pin in the cluster record, or undefined if it has no record yet. */
   readonly keyPinOnRecord: () => string | undefined;
   readonly ownKey: OwnKey;
-  /** Called after each poll until the key in use is on record. */
+  /** Called after each later poll until the key in use is on record. */
   readonly registerKey: (key: KeyRegistration) => Promise<void>;
   /** Called after a reload, so that open connections can be checked again. */
   readonly onReloaded: (expiries: readonly CertificateExpiry[]) => void;
@@ -49,33 +43,20 @@ const maybeRegisterKey = async (options: PeerCertificatesOptions): Promise<void>
 
 /** Polls the certificate files until `stop` is called. */
 export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCertificates => {
-  const { material, log, wallMs, onReloaded } = options;
-  const expiries = (): readonly CertificateExpiry[] => peerExpiries(material.current());
-  const expiryMonitor = new ExpiryMonitor(expiries, log, wallMs);
+  const { material, log, onReloaded } = options;
   const watch = new MaterialWatch({
     material,
     what: 'peer',
     log,
     accept: (loaded) => options.ownKey.replace(material.current(), loaded),
-    onReloaded: () => {
-      expiryMonitor.poll();
-      onReloaded(expiries());
-    },
+    onReloaded: (_, current) => onReloaded(peerExpiries(current)),
   });
-  expiryMonitor.poll();
   const reload = (): ReloadResult => {
     const result = watch.poll();
-    void maybeRegisterKey(options);
+    // The record refuses the old key, so leave time for handshakes that began with it.
+    if (result.kind !== 'reloaded') void maybeRegisterKey(options);
     return result;
   };
-  const timers = [
-    setInterval(reload, materialPollIntervalMs),
-    setInterval(() => expiryMonitor.poll(), expiryCheckIntervalMs),
-  ];
-  return {
-    reload,
-    stop: () => {
-      for (const timer of timers) clearInterval(timer);
-    },
-  };
+  const timer = setInterval(reload, materialPollIntervalMs);
+  return { reload, stop: () => clearInterval(timer) };
 };

@@ -59,6 +59,7 @@ const calls: Rows<keyof typeof peerCalls> = {
   usersDigest: members,
   transferLeadership: voters,
   changeMembers: voters,
+  certificates: voters,
   health: voters,
   prepareCheck: voters,
   collectCheck: voters,

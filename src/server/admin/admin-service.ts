@@ -2,6 +2,7 @@
 // the commit.
 
 import type { Admission } from '#cluster/join/admission.ts';
+import type { Order, RenewalService } from '#cluster/renewal/renewal-messages.ts';
 import type {
   AdminDeny,
   AdminGrant,
@@ -21,6 +22,7 @@ export interface AdminContext {
   readonly node: RaftNode;
   readonly admission: Admission;
   readonly users: NodeUsers;
+  readonly renewal: RenewalService;
   readonly runAudited: AuditedRunner;
 }
 
@@ -28,7 +30,7 @@ export type AdminService = ReturnType<typeof createAdminService>;
 
 /** The methods for one connection. */
 export const createAdminService = (channel: Channel, context: AdminContext) => {
-  const { node, admission, users, runAudited } = context;
+  const { node, admission, users, renewal, runAudited } = context;
   const { members, membership, leadership } = node;
   return {
     status: () => describeNode(node),
@@ -70,6 +72,11 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
       runAudited(`admit ${member.name} with key ${member.keyPin}`, () =>
         admission.admitNode(member, readReplica),
       ),
+
+    surveyCertificates: () => renewal.surveyCertificates(),
+
+    orderCertificates: (request: { name: string; order: Order }) =>
+      renewal.orderCertificates(request),
 
     getUsers: () => users.textToEdit(),
 

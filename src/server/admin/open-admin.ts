@@ -1,7 +1,7 @@
 // Opens the admin socket and the admission of joining nodes.
 
-import type { AuditLog } from '#audit/audit-log.ts';
 import { Admission } from '#cluster/join/admission.ts';
+import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
 import { toCodedError } from '#errors.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
@@ -9,12 +9,13 @@ import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { createAdminService } from './admin-service.ts';
-import { createAuditedRunner, openAdminSocket } from './admin-socket.ts';
+import { type AuditedRunner, openAdminSocket } from './admin-socket.ts';
 
 export interface AdminOptions {
   readonly node: RaftNode;
   readonly material: () => PeerMaterial;
-  readonly audit: AuditLog;
+  readonly runAudited: AuditedRunner;
+  readonly renewal: RenewalService;
   readonly users: NodeUsers;
   readonly log: Logger;
 }
@@ -25,7 +26,7 @@ export interface OpenAdmin {
 
 /** @throws CodedError `storage_failed` when the socket cannot be opened */
 export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
-  const { node, material, audit, users, log } = options;
+  const { node, material, runAudited, renewal, users, log } = options;
   const { config, effects, identity, members, membership } = node;
   const admission = new Admission({
     cluster: identity.cluster,
@@ -39,8 +40,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
     wallMs: () => effects.clock.wallMs(),
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
-    const runAudited = createAuditedRunner(audit, config.audit.onFailure === 'refuse');
-    const service = createAdminService(channel, { node, admission, users, runAudited });
+    const service = createAdminService(channel, { node, admission, users, renewal, runAudited });
     // A malformed request must not end the node.
     channel.serve(service, { errorOf: toCodedError });
     return { onClose: () => admission.removeSigner(channel) };

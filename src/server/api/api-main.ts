@@ -22,17 +22,13 @@ import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
+import type { Expiries } from '#server/expiry-alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
 import { ProcessMetrics, residentBytesOf, residentSamples } from '#telemetry/process-metrics.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
-import { knownHosts } from '#tls/certificate.ts';
-import {
-  type CertificateExpiry,
-  ExpiryMonitor,
-  expiryCheckIntervalMs,
-  httpsExpiries,
-} from '#tls/certificate-expiry.ts';
+import { certificateBlocksIn, knownHosts } from '#tls/certificate.ts';
+import { type CertificateExpiry, httpsExpiries } from '#tls/certificate-expiry.ts';
 import { findDenial } from '#tls/deny-list.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
@@ -61,6 +57,7 @@ interface RunningApiServer {
   readonly backend: ApiServerBackend;
   readonly readers: ReaderPool;
   readonly samples: () => readonly Sample[];
+  readonly expiries: () => Expiries;
   readonly reload: () => string;
   readonly replaceUsers: (text: string) => UsersReply;
 }
@@ -95,7 +92,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
   const walBytes = withoutLargestCommit(() => readWalBytes(config.node.data, systemEffects.files));
   new WalWatch(walBytes, readers, nowMs).start();
   const backend = new ApiServerBackend(config, channel, readers, nowMs);
-  const getHttpsExpiries = (): readonly CertificateExpiry[] => httpsExpiries(material.current());
+  const certificateExpiries = () => [...peerExpiries, ...httpsExpiries(material.current())];
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
     tls: httpsServerOptions(material.current(), http.verifyClient),
@@ -121,7 +118,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
       denied: (certificate) => findDenial(denied, certificate) !== undefined,
       wallMs: () => systemClock.wallMs(),
     },
-    certificateExpiries: () => [...peerExpiries, ...getHttpsExpiries()],
+    certificateExpiries,
     allowOrigins: http.allowOrigins,
     alwaysUnauthorized: compat.statusCodes,
     queue: config.queue,
@@ -150,14 +147,13 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     log,
     onReloaded: (previous, current) => {
       apiServer.server.setSecureContext(httpsServerOptions(current, http.verifyClient));
-      // The client CA changed: clients must present their certificates again.
-      if (previous.clientCa !== current.clientCa) apiServer.sweepCertificates(true);
+      // If a client CA was removed, clients must present their certificates again.
+      const before = certificateBlocksIn(previous.clientCa ?? '');
+      if (before.some((ca) => current.clientCa?.includes(ca) !== true))
+        apiServer.sweepCertificates(true);
     },
   });
   setInterval(() => watch.poll(), materialPollIntervalMs).unref();
-  const expiryMonitor = new ExpiryMonitor(getHttpsExpiries, log, () => systemClock.wallMs());
-  setInterval(() => expiryMonitor.poll(), expiryCheckIntervalMs).unref();
-  expiryMonitor.poll();
   const metrics = new ProcessMetrics('api', systemEffects.files, nowMs);
   await apiServer.listen(await listeningHandle).catch((cause: unknown) => {
     throw cause instanceof Error && 'code' in cause && cause.code === 'EADDRINUSE'
@@ -176,6 +172,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
       ...metrics.samples(),
       ...residentSamples('reader', readers.pids(), systemEffects.files),
     ],
+    expiries: () => ({ certificates: certificateExpiries(), tokens: auth.expiringTokens() }),
     reload: () => {
       const certificate = watch.poll();
       const detail = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';
@@ -242,6 +239,7 @@ const service = {
 
   ping: () => undefined,
   samples: () => started().samples(),
+  expiries: () => started().expiries(),
   queries: () => started().apiServer.queries(),
   kill: (id: string) => started().apiServer.kill(id),
 

@@ -137,6 +137,10 @@ export class ApiServers {
     return this.#callAll((server) => server.reload());
   }
 
+  expiries() {
+    return this.#callAll((server) => server.expiries());
+  }
+
   /** The metrics of each server. */
   samples(): Promise<readonly (readonly Sample[])[]> {
     return this.#callAll((server) => server.samples());

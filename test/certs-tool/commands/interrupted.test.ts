@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import {
   createWorkspace,
   readText,
@@ -41,47 +42,24 @@ test('a CA that was created but not recorded is recreated on retry', (context) =
   workspace.json('node', 'n1', '--host', 'n1.lan');
   assert.equal(verifyProblems(workspace, 'certs/n1'), '');
   const unblockAgain = blockStateFile();
-  assert.equal(runFailing(workspace, 'rotate', '--kind', 'peer').code, 'storage_failed');
+  const rotate = () => AuthorityDirectory.open('authority').addGenerations(['peer']);
+  assert.throws(rotate);
   const [state, leftoverKey] = ['authority/authority.json', 'authority/peer-ca.g2.key'].map(
     readText,
   );
   unblockAgain();
-  workspace.json('rotate', '--kind', 'peer');
+  rotate();
   assert.notEqual(readText('authority/peer-ca.g2.key'), leftoverKey);
   assert.equal(readText('authority/peer-ca.crt').match(/BEGIN CERTIFICATE/g)?.length, 2);
   // A generation that has been trusted must survive the restore of an old state file.
   const usedKey = readText('authority/peer-ca.g2.key');
   writeFileSync('authority/authority.json', state ?? '');
-  const { exit, message } = runFailing(workspace, 'rotate', '--kind', 'peer');
-  assert.equal(exit, 5);
-  assert.match(message, /g2\.key has been used but is not listed in authority\.json/);
+  assert.throws(rotate, /g2\.key has been used but is not listed in authority\.json/);
   assert.equal(readText('authority/peer-ca.g2.key'), usedKey);
-});
-
-test('rotate rebuilds a trust file that a crash left outdated', (context) => {
-  const workspace = workspaceWithNode(context);
-  const oldTrust = readText('authority/peer-ca.crt');
-  workspace.json('rotate', '--kind', 'peer');
-  const bothCas = readText('authority/peer-ca.crt');
-  writeFileSync('authority/peer-ca.crt', oldTrust);
-  assert.equal(runFailing(workspace, 'rotate', '--kind', 'peer').code, 'safety_check');
-  assert.equal(readText('authority/peer-ca.crt'), bothCas);
 });
 
 test('an invalid lifetime leaves no directory behind', (context) => {
   const workspace = createWorkspace(context);
   assert.equal(runFailing(workspace, 'ca', 'new', '--days', '99999').exit, 78);
   assert.ok(!existsSync('authority'));
-});
-
-test('rotate rejects a missing directory and an unknown holder', (context) => {
-  const workspace = workspaceWithNode(context);
-  workspace.json('rotate', '--kind', 'peer');
-  const directory = runFailing(workspace, 'rotate', '--kind', 'peer', '--directory', 'nosuch');
-  assert.deepEqual([directory.exit, directory.message], [78, 'no such directory: nosuch']);
-  const args = ['--confirm', 'node:n1', '--confirm', 'node:nope'];
-  const holder = runFailing(workspace, 'rotate', '--kind', 'peer', ...args);
-  assert.equal(holder.exit, 78);
-  assert.match(holder.message, /node:nope has no active certificate from the peer CA/);
-  workspace.json('rotate', '--kind', 'peer', '--confirm', 'node:n1');
 });

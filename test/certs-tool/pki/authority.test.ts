@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash, X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { mock, type TestContext, test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import {
   ada,
   clientCa,
@@ -17,9 +17,6 @@ import {
   withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
 import { createAuthority, issueHttps, issueNode, issueUser, pinOf } from '#test/tls/test-pki.ts';
-
-/** Selects the jitter. */
-const random = mock.method(Math, 'random', () => 0.5);
 
 const node = issueNode({
   authority: peerCa,
@@ -168,21 +165,6 @@ test('two certificates for one holder have different serials and different keys'
     new X509Certificate(two.certificate).serialNumber,
   );
   assert.notEqual(pinOf(one.certificate), pinOf(two.certificate));
-});
-
-test('node and HTTPS lifetimes have 10% jitter, and user lifetimes have none', () => {
-  const lifetimeDays = (byte: number, issue: typeof issueNode | typeof issueUser): number => {
-    random.mock.mockImplementationOnce(() => byte / 0xff);
-    const { certificate } =
-      issue === issueUser
-        ? issueUser({ authority: clientCa, cluster, name: ada, now })
-        : issueNode({ authority: peerCa, cluster, name: n1, hosts: ['n1'], now });
-    const days =
-      (Date.parse(new X509Certificate(certificate).validTo) - now.getTime()) / 86_400_000;
-    return Math.round(days * 10) / 10;
-  };
-  assert.deepEqual([lifetimeDays(0, issueNode), lifetimeDays(0xff, issueNode)], [328.5, 401.5]);
-  assert.deepEqual([lifetimeDays(0, issueUser), lifetimeDays(0xff, issueUser)], [30, 30]);
 });
 
 test('a certificate never outlives the CA that signs it', () => {

@@ -15,6 +15,7 @@ import {
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { type CommandResult, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { certsProgram } from '#test/programs.ts';
@@ -260,31 +261,18 @@ test('every form of admission is refused during a CA rotation', async () => {
   const authority = scratchPath('rotating');
   cpSync(join(cluster.data(0), 'authority'), authority, { recursive: true });
   chmodSync(authority, 0o700);
-  const rotate = (...extraArgs: readonly string[]) =>
-    promisify(execFile)(process.execPath, [
-      certsProgram,
-      'rotate',
-      '--kind',
-      'peer',
-      '--authority',
-      authority,
-      ...extraArgs,
-    ]);
+  AuthorityDirectory.open(authority).addGenerations(['peer']);
   const locationArgs = ['--data', cluster.data(0), '--authority', authority];
   const expectedError =
-    /the peer CA is being rotated: nodes cannot be admitted\n.*stockade-certs rotate --kind peer --status/;
-  for (const stage of ['trust-both', 'reissue']) {
-    await rotate(...(stage === 'reissue' ? ['--force'] : []));
-    assert.match((await rotate('--status')).stdout, new RegExp(stage));
-    const byToken = await stockade(['admit', 'n5', ...locationArgs]);
-    assertRefused(byToken, 78, expectedError);
-    assert.equal(byToken.stdout, '');
-    assertRefused(
-      await stockade(['admit', '--request', requestPath(3, 'n4'), ...locationArgs]),
-      78,
-      expectedError,
-    );
-  }
+    /the peer CA is being rotated: nodes cannot be admitted\n.*stockade rotate-ca/;
+  const byToken = await stockade(['admit', 'n5', ...locationArgs]);
+  assertRefused(byToken, 78, expectedError);
+  assert.equal(byToken.stdout, '');
+  assertRefused(
+    await stockade(['admit', '--request', requestPath(3, 'n4'), ...locationArgs]),
+    78,
+    expectedError,
+  );
   const signed = scratchPath('signed');
   copyFileSync(join(authority, 'peer-ca.crt'), join(signed, 'peer-ca.crt'));
   const elsewhere = ['--certificates', signed, '--out', scratchPath('never')];

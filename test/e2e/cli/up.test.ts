@@ -147,16 +147,13 @@ test('admit and join add a node to a `stockade up` cluster', async (t) => {
   const { authority } = cluster.file;
   const status = await promisify(execFile)(process.execPath, [
     certsProgram,
-    'rotate',
-    '--kind',
-    'peer',
-    '--status',
+    'list',
     '--authority',
     authority,
   ]);
   assert.match(
     status.stdout,
-    /node:n1 +g1\n +node:n2 +g1/,
+    /g1 +node:n1\n.*g1 +node:n2\n/s,
     'the CA records the issued certificates',
   );
 });

@@ -1,24 +1,31 @@
-// When all certificates expire, existing peer connections continue and nodes report the problem but
-// refuse to restart. One offline command per node recovers without data loss.
+// When all certificates expire while the CA is offline, existing peer connections continue and
+// nodes raise alarms. Nodes that start with expired certificates wait until they are renewed.
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
+import { newToken } from '#auth/credentials.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { certsProgram } from '#test/programs.ts';
 import { oidServerAuth } from '#test/tls/der.ts';
-import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
+import {
+  type Changes,
+  daysFromNow,
+  issueHostile,
+  namesOf,
+  uriOf,
+} from '#test/tls/hostile-certificates.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 
 /** The initial lifetime of the expiring certificates. */
 const firstLifetimeMs = 4000;
 const allNodes = [0, 1, 2] as const;
 
 let cluster: FormedCluster;
+let nodes: RunningCommand[] = [];
 
 before(async () => {
   cluster = await FormedCluster.prepare();
@@ -26,18 +33,21 @@ before(async () => {
   const joins = [cluster.join(1, second), cluster.join(2, third)];
   for (const run of joins) await run.waitForOutput(/is a member/);
   await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1), (2), (3)');
+  renameSync(join(cluster.data(0), 'authority'), offlineAuthority());
 });
 after(() => cluster.remove());
 
+const offlineAuthority = (): string => join(cluster.directory, 'offline');
+
 /** Reissues all certificates with the given expiry time and the same names, keys and CAs. */
-const reissueCertificates = (notAfter: Date): void => {
-  const authorityDirectory = join(cluster.data(0), 'authority');
+const reissueCertificates = (notAfter: Date, nodeIndexes: readonly number[] = allNodes): void => {
+  const authorityDirectory = offlineAuthority();
   const read = (...path: readonly string[]): string => readFileSync(join(...path), 'utf8');
   const authority = (kind: string): Changes['authority'] => ({
     certificate: read(authorityDirectory, `${kind}-ca.crt`),
     key: read(authorityDirectory, `${kind}-ca.g1.key`),
   });
-  for (const at of allNodes) {
+  for (const at of nodeIndexes) {
     const certs = join(cluster.data(at), 'certs');
     const { cluster: id } = JSON.parse(read(cluster.data(at), 'data', 'identity.json')) as {
       cluster: string;
@@ -118,18 +128,7 @@ const installExpiringCertificates = async (pids: readonly number[]): Promise<Dat
   });
 };
 
-/** Every file of a data directory, as one hash. */
-const hashDirectory = (directory: string): string => {
-  const hash = createHash('sha256');
-  const names = readdirSync(directory, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
-    .map((entry) => join(entry.parentPath, entry.name))
-    .sort();
-  for (const name of names) hash.update(name).update(readFileSync(name));
-  return hash.digest('hex');
-};
-
-test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one command per node recovers', async () => {
+test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and with the CA back they recover by themselves', async () => {
   const pids = await Promise.all(
     allNodes.map(async (at) => (await cluster.status(at)).processes.node),
   );
@@ -143,9 +142,7 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
   await assert.rejects(cluster.request(0, '/readyz'), { code: 'CERT_HAS_EXPIRED' });
   for (const at of allNodes) {
     for (const name of ['peer', 'https']) {
-      const output = new RegExp(
-        `certificate ${name} expired on .*renew it with stockade-certs renew`,
-      );
+      const output = new RegExp(`certificate ${name} expired on .*stockade renew`);
       await eventually('the expiry is logged', () =>
         Promise.resolve(output.test(readFileSync(join(cluster.data(at), 'node.log'), 'utf8'))),
       );
@@ -162,28 +159,74 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
     assert.doesNotMatch(text, /error/);
   }
   await cluster.stopAll();
-  const starts = allNodes.map(run);
-  for (const refused of starts) {
-    assert.equal(await refused.waitForExit(), 78);
-    assert.match(
-      refused.stderr,
-      /the peer certificate expired on .*\n {2}Renew it with `stockade-certs renew`/,
-    );
-  }
-  for (const at of allNodes) {
-    const data = join(cluster.data(at), 'data');
-    const before = hashDirectory(data);
-    const authority = join(cluster.data(0), 'authority');
-    const renew = ['renew', join(cluster.data(at), 'certs'), '--authority', authority];
-    const renewed = spawnSync(process.execPath, [certsProgram, ...renew], { encoding: 'utf8' });
-    assert.equal(renewed.status, 0, renewed.stderr);
-    assert.equal(hashDirectory(data), before, 'data untouched');
-  }
-  for (const node of allNodes.map(run)) await node.waitForOutput(/serving/);
+  nodes = allNodes.map(run);
+  for (const node of nodes)
+    await node.waitForOutput(/waiting for a new certificate.*stockade renew/);
+  await nodes[0]?.stop();
+  renameSync(offlineAuthority(), join(cluster.data(0), 'authority'));
+  nodes[0] = run(0);
+  for (const node of nodes) await node.waitForOutput(/"serving"/);
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[6\]\]/);
   assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (5)'), /error/);
   await eventually(
     'the node is ready',
     async () => (await cluster.request(1, '/readyz')).status === 200,
   );
+});
+
+test('a node that was off until it expired comes back with one command, but only with its own key', async () => {
+  renameSync(join(cluster.data(0), 'authority'), offlineAuthority());
+  const renew = () =>
+    stockade(['renew', 'n3', '--data', cluster.data(0), '--authority', offlineAuthority()]);
+  const keyPath = join(cluster.data(2), 'certs', 'peer.key');
+  const startExpired = async (key: string): Promise<RunningCommand> => {
+    writeFileSync(keyPath, key);
+    reissueCertificates(new Date(Date.now() - 60_000), [2]);
+    const node = run(2);
+    await node.waitForOutput(/waiting for a new certificate/);
+    return node;
+  };
+  // The node stops before its new key is on record.
+  await eventually('n3 is renewed', async () => (await renew()).code === 0);
+  await nodes[2]?.stop('SIGKILL');
+  const ownKey = readFileSync(keyPath, 'utf8');
+
+  const historyPath = join(cluster.data(2), 'data', 'key-history.json');
+  renameSync(historyPath, `${historyPath}.own`);
+  const impostor = await startExpired(newPrivateKey());
+  assert.match((await renew()).stderr, /n3: its key is not the one on record/);
+  await impostor.stop();
+  renameSync(`${historyPath}.own`, historyPath);
+
+  const node = await startExpired(ownKey);
+  const { code, stderr } = await renew();
+  assert.equal(code, 0, stderr);
+  await node.waitForOutput(/"serving"/);
+  assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[7\]\]/);
+});
+
+test('a token raises an alarm only if it is in use and expires soon, until it is revoked', async () => {
+  const user = (...args: readonly string[]) =>
+    stockade(['user', ...args, '--data', cluster.data(0)]);
+  const tokens = [2, 2, 20].map((days) => ({ ...newToken(cryptoRandom), days }));
+  const [admin] = JSON.parse((await user('export')).stdout) as object[];
+  const entries = tokens.map(({ id, digest, days }) => ({
+    id,
+    sha256: digest,
+    expires: daysFromNow(days).toISOString(),
+  }));
+  const file = join(cluster.directory, 'users.json');
+  writeFileSync(file, JSON.stringify([{ ...admin, tokens: entries }]));
+  assert.equal((await user('apply', file)).code, 0);
+  const [used = assert.fail(), , longLived = assert.fail()] = tokens;
+  for (const { token } of [longLived, used]) {
+    assert.equal((await cluster.request(0, '/whoami', undefined, `Bearer ${token}`)).status, 200);
+  }
+  const alarm = async () =>
+    (await cluster.request(0, '/status')).text.match(/token \w+ of admin[^"]*/g) ?? undefined;
+  const [only = '', ...others] = await eventually('the alarm is raised', alarm);
+  assert.match(only, new RegExp(`^token ${used.id} of admin is in use and expires on 20`));
+  assert.deepEqual(others, []);
+  await user('token', 'revoke', used.id);
+  await eventually('the alarm is cleared', async () => (await alarm()) === undefined);
 });

@@ -1,158 +1,37 @@
-// Rotates each CA twice under write load. Certificates from the old CA are rejected afterwards.
+// `stockade rotate-ca` on three nodes under load, and a new CA after the keys were lost.
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { copyFile } from 'node:fs/promises';
+import { execFileSync } from 'node:child_process';
+import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, type TestContext, test } from 'node:test';
+import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
-import { promisify } from 'node:util';
-import { eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { allNodes, isFullSize, RenewalCluster } from '#test/e2e/support/renewal-cluster.ts';
 import { certsProgram } from '#test/programs.ts';
+import { authorityKinds } from '#tls/certificate.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 
-const allNodes = [0, 1, 2] as const;
-const reloadMessage = 'reloaded the changed certificate files';
-
-let cluster: FormedCluster;
-let pids: readonly number[] = [];
+let cluster: RenewalCluster;
 
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
-  for (const run of [cluster.join(1, second), cluster.join(2, third)]) {
-    await run.waitForOutput(/is a member/);
-  }
-  pids = await Promise.all(allNodes.map(async (at) => (await cluster.status(at)).processes.node));
-  await cluster.execute(0, 'CREATE TABLE t (node INTEGER, n INTEGER)');
+  cluster = await RenewalCluster.start();
 });
 after(() => cluster.remove());
 
-const certs = (at: number, ...name: readonly string[]): string =>
-  join(cluster.data(at), 'certs', ...name);
+const authorityPath = (): string => join(cluster.root, 'authority');
 
-const runCertsTool = async (...args: readonly string[]): Promise<void> => {
-  const authority = ['--authority', join(cluster.data(0), 'authority')];
-  await promisify(execFile)(process.execPath, [certsProgram, ...args, ...authority]);
-};
+const startRotation = (...args: readonly string[]) =>
+  cluster.command('rotate-ca', ...args, '--data', cluster.directory(0));
 
-/** A CA, the node certificate that it issues, and that certificate's name in the log. */
-type RotatedCa = { readonly kind: 'peer' | 'client'; readonly leaf: 'peer' | 'https' };
-const peerCa: RotatedCa = { kind: 'peer', leaf: 'peer' };
-const clientCa: RotatedCa = { kind: 'client', leaf: 'https' };
-
-const rotate = (kind: string): Promise<void> => {
-  const directories = allNodes.flatMap((at) => ['--directory', certs(at)]);
-  // The client CA also issues the administrator's certificate, whose directory has no CA file.
-  const confirmed = kind === 'client' ? ['--confirm', 'user:admin'] : [];
-  return runCertsTool('rotate', '--kind', kind, ...directories, ...confirmed);
-};
-
-/** How often node `at` has reloaded its certificates. */
-const countReloads = (at: number, { leaf }: RotatedCa): number =>
-  readFileSync(join(cluster.data(at), 'node.log'), 'utf8')
-    .split('\n')
-    .filter((line) => line.includes(reloadMessage) && line.includes(`"certificate":"${leaf}"`))
-    .length;
-
-/** Changes a node's files and waits until they are in use. */
-const updateFiles = async (
-  at: number,
-  ca: RotatedCa,
-  writeFiles: () => Promise<void>,
-): Promise<void> => {
-  const before = countReloads(at, ca);
-  await writeFiles();
-  process.kill(pids[at] ?? 0, 'SIGHUP');
-  await eventually('new files are in use', () => Promise.resolve(countReloads(at, ca) > before));
-};
-
-/**
- * Runs each stage of a rotation on one node at a time. It awaits `settle` before each change, so
- * that the retry of a failed write is not hit by the next change.
- */
-const replaceAuthority = async (ca: RotatedCa, settle: () => Promise<unknown>): Promise<void> => {
-  const next = async (at: number, writeFiles: () => Promise<void>): Promise<void> => {
-    await settle();
-    await updateFiles(at, ca, writeFiles);
-  };
-  const trust = `${ca.kind}-ca.crt`;
-  const from = join(cluster.data(0), 'authority', trust);
-  await rotate(ca.kind);
-  for (const at of allNodes) await next(at, () => copyFile(from, certs(at, trust)));
-  await rotate(ca.kind);
-  for (const at of allNodes)
-    await next(at, () => runCertsTool('renew', certs(at, `${ca.leaf}.crt`)));
-  if (ca === clientCa) await runCertsTool('renew', join(cluster.data(0), 'admin.crt'));
-  await rotate(ca.kind);
-  for (const at of allNodes) await next(at, () => copyFile(from, certs(at, trust)));
-};
-
-/** The clients' retry delay. Peers reconnect within 2 s. */
-const retryMs = 5000;
-
-/** Writes through one node. Each write may be retried once, when there is a leader. */
-const startWrites = (at: number) => {
-  const failed: string[] = [];
-  const count = { done: 0, retried: 0, waiting: false };
-  let stopped = false;
-  const write = async (n: number, isRetry: boolean): Promise<string | undefined> => {
-    const body = JSON.stringify([`INSERT INTO t VALUES (${at}, ${n})`]);
-    const send = () => cluster.request(at, '/db/execute', body);
-    const text = await (isRetry ? retryDuringElection(send) : send()).then(
-      (response) => response.text,
-      (error: unknown) => String(error),
-    );
-    return /"rows_affected":1/.test(text) ? undefined : text;
-  };
-  const loop = (async () => {
-    for (let n = 0; !stopped; n++) {
-      let failure = await write(n, false);
-      if (failure !== undefined) {
-        count.retried += 1;
-        count.waiting = true;
-        await new Promise((resolve) => setTimeout(resolve, retryMs));
-        failure = await write(n, true);
-        count.waiting = false;
-      }
-      if (failure === undefined) count.done += 1;
-      else failed.push(failure);
-    }
-  })();
-  const stop = async () => {
-    stopped = true;
-    await loop;
-    return failed;
-  };
-  return { count, stop };
-};
-
-/** Rotates a CA twice under load and checks that each write was applied exactly once. */
-const replaceTwice = async (t: TestContext, ca: RotatedCa): Promise<void> => {
-  await cluster.execute(0, 'DELETE FROM t');
-  const { raft } = (await cluster.status(0)).store;
-  const loads = allNodes.map(startWrites);
-  t.after(() => Promise.all(loads.map((load) => load.stop())));
-  const settle = () =>
-    eventually('no retry is pending', () =>
-      Promise.resolve(loads.every(({ count }) => !count.waiting)),
-    );
-  await replaceAuthority(ca, settle);
-  await replaceAuthority(ca, settle);
-  const failed = await Promise.all(loads.map((load) => load.stop()));
-  const counts = loads.map(({ count }) => `${count.done} (${count.retried} tried again)`);
-  const { store } = await cluster.status(0);
-  t.diagnostic(
-    `writes through n1, n2, n3: ${counts.join(', ')}; term ${raft.term} to ${store.raft.term}`,
-  );
-  assert.deepEqual(failed, [[], [], []]);
-  for (const [at, { count }] of loads.entries()) {
-    const sql = `SELECT count(DISTINCT n) FROM t WHERE node = ${at}`;
-    assert.match(await cluster.query(at, sql), new RegExp(`\\[\\[${count.done}\\]\\]`));
+/** Every node trusts only the newest generation of each CA, and serves. */
+const assertRotated = async (generation: number): Promise<void> => {
+  const authority = AuthorityDirectory.open(authorityPath());
+  for (const kind of authorityKinds) {
+    const expected = authority.certificate(kind, generation);
+    assert.equal(readFileSync(authority.trustPath(kind), 'utf8'), expected);
+    for (const at of allNodes) assert.equal(cluster.read(at, `${kind}-ca.crt`), expected);
   }
-  const trusted = readFileSync(certs(2, `${ca.kind}-ca.crt`), 'utf8');
-  assert.equal(trusted.match(/BEGIN CERT/g)?.length, 1);
+  await cluster.waitUntilReady();
 };
 
 /** The outcome of a connection: an error code, `closed`, or that data was received. */
@@ -164,34 +43,86 @@ const tryConnect = (options: ConnectionOptions): Promise<string> =>
     socket.on('close', () => resolve('closed'));
   });
 
-test('ROLL-01 TLS-04 the peer CA is replaced twice in a row under write load: no write fails beyond one retry', async (t) => {
-  const old = {
-    certificate: readFileSync(certs(1, 'peer.crt'), 'utf8'),
-    key: readFileSync(certs(1, 'peer.key'), 'utf8'),
-  };
-  await replaceTwice(t, peerCa);
+test('ROLL-01 ROLL-03 TLS-04 both CAs are replaced under load, with a node stopped at first', async (t) => {
+  const old = { certificate: cluster.read(1, 'peer.crt'), key: cluster.read(1, 'peer.key') };
+  const oldClientCa = cluster.read(0, 'client-ca.crt');
+  await cluster.nodes[2]?.stop();
+  await cluster.waitUntilReady([0, 1]);
+  const term = await cluster.term();
+  await using load = cluster.startLoad([0, 1]);
+  const rotation = startRotation();
+  await rotation.waitForOutput(/waiting for n3/);
+  cluster.run(2);
+  assert.equal(await rotation.waitForExit(), 5, rotation.stderr);
+  assert.match(rotation.stderr, /Give every client .*client-ca\.crt.*--clients-ready/);
+  const { stdout } = await cluster.expect(0, 'rotate-ca', '--clients-ready');
+  assert.match(stdout, /Back up .*authority again/);
+  const { writes, failures } = await load.stop();
+  t.diagnostic(`${writes} writes`);
+  assert.deepEqual(failures, []);
+  assert.equal(await cluster.term(), term);
+  await assertRotated(2);
+
   for (const at of allNodes) {
-    const ca = readFileSync(certs(at, 'peer-ca.crt'), 'utf8');
-    const port = cluster.portBase + 10 * at + 1;
-    const outcome = await tryConnect({ ...peerDialOptions({ ...old, ca }), port });
+    const port = cluster.portBase + 10 * at;
+    const options = peerDialOptions({ ...old, ca: cluster.read(at, 'peer-ca.crt') });
+    assert.match(await tryConnect({ ...options, port: port + 1 }), /UNKNOWN_CA|ECONNRESET|closed/);
     assert.match(
-      outcome,
-      /UNKNOWN_CA|ECONNRESET|closed/,
-      `the first CA's certificate at n${at + 1}`,
+      await tryConnect({ ca: oldClientCa, port }),
+      /SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_/,
     );
   }
 });
 
-test('ROLL-01 the client CA is replaced twice under write load with at most one retry per write, and the first CA no longer verifies', async (t) => {
-  const first = readFileSync(certs(0, 'client-ca.crt'), 'utf8');
-  await replaceTwice(t, clientCa);
-  for (const at of allNodes) {
-    const port = cluster.portBase + 10 * at;
-    const outcome = await tryConnect({ ca: first, port, ALPNProtocols: ['http/1.1'] });
-    assert.match(
-      outcome,
-      /SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_/,
-      `n${at + 1} with a client that trusts only the first CA`,
-    );
+const stages = authorityKinds.flatMap((kind) => [1, 2, 3].map((one) => `${kind} CA, stage ${one}`));
+
+test('ROLL-02 a rotation finishes although the command or a node is killed in each stage', async (t) => {
+  // Each list is one rotation, with the victim of each stage: a node, or -1 for the command.
+  const rotations = isFullSize
+    ? [-1, ...allNodes].map((one) => stages.map(() => one))
+    : [[-1, 2, -1, -1, -1, -1]];
+  await using load = cluster.startLoad();
+  for (const [count, victims] of rotations.entries()) {
+    let rotation = startRotation('--clients-ready');
+    for (const [at, victim] of victims.entries()) {
+      // A command may get through the next stage before the signal arrives.
+      const rest = stages.slice(at).join('|');
+      await rotation.waitForOutput(new RegExp(rest));
+      await (victim === -1 ? rotation : cluster.nodes[victim])?.stop('SIGKILL');
+      if (victim !== -1) cluster.run(victim);
+      await cluster.waitUntilReady();
+      if (!AuthorityDirectory.open(authorityPath()).state('client').isRotating) break;
+      if (victim === -1) rotation = startRotation('--clients-ready');
+    }
+    const code = await rotation.waitForExit();
+    assert.ok(code === 0 || code === null, rotation.stderr);
+    await assertRotated(3 + count);
   }
+  t.diagnostic(`${rotations.length} rotations, ${(await load.stop()).writes} writes`);
+});
+
+test('after the CA keys are lost, a local command on each node installs new CAs', async () => {
+  const { cluster: id } = AuthorityDirectory.open(authorityPath());
+  rmSync(authorityPath(), { recursive: true });
+  execFileSync(process.execPath, [
+    certsProgram,
+    'ca',
+    'new',
+    '--cluster',
+    id,
+    '--authority',
+    authorityPath(),
+    '--json',
+  ]);
+  const refused = await cluster.expect(5, 'renew', 'n2', '--hosts', 'localhost');
+  assert.match(refused.stderr, /does not trust the peer CA.*\n.*stockade trust-ca/);
+  const files = authorityKinds.map((kind) => join(authorityPath(), `${kind}-ca.crt`));
+  for (const at of allNodes) {
+    const config = join(cluster.directory(at), 'node.yaml');
+    assert.equal(await cluster.command('trust-ca', ...files, '--config', config).waitForExit(), 0);
+  }
+  assert.match((await cluster.expect(78, 'renew', 'n2')).stderr, /stockade renew n2 --hosts /);
+  for (const at of allNodes) await cluster.expect(0, 'renew', `n${at + 1}`, '--hosts', 'localhost');
+  await cluster.expect(0, 'rotate-ca', '--clients-ready');
+  await assertRotated(2);
 });

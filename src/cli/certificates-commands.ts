@@ -1,0 +1,113 @@
+// `stockade renew`, `rotate-ca` and `trust-ca`.
+import { join, resolve } from 'node:path';
+import { Command, Option } from '@commander-js/extra-typings';
+import { ClusterRenewal, namesIn, throwIfAny } from '#certs-tool/ca/cluster-renewal.ts';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { rotateAuthorities } from '#certs-tool/ca/rotation.ts';
+import { kindOption, passphraseOption, readPassphrase } from '#certs-tool/commands/options.ts';
+import { parseCertificates } from '#certs-tool/pki/parse.ts';
+import { caPathOf } from '#cluster/renewal/own-certificates.ts';
+import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
+import { durationIn } from '#command-line/parsers.ts';
+import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
+import { CodedError } from '#errors.ts';
+import { publicFileMode, systemFiles } from '#io/file-system.ts';
+import { replaceFiles } from '#io/write-file-atomically.ts';
+import { builtInAuthorityOf } from '#tls/certificate.ts';
+import { findAdmissionPaths } from './admission/admit-command.ts';
+import { hostsOption, loopbackHosts } from './admission/certified-hosts.ts';
+import { withLocalNode } from './cluster/admin-client.ts';
+import { defaultDirectory } from './cluster/node-directory.ts';
+import { readNodeConfig } from './node-config.ts';
+import { dataOption, parseNodeName } from './options.ts';
+
+const print = (line: string): void => {
+  process.stdout.write(`${line}\n`);
+};
+
+/** A command that uses the CA keys and the local voter. */
+const authorityCommand = (name: string) =>
+  new Command(name)
+    .addOption(dataOption)
+    .option('--authority <DIR>', 'the directory of the CA keys (default: authority in --data)')
+    .addOption(passphraseOption);
+
+const openRenewal = (options: ReturnType<ReturnType<typeof authorityCommand>['opts']>) => {
+  const paths = findAdmissionPaths(resolve(options.data), systemFiles);
+  const path = resolve(options.authority ?? paths.authority);
+  const authority = AuthorityDirectory.open(path, readPassphrase(options.passphraseFile));
+  // Reports a missing or wrong passphrase before anything changes.
+  for (const kind of authority.kinds()) authority.key(kind);
+  // A connection for each call, because the node may restart during a rotation.
+  const service: RenewalService = {
+    surveyCertificates: () => withLocalNode(paths.data, (node) => node.surveyCertificates()),
+    orderCertificates: (order) =>
+      withLocalNode(paths.data, (node) => node.orderCertificates(order)),
+  };
+  return { authority, renewal: new ClusterRenewal(authority, service, print) };
+};
+
+const renew = authorityCommand('renew')
+  .description('renew the certificates of the members; run it on the voter that has the CA keys')
+  .argument('[NAME...]', 'only these members')
+  .addOption(hostsOption('the new hosts of one member, separated by commas'))
+  .addHelpText('after', '\nExample: stockade renew n2 --hosts n2.example.com,db.example.com')
+  .action(async (members, options, command) => {
+    if (options.hosts !== undefined && members.length !== 1)
+      command.error('--hosts needs one NAME');
+    const { renewal } = openRenewal(options);
+    const survey = await renewal.survey();
+    const all = namesIn(survey.reports, survey.missing);
+    const names = members.length === 0 ? all : members.map(parseNodeName);
+    const hosts = options.hosts && [...options.hosts, ...loopbackHosts];
+    throwIfAny(await renewal.renew(survey, { names, hosts }));
+  });
+
+const rotateCa = authorityCommand('rotate-ca')
+  .description('replace the CAs without an outage, or continue an unfinished rotation')
+  .addOption(kindOption)
+  .option('--clients-ready', 'confirm that all clients have the new client-ca.crt')
+  .addOption(
+    new Option('--wait <TIME>', 'how long each stage waits for a member')
+      .argParser(durationIn('0s', '24h'))
+      .default(300_000, '5m'),
+  )
+  .option('--force', 'continue even if members or user certificates will be locked out')
+  .action(async (options) => {
+    const { authority, renewal } = openRenewal(options);
+    await rotateAuthorities(authority, renewal, {
+      kinds: options.kind === undefined ? authority.kinds() : [options.kind],
+      areClientsReady: options.clientsReady === true,
+      waitMs: options.wait,
+      force: options.force === true,
+      progress: print,
+    });
+    print(`The rotation is complete. Back up ${authority.path} again: it has new keys.`);
+  });
+
+const trustCa = new Command('trust-ca')
+  .description('make this node trust a new CA, after the keys of the old one were lost')
+  .argument('<FILE...>', 'peer-ca.crt and client-ca.crt from `stockade-certs ca new`')
+  .option('--config <FILE>', 'the configuration file', join(defaultDirectory, 'node.yaml'))
+  .action((files, options) => {
+    const config = readNodeConfig(options.config);
+    const { cluster } = readDirectoryIdentity(config.node.data, systemFiles);
+    for (const ca of files.flatMap((file) =>
+      parseCertificates(readPublicText(file, systemFiles)),
+    )) {
+      const identity = builtInAuthorityOf(ca.subject);
+      if (!ca.ca || identity?.cluster !== cluster) {
+        throw new CodedError('certificate_invalid', `that is not a CA of cluster ${cluster}`, {
+          hint: `Create one with: stockade-certs ca new --cluster ${cluster}`,
+        });
+      }
+      const path = caPathOf(config, identity.kind);
+      if (path === undefined) continue;
+      const others = readPublicText(path, systemFiles).replace(ca.toString(), '');
+      const content = Buffer.from(ca.toString() + others);
+      replaceFiles([{ path, content, mode: publicFileMode }], systemFiles);
+      print(`${path} has the ${identity.kind} CA with the fingerprint ${ca.fingerprint256}`);
+    }
+  });
+
+export const certificatesCommands = [renew, rotateCa, trustCa];

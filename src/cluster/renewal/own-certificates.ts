@@ -1,0 +1,176 @@
+// A node's side of renewal: it reports its certificates, makes its next keys, and installs what a
+// CA that it already trusts has signed. Certificates and CAs of another PKI are left alone.
+import { createPublicKey, verify, X509Certificate } from 'node:crypto';
+import type { NodeConfig } from '#config/config.ts';
+import { readPublicText } from '#data-directory/node-files.ts';
+import { CodedError, toCodedError } from '#errors.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import { type FileSystem, publicFileMode } from '#io/file-system.ts';
+import { type AtomicWrite, pendingPathOf, replaceFiles } from '#io/write-file-atomically.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
+import { type AuthorityKind, parseCertificateBlocks } from '#tls/certificate.ts';
+import { checkHttpsMaterial, checkPeerMaterial, type ExpectedNode } from '#tls/material.ts';
+import {
+  type Change,
+  isBuiltIn,
+  type LeafName,
+  leafNames,
+  type Order,
+  orderBytes,
+  type Report,
+} from './renewal-messages.ts';
+
+export type CertificatePaths = Pick<NodeConfig, 'peer' | 'http'>;
+
+/** A key is not kept waiting for long, so that a renewed key is really new. */
+const nextKeysMsMax = 3_600_000;
+
+export class OwnCertificates {
+  readonly #paths: CertificatePaths;
+  readonly #self: ExpectedNode;
+  readonly #effects: NodeEffects;
+  readonly #log: Logger;
+  /** Private keys as PEM. They reach the disk only together with their certificates. */
+  #next: { readonly peer: string; readonly https: string; readonly madeMs: number } | undefined;
+
+  constructor(paths: CertificatePaths, self: ExpectedNode, effects: NodeEffects, log: Logger) {
+    this.#paths = paths;
+    this.#self = self;
+    this.#effects = effects;
+    this.#log = log;
+  }
+
+  report(linkIssuers: readonly string[]): Report {
+    const { clock } = this.#effects;
+    if (this.#next !== undefined && clock.monotonicMs() - this.#next.madeMs > nextKeysMsMax) {
+      this.#next = undefined;
+    }
+    return {
+      wallMs: Math.round(clock.wallMs()),
+      certificates: { peer: this.#builtInLeaf('peer'), https: this.#builtInLeaf('https') },
+      nextKeys: this.#nextPublicKeys(),
+      trust: { peer: this.#builtInCas('peer'), client: this.#builtInCas('client') },
+      linkIssuers: [...new Set(linkIssuers)],
+    };
+  }
+
+  /**
+   * Validates an order and writes its files. The caller then reloads them.
+   *
+   * @throws CodedError `unauthenticated` unless a trusted CA has signed the order for this node's
+   *   next keys; `certificate_invalid` if the result would not be valid here; `storage_failed`
+   */
+  install({ change, signature }: Order): void {
+    // Only a CA of the same kind may introduce a CA. A node that requests no client certificates
+    // has no client CA, so either may deliver certificates.
+    const kinds: AuthorityKind[] = change.trust ? [change.trust.kind] : ['peer', 'client'];
+    const signed = orderBytes(this.#self.name, this.#nextPublicKeys(), change);
+    const isSigned = kinds
+      .flatMap((kind) => parseCertificateBlocks(this.#builtInCas(kind)))
+      .some(({ publicKey }) =>
+        verify('sha256', signed, publicKey, Buffer.from(signature, 'base64')),
+      );
+    if (!isSigned) {
+      throw new CodedError(
+        'unauthenticated',
+        'the order is out of date, or is not signed by a CA that this node trusts',
+      );
+    }
+    try {
+      const writes = change.trust ? this.#trustFile(change.trust) : this.#leafFiles(change);
+      replaceFiles(writes, this.#effects.files);
+      this.#log.info({ audit: 'certificates', files: writes.map(({ path }) => path) }, 'renewed');
+    } catch (error) {
+      throw toCodedError(error, 'storage_failed');
+    } finally {
+      this.#next = undefined;
+    }
+  }
+
+  #leafFiles({ certificates = {} }: Change): readonly AtomicWrite[] {
+    const nowMs = this.#effects.clock.wallMs();
+    return leafNames.flatMap((leaf) => {
+      const certificate = certificates[leaf];
+      if (certificate === undefined || this.#builtInLeaf(leaf) === '') return [];
+      const key = this.#nextKeys()[leaf];
+      if (leaf === 'https') checkHttpsMaterial({ certificate, key, clientCa: undefined }, nowMs);
+      else
+        checkPeerMaterial(
+          { certificate, key, ca: this.#read(this.#paths.peer.ca) },
+          this.#self,
+          nowMs,
+        );
+      const paths = leafPathsOf(this.#paths, leaf);
+      return [
+        { path: paths.key, content: Buffer.from(key) },
+        { path: paths.certificate, content: Buffer.from(certificate), mode: publicFileMode },
+      ];
+    });
+  }
+
+  #trustFile({ kind, bundle }: NonNullable<Change['trust']>): readonly AtomicWrite[] {
+    const path = caPathOf(this.#paths, kind) ?? '';
+    const foreign = parseCertificateBlocks(this.#read(path)).filter((ca) => !this.#isBuiltIn(ca));
+    const ca = bundle + foreign.join('');
+    // The node must still be able to start with these files.
+    const { certificate, key } = leafPathsOf(this.#paths, kind === 'peer' ? 'peer' : 'https');
+    const pair = { certificate: this.#read(certificate), key: this.#read(key) };
+    const nowMs = this.#effects.clock.wallMs();
+    if (kind === 'peer') checkPeerMaterial({ ...pair, ca }, this.#self, nowMs);
+    else checkHttpsMaterial({ ...pair, clientCa: ca }, nowMs);
+    return [{ path, content: Buffer.from(ca), mode: publicFileMode }];
+  }
+
+  #nextKeys(): Readonly<Record<LeafName, string>> {
+    const madeMs = this.#effects.clock.monotonicMs();
+    this.#next ??= { peer: newPrivateKey(), https: newPrivateKey(), madeMs };
+    return this.#next;
+  }
+
+  #nextPublicKeys(): Report['nextKeys'] {
+    const publicKeyOf = (leaf: LeafName): string =>
+      createPublicKey(this.#nextKeys()[leaf]).export({ type: 'spki', format: 'pem' }).toString();
+    return { peer: publicKeyOf('peer'), https: publicKeyOf('https') };
+  }
+
+  #builtInLeaf(leaf: LeafName): string {
+    const certificate = new X509Certificate(this.#read(leafPathsOf(this.#paths, leaf).certificate));
+    return this.#isBuiltIn(certificate) ? certificate.toString() : '';
+  }
+
+  #builtInCas(kind: AuthorityKind): string {
+    const path = caPathOf(this.#paths, kind);
+    const authorities = path === undefined ? [] : parseCertificateBlocks(this.#read(path));
+    return authorities.filter((ca) => this.#isBuiltIn(ca)).join('');
+  }
+
+  #isBuiltIn(certificate: X509Certificate): boolean {
+    return isBuiltIn(certificate, this.#self.cluster);
+  }
+
+  #read(path: string): string {
+    return readPublicText(path, this.#effects.files);
+  }
+}
+
+const leafPathsOf = ({ peer, http }: CertificatePaths, leaf: LeafName) =>
+  leaf === 'peer' ? peer : http;
+
+export const caPathOf = (paths: CertificatePaths, kind: AuthorityKind): string | undefined =>
+  kind === 'peer' ? paths.peer.ca : paths.http.clientCa;
+
+/**
+ * Completes an installation that a crash interrupted. A key is renamed before its certificate, so a
+ * pending certificate without a pending key belongs to the key in place.
+ */
+export const finishInstallation = (paths: CertificatePaths, files: FileSystem): void => {
+  for (const { certificate, key } of [paths.peer, paths.http]) {
+    const isPending = (path: string): boolean => files.status(pendingPathOf(path)) !== undefined;
+    if (!isPending(certificate) || isPending(key)) continue;
+    const pending = readPublicText(pendingPathOf(certificate), files);
+    const publicKey = createPublicKey(readPublicText(key, files));
+    if (parseCertificateBlocks(pending)[0]?.publicKey.equals(publicKey) !== true) continue;
+    files.rename(pendingPathOf(certificate), certificate);
+  }
+};

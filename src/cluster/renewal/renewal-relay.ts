@@ -1,0 +1,109 @@
+// Connects the process that holds the CA keys to the members. Only a voter relays, and only to
+// members that are not denied, so denied and removed nodes are never offered a certificate.
+import type { Members } from '#cluster/membership/members.ts';
+import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { Peers } from '#cluster/peers/peers.ts';
+import { CodedError, messageOf } from '#errors.ts';
+import type { ExpectedNode } from '#tls/material.ts';
+import type { PeerMaterial } from '#tls/tls-options.ts';
+import { callsToExpired } from './expired-node.ts';
+import type { OwnCertificates } from './own-certificates.ts';
+import {
+  dueCertificates,
+  type Order,
+  type RenewalService,
+  type Report,
+  type Survey,
+} from './renewal-messages.ts';
+
+const callTimeoutMs = 30_000;
+
+export interface RenewalRelayOptions {
+  readonly self: ExpectedNode;
+  readonly lifetimeMs: number;
+  readonly own: OwnCertificates;
+  readonly members: Members;
+  readonly peers: Pick<Peers, 'calls' | 'transport'>;
+  readonly material: () => PeerMaterial;
+  /** Resolves to whether this node has every entry that was committed before the call. */
+  readonly catchUp: () => Promise<boolean>;
+  /** Puts changed certificate files into use. */
+  readonly reload: () => Promise<void>;
+  readonly runAudited: <Value>(action: string, work: () => Promise<Value>) => Promise<Value>;
+}
+
+export class RenewalRelay implements RenewalService {
+  readonly #options: RenewalRelayOptions;
+  readonly #expiredCalls: PeerCalls;
+
+  constructor(options: RenewalRelayOptions) {
+    this.#options = options;
+    this.#expiredCalls = callsToExpired(options.members, options.material);
+    options.peers.calls.serve(peerCalls.certificates, ({ order }) => this.#respond(order));
+  }
+
+  /** @throws CodedError `not_ready` if this node is not a voter */
+  async surveyCertificates(): Promise<Survey> {
+    const { self, lifetimeMs, members, catchUp } = this.#options;
+    const record = members.record(self.name);
+    if (record === undefined || record.readReplica === true) {
+      throw new CodedError(
+        'not_ready',
+        `${self.name} is not a voter and cannot renew certificates`,
+        {
+          hint: 'Run the command on a voter.',
+        },
+      );
+    }
+    const hasQuorum = await catchUp();
+    const reports = new Map<string, Report>();
+    const missing = new Map<string, string>();
+    await Promise.all(
+      members.all.map(async ({ name }) => {
+        try {
+          const report = await this.#call(name, undefined);
+          // Throws for a malformed certificate, which must not keep the others from being renewed.
+          dueCertificates(report, lifetimeMs);
+          reports.set(name, report);
+        } catch (error) {
+          missing.set(name, messageOf(error));
+        }
+      }),
+    );
+    return {
+      cluster: self.cluster,
+      lifetimeMs,
+      hasQuorum,
+      reports: [...reports],
+      missing: [...missing],
+    };
+  }
+
+  orderCertificates({ name, order }: { name: string; order: Order }): Promise<Report> {
+    const { trust } = order.change;
+    const action = trust === undefined ? `renew ${name}` : `change the ${trust.kind} CA of ${name}`;
+    return this.#options.runAudited(action, () => this.#call(name, order));
+  }
+
+  async #call(name: string, order: Order | undefined): Promise<Report> {
+    const { self, members, peers } = this.#options;
+    if (members.record(name) === undefined) throw new CodedError('not_found', 'it is not a member');
+    if (members.committed.denied.some((denial) => denial.name === name)) {
+      throw new CodedError('permission_denied', 'it is denied');
+    }
+    if (name === self.name) return this.#respond(order);
+    const calls = peers.transport.isUp(name) ? peers.calls : this.#expiredCalls;
+    const request = order === undefined ? {} : { order };
+    return calls.call(name, peerCalls.certificates, request, callTimeoutMs);
+  }
+
+  async #respond(order: Order | undefined): Promise<Report> {
+    const { own, members, peers, reload } = this.#options;
+    if (order !== undefined) {
+      own.install(order);
+      await reload();
+    }
+    const linked = members.all.flatMap(({ name }) => peers.transport.certificatesOf(name));
+    return own.report(linked.map(({ issuer }) => issuer));
+  }
+}

@@ -1,0 +1,45 @@
+// Raises alarms well before this node's certificates, its CAs or the tokens in use here expire.
+import type { Alarms } from '#telemetry/alarms.ts';
+import {
+  type CertificateExpiry,
+  describeRenewalNeeded,
+  expiryStateOf,
+} from '#tls/certificate-expiry.ts';
+
+export const expiryPollMs = 5000;
+
+/** What an API server knows about expiry. */
+export interface Expiries {
+  readonly certificates: readonly CertificateExpiry[];
+  /** A message for each token that is in use and expires soon. */
+  readonly tokens: readonly string[];
+}
+
+/** The most items that an alarm names. */
+const itemsMax = 10;
+
+/** @param reports one from each running API server */
+export const updateExpiryAlarms = (
+  reports: readonly Expiries[],
+  alarms: Alarms,
+  nowMs: number,
+): void => {
+  // The servers are restarting.
+  if (reports.length === 0) return;
+  const update = (
+    name: 'certificate_expiring' | 'token_expiring',
+    items: readonly string[],
+  ): void => {
+    if (items.length === 0) alarms.clear(name);
+    else alarms.raise(name, [...new Set(items)].sort().slice(0, itemsMax).join('; '));
+  };
+  const certificates = reports
+    .flatMap((report) => report.certificates)
+    .filter((expiry) => expiryStateOf(expiry, nowMs) !== 'good')
+    .map((expiry) => describeRenewalNeeded(expiry, nowMs));
+  update('certificate_expiring', certificates);
+  update(
+    'token_expiring',
+    reports.flatMap(({ tokens }) => tokens),
+  );
+};

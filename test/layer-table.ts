@@ -30,6 +30,7 @@ export const layers: readonly string[] = [
   'tls',
   'auth',
   'audit',
+  'db/extensions',
   'db/sqlite',
   'db/storage',
   'db/determinism',
@@ -85,6 +86,8 @@ const httpUsers = ['auth/jwt/', 'http/', 'cli/', 'cluster/', 'backup/store/'];
 export const moduleRules: readonly ModuleRule[] = [
   { module: 'better-sqlite3', only: ['db/'] },
   { module: 'node:sqlite', only: ['db/'] },
+  { module: 'sqlite-vec', only: ['db/extensions/'] },
+  { module: 're2js', only: ['db/extensions/'] },
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['tls/build-certificate.ts', 'certs-tool/'] },
@@ -133,8 +136,8 @@ export const moduleRules: readonly ModuleRule[] = [
     module: 'node:worker_threads',
     only: ['io/start-thread.ts', 'log/', 'auth/', 'audit/', 'ipc/', 'workers/'],
   },
-  // The compile cache.
-  { module: 'node:module', only: ['io/code-cache.ts'] },
+  // The compile cache, and a package that an SQL function loads on its first call.
+  { module: 'node:module', only: ['io/code-cache.ts', 'db/extensions/regexp.ts'] },
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['cli/', 'certs-tool/'] },
   { module: 'node:os', only: ['io/', 'cli/', 'server/'] },

@@ -219,18 +219,20 @@ const otherLoaders = /\b(?:require|createRequire|getBuiltinModule|eval)\s*\(|\bn
 /** See that file for the reason. It follows the rule for `node:http`. */
 const httpLoaderPath = 'src/io/plain-http.ts';
 
-test('modules are loaded only by import, except for node:http', () => {
+test('modules are loaded only by import, except for node:http and the engine of REGEXP', () => {
+  const loaders = [httpLoaderPath, 'src/db/extensions/regexp.ts'];
   for (const { path, text } of sources) {
-    if (path !== httpLoaderPath) assert.doesNotMatch(codeOf(text), otherLoaders, path);
+    if (!loaders.includes(path)) assert.doesNotMatch(codeOf(text), otherLoaders, path);
   }
 });
 
 /** Matches `process.env`, and `env` imported from node:process. */
 const environment = /\bprocess\s*\.\s*env\b|\{[^}]*\benv\b[^}]*\}\s*(?:=\s*process\b|from\b)/;
 
-test('the environment is read in one file, and changed in one, for SQLite', () => {
+test('the environment is read in one file, except for what SQLite needs in child processes', () => {
+  const readers = ['config/process-environment', 'io/extension-list', 'io/library-copy'];
   for (const { path, text } of sources) {
-    if (path === 'src/config/process-environment.ts') continue;
+    if (readers.some((name) => path === `src/${name}.ts`)) continue;
     const code = codeOf(text);
     const rest =
       path === 'src/db/sqlite/connection.ts' ? code.replace(/process\.env\[[^\]]*\] = /, '') : code;

@@ -85,6 +85,12 @@ export const httpThreats = [
     'rights are checked before each step and while it runs',
   ),
   t(
+    'EXT-01',
+    'SQL reaches files or changes one replica through an extension',
+    'only listed functions and modules, also in loads; only deterministic ones in writes; no writes from a query',
+  ),
+  t('EXT-02', 'an altered extension', 'its SHA-256 is checked by each process that loads it'),
+  t(
     'AZ-09',
     'a cascade or a pragma passes table rules',
     'statements are authorized with the settings that they run with, through all their effects',

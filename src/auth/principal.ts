@@ -129,6 +129,7 @@ const harmlessTableFunctions: ReadonlySet<string> = new Set([
   'json_tree',
   'jsonb_each',
   'jsonb_tree',
+  'vec_each',
 ]);
 
 const everyTable = '*';

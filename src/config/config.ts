@@ -72,6 +72,8 @@ const checkValue = (key: string, text: string): void => {
     const nearest = closestName(key, [...settings.keys()]);
     throw configError(`there is no setting ${key}`, `Did you mean ${nearest}?`);
   }
+  // A list is JSON, which its setting checks.
+  if (schema.type === 'array') return;
   let value: unknown = text;
   if (schema.type === 'integer' && /^\d+$/.test(text)) value = Number(text);
   if (schema.type === 'boolean' && /^(?:true|false)$/.test(text)) value = text === 'true';
@@ -93,6 +95,7 @@ const fileValues = (path: string, text: string): [string, string][] => {
 };
 
 const flatten = (prefix: string, value: unknown, path: string): [string, string][] => {
+  if (settings.get(prefix)?.schema.type === 'array') return [[prefix, JSON.stringify(value)]];
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
     return Object.entries(value).flatMap(([key, inner]) =>
       flatten(prefix === '' ? key : `${prefix}.${key}`, inner, path),

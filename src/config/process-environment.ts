@@ -1,4 +1,4 @@
-// The only module in src that reads process.env.
+// The only module in src that reads the operator's environment variables.
 
 export const processEnvironment = (): Readonly<Record<string, string | undefined>> => process.env;
 

@@ -17,6 +17,7 @@ import {
   transactionTotalMs,
 } from '#limits.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
+import { extensionList } from './extension-setting.ts';
 import {
   address,
   choice,
@@ -258,6 +259,9 @@ export const sections = {
     foreignKeys: flag(
       false,
       'Enforce foreign keys. Chosen when a cluster is created; the same on all its nodes.',
+    ),
+    extensions: extensionList(
+      'SQLite extensions to load, each with path, sha256, functions, modules and deterministic. They are trusted code.',
     ),
     readers: integer(
       4,

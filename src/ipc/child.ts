@@ -6,6 +6,7 @@ import { type Server, Socket } from 'node:net';
 import { inspect } from 'node:util';
 import { invariant } from '#invariant.ts';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
+import { extensionsEnvironment } from '#io/extension-list.ts';
 import { exitNow } from './lifecycle.ts';
 import type { ByteStream } from './link.ts';
 
@@ -84,7 +85,13 @@ export const spawnChild = (options: ChildOptions): Child => {
     stdio: options.takesHandle
       ? ['ignore', 'inherit', 'inherit', 'pipe', 'ipc']
       : ['ignore', 'inherit', 'inherit', 'pipe'],
-    env: { TZ: 'UTC', LC_ALL: 'C', ...runtimeEnvironment, ...options.environment },
+    env: {
+      TZ: 'UTC',
+      LC_ALL: 'C',
+      ...runtimeEnvironment,
+      ...extensionsEnvironment(),
+      ...options.environment,
+    },
     // A terminal's Ctrl-C goes to the whole group; only the node decides when children stop.
     detached: options.inGroup !== true,
   });

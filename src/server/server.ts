@@ -24,6 +24,7 @@ import {
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
+import { useExtensions } from '#io/extension-list.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import { createAuditedRunner } from '#server/admin/admin-socket.ts';
 import { openAdmin } from '#server/admin/open-admin.ts';
@@ -83,6 +84,8 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   // Check the configuration and the data directory.
   warnOfWeakSettings(config, log);
   finishInstallation(config, files);
+  useExtensions(config.db.extensions);
+  for (const { path } of config.db.extensions) log.info({ path }, 'using a SQLite extension');
   await waitForValidityPeriod(config, effects, log);
   if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
   const identity = readIdentity(config.node.data, config.node.name, files);

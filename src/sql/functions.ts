@@ -26,6 +26,46 @@ const time = splitNames(`
   unixepoch`);
 const random = splitNames('random randomblob');
 
+/** libSQL's distance functions, and those of sqlite-vec that compute them. */
+export const nativeDistances: ReadonlyMap<string, string> = new Map([
+  ['vector_distance_cos', 'vec_distance_cosine'],
+  ['vector_distance_l2', 'vec_distance_l2'],
+]);
+
+/** libSQL's functions for elements other than 32-bit floats. */
+export const otherVectorTypes = splitNames('vector16 vector1bit vector64 vector8 vectorb16');
+
+/** See src/db/extensions. */
+const addedRules: readonly Rule[] = [
+  { names: ['regexp'], treatment: 'replicated', note: "the REGEXP operator, with RE2's syntax" },
+  {
+    names: splitNames(`vec_add vec_bit vec_distance_cosine vec_distance_hamming vec_distance_l1
+      vec_distance_l2 vec_f32 vec_int8 vec_length vec_normalize vec_quantize_binary
+      vec_quantize_int8 vec_slice vec_sub vec_to_json vec_type`),
+    treatment: 'replicated',
+    note: 'from sqlite-vec',
+  },
+  {
+    names: splitNames('vec_debug vec_version'),
+    treatment: 'read',
+    note: 'the result depends on the build of sqlite-vec',
+  },
+  {
+    names: splitNames(`libsql_vector_idx vector vector32 vector_distance_cos vector_distance_l2
+      vector_extract vector_limit`),
+    treatment: 'replicated',
+    note: "libSQL's [vector SQL](../guides/vector-search.md)",
+  },
+  {
+    names: otherVectorTypes,
+    treatment: 'replicated',
+    note: 'they always fail, because only 32-bit floats are supported',
+  },
+];
+
+/** The functions that Stockade adds to SQLite. */
+export const addedFunctions = addedRules.flatMap(({ names }) => names);
+
 export const functionRules: readonly Rule[] = [
   { names: pure, treatment: 'replicated', note: 'the result depends only on the arguments' },
   {
@@ -61,6 +101,7 @@ export const functionRules: readonly Rule[] = [
     treatment: 'refused',
     note: "it writes from within a query; use INSERT INTO t(t) VALUES('optimize')",
   },
+  ...addedRules,
 ];
 
 /** The rule for a lower-case function name. */

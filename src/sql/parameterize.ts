@@ -191,6 +191,8 @@ const isReplaceable = (
   const [before, token, after] = [tokens[at - 1], tokens[at], tokens[at + 1]];
   // The syntax error `'a'1` must not become `?1`.
   if (token === undefined || after?.kind === 'number' || clause === 'nested') return false;
+  // The index decides which table the query reads.
+  if (keywordOf(text, tokens[at - 2]) === 'VECTOR_TOP_K') return false;
   if (clause === 'verbatim') return keywordOf(text, before) === 'OFFSET';
   if (!precedesOperand(text, before) || isTestedForNull(text, tokens, at)) return false;
   if (!/^0*[01]$/.test(text.slice(token.start, token.end))) return true;

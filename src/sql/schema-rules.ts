@@ -1,6 +1,7 @@
 // Token-level rules for DDL. SQLite's authorizer is not enough: it reports the functions in
 // defaults, views and triggers only when they run, and never a table named by a string.
 import { functionRuleOf } from './functions.ts';
+import type { Treatment } from './pragmas.ts';
 import { isDeniedName, type Refusal } from './statement-class.ts';
 import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
@@ -11,7 +12,10 @@ const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
 const beforeNames = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES', 'USING']);
 
 /** Whether token `at`, quoted or not, is the name in a function call. */
-const isCall = ({ text, tokens }: ParsedStatement, at: number): boolean => {
+export const isCall = (
+  { text, tokens }: Pick<ParsedStatement, 'text' | 'tokens'>,
+  at: number,
+): boolean => {
   const before = tokens[at - 1];
   return (
     tokens[at + 1]?.kind === 'open' &&
@@ -20,12 +24,17 @@ const isCall = ({ text, tokens }: ParsedStatement, at: number): boolean => {
   );
 };
 
+type TreatmentOf = (functionName: string) => Treatment | undefined;
+
 /** Finds a call of a function that writes may not use. */
-const findForbiddenFunction = (parsed: ParsedStatement): string | undefined => {
+const findForbiddenFunction = (
+  parsed: ParsedStatement,
+  treatmentOf: TreatmentOf,
+): string | undefined => {
   for (const [at, token] of parsed.tokens.entries()) {
     if (!isCall(parsed, at)) continue;
     const name = nameOf(parsed.text, token);
-    const treatment = functionRuleOf(name)?.treatment;
+    const treatment = treatmentOf(name);
     if (treatment === 'read' || treatment === 'refused') return name;
   }
   return undefined;
@@ -114,7 +123,7 @@ export const tableQueryOf = (parsed: ParsedStatement): TableQuery | undefined =>
 };
 
 /** Includes `_stockade`, whose shadow tables would get reserved names. */
-const builtinTable = /^(?:_stockade$|pragma_|jsonb?_(?:each|tree)$)/;
+const builtinTable = /^(?:_stockade$|pragma_|vec_each$|jsonb?_(?:each|tree)$)/;
 
 /**
  * Refuses a statement that created an object that hides a table-valued function.
@@ -147,8 +156,11 @@ export const refuseBooleanColumnName = ({
 };
 
 /** Why this statement may not change the schema; undefined when it may. */
-export const refuseSchemaText = (parsed: ParsedStatement): Refusal | undefined => {
-  const functionName = findForbiddenFunction(parsed);
+export const refuseSchemaText = (
+  parsed: ParsedStatement,
+  treatmentOf: TreatmentOf = (name) => functionRuleOf(name)?.treatment,
+): Refusal | undefined => {
+  const functionName = findForbiddenFunction(parsed, treatmentOf);
   if (functionName !== undefined) {
     return refusal(
       `the function ${functionName}() may differ between nodes`,

@@ -1,11 +1,6 @@
 // Classifies a statement from its tokens, by the tables in src/sql, before SQLite sees the text.
 import { classifyPragma, type Pragma, pragmaRuleOf } from './pragmas.ts';
-import {
-  moduleRuleOf,
-  moduleRules,
-  type StatementAccess,
-  statementRuleOf,
-} from './statement-rules.ts';
+import { moduleRuleOf, type StatementAccess, statementRuleOf } from './statement-rules.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 /** Why a statement may not run, and what to do instead. */
@@ -228,19 +223,6 @@ const refusePragma = (
   return refusal(`PRAGMA ${name} is not available for the database ${schema}`, 'use main');
 };
 
-const refuseModule = (text: string, tokens: readonly Token[]): Refusal | undefined => {
-  const using = tokens.findIndex((token) => keywordOf(text, token) === 'USING');
-  const module = nameOf(text, tokens[using + 1]);
-  const available = moduleRules.flatMap(({ names, treatment }) =>
-    treatment === 'refused' ? [] : names,
-  );
-  if (available.includes(module)) return undefined;
-  return refusal(
-    `the virtual table module ${module} is not available`,
-    `use one of ${available.join(', ')}`,
-  );
-};
-
 const refusalOf = (text: string, tokens: readonly Token[], verb: string): Refusal | undefined => {
   const rule = statementRuleOf(verb);
   if (rule?.treatment === 'refused') {
@@ -257,6 +239,6 @@ const refusalOf = (text: string, tokens: readonly Token[], verb: string): Refusa
     return refusal('statistics of TEMP tables would outlive the request', 'remove this ANALYZE');
   }
   const denied = deniedNameIn(text, tokens);
-  if (denied !== undefined) return refusal(`the name ${denied} is reserved`, 'use another name');
-  return verb === 'CREATE' && second === 'virtual' ? refuseModule(text, tokens) : undefined;
+  if (denied === undefined) return undefined;
+  return refusal(`the name ${denied} is reserved`, 'use another name');
 };

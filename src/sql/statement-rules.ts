@@ -78,12 +78,12 @@ export const statementRules: readonly (Rule & { readonly access: StatementAccess
 /** By the name after USING, or the name of a table-valued function. */
 export const moduleRules: readonly Rule[] = [
   {
-    names: ['fts3', 'fts4', 'fts5', 'geopoly', 'rtree', 'rtree_i32'],
+    names: ['fts3', 'fts4', 'fts5', 'geopoly', 'rtree', 'rtree_i32', 'vec0'],
     treatment: 'replicated',
     note: 'their shadow tables can be read in queries only',
   },
   {
-    names: ['json_each', 'json_tree', 'jsonb_each', 'jsonb_tree'],
+    names: ['json_each', 'json_tree', 'jsonb_each', 'jsonb_tree', 'vec_each'],
     treatment: 'replicated',
     note: 'the rows depend only on the arguments',
   },

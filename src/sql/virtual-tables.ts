@@ -15,12 +15,17 @@ export interface VirtualTable {
   readonly content: string | undefined;
   /** A further column that it fetches from there: FTS5's `content_rowid`, FTS4's `languageid`. */
   readonly contentRowid?: string | undefined;
-  /** It stores nothing, and only shows the terms of the index in `content`, if any. */
+  /**
+   * It stores nothing. It shows the terms of the index in `content`, or, if that is undefined,
+   * whatever one of the operator's extensions computes.
+   */
   readonly isDerived?: boolean;
   /** It may have `contentless_delete`. */
   readonly keepsTombstones?: boolean;
   /** Its table of unindexed columns has locale columns that SQLite does not fill. */
   readonly lacksLocales?: boolean;
+  /** For each vector column of a vec0 table, the function that gives a blob its element type. */
+  readonly vectorTypes?: ReadonlyMap<string, string>;
   /** Names that SQLite treats as its shadow tables, even if a user created them. */
   readonly reserved: readonly string[];
   /** The shadow tables that it creates. */
@@ -76,6 +81,42 @@ export const parseFts4Arguments = (
   return { options, columns };
 };
 
+/** sqlite-vec's limit on vector columns, and on metadata columns. */
+const vec0ColumnsMax = 16;
+
+const vectorColumn = /^(\w+)\s+(?:(int8|i8)|(bit)|float|f32)\w*\s*\[/;
+
+/** sqlite-vec accepts more spellings, but schema-changes.ts refuses one that is misread here. */
+const parseVec0 = (name: string, items: readonly string[]): VirtualTable => {
+  const vectorTypes = new Map<string, string>();
+  const suffixes = new Set(['info', 'chunks', 'rowids']);
+  const numbered = (kind: string, at: number): string => kind + String(at).padStart(2, '0');
+  let metadataColumns = 0;
+  for (const item of items) {
+    const [, column, int8, bit] = vectorColumn.exec(item) ?? [];
+    if (column !== undefined) {
+      suffixes.add(numbered('vector_chunks', vectorTypes.size));
+      vectorTypes.set(column, (int8 && 'vec_int8') ?? (bit && 'vec_bit') ?? '');
+    } else if (item.startsWith('+')) suffixes.add('auxiliary');
+    else if (!/^\w+\s*=|\s(?:primary|partition)\s+key\b/.test(item)) {
+      suffixes.add(numbered('metadatachunks', metadataColumns));
+      if (/^\w+\s+text\b/.test(item)) suffixes.add(numbered('metadatatext', metadataColumns));
+      metadataColumns += 1;
+    }
+  }
+  const possible = ['vector_chunks', 'metadatachunks', 'metadatatext'].flatMap((kind) =>
+    Array.from({ length: vec0ColumnsMax }, (_, at) => numbered(kind, at)),
+  );
+  const named = (suffix: string): string => `${foldCase(name)}_${suffix}`;
+  return {
+    module: 'vec0',
+    content: undefined,
+    vectorTypes,
+    reserved: ['info', 'chunks', 'rowids', 'auxiliary', ...possible].map(named),
+    shadowTables: [...suffixes].map(named),
+  };
+};
+
 /** Parses a table's row in sqlite_schema; undefined for an ordinary table. */
 export const parseVirtualTable = (name: string, sql: string): VirtualTable | undefined => {
   if (sql.startsWith('CREATE TABLE ')) return undefined;
@@ -85,6 +126,15 @@ export const parseVirtualTable = (name: string, sql: string): VirtualTable | und
   const module = nameOf(sql, tokens[using + 1]);
   const shadowNames = (...suffixes: readonly string[]): readonly string[] =>
     suffixes.map((suffix) => `${foldCase(name)}_${suffix}`);
+  if (moduleRuleOf(module) === undefined) {
+    return { module, content: undefined, isDerived: true, reserved: [], shadowTables: [] };
+  }
+  if (module === 'vec0') {
+    const items = moduleArguments(tokens).map((item) =>
+      sql.slice(item[0]?.start, item.at(-1)?.end),
+    );
+    return parseVec0(name, items.map(foldCase));
+  }
   if (moduleRuleOf(module)?.treatment === 'read') {
     const [index = []] = moduleArguments(tokens);
     const content =

@@ -15,6 +15,7 @@ import { damageAdvice } from '#db/sqlite/damage.ts';
 import { currentDatabaseFiles, hasDatabase, headerMagic } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
+import { verifyExtension } from '#io/extension-list.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import { recoverSegments } from '#log/recover-log.ts';
@@ -186,6 +187,13 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
           ),
         ],
   );
+  const extensions = config.db.extensions.map((extension) =>
+    runCheck(
+      'extension',
+      () => verifyExtension(extension),
+      () => `${extension.path} has its SHA-256`,
+    ),
+  );
   const time: CheckLine = {
     what: 'clock',
     state: 'ok',
@@ -199,7 +207,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
         ({ line }) => line,
       ),
       ...expiries.map((expiry) => checkExpiry(expiry, nowMs)),
-      ...[keys, auth, variables, ...stores].map(({ line }) => line),
+      ...[keys, auth, variables, ...stores, ...extensions].map(({ line }) => line),
       ...(await checkPorts(options)),
       time,
     ],

@@ -1,12 +1,12 @@
 // Decides on each call of SQLite's authorizer for one statement, and records the tables that
 // the statement accesses. An action that is not listed here is refused.
 import { constants as sqlite } from 'node:sqlite';
-import { functionRuleOf } from '#sql/functions.ts';
 import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
 import { isDeniedName, isInternalName, type Refusal } from '#sql/statement-class.ts';
 import { moduleRuleOf } from '#sql/statement-rules.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nameOf } from '#sql/tokenizer.ts';
+import { functionTreatmentOf, refuseVectorStorage } from './extension-rules.ts';
 import type { AuthorizerCall, SchemaDb } from './schema-database.ts';
 
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
@@ -143,11 +143,11 @@ export class AccessedObjects {
   #authorizeFunction(name: string): Refusal | undefined {
     // ALTER TABLE uses internal functions.
     if (this.#parsed.verb === 'ALTER' && name.startsWith('sqlite_')) return undefined;
-    const rule = functionRuleOf(name);
-    if (rule === undefined || rule.treatment === 'refused') {
+    const treatment = functionTreatmentOf(name);
+    if (treatment === undefined || treatment === 'refused') {
       return refusal(`the function ${name}() is not available`, 'see docs/reference/sql.md');
     }
-    if (rule.treatment !== 'read') return undefined;
+    if (treatment !== 'read') return undefined;
     if (this.#parsed.access !== 'read') {
       return refusal(`the function ${name}() may differ between nodes`, 'use it in a query only');
     }
@@ -175,6 +175,8 @@ export class AccessedObjects {
     }
     this.writes.add(table);
     if (this.#isSchemaWork(call)) return undefined;
+    const storageRefusal = refuseVectorStorage(name, this.#schemaDb.virtualTables());
+    if (storageRefusal !== undefined) return storageRefusal;
     this.changes.add(name);
     if (call.source === null && call.action !== sqlite.SQLITE_INSERT) {
       this.unnamedChanges.add(

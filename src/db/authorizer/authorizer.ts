@@ -21,11 +21,13 @@ import {
 import { nameOf } from '#sql/tokenizer.ts';
 import { hasUnorderedLimit } from '#sql/unordered-limit.ts';
 import { withSingleQuotes } from './double-quoted.ts';
+import { refuseModule } from './extension-rules.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import { changeOf, initialState, type RequestState, stateAfter } from './request-state.ts';
 import { applySchemaChange, errorResult, type Origin, refusedResult } from './schema-changes.ts';
 import { type BrokenObject, SchemaDb, schemaDbErrorFrom } from './schema-database.ts';
 import { analyzeStatement, type StatementAnalysis } from './table-access.ts';
+import { withVectorSql } from './vector-sql.ts';
 
 export interface AuthorizerOptions {
   /** Where the statements come from; `request` by default. */
@@ -113,11 +115,14 @@ export class Authorizer {
     let isRewritten = false;
     for (const original of statements) {
       const statement = this.#withoutTemporaryAnalyze(original);
-      if (statement.refusal !== undefined) return refusedResult(statement.refusal);
+      const statementRefusal = statement.refusal ?? refuseModule(statement);
+      if (statementRefusal !== undefined) return refusedResult(statementRefusal);
       // Checking a foreign key does not count as a read, so they start turned off.
       this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
-      const parsed = doubleQuotedStrings ? withSingleQuotes(statement, this.#schemaDb) : statement;
-      const authorization = this.#authorizeStatement(parsed);
+      const quoted = doubleQuotedStrings ? withSingleQuotes(statement, this.#schemaDb) : statement;
+      const { parsed, error } = withVectorSql(quoted, this.#schemaDb);
+      const authorization =
+        error === undefined ? this.#authorizeStatement(parsed) : errorResult(error);
       if (authorization.kind === 'refused') return authorization;
       if (authorization.kind === 'error') {
         if (allowed.every(({ access }) => access === 'read')) return authorization;

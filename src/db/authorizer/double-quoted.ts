@@ -7,6 +7,7 @@ import { foldCase, quoteString } from '#sql/names.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
+import { refuseModule } from './extension-rules.ts';
 import { SchemaDb } from './schema-database.ts';
 
 /** The statement with single quotes around its strings; the same object if it needs no change. */
@@ -34,7 +35,8 @@ export const singleQuotedSchema = <Row extends SchemaObject>(
   // The file is untrusted: run only single CREATE statements that pass the token rules.
   const safeObjects = objects.filter(({ sql }) => {
     const [parsed, ...others] = parseText(sql).statements;
-    return parsed?.verb === 'CREATE' && parsed.refusal === undefined && others.length === 0;
+    if (parsed?.verb !== 'CREATE' || others.length > 0) return false;
+    return (parsed.refusal ?? refuseModule(parsed)) === undefined;
   });
   const scratch = new SchemaDb(safeObjects, scratchOptions);
   try {

@@ -18,6 +18,12 @@ import type { Refusal } from '#sql/statement-class.ts';
 import { type ParsedStatement, parseText, recordedError } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 import { parseFts4Arguments, parseVirtualTable } from '#sql/virtual-tables.ts';
+import {
+  functionTreatmentOf,
+  refuseExtensionStorage,
+  refuseUnlistedNames,
+  refuseVectorTableChange,
+} from './extension-rules.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import type { SchemaChange } from './request-state.ts';
 import { SchemaDb } from './schema-database.ts';
@@ -108,7 +114,7 @@ const refuseObject = (schemaDb: SchemaDb, object: SchemaObject): Refusal | undef
   return (
     firstRefusal(
       parseText(object.sql).statements,
-      (parsed) => parsed.refusal ?? refuseSchemaText(parsed),
+      (parsed) => parsed.refusal ?? refuseSchemaText(parsed, functionTreatmentOf),
     ) ??
     (object.type === 'table'
       ? (refuseTable(schemaDb, object) ?? refuseUnrecreatable(object))
@@ -134,6 +140,10 @@ const refuseVirtual = (
     const reason = `the ${existing.type} ${existing.name} would belong to the virtual table`;
     return { reason, hint: 'give one of them another name' };
   }
+  if (virtual.module === 'vec0' && reservedObjects.length < virtual.shadowTables.length) {
+    const hint = "write each as sqlite-vec's documentation does";
+    return { reason: 'an argument of this vec0 table is not understood', hint };
+  }
   if (virtual.module === 'fts5' && reservedObjects.length < virtual.shadowTables.length) {
     return {
       reason: 'SQLite would leave a table of this index behind',
@@ -152,11 +162,21 @@ const refuseVirtual = (
   );
 };
 
-const refuseChanged = (schemaDb: SchemaDb, before: ReadonlySet<string>): Refusal | undefined => {
+const refuseChanged = (
+  schemaDb: SchemaDb,
+  parsed: ParsedStatement,
+  before: ReadonlySet<string>,
+): Refusal | undefined => {
   const objects = schemaDb.objects();
-  return firstRefusal(
-    objects.filter(({ name, sql }) => !before.has(sql) && !name.startsWith('sqlite_')),
-    (object) => refuseObject(schemaDb, object) ?? refuseVirtual(schemaDb, object.name, objects),
+  const changed = objects.filter(
+    ({ name, sql }) => !before.has(sql) && !name.startsWith('sqlite_'),
+  );
+  return (
+    refuseExtensionStorage(parsed, changed) ??
+    firstRefusal(
+      changed,
+      (object) => refuseObject(schemaDb, object) ?? refuseVirtual(schemaDb, object.name, objects),
+    )
   );
 };
 
@@ -180,7 +200,9 @@ export const applySchemaChange = (
 ): AuthorizationResult | undefined => {
   const tableQuery = tableQueryOf(parsed);
   const textRefusal =
-    refuseSchemaText(parsed) ??
+    refuseSchemaText(parsed, functionTreatmentOf) ??
+    (origin === 'snapshot' ? undefined : refuseUnlistedNames(parsed.text)) ??
+    refuseVectorTableChange(parsed, schemaDb.virtualTables()) ??
     (origin === 'request' ? refuseCommentInGenerated(parsed) : undefined) ??
     refuseBuiltins(parsed, (name) => schemaDb.textOfTable(name)) ??
     (origin === 'snapshot' ? undefined : refuseVirtualText(parsed, origin === 'request')) ??
@@ -199,7 +221,7 @@ export const applySchemaChange = (
     refuseRaise(parsed) ??
     refuseSystemParent(namesAfter(parsed, 'REFERENCES').find(schemaDb.isSystemTable)) ??
     refuseShadowIndex(schemaDb, parsed) ??
-    (before && refuseChanged(schemaDb, before));
+    (before && refuseChanged(schemaDb, parsed, before));
   return schemaRefusal && refusedResult(schemaRefusal);
 };
 
@@ -243,7 +265,7 @@ const refuseFts4Options = ({ text, tokens }: ParsedStatement): Refusal | undefin
 /** Why a virtual table may not be created. `isNew` is false for one in a loaded file. */
 const refuseVirtualText = (parsed: ParsedStatement, isNew: boolean): Refusal | undefined => {
   const table = parsed.verb === 'CREATE' ? parseVirtualTable('', parsed.text) : undefined;
-  if (table === undefined) return undefined;
+  if (table === undefined || table.isDerived === true || table.module === 'vec0') return undefined;
   if (table.module === 'fts4') return refuseFts4Options(parsed);
   if (!table.module.startsWith('fts')) return refuseInvalidRtreeColumns(parsed, isNew);
   if (!isNew || table.lacksLocales !== true) return undefined;

@@ -8,6 +8,7 @@
 import { constants, DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { currentFunctionNames } from '#db/determinism/time-functions.ts';
+import { extendSchemaDatabase } from '#db/extensions/schema-extensions.ts';
 import { type Instruction, parseInstruction } from '#db/sqlite/explain.ts';
 import { inLoadOrder, type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
@@ -65,6 +66,7 @@ export class SchemaDb {
   readonly #schema: readonly SchemaObject[];
   readonly #options: SchemaDbOptions;
   #database: DatabaseSync;
+  #loadModulesFor: (text: string) => void = () => undefined;
   #changes: SchemaChange[] = [];
   #settings: Settings = {};
   #authorizer: AuthorizerCallback | undefined;
@@ -109,6 +111,7 @@ export class SchemaDb {
 
   /** Like `apply`, but not tracked by `moveTo`. For throwaway databases. */
   execute(text: string): string | undefined {
+    this.#loadModulesFor(text);
     this.#computedIndexRoots = undefined;
     if (/\b(?:virtual|alter|drop)\b/i.test(text)) this.#clearCaches();
     try {
@@ -132,6 +135,7 @@ export class SchemaDb {
 
   /** Prepares a statement and passes each action that SQLite reports to `authorizer`. */
   prepare(text: string, authorizer: AuthorizerCallback): Preparation {
+    this.#loadModulesFor(text);
     this.virtualTables();
     this.#authorizer = authorizer;
     this.#refusal = undefined;
@@ -266,6 +270,20 @@ export class SchemaDb {
     return this.#sqlByName(name, "type = 'table'")[0] ?? '';
   }
 
+  /** The SQL of an index; empty if there is none. */
+  textOfIndex(name: string): string {
+    return this.#sqlByName(name, "type = 'index'")[0] ?? '';
+  }
+
+  /** A table's columns: lower-case name, declared type, and whether it is in the primary key. */
+  columnsOf(table: string): readonly { name: string; type: string; isKey: boolean }[] {
+    if (this.textOfTable(table) === '') return [];
+    return this.#database
+      .prepare('SELECT lower(name) AS name, type, pk FROM temp.pragma_table_xinfo(?)')
+      .all(table)
+      .map(({ name, type, pk }) => ({ name: String(name), type: String(type), isKey: pk !== 0 }));
+  }
+
   close(): void {
     this.#database.close();
   }
@@ -273,11 +291,13 @@ export class SchemaDb {
   #open(): DatabaseSync {
     const { instructionsMax = 8_000_000, doubleQuotedStrings = false } = this.#options;
     const database = new DatabaseSync(':memory:', {
+      allowExtension: true,
       enableForeignKeyConstraints: false,
       enableDoubleQuotedStringLiterals: doubleQuotedStrings,
       limits: { attach: 0, sqlLength: 2 * statementBytesMax, vdbeOp: instructionsMax },
     });
     database.exec('PRAGMA temp_store = MEMORY');
+    this.#loadModulesFor = extendSchemaDatabase(database);
     // This build of SQLite lacks it.
     database.function('soundex', { varargs: true, deterministic: true }, () => null);
     // As in the writer, these are not constants.

@@ -9,6 +9,7 @@ import type { Refusal } from '#sql/statement-class.ts';
 import { type ParsedStatement, parseText, touchesSchema } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import { AccessedObjects } from './action-rules.ts';
+import { listedTreatmentOf, refuseExtensionTables } from './extension-rules.ts';
 import { refuseComputedReplace, refuseStaleCursor, usesCursorIds } from './program-faults.ts';
 import type { Preparation, SchemaDb } from './schema-database.ts';
 
@@ -29,7 +30,8 @@ const prepare = (
   const prepared = schemaDb.prepare(parsed.text, (call) => accessed.authorize(call));
   const refusal =
     prepared.kind === 'prepared'
-      ? authorizeOpenedTables(schemaDb, parsed, accessed, isContentQuery)
+      ? (authorizeOpenedTables(schemaDb, parsed, accessed, isContentQuery) ??
+        refuseExtensionTables(schemaDb, parsed, tablesRead(accessed), accessed.changes))
       : undefined;
   return { prepared: refusal === undefined ? prepared : { kind: 'refused', refusal }, accessed };
 };
@@ -105,7 +107,9 @@ export const analyzeStatement = (
 };
 
 const schemaRoot = 1;
-const tableFunction = /^(?:pragma_|jsonb?_(?:each|tree)$)/;
+const isTableFunction = (name: string): boolean =>
+  /^(?:pragma_|vec_each$|jsonb?_(?:each|tree)$)/.test(name) ||
+  listedTreatmentOf('modules', name) !== undefined;
 
 const unknownTableRefusal: Refusal = {
   reason: 'it reads a virtual table that is not accessible',
@@ -160,6 +164,9 @@ const openedTables = (schemaDb: SchemaDb, code: readonly Instruction[]): readonl
 const addressesIn = (code: readonly Instruction[]): readonly string[] =>
   code.filter(({ opcode }) => opcode === 'VOpen').map(({ p4 }) => p4);
 
+/** Some virtual tables have a query plan only if they get their arguments. */
+const argumentLists = ['', '(?)', '(?, ?)', '(?, ?, ?)', '(?, ?, ?, ?)'];
+
 /** Maps the virtual table addresses in bytecode to names. Undefined if one is unknown. */
 const resolveVirtualTables = (
   schemaDb: SchemaDb,
@@ -171,9 +178,12 @@ const resolveVirtualTables = (
   const nameByAddress = new Map<string, string>();
   for (const name of new Set([...likelyNames, ...declared.keys()])) {
     if (unknown.size === 0) break;
-    if (!declared.has(name) && !tableFunction.test(name)) continue;
-    const text = `SELECT 1 FROM ${declared.has(name) ? 'main' : 'temp'}.${quoteName(name)}`;
-    if (schemaDb.errorOf(text) !== undefined) continue;
+    if (!declared.has(name) && !isTableFunction(name)) continue;
+    const table = `${declared.has(name) ? 'main' : 'temp'}.${quoteName(name)}`;
+    const text = argumentLists
+      .map((list) => `SELECT 1 FROM ${table}${list}`)
+      .find((query) => schemaDb.errorOf(query) === undefined);
+    if (text === undefined) continue;
     const [address = ''] = addressesIn(schemaDb.explain({ text, explained: false }));
     if (unknown.delete(address)) nameByAddress.set(address, name);
   }

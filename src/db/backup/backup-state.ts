@@ -43,7 +43,8 @@ const invalidBackupError = (reason: string, cause?: unknown): CodedError =>
 const checkContent = (engine: Engine, copyPath: string | undefined): FileContent => {
   engine.execute('PRAGMA query_only = ON');
   engine.execute('PRAGMA cell_size_check = ON');
-  engine.execute('PRAGMA trusted_schema = OFF');
+  // The schema is not authorized, so it may call nothing. A vector index loads only before this.
+  engine.execute('SELECT count(*) FROM sqlite_schema; PRAGMA trusted_schema = OFF');
   // The writable connection would change the header of a file in WAL mode.
   const mayOpenWritable = copyPath !== undefined && engine.value('PRAGMA journal_mode') !== 'wal';
   const damage = mayOpenWritable ? findPageDamageInCopy(engine, copyPath) : findPageDamage(engine);

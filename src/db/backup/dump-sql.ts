@@ -69,6 +69,8 @@ const requireDumpable = (engine: Engine, { name, virtual }: Table): void => {
 interface RowSource {
   readonly columns: readonly string[];
   readonly from: string;
+  /** For each column, the function to call on its value, if any. */
+  readonly calls?: readonly (string | undefined)[];
 }
 
 const hasReplacementCharacter = (value: SqlValue): value is string =>
@@ -80,7 +82,7 @@ const hasReplacementCharacter = (value: SqlValue): value is string =>
  */
 function* dumpRows(
   engine: Engine,
-  { columns, from }: RowSource,
+  { columns, from, calls = [] }: RowSource,
   insert: string,
 ): Generator<string> {
   const select = (list: readonly string[], offset: number) =>
@@ -104,7 +106,9 @@ function* dumpRows(
         const raw = bytes[at];
         const isInvalidUtf8 =
           hasReplacementCharacter(value) && raw instanceof Uint8Array && !isUtf8(raw);
+        if (calls[at]) yield `${calls[at]}(`;
         yield* isInvalidUtf8 ? textOfBytes(raw) : literalOf(value);
+        if (calls[at]) yield ')';
       }
       yield ');\n';
     }
@@ -140,12 +144,13 @@ function* dumpVirtualRows(
     }
     return;
   }
-  // The first column of an R-tree is its rowid.
-  const key = rowid === undefined || virtual.module.startsWith('rtree') ? [] : [rowid];
+  // The first column of an R-tree or a vec0 table is its key.
+  const key = rowid === undefined || /^(?:rtree|vec0)/.test(virtual.module) ? [] : [rowid];
   const language = virtual.module === 'fts4' ? (virtual.contentRowid ?? []) : [];
   const columns = [...key, ...stored.concat(language).map(quoteName)];
   const from = `${table} ORDER BY ${columns[0]}`;
-  yield* dumpRows(engine, { columns, from }, `INSERT INTO ${table}(${columns.join(', ')})`);
+  const calls = stored.map((column) => virtual.vectorTypes?.get(foldCase(column)));
+  yield* dumpRows(engine, { columns, from, calls }, `INSERT INTO ${table}(${columns.join(', ')})`);
 }
 
 /** Replaces the `rebuild` command, which fails if the content comes from a virtual table. */

@@ -1,7 +1,8 @@
-// Identifies the engine: the SQLite build, its functions and its floating-point behaviour. Peers
-// compare fingerprints, and each log entry names the engine that executed it.
+// Identifies the engine: the SQLite build, its functions, extensions and floating-point behaviour.
+// Peers compare fingerprints, and each log entry names the engine that executed it.
 import { createHash } from 'node:crypto';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { operatorExtensions } from '#io/extension-list.ts';
 import { version } from '#version.ts';
 import { defineDeterministicFunctions } from './deterministic-functions.ts';
 
@@ -81,11 +82,13 @@ export interface EngineIdentity {
 const identify = (engine: Engine): EngineIdentity => {
   const digestOf = (sql: string): string =>
     sha256(engine.prepare(sql).all(noBindings, false).join('\n'));
+  const extensions = operatorExtensions().map(({ sha256 }) => sha256);
   const build = [
     `sqlite=${String(engine.value('SELECT sqlite_version()'))}`,
     `source=${digestOf('SELECT sqlite_source_id()')}`,
     `options=${digestOf(optionsSql)}`,
     `functions=${digestOf(functionsSql)}`,
+    `extensions=${sha256(JSON.stringify([engine.value('SELECT vec_version()'), extensions]))}`,
   ].join(' ');
   const arithmetic = `arch=${process.arch} floats=${floatDigest(engine)}`;
   const digests = [build, arithmetic].map((part) => sha256(part).slice(0, idDigits));

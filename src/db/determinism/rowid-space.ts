@@ -68,8 +68,11 @@ const isUserTable = (name: string): boolean => !/^(?:sqlite|_stockade)_/i.test(n
 const checkedTables = (engine: Engine): ReturnType<typeof tablesOf> => {
   const tables = tablesOf(engine);
   const checkedShadows = new Set(
-    tables.map(({ virtual }) =>
-      virtual?.shadowTables.findLast((name) => /_(?:content|docsize|rowid)$/.test(name)),
+    tables.flatMap(({ name, virtual }) =>
+      // Both have AUTOINCREMENT, and a user can change its counter.
+      virtual?.module === 'vec0'
+        ? [`${foldCase(name)}_rowids`, `${foldCase(name)}_chunks`]
+        : virtual?.shadowTables.findLast((shadow) => /_(?:content|docsize|rowid)$/.test(shadow)),
     ),
   );
   return tables.filter(({ kind, name }) =>

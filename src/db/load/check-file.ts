@@ -67,7 +67,6 @@ const checkContent = (engine: Engine): void => {
   const encoding = String(engine.value('PRAGMA encoding'));
   if (encoding !== 'UTF-8') throw invalidFileError(`its encoding is ${encoding}, not UTF-8`);
   // The schema is authorized, so its expressions may now run as they will in the writer.
-  engine.execute('PRAGMA trusted_schema = ON');
   using _functions = defineDeterministicFunctions(engine);
   const damage = findPageDamage(engine);
   if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);

@@ -88,7 +88,6 @@ const databaseBytes = (header: Buffer, fileBytes: number): number => {
   return bytes;
 };
 
-/** Read-only, because a writable connection rejects CHECK constraints with untrusted functions. */
 const readSchema = (path: string): readonly StoredObject[] => {
   using engine = openEngine(path, { readonly: true });
   applySettings(engine, readerSettings);
@@ -168,8 +167,6 @@ const validateAndVacuum = (from: string, to: string): void => {
     const damage = findPageDamage(engine);
     if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
     engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
-    // The schema is authorized, and the copy must recreate its tables with their constraints.
-    engine.execute('PRAGMA trusted_schema = ON');
     compactCopy(engine, to);
   });
 };
@@ -223,7 +220,6 @@ const withFunctions = <Result>(
   using engine = openEngine(path, { readonly });
   using _functions = defineDeterministicFunctions(engine);
   applySettings(engine, readerSettings);
-  engine.execute('PRAGMA trusted_schema = ON');
   return work(engine);
 };
 

@@ -2,6 +2,7 @@
 // file, because the result is validated like an uploaded one. It must not reach any other file.
 
 import { withSingleQuotes } from '#db/authorizer/double-quoted.ts';
+import { refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -116,6 +117,8 @@ class ScriptRunner {
 
   run({ text, line }: ScriptStatement): void {
     const action = classifyStatement(text);
+    const refusal = refuseUnlistedNames(action.kind === 'schema-row' ? action.row.sql : text);
+    if (refusal !== undefined) throw scriptError(line, refusal.reason, 'statement_refused');
     switch (action.kind) {
       case 'skip':
         return;

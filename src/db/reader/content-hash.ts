@@ -136,7 +136,9 @@ function* zipRows(left: IterableIterator<readonly SqlValue[]>, right: Rows): Row
 
 /** Reads rows in key order. Generated columns are skipped: they are redundant and may fail. */
 const rowsOf = (engine: Engine, table: Table): Rows => {
-  const { stored, rowid } = columnsOf(engine, table.name);
+  const { stored, rowid: alias } = columnsOf(engine, table.name);
+  // The first column of a vec0 table is its key.
+  const rowid = table.virtual?.module === 'vec0' ? undefined : alias;
   // NOT INDEXED forces a scan in rowid or primary key order.
   const order = table.kind === 'virtual' ? `ORDER BY ${rowid ?? '1'}` : 'NOT INDEXED';
   const select = (columns: readonly string[]) =>
@@ -183,14 +185,15 @@ const hashRows = (rows: Rows): Omit<TableHash, 'name'> => {
   return { rows: hash.rows, digest: hash.digest() };
 };
 
-/** A full-text index that has no stored rows to show counts as empty. */
+/** An extension's table, and a full-text index that has no stored rows to show, count as empty. */
 const hashTable = (engine: Engine, table: Table, tables: readonly Table[]): TableHash => {
   const hash = (): TableHash => ({ name: table.name, ...hashRows(rowsOf(engine, table)) });
   const content = table.virtual?.content;
-  if (content === undefined) return hash();
-  const result = hasStoredContent(engine, table, content, tables)
-    ? ignoreStatementError(hash)
-    : undefined;
+  if (content === undefined && table.virtual?.isDerived !== true) return hash();
+  const result =
+    content !== undefined && hasStoredContent(engine, table, content, tables)
+      ? ignoreStatementError(hash)
+      : undefined;
   return result ?? { name: table.name, ...hashRows([]) };
 };
 

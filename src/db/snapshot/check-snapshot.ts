@@ -1,5 +1,5 @@
 // Validates the header, pages, metadata and schema of a received snapshot. As SQLite advises for
-// untrusted files, it is opened read-only with trusted_schema off, in a process that can be killed.
+// untrusted files, it is opened read-only, in a process that can be killed.
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import {
   applySettings,

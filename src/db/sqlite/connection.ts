@@ -1,6 +1,7 @@
 // Wraps better-sqlite3 in the `Engine` interface that all other database code uses. Nothing is
 // checked here: SQL from users must pass the authorizer first.
 import Database from 'better-sqlite3';
+import { extendConnection } from '#db/extensions/extend-connection.ts';
 import { invariant } from '#invariant.ts';
 
 /** An SQL value. Integers are returned as `bigint` only in exact mode. */
@@ -171,7 +172,7 @@ const wrapStatement = (prepared: Prepared): EngineStatement => {
 };
 
 /**
- * Opens a database file, or `:memory:`.
+ * Opens a database file, or `:memory:`, with all added functions and extensions.
  *
  * @throws SQLite errors; see {@link sqlErrorFrom}
  */
@@ -181,6 +182,7 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
     fileMustExist: path !== ':memory:',
     timeout: options.busyTimeoutMs ?? 0,
   });
+  extendConnection(database);
   const executeWithoutDefensive = (text: string): void => {
     database.unsafeMode(true);
     try {

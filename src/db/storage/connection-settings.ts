@@ -74,7 +74,9 @@ export const clusterPragmas = ({ foreignKeys }: ClusterSettings): readonly Setti
 
 /** Settings of a reader. Setting temp_store drops existing TEMP objects. */
 export const readerSettings: readonly Setting[] = [
-  ['trusted_schema', 'OFF', 0],
+  // better-sqlite3 cannot mark a function as innocuous, so with OFF a schema with a vector index
+  // would not load. check-schema.ts authorizes the schema of an untrusted file instead.
+  ['trusted_schema', 'ON', 1],
   ['cell_size_check', 'ON', 1],
   ['mmap_size', '0', 0],
   ['recursive_triggers', 'OFF', 0],

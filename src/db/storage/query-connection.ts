@@ -84,8 +84,6 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
   // With every slot taken ATTACH and VACUUM INTO fail inside SQLite, whatever their text is.
   for (const slot of slots) engine.execute(`ATTACH ':memory:' AS ${slot}`);
   applySettings(engine, readerSettings);
-  // With OFF no view could use MATCH or FTS4. The authorizer checks all that a view reaches.
-  applySettings(engine, [['trusted_schema', 'ON', 1]]);
   // So that PRAGMA foreign_keys and EXPLAIN show what the writer does.
   const settings = recordedSettings(new PositionStore(engine));
   if (settings !== undefined) applySettings(engine, clusterPragmas(settings));

@@ -27,7 +27,7 @@ import {
   objectSeesCounters,
   schemaSeesCounters,
 } from '#db/sqlite/connection-counters.ts';
-import { runInternal, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
+import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
 import {
   enforceByteLimit,
   formatEmptyResult,
@@ -41,6 +41,7 @@ import {
 import { deletePrivateStatistics } from '#db/sqlite/schema-objects.ts';
 import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
 import { prepareSegmentChecks } from '#db/storage/fts-segments.ts';
+import { operatorExtensions } from '#io/extension-list.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createdKind, isPlainCreate } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
@@ -266,6 +267,13 @@ export class StatementRunner {
     if (parsed.access === 'write' && (this.#hasVirtualTables || this.#mayWritePartially(parsed))) {
       return this.#runInSavepoint(parsed, prepared, bound.bindings, render);
     }
+    if (
+      parsed.access === 'read' &&
+      parsed.pragma === undefined &&
+      operatorExtensions().length > 0
+    ) {
+      return this.#runReadOnly(parsed, prepared, bound.bindings, render);
+    }
     const mark = isPlainCreate(parsed) ? this.#addedObjects.mark() : undefined;
     const mayCascade = parsed.verb === 'DROP' && this.#hasVirtualTables;
     const outcome = mayCascade
@@ -300,6 +308,24 @@ export class StatementRunner {
     this.#afterSchemaChange(parsed, undefined);
     const text = render === 0 ? '' : formatWriteResult(render, 0n, rowsAffected, 0);
     return { code: '', rowsAffected, lastInsertId: 0n, text };
+  }
+
+  /** Only the leader runs a read, so an extension's function must not write from within one. */
+  #runReadOnly(
+    parsed: ParsedStatement,
+    prepared: CachedStatement,
+    bindings: Bindings,
+    render: number,
+  ): StatementOutcome {
+    this.#engine.execute('PRAGMA query_only = ON');
+    try {
+      return this.#runPrepared(parsed, prepared, bindings, render);
+    } catch (thrown) {
+      if (!(thrown instanceof MachineError && thrown.code === 'SQLITE_READONLY')) throw thrown;
+      return this.#failureOutcome(render, thrown.code, thrown.message, true);
+    } finally {
+      this.#engine.execute('PRAGMA query_only = OFF');
+    }
   }
 
   /** Runs a statement in its own savepoint. */

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
-test('the fingerprint is stable and covers version, source, options, functions, architecture and arithmetic', (t) => {
+test('the fingerprint is stable and covers version, source, options, functions, extensions, architecture and arithmetic', (t) => {
   const engine = (): string => writerIn(t, temporaryDirectory(t)).engine();
   const line = engine();
   assert.match(
     line,
-    /^sqlite=3\.\d+\.\d+ source=[0-9a-f]{16} options=[0-9a-f]{16} functions=[0-9a-f]{16} arch=\w+ floats=[0-9a-f]{16}$/,
+    /^sqlite=3\.\d+\.\d+ source=[0-9a-f]{16} options=[0-9a-f]{16} functions=[0-9a-f]{16} extensions=[0-9a-f]{16} arch=\w+ floats=[0-9a-f]{16}$/,
   );
   assert.ok(line.length < 200, 'it must fit in a peer handshake');
   assert.equal(engine(), line);

@@ -34,12 +34,14 @@ test('the npm package runs a cluster from node_modules, with its own command', a
   const target = installPackage(directory);
   const manifest = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8')) as {
     readonly scripts?: unknown;
+    readonly dependencies: object;
     readonly devDependencies?: unknown;
     readonly bin: Readonly<Record<string, string>>;
     readonly version: string;
   };
   assert.equal(manifest.scripts, undefined, 'the package has no install scripts');
   assert.equal(manifest.devDependencies, undefined);
+  assert.ok('sqlite-vec' in manifest.dependencies, "it brings the binary for the user's platform");
   const command = (name: string): string => join(target, manifest.bin[name] ?? '');
   const certs = spawnSync(process.execPath, [command('stockade-certs'), '--version'], {
     encoding: 'utf8',
@@ -72,7 +74,8 @@ test('the npm package runs a cluster from node_modules, with its own command', a
   const statements = [
     'CREATE TABLE t(a);',
     "INSERT INTO t VALUES('from the package');",
-    'SELECT a FROM t;',
+    'CREATE VIRTUAL TABLE v USING vec0(e float[2]);',
+    "SELECT a FROM t WHERE a REGEXP '^from' AND NOT EXISTS (SELECT 1 FROM v);",
   ];
   const result = spawnSync(
     process.execPath,

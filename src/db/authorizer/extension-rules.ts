@@ -1,0 +1,160 @@
+// What SQL may do with the operator's extensions, and with the tables of sqlite-vec.
+import { isBuiltIn, loadedLibraries } from '#db/extensions/libraries.ts';
+import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
+import { operatorExtensions } from '#io/extension-list.ts';
+import { functionRuleOf } from '#sql/functions.ts';
+import { foldCase } from '#sql/names.ts';
+import type { Treatment } from '#sql/pragmas.ts';
+import { createdKind, isCall } from '#sql/schema-rules.ts';
+import type { Refusal } from '#sql/statement-class.ts';
+import { moduleRuleOf, moduleRules } from '#sql/statement-rules.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
+import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
+import { parseVirtualTable, type VirtualTable } from '#sql/virtual-tables.ts';
+import type { SchemaDb } from './schema-database.ts';
+
+/** For a lower-case name that `db.extensions` lists; otherwise undefined. */
+export const listedTreatmentOf = (
+  kind: 'functions' | 'modules',
+  name: string,
+): Treatment | undefined => {
+  const extension = operatorExtensions().find((candidate) => candidate[kind].includes(name));
+  if (extension === undefined) return undefined;
+  return extension.deterministic.includes(name) ? 'replicated' : 'read';
+};
+
+/** For a built-in or listed function; otherwise undefined. */
+export const functionTreatmentOf = (name: string): Treatment | undefined =>
+  functionRuleOf(name)?.treatment ?? listedTreatmentOf('functions', name);
+
+/** Whether one of the operator's extensions has this module, listed or not. */
+const isExtensionModule = (name: string): boolean =>
+  loadedLibraries().operator.some(({ modules }) => modules.includes(name));
+
+const isUnlistedFunction = (name: string): boolean =>
+  !isBuiltIn(name) &&
+  listedTreatmentOf('functions', name) === undefined &&
+  loadedLibraries().operator.some(({ functions }) => functions.some((one) => one.name === name));
+
+const isUnlistedModule = (name: string): boolean =>
+  isExtensionModule(name) && listedTreatmentOf('modules', name) === undefined;
+
+const unlistedRefusal = (name: string): Refusal => ({
+  reason: `${name} belongs to an extension, and is not listed in db.extensions`,
+  hint: 'ask the operator to list it',
+});
+
+/**
+ * Refuses, by its tokens, a statement that may use what the operator has not listed. SQLite's
+ * authorizer does not see defaults, the arguments of virtual tables, or loaded scripts.
+ */
+export const refuseUnlistedNames = (text: string): Refusal | undefined => {
+  if (operatorExtensions().length === 0) return undefined;
+  const tokens = tokensOf(text);
+  // SQLite might split such a text differently.
+  if (tokens.some(({ kind }) => kind === 'illegal')) {
+    return { reason: 'the text has a character that is not part of SQL', hint: 'remove it' };
+  }
+  const keywords = tokens.map((token) => keywordOf(text, token));
+  const isVirtual = keywords.includes('VIRTUAL');
+  const readsTables = isVirtual || keywords.some((word) => /^(?:FROM|IN|UPDATE)$/.test(word));
+  for (const [at, token] of tokens.entries()) {
+    const name = nameOf(text, token);
+    const mayBeTable = readsTables || keywords[at - 1] === 'INTO' || tokens[at - 1]?.kind === 'dot';
+    if (mayBeTable && isUnlistedModule(name)) return unlistedRefusal(name);
+    // FTS4 calls the functions that its options `compress` and `uncompress` name.
+    const isOption = isVirtual && nameOf(text, tokens[at - 2]).endsWith('compress');
+    const isCondition = readsTables && keywords[at - 1] === 'ON' && tokens[at + 1]?.kind === 'open';
+    const mayBeCalled = isOption || isCondition || isCall({ text, tokens }, at);
+    if (mayBeCalled && isUnlistedFunction(name)) return unlistedRefusal(name);
+  }
+  return undefined;
+};
+
+/** Checks the tables of extensions among those that a statement reads and changes. */
+export const refuseExtensionTables = (
+  schemaDb: SchemaDb,
+  { access }: ParsedStatement,
+  reads: readonly string[],
+  changes: ReadonlySet<string>,
+): Refusal | undefined => {
+  if (operatorExtensions().length === 0) return undefined;
+  for (const name of [...reads.map(foldCase), ...changes]) {
+    const declared = schemaDb.virtualTables().get(name)?.module;
+    const module = declared ?? name;
+    if (
+      !isExtensionModule(module) ||
+      (declared === undefined && (schemaDb.textOfTable(name) !== '' || schemaDb.isView(name)))
+    )
+      continue;
+    const treatment = listedTreatmentOf('modules', module);
+    if (treatment === undefined) return unlistedRefusal(module);
+    if (changes.has(name)) {
+      return {
+        reason: `${name} belongs to an extension, and cannot be written`,
+        hint: 'only read it',
+      };
+    }
+    if (access !== 'read' && treatment === 'read') {
+      const hint = 'query it first, and pass the result as a parameter';
+      return { reason: `a write cannot read ${name}, which may differ between nodes`, hint };
+    }
+  }
+  return undefined;
+};
+
+/** Refuses CREATE VIRTUAL TABLE unless every node can run it with the same result. */
+export const refuseModule = (parsed: ParsedStatement): Refusal | undefined => {
+  if (createdKind(parsed) !== 'VIRTUAL') return undefined;
+  const module = parseVirtualTable('', parsed.text)?.module ?? '';
+  const available = [
+    ...moduleRules.flatMap(({ names, treatment }) => (treatment === 'refused' ? [] : names)),
+    ...operatorExtensions().flatMap(({ modules, deterministic }) =>
+      modules.filter((name) => deterministic.includes(name)),
+    ),
+  ];
+  if (available.includes(module)) return undefined;
+  return {
+    reason: `the virtual table module ${module} is not available`,
+    hint: `use one of ${available.join(', ')}`,
+  };
+};
+
+/** Stockade could neither compare nor dump the storage of a module that it does not know. */
+export const refuseExtensionStorage = (
+  parsed: ParsedStatement,
+  added: readonly SchemaObject[],
+): Refusal | undefined => {
+  const module = createdKind(parsed) === 'VIRTUAL' && parseVirtualTable('', parsed.text)?.module;
+  if (!module || moduleRuleOf(module) !== undefined || added.length <= 1) return undefined;
+  return {
+    reason: `the module ${module} stores data in tables of its own, which only built-in modules may`,
+    hint: 'keep the data in ordinary tables',
+  };
+};
+
+type VirtualTables = ReadonlyMap<string, VirtualTable>;
+
+/**
+ * Refuses a change of the table that holds the vectors of a vec0 table. sqlite-vec does not declare
+ * it as a shadow table, so SQLite's defensive mode does not protect it.
+ */
+export const refuseVectorStorage = (name: string, tables: VirtualTables): Refusal | undefined => {
+  const owner = /^(.*)_vector_chunks\d\d$/s.exec(name)?.[1];
+  if (owner === undefined || tables.get(owner)?.module !== 'vec0') return undefined;
+  return { reason: `${name} belongs to a virtual table`, hint: `use ${owner}` };
+};
+
+/** Refuses DDL that would separate a vec0 table from its storage. */
+export const refuseVectorTableChange = (
+  { verb, text, tokens }: ParsedStatement,
+  tables: VirtualTables,
+): Refusal | undefined => {
+  const names = tokens.map((token) => nameOf(text, token));
+  const altered = verb === 'ALTER' ? names[tokens[3]?.kind === 'dot' ? 4 : 2] : undefined;
+  if (altered !== undefined && tables.get(altered)?.module === 'vec0') {
+    const hint = 'create another table, copy the rows and drop this one';
+    return { reason: 'sqlite-vec cannot rename or alter a vec0 table', hint };
+  }
+  return names.map((name) => refuseVectorStorage(name, tables)).find(Boolean);
+};

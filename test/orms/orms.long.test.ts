@@ -59,6 +59,10 @@ for (const name of ['libsql', 'drizzle', 'kysely', 'prisma']) {
   });
 }
 
+test('vector functions agree with libSQL on a local file', async () => {
+  await node(clients, 'vectors.mjs');
+});
+
 test("the guide's application runs, and drizzle-kit rebuilds a table without losing child rows", async () => {
   const copy = join(cluster.directory, '../example');
   cpSync(example, copy, { recursive: true, filter: (path) => !path.endsWith('node_modules') });

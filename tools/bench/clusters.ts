@@ -15,7 +15,7 @@ export interface BenchCluster {
   readonly password: string;
   readonly pids: readonly number[];
   /** @throws AssertionError if a statement fails */
-  readonly execute: (statements: readonly string[]) => Promise<void>;
+  readonly execute: (statements: readonly unknown[], path?: string) => Promise<void>;
 }
 
 /** All started servers, for the caller to stop. */
@@ -40,9 +40,9 @@ const prepare = async (
     const response = await sendRequest(agent, portBase, '/leader', { user }).catch(() => undefined);
     return Number(/"api_addr":\s*"[^"]*:(\d+)"/.exec(response?.text ?? '')?.[1]) || undefined;
   });
-  const execute = async (statements: readonly string[]): Promise<void> => {
+  const execute = async (statements: readonly unknown[], path = '/db/execute'): Promise<void> => {
     const body = JSON.stringify(statements);
-    const { status, text } = await sendRequest(agent, port, '/db/execute', { user, body });
+    const { status, text } = await sendRequest(agent, port, path, { user, body });
     assert.ok(status === 200 && !text.includes('"error"'), text);
   };
   await execute(setupStatements);

@@ -12,6 +12,7 @@ import { currentPrograms } from '../bundle.mjs';
 import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
 import { memoryMiBOf } from './process-tree.ts';
+import { measureVectors } from './vectors.ts';
 import { distinctTexts, documents, variants, workloads } from './workloads.ts';
 import { alternate, runWrk } from './wrk.ts';
 
@@ -125,6 +126,14 @@ const size = async ({ megabytes }: { readonly megabytes: number }): Promise<void
   }
 };
 
+const vectors = async ({ libsqlRows }: { readonly libsqlRows: number }): Promise<void> => {
+  const results = await measureVectors(await start(3), directory, libsqlRows);
+  printHeadings('Ten nearest', 'Vectors', 'Load (s)', 'Search (ms)');
+  for (const { name, rows, loadSeconds, medianMs } of results) {
+    printRow(name, rows, loadSeconds?.toFixed(1) ?? '-', medianMs.toFixed(1));
+  }
+};
+
 program.name('npm run bench --');
 program
   .command('throughput', { isDefault: true })
@@ -145,6 +154,13 @@ program
   .description('read latency and memory of one node, with 10 MB and with a large database')
   .option('--megabytes <n>', 'size of the large database', Number, 10_000)
   .action(size);
+program
+  .command('vectors')
+  .description(
+    'the ten nearest of 50,000 vectors, compared with sqlite-vec and libSQL on local files',
+  )
+  .option('--libsql-rows <n>', "vectors in libSQL's own index", Number, 50_000)
+  .action(vectors);
 
 try {
   await program.parseAsync();

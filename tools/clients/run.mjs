@@ -15,6 +15,7 @@ import { findNode, root } from '../find-node.mjs';
 const here = import.meta.dirname;
 const directory = mkdtempSync(join(tmpdir(), 'stockade-clients-'));
 const versions = {
+  '@mastra/libsql': '1.31.1',
   libsql: '0.1.11',
   'libsql-client-go': 'v0.0.0-20260528064733-9d5d30a29a60',
   pyrqlite: '2.2.3',
@@ -142,7 +143,7 @@ const checkGo = async () => {
   );
 };
 
-const checkJavaScript = () => {
+const checkJavaScript = async () => {
   cpSync(join(here, 'check-rqlite-client.cjs'), join(directory, 'check.cjs'));
   const install = [
     'npm',
@@ -153,7 +154,13 @@ const checkJavaScript = () => {
     '--no-audit',
     '--no-fund',
   ];
-  return checkClient(
+  cpSync(join(here, 'check-mastra.mjs'), join(directory, 'mastra.mjs'));
+  await checkClient(
+    '@mastra/libsql',
+    [[...install, `@mastra/libsql@${versions['@mastra/libsql']}`]],
+    (url) => [findNode(), 'mastra.mjs', url.origin, token],
+  );
+  await checkClient(
     'rqlite-client',
     [[...install, `rqlite-client@${versions['rqlite-client']}`]],
     // The client appends the slash itself.

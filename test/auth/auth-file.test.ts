@@ -179,7 +179,10 @@ test('AUTH-14 an invalid user rule is refused, not ignored', () => {
     assert.match(refusal(rules(extra)), reason, extra);
   }
   const valid = `{${token}, "expires": "2027-01-31T00:00:00Z", "note": "ci"}`;
-  assert.match(refusal(rules(`"tokens": [${valid}, ${valid}]`)), /the token a+ is listed twice/);
+  assert.match(
+    refusal(rules(`"tokens": [${valid}, ${valid}]`)),
+    /the token or signer a+ is listed twice/,
+  );
   const users = parseAuthFile(rules(`"tokens": [${valid}], "tables": {"read": ["T"]}`), strict);
   assert.equal(users.get('u')?.tokens[0]?.expiresMs, Date.UTC(2027, 0, 31));
   assert.equal(

@@ -1,5 +1,5 @@
 // The published keys of an issuer (OpenID Connect Discovery 1.0, section 4). Unlike jose's remote
-// key set, this keeps its keys while the issuer is down, and also limits the rate of failed fetches.
+// key set, this keeps its keys while the issuer is down, and pauses after failed fetches too.
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:https';

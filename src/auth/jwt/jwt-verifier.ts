@@ -48,7 +48,7 @@ const issuerAlgorithms = [
 /** For `nbf`, which a signer sets from its own clock. A grant ends exactly at `exp`. */
 const clockToleranceSeconds = 60;
 
-/** libSQL and Turso limit a token to namespaces or tables with these. Ignoring one would widen it. */
+/** These limit a libSQL or Turso token to namespaces or tables. Ignoring one would widen it. */
 const restrictingClaims = ['id', 'gid', 'p', 'perm'];
 
 const subjectCharactersMax = 255;

@@ -15,7 +15,7 @@ const formatVersion = 1;
 /** A message takes a few hundred bytes per listed node. */
 export const introductionBytesMax = 64 * 1024;
 /** Far more nodes than ever bootstrap together. */
-export const listedNodesMax = 64;
+const listedNodesMax = 64;
 
 /** Printable ASCII, so that it can be logged. */
 const printable = Type.String({ maxLength: 400, pattern: '^[ -~]*$' });

@@ -11,18 +11,18 @@ import type { Logger } from '#telemetry/logger.ts';
 const mib = 1024 * 1024;
 
 /** Below this, only writes that free space are accepted. */
-export const lowBytesMax = 1024 * mib;
-export const lowShare = 0.1;
+const lowBytesMax = 1024 * mib;
+const lowShare = 0.1;
 
 /** Below this, the node gives up leadership and stops appending to its log. */
-export const criticalBytesMax = 256 * mib;
-export const criticalShare = 0.025;
+const criticalBytesMax = 256 * mib;
+const criticalShare = 0.025;
 
 /** Segments of headroom above critical: the next, its spare, the WAL and one more second. */
 export const segmentsAhead = 4;
 
 /** Leaving a level takes this much more space than entering it, to prevent flapping. */
-export const hysteresisShare = 0.05;
+const hysteresisShare = 0.05;
 
 /** A node writes far less in this interval than the distance between two levels. */
 export const pollIntervalMs = 1000;
@@ -34,11 +34,11 @@ export const stallPolls = 5;
 export const transferIntervalMs = 5000;
 
 /** The reserve is enough for a start and a checkpoint on an otherwise full disk. */
-export const reserveBytesMax = 64 * mib;
-export const reserveShare = 0.01;
+const reserveBytesMax = 64 * mib;
+const reserveShare = 0.01;
 
 /** Small enough not to block the event loop. */
-export const reserveChunkBytes = 1 * mib;
+const reserveChunkBytes = 1 * mib;
 
 /** At `low`, new writes are refused. At `critical`, the node neither appends nor leads. */
 export type DiskLevel = 'ok' | 'low' | 'critical';

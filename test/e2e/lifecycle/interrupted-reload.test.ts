@@ -21,7 +21,7 @@ test('a node survives an API server crash during a reload, and a reload during s
   // The node is now waiting for its API server's response.
   await running.waitForOutput(/peer certificate/);
   process.kill(apiServer, 'SIGKILL');
-  await running.waitForOutput(/this API server has exited/);
+  await running.waitForOutput(/"reason":"SIGHUP"/);
   await eventually('the restarted API server responds', async () => {
     const response = await cluster.request(0, '/readyz').catch(() => undefined);
     return response?.status === 200;

@@ -45,7 +45,7 @@ cluster:
 #   foreignKeys: false
 #   statementDeadlineMs: 30000
 #   maxRows: 1000000
-#   maxBytes: 16777216
+#   maxBytes: 268435456
 
 audit:
   # The record of logins, denials and administration.

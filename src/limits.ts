@@ -54,10 +54,21 @@ export const statementBytesMax = 15 * mib;
 
 /** Defaults of `db.maxRows` and `db.maxBytes`. A larger result fails and is never truncated. */
 export const rowsMax = 1_000_000;
-export const resultBytesMax = 16 * mib;
+export const resultBytesMax = 256 * mib;
+/** The results of one request to the writer, and one row of a read. Neither can be streamed. */
+export const writerResultBytesMax = 16 * mib;
+export const rowBytesMax = 30 * mib;
 
 /** A result up to this size is sent in one piece. A larger one is streamed. */
 export const firstChunkBytes = 1 * mib;
+/** The later chunks of a streamed result, which end after the row that reaches this size. */
+export const laterChunkBytes = 256 * kib;
+/** A streamed result is ended when its next chunk has not been asked for in this time. */
+export const resultIdleMs = 60_000;
+
+/** Defaults of `db.maxSnapshots` and `db.maxSnapshotUsers`. */
+export const snapshotsPerUserMax = 128;
+export const snapshotUsersMax = 16;
 
 /** How long one read may run before its reader is killed (default of `db.statementDeadlineMs`). */
 export const statementDeadlineMs = 30_000;

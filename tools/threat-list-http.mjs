@@ -192,6 +192,31 @@ export const httpThreats = [
     'it is killed, on every node and way in',
   ),
   t('READ-02', 'several users hold all readers', 'up to 8 more start, for users who have none'),
+  t(
+    'READ-03',
+    'a client does not read a large result',
+    'it holds one chunk and no shared reader, and is disconnected',
+  ),
+  t(
+    'READ-04',
+    'read-only transactions pile up or always overlap',
+    'their number, their age and the WAL are bounded',
+  ),
+  t(
+    'READ-05',
+    "a runaway query targets another user's snapshot",
+    'a reader with snapshots runs jobs of their user only',
+  ),
+  t(
+    'BIG-12',
+    'a streamed result is huge, or fails midway',
+    'memory stays bounded, and a part is never taken for the whole',
+  ),
+  t(
+    'AZ-20',
+    'a read-only transaction outlives a schema change',
+    'its statements are authorized for its own schema',
+  ),
   t('LEAK-01..05', 'information leaks to unauthenticated clients', 'responses reveal no internals'),
   t(
     'LEAK-06',

@@ -13,6 +13,8 @@ import {
   readerTempBytesMax,
   resultBytesMax,
   rowsMax,
+  snapshotsPerUserMax,
+  snapshotUsersMax,
   statementDeadlineMs,
   transactionTotalMs,
 } from '#limits.ts';
@@ -271,7 +273,7 @@ export const sections = {
     statementDeadlineMs: integer(
       statementDeadlineMs,
       [10, hourMs],
-      'A read that runs longer is killed.',
+      'A read that runs longer is killed. Time spent waiting for the client to take its rows does not count.',
     ),
     writeTimeoutMs: integer(
       5000,
@@ -318,7 +320,7 @@ export const sections = {
       [0, hourMs],
       'Log data requests that take longer than this. 0 disables the log.',
     ),
-    maxRows: integer(rowsMax, [1, 100_000_000], 'Maximum rows in one result.'),
+    maxRows: integer(rowsMax, [1, 1_000_000_000_000], 'Maximum rows in one result.'),
     autoVacuum: duration(
       'off',
       [1000, yearMs],
@@ -329,7 +331,21 @@ export const sections = {
       [1000, yearMs],
       'Interval between runs of ANALYZE, which updates query planner statistics. Runs on all nodes, for databases of up to 256 MiB. `off` disables it.',
     ),
-    maxBytes: integer(resultBytesMax, [KiB, 30 * MiB], 'Maximum result size of one request.'),
+    maxBytes: integer(
+      resultBytesMax,
+      [KiB, 128 * TiB],
+      'Maximum result size of one request. A write, or a step of a transaction that may write, returns at most 16 MiB.',
+    ),
+    maxSnapshots: integer(
+      snapshotsPerUserMax,
+      [1, 1024],
+      'Read-only transactions and unfinished large results of one user, per API server.',
+    ),
+    maxSnapshotUsers: integer(
+      snapshotUsersMax,
+      [1, 256],
+      'Users who may have those at the same time, per API server. Each needs reader processes of its own, in addition to `db.readers`.',
+    ),
     quotaBytes: integer(
       0,
       [0, 128 * TiB],

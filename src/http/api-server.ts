@@ -25,7 +25,8 @@ import { type ReadConsoleFile, readConsoleFiles } from './routes/console.ts';
 import { RequestAuthorizer } from './service/authorize.ts';
 import { ChangeStreams } from './service/change-streams.ts';
 import { DataService } from './service/data-service.ts';
-import { serveForwarded } from './service/forwarding.ts';
+import { ForwardedRequests } from './service/forwarding.ts';
+import type { TransactionLimits } from './service/read-transactions.ts';
 import type { ReadLimits } from './service/reads.ts';
 import { type KillResult, RunningRequests, type SlowRequest } from './service/running-requests.ts';
 
@@ -46,6 +47,8 @@ export interface ApiServerOptions extends AppOptions {
   /** A monotonic clock, in milliseconds. */
   readonly nowMs: () => number;
   readonly reads: ReadLimits;
+  /** The limits of read-only transactions. */
+  readonly transactions: TransactionLimits;
   readonly queue: QueueSettings;
   /** The number of the first queued write: nanoseconds since 1970, so that none is reused. */
   readonly firstSequence: bigint;
@@ -95,7 +98,7 @@ export interface ApiServer {
 
 /** Creates an API server that is not listening yet. */
 export const createApiServer = async (options: ApiServerOptions): Promise<ApiServer> => {
-  const { auth, backend, reads, nowMs, onFault, peerAddress } = options;
+  const { auth, backend, reads, transactions, nowMs, onFault, peerAddress } = options;
   const running = new RunningRequests({
     backend,
     nowMs,
@@ -104,7 +107,22 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     onSlow: options.onSlow,
   });
   const authorizer = new RequestAuthorizer(backend, options.doubleQuotedStrings);
-  const data = new DataService({ backend, authorizer, running, reads, nowMs, onFault });
+  const data = new DataService({
+    backend,
+    authorizer,
+    running,
+    reads,
+    transactions,
+    nowMs,
+    onFault,
+  });
+  const forwarded = new ForwardedRequests({
+    auth,
+    data,
+    holder: backend.holder,
+    peerAddress,
+    nowMs,
+  });
   const services = await createServices(options, data);
   const { listener, connections, certificates, bodies, changes, counters, queue } = services;
   await startApp(services, options);
@@ -113,7 +131,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     listen: async (handle) => {
       await once(listener.server.listen(handle), 'listening');
     },
-    serveForwarded: (bytes) => serveForwarded({ auth, data, nowMs, peerAddress }, bytes),
+    serveForwarded: (bytes) => forwarded.serve(bytes),
     revokeAccess: (reload) => {
       bodies.abortUploadsOf(reload.changed);
       running.check();
@@ -205,6 +223,7 @@ const serviceSamples = (
     stockade_authorization_cache_misses_total: authorizer.misses,
     stockade_readers_killed_total: backend.readersKilled,
     stockade_readers: backend.readers,
+    stockade_read_snapshots: backend.snapshots,
     stockade_slow_requests_total: running.slowTotal,
     stockade_requests_killed_total: running.killedTotal,
     stockade_queue_waiting: queue.size,

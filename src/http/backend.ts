@@ -15,7 +15,7 @@ import type {
   ReadIndexReply,
   ReportReply,
 } from '#protocol/backend.ts';
-import type { ForwardKind, ForwardReply, ForwardRequest } from '#protocol/forward.ts';
+import type { ForwardKind, ForwardReply, ForwardRequest, Holder } from '#protocol/forward.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
@@ -23,6 +23,8 @@ import type { TransactionReply, TransactionStep } from '#transactions/transactio
 /** The API server's interface to its node. An expected failure is a `BackendRefusal`. */
 export interface Backend {
   readonly view: NodeView;
+  /** This API server. */
+  readonly holder: Holder;
   /** Milliseconds since `view` was published. Add it to the ages in the view. */
   viewAgeMs(): number;
   /** `raft.electionMs`. */
@@ -39,9 +41,15 @@ export interface Backend {
     request: BackendAuthorizeRequest,
     signal: AbortSignal,
   ): Promise<BackendAuthorizations | BackendRefusal>;
-  read(request: BackendRead, signal: AbortSignal): Promise<ReadReply>;
+  /** Returns the first chunk. If that names a new snapshot, the caller must close it. */
+  read(request: BackendRead, signal: AbortSignal): Promise<BackendRows | BackendRefusal>;
+  /** Returns the next chunk of the last read in a snapshot. */
+  readMore(request: BackendReadMore, signal: AbortSignal): Promise<BackendRows | BackendRefusal>;
+  /** May be repeated. */
+  closeSnapshot(snapshot: string): void;
   /** Reads captured changes. Fails with `changes_off` if capture is disabled. */
   changes(request: BackendChanges): Promise<ChangesReply>;
+  /** Sends a request to the holder of its `transactionId` if there is one, or to the leader. */
   forward(request: ForwardRequest): Promise<ForwardedReply>;
   /** Probes every member; `replicas` includes learners. */
   nodes(replicas: boolean, timeoutMs: number): Promise<readonly ClusterNode[]>;
@@ -79,12 +87,14 @@ export interface Backend {
   queries(): Promise<readonly RunningQuery[]>;
   /** Kills a request in any API server of this node, or in its writer. */
   kill(id: string): Promise<DoneReply>;
-  /** Asks the leader to cancel a forwarded request. There is no reply. */
-  abandon(requestId: string): void;
+  /** Asks `node`, or else the leader, to cancel a forwarded request. There is no reply. */
+  abandon(requestId: string, node: string | undefined): void;
   /** Readers killed because a read passed its deadline. */
   readonly readersKilled: number;
   /** The number of running readers. */
   readonly readers: number;
+  /** The number of snapshots that they hold. */
+  readonly snapshots: number;
   /** The metrics of the node and of all its API servers. */
   metrics(): Promise<NodeMetrics>;
   /** The node's part of `/status`, with its keys in output order. */
@@ -149,9 +159,16 @@ export interface RunningQuery {
   readonly kind: ForwardKind;
   /**
    * `executing`: the writer runs it. `proposed`: it waits for the writer, or is in the log.
-   * `forwarded`: the leader has it.
+   * `forwarded`: the leader has it. `sending`: the client has yet to take a chunk of its result.
    */
-  readonly state: 'waiting' | 'authorizing' | 'reading' | 'executing' | 'proposed' | 'forwarded';
+  readonly state:
+    | 'waiting'
+    | 'authorizing'
+    | 'reading'
+    | 'executing'
+    | 'proposed'
+    | 'forwarded'
+    | 'sending';
   /** The first statement, truncated and with literals redacted. */
   readonly text: string;
   readonly statements: number;
@@ -165,6 +182,8 @@ export interface BackendAuthorizeRequest extends AuthorizationOptions {
   readonly requestId: string;
   readonly texts: readonly string[];
   readonly deadlineMs: number;
+  /** Use the schema of this snapshot instead of the latest. */
+  readonly snapshot?: string;
 }
 
 /** A read to run in one snapshot; statements are encoded as a Command. */
@@ -180,17 +199,31 @@ export interface BackendRead {
   readonly rowsMax: number;
   readonly bytesMax: number;
   readonly deadlineMs: number;
+  /** The snapshot of a transaction. Otherwise the read has a new one. */
+  readonly snapshot?: string | undefined;
+  /** Keep the new snapshot for later reads. */
+  readonly beginsTransaction?: boolean;
 }
 
-/** Rows as JSON: the elements of `results` without the brackets. */
-export type ReadReply =
-  | (SeenSchema & {
-      readonly kind: 'rows';
-      readonly json: Buffer;
-      readonly error: string;
-      readonly microseconds: number;
-    })
-  | BackendRefusal;
+/** The snapshot of a read-only transaction. */
+export interface ReadSnapshot extends SeenSchema {
+  readonly id: string;
+}
+
+export type BackendReadMore = Pick<BackendRead, 'user' | 'requestId' | 'deadlineMs'> & {
+  readonly snapshot: string;
+};
+
+/** A chunk of the elements of `results`, as JSON without the brackets. */
+export interface BackendRows extends SeenSchema {
+  readonly kind: 'rows';
+  readonly json: Buffer;
+  /** There is another chunk. This one then ends after a row. */
+  readonly hasMore: boolean;
+  /** Set while a reader keeps the snapshot, for the next chunk or for a transaction. */
+  readonly snapshot?: string;
+  readonly microseconds: number;
+}
 
 /** The leader's reply to a forwarded request. */
 export type ForwardedReply = ({ readonly kind: 'reply' } & ForwardReply) | BackendRefusal;

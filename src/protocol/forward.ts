@@ -1,9 +1,15 @@
 // Data requests that a follower forwards to the leader, their responses, and the codec
 // (forward.proto). The leader authorizes the user again. Administrative requests are not forwarded
 // this way.
+import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
+import type { Random } from '#io/random.ts';
 import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts';
-import { ForwardReplySchema, ForwardRequestSchema } from './generated/forward_pb.js';
+import {
+  ForwardHeaderSchema,
+  ForwardReplySchema,
+  ForwardRequestSchema,
+} from './generated/forward_pb.js';
 import {
   checkFormat,
   decodeProto,
@@ -31,9 +37,37 @@ export const forwardKinds = [
   'describe',
   'stream-save',
   'stream-resume',
+  'read-begin',
+  'result-next',
+  'result-close',
 ] as const;
 
 export type ForwardKind = (typeof forwardKinds)[number];
+
+/** An API server: the name of its node, and its number there. */
+export interface Holder {
+  readonly node: string;
+  readonly apiServer: number;
+}
+
+const heldIdPattern = /^([a-z0-9][a-z0-9-]{0,62})\.(\d{1,9})\.[\w-]{22}$/;
+
+/** An ID for something that one API server holds, such as a read-only transaction. */
+export const newHeldId = ({ node, apiServer }: Holder, random: Pick<Random, 'bytes'>): string =>
+  `${node}.${apiServer}.${Buffer.from(random.bytes(16)).toString('base64url')}`;
+
+/** Where requests with this ID must go. Undefined unless it is from {@link newHeldId}. */
+export const holderOf = (id: string): Holder | undefined => {
+  const [, node, apiServer] = heldIdPattern.exec(id) ?? [];
+  return node === undefined ? undefined : { node, apiServer: Number(apiServer) };
+};
+
+/** Whether a request can never reach the writer. */
+export const isReadOnly = ({
+  kind,
+  transactionId,
+}: Pick<ForwardRequest, 'kind' | 'transactionId'>): boolean =>
+  kind === 'query' || kind === 'read-begin' || holderOf(transactionId) !== undefined;
 
 /** Replace `db.foreignKeys` and `compat.doubleQuotedStrings` for one request. */
 export interface SqlOverrides {
@@ -61,7 +95,7 @@ export interface ForwardRequest extends SqlOverrides {
   /** Whole milliseconds. 0 selects the leader's default. */
   readonly linearizableTimeoutMs: number;
   readonly dbTimeoutMs: number;
-  /** Empty unless this is a step of an open interactive transaction. */
+  /** Empty unless this is a step of an open transaction, or continues a result. */
   readonly transactionId: string;
 }
 
@@ -83,6 +117,8 @@ export interface ForwardReply {
   readonly microseconds: number;
   /** The value of the warning header, or empty. */
   readonly warning: string;
+  /** The ID under which the next chunk of `json` can be fetched, or empty after the last. */
+  readonly resultId: string;
 }
 
 /** In the order of ForwardRequest.Level in forward.proto, which starts at 1. */
@@ -100,7 +136,7 @@ const checkRequest = ({ render, idempotencyKey, transactionId }: ForwardRequest)
   if (idempotencyKey !== '' && !isIdempotencyKey(idempotencyKey)) {
     throw malformedMessage('an invalid idempotency key');
   }
-  if (transactionId !== '' && !isTransactionId(transactionId)) {
+  if (transactionId !== '' && !isTransactionId(transactionId) && !holderOf(transactionId)) {
     throw malformedMessage('an invalid transaction ID');
   }
 };
@@ -137,6 +173,24 @@ export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
   return request;
 };
 
+/** What a node reads of a request before it passes it to an API server. */
+export type ForwardHeader = Pick<
+  ForwardRequest,
+  'kind' | 'user' | 'requestId' | 'clientAddress' | 'transactionId'
+>;
+
+/** Decodes the header of an encoded request. Undefined if it is malformed. */
+export const decodeForwardHeader = (input: Uint8Array): ForwardHeader | undefined => {
+  try {
+    const header = decodeProto(ForwardHeaderSchema, input);
+    const kind = forwardKinds[header.kind - 1];
+    return kind && { ...header, kind };
+  } catch (error) {
+    if (error instanceof CodedError) return undefined;
+    throw error;
+  }
+};
+
 /** Encodes a response. */
 export const encodeForwardReply = (reply: ForwardReply): Buffer => {
   invariant(reply.status >= statusMin && reply.status <= statusMax, 'a status is 100 to 599');
@@ -153,7 +207,8 @@ export const encodeForwardReply = (reply: ForwardReply): Buffer => {
  */
 export const decodeForwardReply = (input: Uint8Array): ForwardReply => {
   const { $typeName: _type, ...reply } = decodeProto(ForwardReplySchema, input);
-  const { status, warning } = reply;
+  const { status, warning, resultId } = reply;
+  if (resultId !== '' && !holderOf(resultId)) throw malformedMessage('an invalid result ID');
   if (status < statusMin || status > statusMax) throw malformedMessage(`status ${status}`);
   if (!headerValuePattern.test(warning))
     throw malformedMessage('a warning that is not a valid header value');

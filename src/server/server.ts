@@ -25,6 +25,7 @@ import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { useExtensions } from '#io/extension-list.ts';
+import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import { createAuditedRunner } from '#server/admin/admin-socket.ts';
 import { openAdmin } from '#server/admin/open-admin.ts';
@@ -159,10 +160,12 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   const forwarded = new ForwardedWrites(members, audit, config.cluster.replicaWrites);
   const flushTimer = setInterval(() => forwarded.flush(), forwardedFlushMs);
   onFailure.use(flushTimer);
-  peers.calls.serveBytes(
-    peerCalls.forward,
-    async (request, from) => forwarded.check(from, request) ?? apiServers.serveForwarded(request),
-  );
+  peers.calls.serveBytes(peerCalls.forward, async (request, from) => {
+    const header = decodeForwardHeader(request);
+    if (header === undefined) return 'declined';
+    const holder = holderOf(header.transactionId);
+    return forwarded.check(from, header) ?? apiServers.serveForwarded(request, holder);
+  });
   peers.calls.serve(peerCalls.abandon, async (id) => void (await apiServers.kill(id)));
 
   // Look after the certificates, and open the admin socket.
@@ -339,7 +342,7 @@ const leave = async (node: RaftNode, log: Logger): Promise<void> => {
 const apiServerSettings = (
   config: NodeConfig,
   cluster: string,
-): Omit<ApiServerStart, 'authText'> => ({
+): Omit<ApiServerStart, 'authText' | 'number'> => ({
   config,
   cluster,
   advertise: formatAddress(config.http.advertise),

@@ -72,6 +72,7 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_wal_checkpoint_duration_seconds: histogram('Duration of WAL checkpoints.'),
   stockade_database_bytes: gauge('Bytes of the database file.'),
   stockade_readers: gauge('Running reader processes.'),
+  stockade_read_snapshots: gauge('Open read-only transactions and unfinished large results.'),
   stockade_readers_killed_total: counter('Readers killed because a read passed its deadline.'),
   stockade_writes_stopped_total: counter('Running writes that were stopped, by error code.'),
   stockade_digest_mismatches_total: counter(

@@ -1,5 +1,6 @@
-// The state of Hrana streams between their requests. The leader keeps it, so that any API server of
-// any node can serve the next request. The state is opaque here; see src/http/hrana/stream.ts.
+// The state of Hrana streams between their requests. The leader keeps it, or the API server that a
+// baton names, so that any node can serve the next request. The state is opaque here; see
+// src/http/hrana/stream.ts.
 import { LRUCache } from 'lru-cache';
 import { transactionTotalMs } from '#limits.ts';
 

@@ -236,8 +236,13 @@ export const queryJson = (
   options: Partial<Pick<ReadRequest, 'render' | 'rowsMax' | 'bytesMax'>> = {},
 ): string => {
   const request = { render: 1, rowsMax: 1000, bytesMax: 1_000_000, ...options };
-  const { json, error } = reader.read({ ...statementTableOf(statements), ...request });
-  return `[${json.toString('utf8')}]${error === '' ? '' : ` error: ${error}`}`;
+  let chunk = reader.read({ ...statementTableOf(statements), ...request });
+  let json = chunk.json.toString();
+  while (chunk.hasMore) {
+    chunk = reader.readMore();
+    json += chunk.json.toString();
+  }
+  return `[${json}]`;
 };
 
 /** Authorizes a single text. */

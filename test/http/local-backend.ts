@@ -6,11 +6,10 @@ import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
-import type { Reader } from '#db/reader/reader.ts';
-import { openReader } from '#db/reader/sqlite-reader.ts';
+import { ReaderConnections } from '#db/reader/reader-connections.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
-import type { Backend, BackendRead, NodeView, RunningQuery } from '#http/backend.ts';
+import type { Backend, NodeView, RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -27,12 +26,17 @@ import { openLocalWrites } from './local-writes.ts';
 /** The part of the view that a test overrides. */
 export type LocalView = Partial<NodeView>;
 
+let backendCount = 0;
+
+const snapshotEnded = refused('transaction_ended', 'the snapshot has ended');
+
 export class LocalBackend implements Backend {
   readonly directory: string;
+  readonly holder = { node: 'n1', apiServer: ++backendCount };
   readonly #captures: boolean;
   #changes: ChangeReader | undefined;
   readonly #writer: Writer;
-  #reader: Reader;
+  #readers: ReaderConnections;
   #applied: { readonly appliedIndex: number; readonly schemaIndex: number };
   /** Overrides of the view. */
   viewOverrides: LocalView = {};
@@ -64,11 +68,20 @@ export class LocalBackend implements Backend {
   /** Requested member removals. */
   readonly removed: string[] = [];
   /** Requests that reached the backend, by kind. */
-  readonly calls = { propose: 0, transact: 0, authorize: 0, read: 0, forward: 0, readIndex: 0 };
+  readonly calls = {
+    propose: 0,
+    transact: 0,
+    authorize: 0,
+    read: 0,
+    readMore: 0,
+    forward: 0,
+    readIndex: 0,
+  };
   /** Called when `refusal` was used. */
   onRefusal: (() => void) | undefined;
   /** Changes the schema just before every proposal. */
   changesSchemaBeforeWrites = false;
+  readonly #snapshots = new Set<string>();
   #schemaChanges = 0;
   #snapshotIndex = 0;
   readonly #transactions: Transactions;
@@ -84,7 +97,7 @@ export class LocalBackend implements Backend {
     this.#captures = captures;
     const changes = captures ? { changes: captureSettings } : {};
     this.#writer = openWriter({ dataDirectory, ...effects, ...others, ...changes });
-    this.#reader = openReader({ dataDirectory, ...effects });
+    this.#readers = new ReaderConnections({ dataDirectory, ...effects });
     this.#applied = this.#writer.state;
     this.#local = openLocalWrites(this.#writer, (batch) => this.#onApplied(batch));
     this.#transactions = new Transactions(this.#local.writes, cryptoRandom);
@@ -113,7 +126,7 @@ export class LocalBackend implements Backend {
 
   close(): void {
     this.#local.close();
-    this.#reader.close();
+    this.#readers.close();
     this.#changes?.close();
     this.#writer.close();
   }
@@ -172,10 +185,10 @@ export class LocalBackend implements Backend {
     if (this.refusal !== undefined) return this.#refuse(this.refusal);
     await nextTurn();
     const { doubleQuotedStrings = true } = request;
-    return {
-      kind: 'authorizations',
-      ...this.#reader.authorize({ ...request, doubleQuotedStrings }),
-    };
+    const reply = this.#readers
+      .find(request.snapshot)
+      ?.authorize({ ...request, doubleQuotedStrings });
+    return reply === undefined ? snapshotEnded : { kind: 'authorizations', ...reply };
   };
 
   read: Backend['read'] = async (request) => {
@@ -183,10 +196,30 @@ export class LocalBackend implements Backend {
     if (this.refusal !== undefined) return this.#refuse(this.refusal);
     await nextTurn();
     if (this.readsTimeOut) return refused('timeout', 'The read took too long');
-    const rows = this.#readNow(request);
+    const { texts, statements } = decodeCommand(request.command);
+    const rows = this.#readers.read({ ...request, texts, statements }, request.snapshot);
+    if (rows === undefined) return snapshotEnded;
+    if (rows.snapshot !== undefined) this.#snapshots.add(rows.snapshot);
     const schemaIndex = this.mapReadSchemaIndex?.(rows.schemaIndex) ?? rows.schemaIndex;
     return { kind: 'rows', ...rows, schemaIndex };
   };
+
+  readMore: Backend['readMore'] = async ({ snapshot }) => {
+    this.calls.readMore += 1;
+    if (this.refusal !== undefined) return this.#refuse(this.refusal);
+    await nextTurn();
+    const rows = this.#readers.readMore(snapshot);
+    return rows === undefined ? snapshotEnded : { kind: 'rows', ...rows };
+  };
+
+  closeSnapshot: Backend['closeSnapshot'] = (snapshot) => {
+    this.#snapshots.delete(snapshot);
+    this.#readers.release(snapshot);
+  };
+
+  get snapshots(): number {
+    return this.#snapshots.size;
+  }
 
   forward: Backend['forward'] = async (request) => {
     this.calls.forward += 1;
@@ -254,12 +287,6 @@ export class LocalBackend implements Backend {
 
   status: Backend['status'] = () => Promise.resolve(this.nodeStatus);
 
-  #readNow(request: BackendRead): ReturnType<Reader['read']> {
-    const { texts, statements } = decodeCommand(request.command);
-    const { render, rowsMax, bytesMax } = request;
-    return this.#reader.read({ texts, statements, render, rowsMax, bytesMax });
-  }
-
   async #refuse(refusal: BackendRefusal): Promise<BackendRefusal> {
     await nextTurn();
     this.onRefusal?.();
@@ -269,8 +296,8 @@ export class LocalBackend implements Backend {
   #onApplied(applied: AppliedBatch): void {
     this.#applied = applied;
     if (applied.replaced) {
-      this.#reader.close();
-      this.#reader = openReader({
+      this.#readers.close();
+      this.#readers = new ReaderConnections({
         dataDirectory: this.directory,
         files: systemFiles,
         random: cryptoRandom,

@@ -158,6 +158,7 @@ export const openTestApiServer = async (
     requestIdPrefix: 'test',
     nowMs: () => performance.now(),
     reads: { rowsMax, bytesMax: resultBytesMax, deadlineMs: 30_000 },
+    transactions: { idleMs: 600_000, totalMs: 600_000 },
     queue: queueDefaults,
     firstSequence: 1_700_000_000_000_000_001n,
     onQueueFailure: () => {},

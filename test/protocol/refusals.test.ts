@@ -219,7 +219,7 @@ test('a negative or fractional time cannot be encoded', () => {
 test('FRM-05 an outcome, request or level of unknown kind is refused', () => {
   for (const hex of ['', '0800', '0806'])
     assert.throws(() => decodeOutcome(bytesOf(hex)), badRequest);
-  for (const hex of ['0801', '0801 1001', '0801 1801', '0801 100d 1801', '0801 1001 1805']) {
+  for (const hex of ['0801', '0801 1001', '0801 1801', '0801 1010 1801', '0801 1001 1805']) {
     assert.throws(() => decodeForwardRequest(bytesOf(hex)), badRequest, hex);
   }
   for (const hex of ['0801 1001 1801 208002', '0801 1001 1801 308080808010']) {
@@ -237,6 +237,7 @@ test('a reply with a status outside 100 to 599 is refused when read and cannot b
     servedBy: '',
     microseconds: 0,
     warning: '',
+    resultId: '',
   };
   for (const hex of ['', '0863', '08d804']) {
     assert.throws(() => decodeForwardReply(bytesOf(hex)), badRequest, hex);

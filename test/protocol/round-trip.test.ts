@@ -196,6 +196,7 @@ test('a forwarded reply round-trips', () => {
     servedBy: 'n1.example:4002',
     microseconds: 7,
     warning: 'limit_unordered: w',
+    resultId: `n1.2.${'a'.repeat(22)}`,
   };
   assertRoundTrip(reply, encodeForwardReply, decodeForwardReply);
 });

@@ -36,6 +36,8 @@ const describeUser = (user: UserEntry) => ({
   write: user.tables === undefined ? ['*'] : (user.tables.write ?? []),
   statement_deadline_ms: user.statement_deadline_ms ?? null,
   write_timeout_ms: user.write_timeout_ms ?? null,
+  libsql_read_level: user.libsql_read_level ?? 'weak',
+  libsql_freshness_ms: user.libsql_freshness_ms ?? null,
 });
 
 const list = userCommand('list')

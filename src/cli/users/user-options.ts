@@ -1,8 +1,9 @@
 // Options and argument parsers shared by the `stockade user` commands.
 
-import type { Command } from '@commander-js/extra-typings';
+import { type Command, Option } from '@commander-js/extra-typings';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
+import { libsqlReadLevels } from '#auth/user-limits.ts';
 import { durationIn, splitList } from '#command-line/parsers.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
@@ -11,7 +12,7 @@ import type { AuthFileOptions } from './auth-file-edit.ts';
 /** Parses a time limit to milliseconds. Empty text, which removes the limit, becomes 0. */
 const parseTimeLimit = (text: string): number => (text === '' ? 0 : durationIn('1s', '60m')(text));
 
-/** Adds restrictions on a user's source addresses, tables and statement times. */
+/** Adds the rules for a user's source addresses, tables, statement times and read level. */
 export const withRuleOptions = <Options extends AuthFileOptions>(command: Command<[], Options>) =>
   command
     .option(
@@ -29,6 +30,16 @@ export const withRuleOptions = <Options extends AuthFileOptions>(command: Comman
     .option(
       '--write-timeout <TIME>',
       "how long one write may run, e.g. 10m; empty: the server's limit",
+      parseTimeLimit,
+    )
+    .addOption(
+      new Option('--libsql-read-level <LEVEL>', 'consistency of reads by libSQL clients').choices(
+        libsqlReadLevels,
+      ),
+    )
+    .option(
+      '--libsql-freshness <TIME>',
+      'with the level none, how old data may be; empty: 5s',
       parseTimeLimit,
     );
 
@@ -50,12 +61,16 @@ export const applyRules = (options: RuleOptions, user: UserEntry): UserEntry => 
     tables: oldTables,
     statement_deadline_ms: oldMs,
     write_timeout_ms: oldWriteMs,
+    libsql_read_level: oldLevel,
+    libsql_freshness_ms: oldFreshnessMs,
     ...rest
   } = user;
   const {
     allowFrom = oldRanges ?? [],
     deadline = oldMs ?? 0,
     writeTimeout = oldWriteMs ?? 0,
+    libsqlReadLevel = oldLevel ?? 'weak',
+    libsqlFreshness = oldFreshnessMs ?? 0,
   } = options;
   const { read = oldTables?.read ?? [], write = oldTables?.write ?? [] } = options;
   const tables = (options.read ?? options.write) === undefined ? oldTables : { read, write };
@@ -65,5 +80,7 @@ export const applyRules = (options: RuleOptions, user: UserEntry): UserEntry => 
     ...(tables === undefined ? {} : { tables }),
     ...(deadline === 0 ? {} : { statement_deadline_ms: deadline }),
     ...(writeTimeout === 0 ? {} : { write_timeout_ms: writeTimeout }),
+    ...(libsqlReadLevel === 'weak' ? {} : { libsql_read_level: libsqlReadLevel }),
+    ...(libsqlFreshness === 0 ? {} : { libsql_freshness_ms: libsqlFreshness }),
   };
 };

@@ -20,13 +20,15 @@ export interface ReadRequest {
   readonly render: number;
   readonly rowsMax: number;
   readonly bytesMax: number;
+  /** Keeps the snapshot for later reads, until `release`. */
+  readonly beginsTransaction?: boolean;
 }
 
-/** Elements of `results`, comma separated, UTF-8, without the brackets. */
+/** A chunk of the elements of `results`: comma separated, UTF-8, without the brackets. */
 export interface ReadReply extends SeenSchema {
   readonly json: Buffer;
-  /** Set when the request as a whole failed; `json` is empty then. */
-  readonly error: string;
+  /** `readMore` returns the next chunk. This one then ends after a row. */
+  readonly hasMore: boolean;
   readonly appliedIndex: number;
   readonly microseconds: number;
 }
@@ -43,7 +45,13 @@ export interface ContentHash extends Content {
 /** An open reader. */
 export interface Reader {
   authorize(request: AuthorizeRequest): AuthorizeReply;
+  /** Returns the first chunk. This and `authorize` discard the rest of an earlier read. */
   read(request: ReadRequest): ReadReply;
+  readMore(): ReadReply;
+  /** Whether a transaction or an unfinished read keeps the snapshot. Some errors end it. */
+  readonly isHeld: boolean;
+  /** Ends both. */
+  release(): void;
   /**
    * Lets the reads in `work` share a read transaction, which costs more than a lookup by key. All
    * of them must have arrived before this call, so that each sees every earlier commit.

@@ -14,6 +14,7 @@ import {
   type ResultLimits,
   type ResultShape,
   RowsEncoder,
+  truncateMessage,
 } from '#db/sqlite/results.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { type CachedStatement, type CachedText, TextCache } from '#db/sqlite/text-cache.ts';
@@ -21,9 +22,11 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { openQueryConnection, type QueryConnection } from '#db/storage/query-connection.ts';
 import { CodedError } from '#errors.ts';
+import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
+import { firstChunkBytes, laterChunkBytes, rowBytesMax } from '#limits.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -43,6 +46,8 @@ export interface ReaderOptions {
   readonly clock: Clock;
   /** Runs a full garbage collection. Does nothing by default. */
   readonly collect?: () => void;
+  /** The size of the page cache; SQLite's default unless given. */
+  readonly cacheKib?: number;
 }
 
 /** Maximum age of a shared read transaction. A long one would prevent a WAL reset. */
@@ -62,6 +67,53 @@ interface Snapshot {
 const encodingThresholds = { runs: 3, rows: 32, msMax: 50 };
 
 const writeInQueryMessage = 'attempt to change database via query operation';
+
+const snapshotLostMessage = 'the error of an earlier statement ended the snapshot of this request';
+
+/** Collects the text of a read, and cuts it into chunks. */
+class ResultText {
+  #text = '';
+  #chunkBytes = firstChunkBytes;
+  bytesLeft: number;
+
+  constructor(bytesMax: number) {
+    this.bytesLeft = bytesMax;
+  }
+
+  /** How much may follow without a cut. Only results without rows can use it up. */
+  get uncutBytesLeft(): number {
+    return Math.max(0, Math.min(this.bytesLeft, rowBytesMax - this.#text.length));
+  }
+
+  isFullWith(length: number): boolean {
+    return this.#text.length + length >= this.#chunkBytes;
+  }
+
+  add(text: string): void {
+    this.#text += text;
+    this.bytesLeft = Math.max(0, this.bytesLeft - Buffer.byteLength(text));
+  }
+
+  addSeparator(): void {
+    this.#text += ',';
+  }
+
+  cut(): Buffer {
+    const chunk = Buffer.from(this.#text);
+    this.#text = '';
+    this.#chunkBytes = laterChunkBytes;
+    return chunk;
+  }
+}
+
+/** A chunk ends after a row, where any process can end the result with an error. */
+const isCutDue = (output: ResultText, rows: RowsEncoder): boolean =>
+  rows.length > 0 && output.isFullWith(rows.length);
+
+const cutAfter = (output: ResultText, rows: RowsEncoder): Buffer => {
+  output.add(rows.take());
+  return output.cut();
+};
 
 /** A statement error. `running` distinguishes execution errors from preparation errors. */
 type Failure = { readonly message: string; readonly running: boolean };
@@ -105,8 +157,11 @@ class SqliteReader implements Reader {
   readonly #texts: TextCache;
   #checkedPreparations = -1;
   #isSharing = false;
-  /** Left open by a read for the next one. */
-  #sharedSnapshot: Snapshot | undefined;
+  /** Open between calls while it is held, or shared with the next read. */
+  #snapshot: Snapshot | undefined;
+  #isInTransaction = false;
+  /** Yields the remaining chunks of the last read, and returns the final one. */
+  #unfinishedRead: Generator<Buffer, Buffer | undefined> | undefined;
   #authorizer: Authorizer | undefined;
   #schemaIndex = -1;
 
@@ -119,6 +174,7 @@ class SqliteReader implements Reader {
   }
 
   authorize(request: AuthorizeRequest): AuthorizeReply {
+    this.#discardRead();
     this.#texts.garbage.count(request.texts);
     return this.#inSnapshot(({ schemaIndex }) => {
       const authorizer = this.#currentAuthorizer();
@@ -128,24 +184,43 @@ class SqliteReader implements Reader {
   }
 
   read(request: ReadRequest): ReadReply {
+    this.#discardRead();
+    this.#isInTransaction ||= request.beginsTransaction === true;
+    this.#unfinishedRead = this.#runAll(request);
+    return this.readMore();
+  }
+
+  readMore(): ReadReply {
     const startedMs = this.#options.clock.monotonicMs();
     try {
-      const snapshot = this.#sharedSnapshot ?? this.#begin();
+      const snapshot = this.#snapshot ?? this.#begin();
       const { preparations } = this.#texts;
-      const json = this.#runAll(request);
+      const { done = false, value: json } = this.#unfinishedRead?.next() ?? {};
+      invariant(json !== undefined, 'only an unfinished read is continued');
+      if (done) this.#unfinishedRead = undefined;
       const endedMs = this.#options.clock.monotonicMs();
       const hasPrepared = this.#texts.preparations !== preparations;
-      const keepOpen = this.#isSharing && !hasPrepared && endedMs - snapshot.sinceMs < sharedMsMax;
-      // Some errors end the transaction.
-      if (keepOpen && this.#connection.engine.inTransaction) this.#sharedSnapshot = snapshot;
-      else this.#end();
+      const isShared = this.#isSharing && !hasPrepared && endedMs - snapshot.sinceMs < sharedMsMax;
+      // Some errors end the transaction. A later read must not continue it with newer rows.
+      if (!this.#connection.engine.inTransaction) this.release();
+      else if (!isShared) this.#endUnlessHeld();
       const { appliedIndex, schemaIndex } = snapshot;
       const microseconds = Math.round((endedMs - startedMs) * 1000);
-      return { json, error: '', appliedIndex, schemaIndex, microseconds };
+      return { json, hasMore: !done, appliedIndex, schemaIndex, microseconds };
     } catch (thrown) {
-      this.#end();
+      this.release();
       throw thrown;
     }
+  }
+
+  get isHeld(): boolean {
+    return this.#isInTransaction || this.#unfinishedRead !== undefined;
+  }
+
+  release(): void {
+    this.#discardRead();
+    this.#isInTransaction = false;
+    this.#endUnlessHeld();
   }
 
   withSharedSnapshot(work: () => void): void {
@@ -154,7 +229,7 @@ class SqliteReader implements Reader {
       work();
     } finally {
       this.#isSharing = false;
-      this.#end();
+      this.#endUnlessHeld();
     }
   }
 
@@ -177,10 +252,9 @@ class SqliteReader implements Reader {
     // Only a newly prepared statement can have changed the connection.
     const { preparations } = this.#texts;
     if (preparations === this.#checkedPreparations) {
-      return this.#sharedSnapshot !== undefined || !this.#connection.engine.inTransaction;
+      return this.#snapshot !== undefined || !this.#connection.engine.inTransaction;
     }
-    if (this.#sharedSnapshot !== undefined) this.#end();
-    if (!this.#connection.isUnchanged()) return false;
+    if (!this.#connection.isUnchanged(this.#snapshot !== undefined)) return false;
     this.#checkedPreparations = preparations;
     return true;
   }
@@ -194,33 +268,62 @@ class SqliteReader implements Reader {
   }
 
   close(): void {
+    this.#discardRead();
     this.#authorizer?.close();
     this.#connection.engine.close();
   }
 
-  /** The elements of `results`. @throws CodedError `storage_failed` */
-  #runAll(request: ReadRequest): Buffer {
-    const texts: string[] = [];
-    let bytesLeft = request.bytesMax;
-    for (const statement of request.statements) {
-      const source = request.texts[statement.text] ?? '';
-      if (source === '') continue;
-      const limits = { rowsMax: request.rowsMax, bytesMax: bytesLeft };
-      const fullText = this.#runStatement(source, statement, request.render, limits);
-      const text = enforceByteLimit(fullText, bytesLeft, request.render);
-      bytesLeft = Math.max(0, bytesLeft - Buffer.byteLength(text));
-      texts.push(text);
+  /** The chunks of the elements of `results`. @throws CodedError `storage_failed` */
+  *#runAll(request: ReadRequest): Generator<Buffer, Buffer | undefined> {
+    const { render, rowsMax } = request;
+    const output = new ResultText(request.bytesMax);
+    const statements = request.statements.filter(({ text }) => (request.texts[text] ?? '') !== '');
+    for (const [at, statement] of statements.entries()) {
+      if (at > 0) output.addSeparator();
+      const startedMs = this.#options.clock.monotonicMs();
+      const ready = this.#bind(request.texts[statement.text] ?? '', statement, render, startedMs);
+      const limits = { rowsMax, bytesMax: output.uncutBytesLeft };
+      if (typeof ready === 'string') {
+        output.add(enforceByteLimit(ready, limits, render));
+        continue;
+      }
+      const rows = new RowsEncoder(ready.shape, render, { rowsMax, bytesMax: output.bytesLeft });
+      let rest: string;
+      try {
+        ready.prepared.runs += 1;
+        if (!this.#addEncodedRows(ready, rows, limits)) {
+          for (const row of ready.prepared.statement.iterate(ready.bindings, true)) {
+            if (isCutDue(output, rows)) yield cutAfter(output, rows);
+            rows.add(row);
+          }
+        }
+        const ms = this.#options.clock.monotonicMs() - startedMs;
+        if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
+        if (at + 1 < statements.length && isCutDue(output, rows)) yield cutAfter(output, rows);
+        rest = rows.finish(render, ms / 1000);
+      } catch (thrown) {
+        const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
+        const message = messageFrom(thrown);
+        rest = rows.fail(
+          render,
+          rows.hasBegun ? truncateMessage(message, 1) : message,
+          error?.code,
+        );
+      }
+      output.add(rows.hasBegun ? rest : enforceByteLimit(rest, limits, render));
     }
-    return Buffer.from(texts.join(','));
+    return output.cut();
   }
 
-  #runStatement(
+  /** Returns the element of `results` instead if there is nothing to run. */
+  #bind(
     source: string,
     statement: Statement,
     render: number,
-    limits: ResultLimits,
-  ): string {
-    const startedMs = this.#options.clock.monotonicMs();
+    startedMs: number,
+  ): BoundStatement | string {
+    if (!this.#connection.engine.inTransaction)
+      return formatErrorResult(render, snapshotLostMessage, true);
     const cached = this.#texts.get(source);
     if (cached.refusal !== undefined) return formatErrorResult(render, cached.refusal.reason, true);
     const ready = this.#prepareAll(cached, statement);
@@ -228,19 +331,9 @@ class SqliteReader implements Reader {
       return formatEmptyResult(render, (this.#options.clock.monotonicMs() - startedMs) / 1000);
     // The unified endpoint has no `rows` beside errors that came before the first row.
     const unified = (render & renderBits.rows) !== 0;
-    if ('message' in ready)
-      return formatErrorResult(render, ready.message, ready.running || !unified);
-    try {
-      ready.prepared.runs += 1;
-      const rows =
-        this.#encodedRows(ready, render, limits) ?? this.#readRows(ready, render, limits);
-      const ms = this.#options.clock.monotonicMs() - startedMs;
-      if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
-      return rows.finish(render, ms / 1000);
-    } catch (thrown) {
-      const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
-      return formatErrorResult(render, messageFrom(thrown), true, error?.code);
-    }
+    return 'message' in ready
+      ? formatErrorResult(render, ready.message, ready.running || !unified)
+      : ready;
   }
 
   /** Every statement of the text has to be a query; the last one's rows are the result. */
@@ -298,43 +391,37 @@ class SqliteReader implements Reader {
     const { statement, runs } = prepared;
     if (rows.count < encodingThresholds.rows || rows.count > encodedRowsMax || !rows.isPlain)
       return;
-    if (runs < encodingThresholds.runs || ms > encodingThresholds.msMax) return;
+    if (rows.hasBegun || runs < encodingThresholds.runs || ms > encodingThresholds.msMax) return;
     prepared.encoded = 'unsupported';
     if (parsed.explained || parsed.verb !== 'SELECT') return;
     const query = { text: this.#connection.textOf(parsed), statement, bindings };
     prepared.encoded = prepareEncoded(this.#connection.engine, query) ?? 'unsupported';
   }
 
-  #encodedRows(
-    ready: BoundStatement,
-    render: number,
-    limits: ResultLimits,
-  ): RowsEncoder | undefined {
-    const { prepared, shape, bindings } = ready;
+  /** Returns false if the rows have to be read one by one. */
+  #addEncodedRows(ready: BoundStatement, rows: RowsEncoder, limits: ResultLimits): boolean {
+    const { prepared, bindings } = ready;
     const statement = prepared.encoded;
-    if (typeof statement === 'string') return undefined;
-    const rows = new RowsEncoder(shape, render, limits);
-    if (!rows.isPlain) return undefined;
+    if (typeof statement === 'string' || !rows.isPlain) return false;
     // Reset on success, so that a statement falls back at most once.
     prepared.encoded = 'unsupported';
     const encoded = readEncoded(statement, bindings, limits.bytesMax);
-    if (encoded === undefined || encoded.count > limits.rowsMax) return undefined;
+    if (encoded === undefined || encoded.count > limits.rowsMax) return false;
     prepared.encoded = statement;
     rows.addEncoded(encoded.text, encoded.count);
-    return rows;
+    return true;
   }
 
-  #readRows(ready: BoundStatement, render: number, limits: ResultLimits): RowsEncoder {
-    const rows = new RowsEncoder(ready.shape, render, limits);
-    for (const row of ready.prepared.statement.iterate(ready.bindings, true)) rows.add(row);
-    return rows;
+  #discardRead(): void {
+    this.#unfinishedRead?.return(undefined);
+    this.#unfinishedRead = undefined;
   }
 
   #inSnapshot<Reply>(work: (snapshot: Snapshot) => Reply): Reply {
     try {
-      return work(this.#sharedSnapshot ?? this.#begin());
+      return work(this.#snapshot ?? this.#begin());
     } finally {
-      this.#end();
+      this.#endUnlessHeld();
     }
   }
 
@@ -345,11 +432,13 @@ class SqliteReader implements Reader {
       this.#invalidateSchema();
       this.#schemaIndex = schemaIndex;
     }
-    return { appliedIndex, schemaIndex, sinceMs: this.#options.clock.monotonicMs() };
+    this.#snapshot = { appliedIndex, schemaIndex, sinceMs: this.#options.clock.monotonicMs() };
+    return this.#snapshot;
   }
 
-  #end(): void {
-    this.#sharedSnapshot = undefined;
+  #endUnlessHeld(): void {
+    if (this.isHeld) return;
+    this.#snapshot = undefined;
     this.#connection.end();
   }
 
@@ -378,7 +467,7 @@ class SqliteReader implements Reader {
  */
 export const openReader = (options: ReaderOptions): Reader => {
   const { database } = currentDatabaseFiles(options.dataDirectory, options.files);
-  const connection = openQueryConnection(database, options.random);
+  const connection = openQueryConnection(database, options.random, options.cacheKib);
   try {
     return new SqliteReader(connection, options);
   } catch (thrown) {

@@ -18,15 +18,13 @@ export const hranaValue = (value: SqlValue): string => {
   return `{"type":"blob","base64":"${base64.slice(0, Math.ceil((value.length * 4) / 3))}"}`;
 };
 
-/** A StmtResult. `columns` is a JSON array, and `rows` holds the elements of one. */
-export const hranaResult = (
-  columns: string,
-  rows: string,
-  rowsAffected = 0,
-  lastInsertId = 0n,
-): string => {
+/** A StmtResult up to its first row. `columns` is a JSON array. */
+export const hranaHead = (columns: string): string => `{"cols":${columns},"rows":[`;
+
+/** A StmtResult after its last row. */
+export const hranaTail = (rowsAffected = 0, lastInsertId = 0n): string => {
   const rowid = lastInsertId === 0n ? 'null' : `"${lastInsertId}"`;
-  return `{"cols":${columns},"rows":[${rows}],"affected_row_count":${rowsAffected},"last_insert_rowid":${rowid}}\n`;
+  return `],"affected_row_count":${rowsAffected},"last_insert_rowid":${rowid}}\n`;
 };
 
 /** An Error with SQLite's primary result code, or with `RESPONSE_TOO_LARGE`. */

@@ -1,31 +1,38 @@
 // Encodes statement results as JSON, with the same keys, order and omissions as rqlite.
 
 import { isUtf8 } from 'node:buffer';
+import { rowBytesMax } from '#limits.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { EngineColumn, SqlValue } from './connection.ts';
-import { hranaError, hranaResult, hranaValue } from './hrana-results.ts';
+import { hranaError, hranaHead, hranaTail, hranaValue } from './hrana-results.ts';
 import { jsonBytes, jsonReal, jsonString, textFromBytes } from './json-text.ts';
 
 /** Limits on the results of one request. A result that exceeds one is replaced by an error. */
 export interface ResultLimits {
   readonly rowsMax: number;
   readonly bytesMax: number;
+  /** What to do about `bytesMax`, if it cannot be raised. */
+  readonly bytesAdvice?: string;
 }
 
 const tooLargeCode = 'RESPONSE_TOO_LARGE';
 
 const isHrana = (render: number): boolean => (render & renderBits.hrana) !== 0;
 
-const limitSettings = { rows: 'db.maxRows', bytes: 'db.maxBytes' };
+const tooManyRows = ({ rowsMax }: ResultLimits): string =>
+  `result too large: more than ${rowsMax} rows; select less, or raise db.maxRows`;
 
-const tooLargeMessage = (limit: number, unit: 'rows' | 'bytes'): string =>
-  `result too large: more than ${limit} ${unit}; select less, or raise ${limitSettings[unit]}`;
+const tooManyBytes = ({ bytesMax, bytesAdvice }: ResultLimits): string =>
+  `result too large: more than ${bytesMax} bytes; ${bytesAdvice ?? 'select less, or raise db.maxBytes'}`;
+
+const rowTooLarge = `result too large: a row has more than ${rowBytesMax} bytes; read long values in parts, with substr()`;
 
 /** Returns a JSON element of `results`, or an error element if it exceeds `bytesMax` in UTF-8. */
-export const enforceByteLimit = (element: string, bytesMax: number, render: number): string => {
+export const enforceByteLimit = (element: string, limits: ResultLimits, render: number): string => {
+  const { bytesMax } = limits;
   // A UTF-16 unit is at most three bytes of UTF-8, so most elements need no counting.
   if (element.length * 3 <= bytesMax || Buffer.byteLength(element) <= bytesMax) return element;
-  return formatErrorResult(render, tooLargeMessage(bytesMax, 'bytes'), true, tooLargeCode);
+  return formatErrorResult(render, tooManyBytes(limits), true, tooLargeCode);
 };
 
 /** Raised while a row is encoded; the statement's result becomes this error. */
@@ -134,7 +141,7 @@ const sortedKeys = (names: readonly string[]): readonly Key[] => {
 const timeField = (render: number, seconds: number): string =>
   (render & renderBits.timings) === 0 ? '' : `,"time":${jsonReal(seconds)}`;
 
-/** Writes the rows of one statement; `add` in order, then `finish`. */
+/** Writes the rows of one statement: `add` and `take` them, then `finish` or `fail`. */
 export class RowsEncoder {
   readonly #shape: ResultShape;
   readonly #associative: boolean;
@@ -145,8 +152,10 @@ export class RowsEncoder {
   readonly #keys: readonly Key[];
   #types: readonly string[];
   readonly #kinds: readonly ColumnKind[];
+  /** The rows that were not taken yet. */
   #text = '';
   #rows = 0;
+  #takenBytes = 0;
 
   constructor(shape: ResultShape, render: number, limits: ResultLimits) {
     this.#shape = shape;
@@ -168,7 +177,7 @@ export class RowsEncoder {
     this.#text +=
       separator + (this.#associative ? this.#encodeObject(row) : this.#encodeArray(row));
     if (this.#rows > this.#limits.rowsMax) {
-      throw new ResultError(tooLargeMessage(this.#limits.rowsMax, 'rows'));
+      throw new ResultError(tooManyRows(this.#limits));
     }
     this.#checkBytes(this.#text.length);
   }
@@ -190,22 +199,61 @@ export class RowsEncoder {
     this.#checkBytes(text.length);
   }
 
-  /** The element of `results`; `seconds` is written when timings are wanted. */
+  /** Whether a part of the element was taken. */
+  get hasBegun(): boolean {
+    return this.#takenBytes > 0;
+  }
+
+  /** The length of the rows that were not taken yet. */
+  get length(): number {
+    return this.#text.length;
+  }
+
+  /**
+   * Removes the text so far, which must have a row and ends after one.
+   *
+   * @throws ResultError if a limit is exceeded
+   */
+  take(): string {
+    const text = this.#head() + this.#text;
+    const bytes = Buffer.byteLength(text);
+    this.#checkBytes(bytes);
+    this.#takenBytes += bytes;
+    this.#text = '';
+    return text;
+  }
+
+  /** The element of `results`, or its rest. `seconds` is written when timings are wanted. */
   finish(render: number, seconds: number, rowsAffected = 0, lastInsertId = 0n): string {
-    if (this.#hrana) {
-      return hranaResult(this.#shape.hranaColumns, this.#text, rowsAffected, lastInsertId);
-    }
+    const text = this.#head() + this.#text;
+    if (this.#hrana) return text + hranaTail(rowsAffected, lastInsertId);
     const time = timeField(render, seconds);
+    if (this.#associative || this.#rows > 0) return `${text}]${time}}`;
+    return this.#names.length === 0 ? '{}' : `${text}${time}}`;
+  }
+
+  /**
+   * An error in place of the element, or of its rest. The key of the rows is then repeated. JSON
+   * parsers keep the last value, so a client that overlooks the error sees no partial result.
+   */
+  fail(render: number, message: string, code?: string): string {
+    const element = formatErrorResult(render, message, true, code);
+    if (!this.hasBegun || this.#hrana) return element;
+    return `],${this.#associative ? '' : '"values":null,'}${element.slice(1)}`;
+  }
+
+  /** What precedes the first row. Empty once it was taken. */
+  #head(): string {
+    const shape = this.#shape;
+    if (this.hasBegun) return '';
+    if (this.#hrana) return hranaHead(shape.hranaColumns);
     if (this.#associative) {
       const types = this.#keys.map(([key, at]) => `${key}:${jsonString(this.#types[at] ?? '')}`);
-      return `{"types":{${types.join(',')}},"rows":[${this.#text}]${time}}`;
+      return `{"types":{${types.join(',')}},"rows":[`;
     }
-    if (this.#names.length === 0) return '{}';
-    const values = this.#rows === 0 ? '' : `,"values":[${this.#text}]`;
-    const shape = this.#shape;
     const names = this.#names === shape.names ? shape.namesText : jsonStringArray(this.#names);
     const types = this.#types === shape.types ? shape.typesText : jsonStringArray(this.#types);
-    return `{"columns":${names},"types":${types}${values}${time}}`;
+    return `{"columns":${names},"types":${types}${this.#rows === 0 ? '' : ',"values":['}`;
   }
 
   #inferTypes(row: readonly SqlValue[]): void {
@@ -243,8 +291,9 @@ export class RowsEncoder {
   }
 
   #checkBytes(length: number): void {
-    if (length > this.#limits.bytesMax)
-      throw new ResultError(tooLargeMessage(this.#limits.bytesMax, 'bytes'));
+    if (this.#takenBytes + length > this.#limits.bytesMax)
+      throw new ResultError(tooManyBytes(this.#limits));
+    if (length > rowBytesMax) throw new ResultError(rowTooLarge);
   }
 }
 
@@ -255,7 +304,7 @@ export const formatWriteResult = (
   rowsAffected: number,
   seconds: number,
 ): string => {
-  if (isHrana(render)) return hranaResult('[]', '', rowsAffected, lastInsertId);
+  if (isHrana(render)) return hranaHead('[]') + hranaTail(rowsAffected, lastInsertId);
   const rows = rowsAffected === 0 ? '' : `,"rows_affected":${rowsAffected}`;
   const nullRows = (render & renderBits.associative) === 0 ? '' : ',"rows":null';
   const rest = `${rows}${timeField(render, seconds)}${nullRows}`;
@@ -264,7 +313,7 @@ export const formatWriteResult = (
 
 /** The element for a query text that contains no statement. */
 export const formatEmptyResult = (render: number, seconds: number): string => {
-  if (isHrana(render)) return hranaResult('[]', '');
+  if (isHrana(render)) return hranaHead('[]') + hranaTail();
   const rows = (render & renderBits.associative) === 0 ? '' : ',"rows":[]';
   return `{${`${rows}${timeField(render, seconds)}`.slice(1)}}`;
 };

@@ -29,8 +29,8 @@ export interface QueryConnection {
   /** Begins a read transaction on all slots, so that DETACH fails too. */
   begin(): void;
   end(): void;
-  /** Whether the connection's state is still as it was opened. */
-  isUnchanged(): boolean;
+  /** Whether the connection's state is still as it was opened, or as `begin` left it. */
+  isUnchanged(hasBegun?: boolean): boolean;
 }
 
 /** SQLite's limit of attached databases (SQLITE_MAX_ATTACHED of the engine). */
@@ -78,12 +78,17 @@ const connectionStateSql = `SELECT
 const stateOf = (statement: EngineStatement): string =>
   JSON.stringify(statement.all(noBindings, false));
 
-const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
+const prepareConnection = (
+  engine: Engine,
+  random: Random,
+  cacheKib: number | undefined,
+): QueryConnection => {
   checkSqliteVersion(engine);
   const slots = slotNames(random);
   // With every slot taken ATTACH and VACUUM INTO fail inside SQLite, whatever their text is.
   for (const slot of slots) engine.execute(`ATTACH ':memory:' AS ${slot}`);
   applySettings(engine, readerSettings);
+  if (cacheKib !== undefined) applySettings(engine, [['cache_size', `-${cacheKib}`, -cacheKib]]);
   // So that PRAGMA foreign_keys and EXPLAIN show what the writer does.
   const settings = recordedSettings(new PositionStore(engine));
   if (settings !== undefined) applySettings(engine, clusterPragmas(settings));
@@ -103,16 +108,21 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
     end: () => {
       if (engine.inTransaction) end.run(noBindings);
     },
-    isUnchanged: () => !engine.inTransaction && stateOf(state) === initialState,
+    isUnchanged: (hasBegun = false) =>
+      engine.inTransaction === hasBegun && stateOf(state) === initialState,
   };
 };
 
 /** @throws CodedError `storage_failed` if a setting has no effect */
-export const openQueryConnection = (path: string, random: Random): QueryConnection => {
+export const openQueryConnection = (
+  path: string,
+  random: Random,
+  cacheKib?: number,
+): QueryConnection => {
   // A new writer may be rebuilding the WAL index (startup-checks.ts).
   const engine = openEngine(path, { readonly: true, busyTimeoutMs });
   try {
-    return prepareConnection(engine, random);
+    return prepareConnection(engine, random, cacheKib);
   } catch (thrown) {
     engine.close();
     throw thrown;

@@ -51,7 +51,7 @@ import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
-import { resultBytesMax, rowsMax } from '#limits.ts';
+import { rowsMax, writerResultBytesMax } from '#limits.ts';
 import { createIdempotencyTables } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
@@ -149,9 +149,10 @@ const openGeneration = (
   // Opening has created the -wal file, whose directory entry must be durable.
   options.files.syncDirectory(dirname(paths.writeAheadLog));
   const functions = defineDeterministicFunctions(engine);
+  const { bytesMax = writerResultBytesMax } = options;
   const limits = {
     rowsMax: options.rowsMax ?? rowsMax,
-    bytesMax: options.bytesMax ?? resultBytesMax,
+    ...(bytesMax < writerResultBytesMax ? { bytesMax } : writerBytesLimit),
   };
   const machine = new StateMachine({
     engine,
@@ -363,4 +364,9 @@ export const openWriter = (options: WriterOptions): Writer => {
     if (error === undefined || !isMachineError(error.code)) throw thrown;
     throw machineFault(`the database in ${dataDirectory} cannot be opened`, error);
   }
+};
+
+const writerBytesLimit = {
+  bytesMax: writerResultBytesMax,
+  bytesAdvice: 'select less, or read outside of a write or in a read-only transaction',
 };

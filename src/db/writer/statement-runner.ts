@@ -459,7 +459,7 @@ export class StatementRunner {
 
   #finishRows(rows: RowsEncoder, render: number, seconds: number, effect: Effect): string {
     const fullText = rows.finish(render, seconds, effect.rowsAffected, effect.lastInsertId);
-    const text = enforceByteLimit(fullText, this.#bytesLeft, render);
+    const text = enforceByteLimit(fullText, { ...this.#limits, bytesMax: this.#bytesLeft }, render);
     this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
     return text;
   }

@@ -2,13 +2,15 @@
 // as to /db/request, and forwards them to the leader.
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyRequest } from 'fastify';
+import { libsqlFreshnessMs } from '#auth/user-limits.ts';
 import type { ErrorCode } from '#errors.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import type { MemoryBudget } from '#http/memory-budget.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import type { Caller } from '#http/service/caller.ts';
+import type { DataRequest, DataResult } from '#http/service/data-request.ts';
 import type { Value } from '#protocol/command.ts';
-import type { ForwardKind } from '#protocol/forward.ts';
+import type { ForwardKind, Holder } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { Failure } from './messages.ts';
@@ -19,11 +21,19 @@ export interface Call {
   readonly atomic?: boolean;
   readonly foreignKeys?: boolean;
   readonly transactionId?: string;
+  /** A read outside a transaction, whose level is the one in the user's rules. */
+  readonly hasUserLevel?: boolean;
 }
 
 /** `error` concerns the request as a whole, and is usually empty. */
 export type CallReply =
-  | { readonly kind: 'results'; readonly json: string; readonly error: string }
+  | {
+      readonly kind: 'results';
+      readonly json: string;
+      readonly error: string;
+      /** Set if `json` is a chunk of a large result. See `RestOfResult`. */
+      readonly rest?: { next(): Promise<CallReply>; close(): void };
+    }
   | WriteRefusal;
 
 const libsqlCodes: Partial<Record<ErrorCode, string>> = {
@@ -82,6 +92,12 @@ export class DataClient {
     return !this.#request.socket.readable;
   }
 
+  /** This API server, if the user's reads do not need the leader. */
+  get localHolder(): Holder | undefined {
+    const { backend } = this.#request.server.services;
+    return this.#userLevel().prefersThisNode === true ? backend.holder : undefined;
+  }
+
   /** The service refuses each statement that runs without them. This tells the client at once. */
   checkForeignKeysOff(): Failure | undefined {
     if (this.#caller.principal()?.tables?.mayDisableForeignKeys !== false) return undefined;
@@ -121,6 +137,7 @@ export class DataClient {
     atomic = false,
     transactionId = '',
     foreignKeys,
+    hasUserLevel = false,
     ...call
   }: Call): Promise<CallReply> {
     const { state, server } = this.#request;
@@ -131,8 +148,8 @@ export class DataClient {
       texts.set(text, textIndex);
       return { text: textIndex, positional: args, named: [] };
     });
-    try {
-      const { json, error } = await server.services.data.run(this.#caller, {
+    return this.#replyOf(
+      server.services.data.run(this.#caller, {
         kind,
         texts: [...texts.keys()],
         statements,
@@ -143,9 +160,28 @@ export class DataClient {
         forwardedWriteMs,
         foreignKeys,
         doubleQuotedStrings: false,
-      });
-      const text = Buffer.from(json.buffer, json.byteOffset, json.length).toString();
-      return { kind: 'results', json: text, error };
+        ...(hasUserLevel ? this.#userLevel() : {}),
+      }),
+    );
+  }
+
+  #userLevel(): Partial<DataRequest> {
+    const {
+      libsql_read_level: level = 'weak',
+      libsql_freshness_ms: freshnessMs = libsqlFreshnessMs,
+    } = this.#caller.principal()?.limits ?? {};
+    return level === 'weak'
+      ? {}
+      : { level, prefersThisNode: true, freshnessMs, freshnessStrict: true };
+  }
+
+  async #replyOf(result: Promise<DataResult>): Promise<CallReply> {
+    try {
+      const { json: bytes, error, rest } = await result;
+      const json = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
+      if (rest === undefined) return { kind: 'results', json, error };
+      const next = () => this.#replyOf(rest.next());
+      return { kind: 'results', json, error, rest: { next, close: () => rest.close() } };
     } catch (error) {
       const { code, message, applied = 'no' } = errorResponseFrom(error);
       // A message can quote long names, and is kept until the response like any result.

@@ -1,8 +1,8 @@
 // Interprets the requests of one pipeline or cursor on a stream, and renders their responses.
 // The conditions of a batch are evaluated here and never enter the log.
 //
-// Responses are generated in pieces. Rows are read only as fast as a transport takes the pieces, and
-// a transport that stops early must call the generator's `return`, as `for await` does.
+// Responses are generated in pieces. Rows are read only as fast as a transport takes them, and a
+// transport that stops early must call the generator's `return`, as `for await` does.
 import { unreachable } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
@@ -446,8 +446,8 @@ const textOf = (output: string | Unfinished): string =>
   output instanceof Unfinished ? output.text : output;
 
 /**
- * Yields the `result` of a batch. A step cannot have both rows and an error, so one that fails after
- * some of its rows were sent fails the whole request. The other steps still run as they would have.
+ * Yields the `result` of a batch. A step cannot have both rows and an error, so one that fails
+ * after some of its rows were sent fails the whole request. The other steps still run.
  */
 async function* batchField(
   stepCount: number,

@@ -202,14 +202,10 @@ const sendPieces = async (
   client: DataClient,
   pieces: AsyncGenerator<string>,
 ): Promise<boolean> => {
-  let head = '';
-  while (head.length <= firstChunkBytes) {
-    const piece = await pieces.next();
-    if (piece.done === true) {
-      sendJson(reply, head);
-      return true;
-    }
-    head += piece.value;
+  const head: string[] = [];
+  if (await collectHead(pieces, head)) {
+    sendJson(reply, head.join(''));
+    return true;
   }
   let isComplete = false;
   const handOver = (text: string): Buffer => {
@@ -217,8 +213,7 @@ const sendPieces = async (
     return Buffer.from(text);
   };
   async function* chunks(): AsyncGenerator<Buffer> {
-    yield handOver(head);
-    head = '';
+    yield handOver(head.splice(0).join(''));
     for await (const piece of pieces) yield handOver(piece);
     isComplete = true;
   }
@@ -226,6 +221,17 @@ const sendPieces = async (
   await sendStream(reply, { bytes: undefined, chunks: chunks(), release: () => undefined });
   await pieces.return(undefined);
   return isComplete;
+};
+
+/** Moves pieces to `head` until it is large. Returns whether they have ended. */
+const collectHead = async (pieces: AsyncGenerator<string>, head: string[]): Promise<boolean> => {
+  for (let length = 0; length <= firstChunkBytes; ) {
+    const piece = await pieces.next();
+    if (piece.done === true) return true;
+    head.push(piece.value);
+    length += piece.value.length;
+  }
+  return false;
 };
 
 /** The Go client shows only `error`, and the others read `message` and `code`. */

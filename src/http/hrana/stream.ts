@@ -1,11 +1,14 @@
 // A Hrana stream: the protocol's version of a SQLite connection. It has stored SQL texts, a few
 // pragmas and at most one transaction. Between HTTP requests the leader keeps that state, under a
-// random baton that serves one user once. See docs/guides/orms.md.
+// random baton that serves one user once. A stream that can read without the leader is kept by the
+// API server that serves its reads. See docs/guides/orms.md.
 import { randomUUID } from 'node:crypto';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { isDenial } from '#http/service/caller.ts';
 import { unreachable } from '#invariant.ts';
+import { cryptoRandom } from '#io/random.ts';
 import type { Value } from '#protocol/command.ts';
+import { holderOf, newHeldId } from '#protocol/forward.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
 import {
   type Counters,
@@ -15,7 +18,7 @@ import {
   withOriginalColumnNames,
 } from './counters.ts';
 import { type Call, type CallReply, type DataClient, failureOf } from './data-client.ts';
-import { emptyResult, Failure, type Output, type Result } from './messages.ts';
+import { emptyResult, Failure, type Output, type Result, Unfinished } from './messages.ts';
 import { firstKeyword, noOperation, type Sql } from './sql-text.ts';
 
 /** A statement with the values of its parameters, by position. */
@@ -67,7 +70,10 @@ const syntaxError = (sql: Sql): Failure => sqlError(`syntax error in ${firstKeyw
 const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
 const foreignKeyViolation = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
 const streamClosed = new Failure('STREAM_CLOSED', 'The stream is closed; open a new one');
-const tooLarge = new Failure('RESPONSE_TOO_LARGE', 'The results are too large; select fewer rows');
+const tooLarge = new Failure(
+  'RESPONSE_TOO_LARGE',
+  'Too many large results are unread; select fewer rows, or try again later',
+);
 const rolledBack = new Failure(
   'TRANSACTION_CLOSED',
   'A statement has rolled the transaction back, so this one did not run; roll back and start again',
@@ -114,11 +120,9 @@ export class Stream {
       const [, rowid = '0', changes = '0'] = stateless;
       return new Stream(client, { ...initialState, counters: { rowid, changes } });
     }
-    if (baton.length !== batonLength) return undefined;
-    const reply = await client.send({
-      kind: 'stream-resume',
-      statements: [{ text: '', args: [baton] }],
-    });
+    if (baton.length !== batonLength && holderOf(baton) === undefined) return undefined;
+    const reply = await client.send(stateCall('stream-resume', baton));
+    if (reply.kind === 'refused' && reply.code === 'transaction_ended') return undefined;
     if (reply.kind === 'refused') {
       throw new CodedError(
         reply.code,
@@ -167,11 +171,7 @@ export class Stream {
       aborted: this.#abortReason,
     };
     const baton = sentBaton ?? this.newBaton();
-    const args = [baton, JSON.stringify(saved)];
-    const reply = await this.#client.send({
-      kind: 'stream-save',
-      statements: [{ text: '', args }],
-    });
+    const reply = await this.#client.send(stateCall('stream-save', baton, JSON.stringify(saved)));
     // The results must still be delivered. The next request will find the stream expired.
     if (reply.kind === 'refused') this.#releaseWriter();
     return baton;
@@ -184,7 +184,9 @@ export class Stream {
   }
 
   newBaton(): string {
-    return randomUUID();
+    const id = this.#transaction?.id;
+    const holder = id === undefined ? this.#client.localHolder : holderOf(id);
+    return holder === undefined ? randomUUID() : newHeldId(holder, cryptoRandom);
   }
 
   /** Rolls back an open transaction. */
@@ -235,14 +237,18 @@ export class Stream {
 
   /** Runs one statement. */
   async *execute(statement: BoundSql): AsyncGenerator<Output> {
-    yield await this.#executeBuffered(statement);
+    const result = await this.#resultUnlessRead(statement);
+    if (result === undefined) yield* this.#read([statement], { hasUserLevel: this.isAutocommit });
+    else yield result;
   }
 
-  async #executeBuffered(statement: BoundSql): Promise<Result> {
+  /** Runs a statement, unless that is for a reader to do. */
+  async #resultUnlessRead(statement: BoundSql): Promise<Result | undefined> {
     const { sql } = statement;
     if (sql.kind === 'begin') this.noteAutocommit();
     const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#abortReason);
     if (failure !== undefined) return failure;
+    const holdsWriter = this.#transaction?.readOnly === false;
     switch (sql.kind) {
       case 'begin':
         return this.#begin(sql.readOnly);
@@ -253,14 +259,15 @@ export class Stream {
       case 'malformed':
         return syntaxError(sql);
       case 'setting':
-        if (!this.isAutocommit || sql.isOn === undefined) return this.#runOne(statement);
-        return this.#setPragma(sql.name, sql.isOn);
+        if (this.isAutocommit && sql.isOn !== undefined) return this.#setPragma(sql.name, sql.isOn);
+        return holdsWriter ? this.#runAtWriter(statement) : undefined;
       case 'savepoint':
-        return this.isAutocommit ? bareSavepoint : this.#runOne(statement);
+        if (this.isAutocommit) return bareSavepoint;
+        return holdsWriter ? this.#runAtWriter(statement) : emptyResult;
       case 'write':
-        return this.#transaction?.readOnly === true ? readOnlyViolation : this.#runOne(statement);
+        return this.isAutocommit || holdsWriter ? this.#runAtWriter(statement) : readOnlyViolation;
       case 'read':
-        return this.#runOne(statement);
+        return holdsWriter ? this.#runAtWriter(statement) : undefined;
       default:
         return unreachable(sql);
     }
@@ -274,18 +281,24 @@ export class Stream {
     statements: readonly BoundSql[],
     isReadOnly: boolean,
   ): AsyncGenerator<Output> {
-    yield* await this.#writeAtomically(statements, isReadOnly);
+    this.noteAutocommit();
+    if (this.closedError !== undefined) return yield this.closedError;
+    if (statements.some(({ sql }) => sql.kind === 'write'))
+      return yield* isReadOnly ? [readOnlyViolation] : await this.#writeAtomically(statements);
+    yield emptyResult;
+    try {
+      for await (const output of this.#read(statements, { hasUserLevel: isReadOnly })) {
+        yield output;
+        if (output instanceof Failure) return;
+      }
+    } finally {
+      this.#endTransaction();
+    }
+    yield emptyResult;
   }
 
-  async #writeAtomically(
-    statements: readonly BoundSql[],
-    isReadOnly: boolean,
-  ): Promise<readonly Result[]> {
-    this.noteAutocommit();
-    if (this.closedError !== undefined) return [this.closedError];
-    if (isReadOnly && statements.some(({ sql }) => sql.kind === 'write'))
-      return [readOnlyViolation];
-    const results = await this.#runAutocommit(statements, true);
+  async #writeAtomically(statements: readonly BoundSql[]): Promise<readonly Result[]> {
+    const results = await this.#write(statements, true);
     // The writer discards the results when a deferred key fails the commit.
     if (results === foreignKeyViolation)
       return [emptyResult, ...statements.map(() => emptyResult), results];
@@ -318,13 +331,17 @@ export class Stream {
     if (!reads && sql.kind !== 'write') return [];
     if (reads && firstKeyword(sql) === 'PRAGMA') {
       // The authorizer does not prepare pragmas, so only running one reveals its columns.
-      const result = await this.#executeBuffered({ sql, args: [] });
-      return result instanceof Failure ? result : (JSON.parse(result) as { cols: unknown[] }).cols;
+      for await (const output of this.execute({ sql, args: [] })) {
+        if (output instanceof Failure) return output;
+        const [head] = (output instanceof Unfinished ? output.text : output).split(',"rows":[', 1);
+        return (JSON.parse(`${head}}`) as { cols: unknown[] }).cols;
+      }
     }
     if (this.#abortReason !== undefined) return this.#abortReason;
-    const reply = await this.#send('describe', [{ text: sql.text, args: [] }]);
-    if (reply.kind === 'refused')
-      return this.isAutocommit ? failureOf(reply) : this.#handleStepRefusal(reply);
+    const reply = await this.#send('describe', [{ text: sql.text, args: [] }], {
+      hasUserLevel: this.isAutocommit && reads,
+    });
+    if (reply.kind === 'refused') return this.#handleReadRefusal(reply);
     const columns = JSON.parse(reply.json) as readonly unknown[] | string;
     return typeof columns === 'string' ? sqlError(columns) : columns;
   }
@@ -359,37 +376,68 @@ export class Stream {
     return sql.text;
   }
 
-  async #runOne(statement: BoundSql): Promise<Result> {
-    const results = await (this.isAutocommit
-      ? this.#runAutocommit([statement], false)
-      : this.#runStep(statement));
-    return results instanceof Failure ? results : (results[0] ?? emptyResult);
-  }
-
-  async #runAutocommit(
-    statements: readonly BoundSql[],
-    atomic: boolean,
-  ): Promise<readonly Result[] | Failure> {
-    const writes = statements.some(({ sql }) => sql.kind === 'write');
-    const pragmas = writes ? this.#pragmaStatements() : [];
+  #translateAll(statements: readonly BoundSql[]): NonNullable<Call['statements']> {
     // A batch can name one large stored text many times.
     const texts = new Map<Sql, string>();
-    const translatedStatements = statements.map(({ sql, args }) => {
+    return statements.map(({ sql, args }) => {
       const text = texts.get(sql) ?? this.#translate(sql, statements.length === 1);
       if (sql.kind !== 'setting') texts.set(sql, text);
       return { text, args };
     });
-    const reply = await this.#send(
-      writes ? 'request' : 'query',
-      pragmas.concat(translatedStatements),
-      atomic,
-    );
-    if (writes || atomic) this.#endTransaction();
-    if (reply.kind === 'refused') {
-      return writes && reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : failureOf(reply);
+  }
+
+  /** Yields the results of reads in one snapshot, and fetches rows only as they are taken. */
+  async *#read(
+    statements: readonly BoundSql[],
+    options: Pick<Call, 'hasUserLevel'>,
+  ): AsyncGenerator<Output> {
+    let reply = await this.#send('query', this.#translateAll(statements), options);
+    const rest = reply.kind === 'results' ? reply.rest : undefined;
+    try {
+      while (reply.kind === 'results') {
+        if (reply.error !== '') return yield sqlError(reply.error);
+        // A chunk continues the last result of the one before it, and ends in a result of its own.
+        const texts = reply.json === '' ? [] : reply.json.replace(/\n$/, '').split('\n,');
+        for (const [at, text] of texts.entries()) {
+          const result = this.#parseResult(text, '');
+          const isUnfinished = reply.rest !== undefined && at === texts.length - 1;
+          if (isUnfinished && result instanceof Failure) return yield result;
+          yield isUnfinished && typeof result === 'string' ? new Unfinished(result) : result;
+        }
+        if (reply.rest === undefined) return;
+        reply = await reply.rest.next();
+      }
+      yield this.#handleReadRefusal(reply);
+    } finally {
+      rest?.close();
+    }
+  }
+
+  async #runAtWriter(statement: BoundSql): Promise<Result> {
+    const results = await (this.isAutocommit
+      ? this.#write([statement], false)
+      : this.#runStep(statement));
+    return results instanceof Failure ? results : (results[0] ?? emptyResult);
+  }
+
+  /** Runs statements, of which at least one writes, outside a transaction. */
+  async #write(
+    statements: readonly BoundSql[],
+    atomic: boolean,
+  ): Promise<readonly Result[] | Failure> {
+    const pragmas = this.#pragmaStatements();
+    const translated = pragmas.concat(this.#translateAll(statements));
+    const reply = await this.#send('request', translated, { atomic });
+    this.#endTransaction();
+    if (reply.kind === 'refused')
+      return reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : failureOf(reply);
+    if (reply.rest !== undefined) {
+      // A reader ran it: it was a read after all, in a form that `splitSql` does not recognize.
+      reply.rest.close();
+      return tooLarge;
     }
     if (reply.error === foreignKeyViolation.message) return foreignKeyViolation;
-    const results = this.#parseResults(reply.json, writes).slice(pragmas.length);
+    const results = this.#parseResults(reply.json, true).slice(pragmas.length);
     this.#updateCounters(statements, results);
     if (reply.error === '') return results;
     // A script that fails inside its transaction also leaves that unfinished.
@@ -424,21 +472,26 @@ export class Stream {
     return json
       .slice(0, -1)
       .split('\n,')
-      .map((text) => {
-        const fits = this.#client.reserve(text);
-        if (text.startsWith('{"cols"'))
-          return fits
-            ? withOriginalColumnNames(text)
-            : new Failure(tooLarge.code, tooLarge.message + note);
-        const { code, message } = JSON.parse(text) as Failure;
-        if (code === tooLarge.code) return new Failure(code, message + note);
-        return new Failure(code, fits ? message : 'The error message is too large');
-      });
+      .map((text) => this.#parseResult(text, note));
+  }
+
+  /** `text` is an error, a result, or a part of one. */
+  #parseResult(text: string, tooLargeNote: string): Result {
+    const fits = this.#client.reserve(text);
+    if (!text.startsWith('{"message"')) {
+      if (!fits) return new Failure(tooLarge.code, tooLarge.message + tooLargeNote);
+      return text.startsWith('{') ? withOriginalColumnNames(text) : text;
+    }
+    const { code, message } = JSON.parse(text) as Failure;
+    if (code === tooLarge.code) return new Failure(code, message + tooLargeNote);
+    return new Failure(code, fits ? message : 'The error message is too large');
   }
 
   async #begin(isReadOnly: boolean): Promise<Result> {
     if (!this.isAutocommit) return sqlError('cannot start a transaction within a transaction');
-    const reply = await this.#send('transaction-open');
+    const reply = await (isReadOnly
+      ? this.#send('read-begin', [], { hasUserLevel: true })
+      : this.#send('transaction-open'));
     if (reply.kind === 'refused') {
       const isBusy = reply.code === 'timeout';
       return this.#abort(
@@ -448,7 +501,7 @@ export class Stream {
     const { id } = JSON.parse(reply.json) as { readonly id: string };
     this.#transaction = { id, readOnly: isReadOnly };
     const pragmas = this.#pragmaStatements();
-    if (pragmas.length === 0) return emptyResult;
+    if (isReadOnly || pragmas.length === 0) return emptyResult;
     const pragmaReply = await this.#send('transaction-run', pragmas);
     return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyResult;
   }
@@ -499,6 +552,10 @@ export class Stream {
     this.#pragmas.delete('defer_foreign_keys');
   }
 
+  #handleReadRefusal(refusal: WriteRefusal): Failure {
+    return this.isAutocommit ? failureOf(refusal) : this.#handleStepRefusal(refusal);
+  }
+
   /** Unless the authorizer refused it, the step may have run, and must not be committed later. */
   #handleStepRefusal(refusal: WriteRefusal): Failure {
     const ranNothing = refusal.code === 'statement_refused' || refusal.code === 'permission_denied';
@@ -525,18 +582,25 @@ export class Stream {
   #send(
     kind: Call['kind'],
     statements: Call['statements'] = [],
-    atomic = false,
+    options: Pick<Call, 'atomic' | 'hasUserLevel'> = {},
   ): Promise<CallReply> {
     const transactionId = this.#transaction?.id ?? '';
     return this.#client.send({
       kind,
       statements,
-      atomic,
+      ...options,
       transactionId,
       foreignKeys: this.#foreignKeys,
     });
   }
 }
+
+/** A call for the place that keeps the state of a stream. */
+const stateCall = (kind: 'stream-save' | 'stream-resume', baton: string, state = ''): Call => ({
+  kind,
+  statements: [{ text: '', args: [baton, state] }],
+  transactionId: holderOf(baton) === undefined ? '' : baton,
+});
 
 const lossCodes: Partial<Record<ErrorCode, string>> = {
   timeout: 'TRANSACTION_TIMEOUT',

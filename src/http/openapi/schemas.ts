@@ -74,7 +74,7 @@ const result = closedObject(
     rows_affected: Type.Integer(),
     columns: strings,
     types: Type.Union([strings, Type.Record(Type.String(), Type.String())]),
-    values: Type.Array(Type.Array(value)),
+    values: Type.Union([Type.Array(Type.Array(value)), Type.Null()]),
     rows: Type.Union([Type.Array(Type.Record(Type.String(), value)), Type.Null()]),
     error: Type.String(),
     time: Type.Number(),

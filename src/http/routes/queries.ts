@@ -15,7 +15,15 @@ const runningQuery = closedObject({
   text: Type.String(),
   statements: count(),
   ms: count(),
-  state: Type.Enum(['waiting', 'authorizing', 'reading', 'executing', 'proposed', 'forwarded']),
+  state: Type.Enum([
+    'waiting',
+    'authorizing',
+    'reading',
+    'executing',
+    'proposed',
+    'forwarded',
+    'sending',
+  ]),
 });
 
 export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {

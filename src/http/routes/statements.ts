@@ -21,8 +21,9 @@ import {
 import { callerOf } from '#http/plugins/auth.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
 import { HttpError } from '#http/plugins/errors.ts';
+import { sendStream } from '#http/plugins/responses.ts';
 import type { QueryParameters } from '#http/query-parameters.ts';
-import { type DataRequest, Redirect } from '#http/service/data-request.ts';
+import { type DataRequest, type DataResult, Redirect } from '#http/service/data-request.ts';
 import { withTimeout } from '#io/timers.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { elapsedSeconds, redirectTo, sendJson, setServedBy, waitForLeader } from './replies.ts';
@@ -81,6 +82,8 @@ export const runStatements = async (
     // rqlite names no node when the request failed as a whole.
     if (result.error === '') setServedBy(reply, result.servedBy);
     if (result.warning !== '') reply.header('x-stockade-warning', result.warning);
+    // Not awaited, or this function would keep the first chunk in memory until the last is sent.
+    if (result.rest !== undefined) return streamResults(reply, result);
     return kindsWithOwnBody.has(kind)
       ? sendJson(reply, Buffer.from(result.json).toString())
       : sendResults(reply, result);
@@ -126,6 +129,7 @@ const renderBitsOf = (kind: DataRequest['kind'], parameters: QueryParameters): n
 
 /** The data service returns a complete body for these, instead of the elements of `results`. */
 const kindsWithOwnBody: ReadonlySet<DataRequest['kind']> = new Set([
+  'read-begin',
   'transaction-open',
   'transaction-commit',
   'transaction-rollback',
@@ -146,16 +150,59 @@ export const sendResults = (
   { json, error, raftIndex }: Results,
 ): FastifyReply => {
   const { parameters, user } = reply.request.state;
-  const tail = {
-    error,
-    seconds: elapsedSeconds(reply.request),
-    raftIndex: parameters.raftIndex ? raftIndex : 0,
-  };
+  const tail = tailOf(reply.request, error, raftIndex);
   const body = Buffer.concat(renderResultsBody(json, tail, parameters.pretty));
   if (reply.server.services.unsentResponses.fits(user, body.length))
     return reply.type(jsonType).send(body);
-  const message = 'Too many large results are still unread; ask for fewer rows, or try again later';
-  return sendError(reply, errorResponse('result_too_large', message, raftIndex > 0 ? 'yes' : 'no'));
+  return sendError(
+    reply,
+    errorResponse('result_too_large', unreadMessage, raftIndex > 0 ? 'yes' : 'no'),
+  );
+};
+
+const unreadMessage =
+  'Too many large results are still unread; ask for fewer rows, or try again later';
+
+const tailOf = (request: FastifyRequest, error: string, raftIndex: number): BodyTail => ({
+  error,
+  seconds: elapsedSeconds(request),
+  raftIndex: request.state.parameters.raftIndex ? raftIndex : 0,
+});
+
+/**
+ * Sends the same envelope as fast as the client reads it. After an error the key of the rows is
+ * repeated without them, so that a client that overlooks the error sees no partial result.
+ *
+ * @throws CodedError `result_too_large` before anything is sent
+ */
+const streamResults = (reply: FastifyReply, first: DataResult): Promise<FastifyReply> => {
+  const { request } = reply;
+  const { parameters, user } = request.state;
+  const { raftIndex, rest } = first;
+  const requireMemory = (chunk: DataResult): DataResult => {
+    if (reply.server.services.unsentResponses.fits(user, chunk.json.length)) return chunk;
+    chunk.rest?.close();
+    throw new CodedError('result_too_large', unreadMessage);
+  };
+  async function* chunksFrom(chunk: DataResult): AsyncGenerator<Uint8Array> {
+    yield resultsPrefix;
+    yield chunk.json;
+    let error = '';
+    try {
+      while (chunk.rest !== undefined) {
+        chunk = requireMemory(await chunk.rest.next());
+        yield chunk.json;
+      }
+    } catch (thrown) {
+      error = errorResponseFrom(thrown).message;
+      const noRows = parameters.associative ? '"rows":[]' : '"values":null';
+      yield Buffer.from(`],${noRows},"error":${goJsonString(error)}}`);
+    }
+    yield renderTail(tailOf(request, error, raftIndex));
+  }
+  const chunks = chunksFrom(requireMemory(first));
+  const source = { bytes: undefined, chunks, release: () => rest?.close() };
+  return sendStream(reply.type(jsonType), source).then(() => reply);
 };
 
 /** An error after the write was applied has status 200, because clients retry on a 5xx. */
@@ -232,15 +279,16 @@ const renderResultsBody = (
   tail: BodyTail,
   pretty: boolean,
 ): readonly Buffer[] => {
+  const elements = Buffer.from(json.buffer, json.byteOffset, json.byteLength);
+  const parts = [resultsPrefix, elements, renderTail(tail)];
+  return pretty ? prettyParts(parts) : parts;
+};
+
+const renderTail = (tail: BodyTail): Buffer => {
   const error = tail.error === '' ? '' : `,"error":${goJsonString(tail.error)}`;
   const time = tail.seconds === undefined || tail.seconds === 0 ? '' : `,"time":${tail.seconds}`;
   const index = tail.raftIndex === 0 ? '' : `,"raft_index":${tail.raftIndex}`;
   const sequence = tail.sequence === undefined ? '' : `,"sequence_number":${tail.sequence}`;
   const extraFields = `${error}${time}${sequence}${index}`;
-  const parts = [
-    resultsPrefix,
-    Buffer.isBuffer(json) ? json : Buffer.from(json.buffer, json.byteOffset, json.byteLength),
-    extraFields === '' ? resultsSuffix : Buffer.from(`]${extraFields}}`),
-  ];
-  return pretty ? prettyParts(parts) : parts;
+  return extraFields === '' ? resultsSuffix : Buffer.from(`]${extraFields}}`);
 };

@@ -1,4 +1,5 @@
-// Interactive transactions. The leader holds them, and other nodes forward each step to it.
+// Interactive transactions. The leader holds them, or a reader if they are read-only. Other nodes
+// forward each step.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
 import { CodedError, type ErrorCode } from '#errors.ts';
@@ -7,11 +8,13 @@ import { idempotencyHeader, redirected, results, statementsBody } from '#http/op
 import { querySchema, resultParameters } from '#http/query-parameters.ts';
 import { closedObject, count } from '#json/shapes.ts';
 import { isTransactionId } from '#protocol/command.ts';
+import { holderOf } from '#protocol/forward.ts';
 import { emptyRequest, parseJsonBody, runStatements } from './statements.ts';
 
 const stepErrors: readonly ErrorCode[] = [...dataErrors, 'leadership_lost', 'transaction_ended'];
 
-const permissions = ['transaction', 'query', 'execute'] as const;
+/** For a step. The data service requires the others, unless the transaction is read-only. */
+const permissions = ['query'] as const;
 
 const params = Type.Object({ id: Type.String({ description: 'The id of the transaction.' }) });
 
@@ -20,7 +23,7 @@ const opened = closedObject(
     id: Type.String(),
     idle_ms: count({ description: 'The idle timeout of the transaction.' }),
     total_ms: count({ description: 'The maximum duration of the transaction.' }),
-    block_ms: count({ description: 'How long it may block other writes.' }),
+    block_ms: Type.Optional(count({ description: 'How long it may block other writes.' })),
   },
   { description: 'The transaction is open.' },
 );
@@ -34,13 +37,33 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'POST',
     url: '/db/transaction',
-    config: { permissions, mutates: true, errors: stepErrors },
+    config: { permissions: ['transaction', 'query', 'execute'], mutates: true, errors: stepErrors },
     schema: {
       summary: 'Opens an interactive transaction.',
       querystring: querySchema('pretty', 'timeout', 'redirect'),
       response: { 200: opened, 301: redirected },
     },
     handler: async (_request, reply) => runStatements(reply, 'transaction-open', emptyRequest),
+  });
+
+  app.route({
+    method: 'POST',
+    url: '/db/transaction/read-only',
+    config: { permissions: ['query'], errors: stepErrors },
+    schema: {
+      summary: 'Opens a transaction that reads from one snapshot, and does not hold the writer.',
+      querystring: querySchema(
+        'level',
+        'freshness',
+        'freshness_strict',
+        'linearizable_timeout',
+        'pretty',
+        'timeout',
+        'redirect',
+      ),
+      response: { 200: opened, 301: redirected },
+    },
+    handler: async (_request, reply) => runStatements(reply, 'read-begin', emptyRequest),
   });
 
   app.route({
@@ -60,7 +83,8 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
     },
     handler: async (request, reply) => {
       const id = requireTransactionId(request.params.id);
-      return runStatements(reply, 'transaction-run', parseJsonBody(request), id);
+      const kind = holderOf(id) === undefined ? 'transaction-run' : 'query';
+      return runStatements(reply, kind, parseJsonBody(request), id);
     },
   });
 
@@ -109,6 +133,6 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
 };
 
 const requireTransactionId = (id: string): string => {
-  if (isTransactionId(id)) return id;
+  if (isTransactionId(id) || holderOf(id) !== undefined) return id;
   throw new CodedError('transaction_ended', 'There is no such transaction');
 };

@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
 import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
-import type { Backend, BackendAuthorizations } from '#http/backend.ts';
+import type { Backend, BackendAuthorizations, ReadSnapshot } from '#http/backend.ts';
 import {
   authorizationCacheCharactersMax,
   authorizationCacheEntriesMax,
@@ -28,6 +28,9 @@ import type { RunningRequest } from './running-requests.ts';
 
 /** The distinct texts of a request and the statements that use them. */
 type Sql = Pick<DataRequest, 'texts' | 'statements'>;
+
+/** With `snapshot`, the statements are authorized for the schema that it has. */
+export type AuthorizeOptions = AuthorizationOptions & { readonly snapshot?: string };
 
 /** What to run, which may differ from what was sent, and what it does. */
 export interface AuthorizedSql extends Sql {
@@ -92,7 +95,7 @@ export class RequestAuthorizer {
    */
   async authorize(
     running: RunningRequest,
-    connection: AuthorizationOptions = {},
+    connection: AuthorizeOptions = {},
   ): Promise<AuthorizedSql> {
     const { foreignKeys, doubleQuotedStrings, kind } = running.request;
     const options = { foreignKeys, doubleQuotedStrings, ...connection };
@@ -107,6 +110,15 @@ export class RequestAuthorizer {
     return sql;
   }
 
+  /** The same for a read-only transaction. The cache serves it until the schema changes. */
+  authorizeInSnapshot(running: RunningRequest, snapshot: ReadSnapshot): Promise<AuthorizedSql> {
+    const latestIndex = Math.max(this.#schemaIndex, this.#backend.view.schemaIndex);
+    return this.authorize(
+      running,
+      snapshot.schemaIndex < latestIndex ? { snapshot: snapshot.id } : {},
+    );
+  }
+
   /** The result for each text as it was sent, whoever sent it. @throws CodedError */
   async check(running: RunningRequest): Promise<readonly AuthorizationResult[]> {
     running.enter('authorizing');
@@ -115,7 +127,7 @@ export class RequestAuthorizer {
 
   async #analyzeWithParameters(
     running: RunningRequest,
-    options: AuthorizationOptions,
+    options: AuthorizeOptions,
   ): Promise<Analysis> {
     const { doubleQuotedStrings = this.#doubleQuotedStrings } = options;
     while (!skipsCache(options)) {
@@ -133,7 +145,7 @@ export class RequestAuthorizer {
   async #analyze(
     running: RunningRequest,
     { texts, statements }: Sql,
-    options: AuthorizationOptions,
+    options: AuthorizeOptions,
   ): Promise<Analysis> {
     const { generation } = this.#backend.view;
     if (generation !== this.#generation) {
@@ -168,7 +180,7 @@ export class RequestAuthorizer {
   async #askReader(
     { caller: { user, requestId }, request, signal }: RunningRequest,
     { texts }: Sql,
-    options: AuthorizationOptions,
+    options: AuthorizeOptions,
   ): Promise<BackendAuthorizations> {
     const deadlineMs = request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
     const job = { ...options, user, requestId, texts, deadlineMs };
@@ -177,7 +189,7 @@ export class RequestAuthorizer {
 
   #lookUp(
     texts: readonly string[],
-    options: AuthorizationOptions,
+    options: AuthorizeOptions,
   ): readonly AuthorizationResult[] | undefined {
     const results = texts.map((text) => this.#cache.get(keyOf(options, text)));
     return results.every((result) => result !== undefined) ? results : undefined;
@@ -185,7 +197,7 @@ export class RequestAuthorizer {
 
   #cacheResults(
     texts: readonly string[],
-    options: AuthorizationOptions,
+    options: AuthorizeOptions,
     { schemaIndex, authorizations, indexLiterals }: BackendAuthorizations,
   ): void {
     this.advance(schemaIndex);
@@ -221,8 +233,8 @@ const checkRights = (
   }
 };
 
-const skipsCache = ({ prefix, describe }: AuthorizationOptions): boolean =>
-  (prefix?.length ?? 0) > 0 || describe === true;
+const skipsCache = ({ prefix, describe, snapshot }: AuthorizeOptions): boolean =>
+  (prefix?.length ?? 0) > 0 || describe === true || snapshot !== undefined;
 
 const hasValues = ({ positional, named }: Statement): boolean =>
   positional.length + named.length > 0;

@@ -3,7 +3,7 @@ import type { Permission } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
-import type { ForwardKind, Level, SqlOverrides } from '#protocol/forward.ts';
+import { type ForwardKind, isReadOnly, type Level, type SqlOverrides } from '#protocol/forward.ts';
 import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
 
@@ -24,6 +24,8 @@ export interface DataRequest extends Readonly<SqlOverrides> {
   /** `renderBits`. */
   readonly render: number;
   readonly level: Level | 'auto';
+  /** A follower serves the read itself if it satisfies `level`. Otherwise the leader does. */
+  readonly prefersThisNode?: boolean;
   /** The staleness allowed at level `none`; 0 for no limit. */
   readonly freshnessMs: number;
   readonly freshnessStrict: boolean;
@@ -58,8 +60,7 @@ export const requestDefaults: Omit<DataRequest, 'kind'> = {
 
 const transactionPermissions: readonly Permission[] = ['transaction', 'query', 'execute'];
 
-/** What the caller must hold for as long as a request runs. */
-export const requiredPermissions: Readonly<Record<ForwardKind, readonly Permission[]>> = {
+const permissionsByKind: Readonly<Record<ForwardKind, readonly Permission[]>> = {
   execute: ['execute'],
   query: ['query'],
   request: ['query', 'execute'],
@@ -72,7 +73,16 @@ export const requiredPermissions: Readonly<Record<ForwardKind, readonly Permissi
   describe: ['query'],
   'stream-save': ['query'],
   'stream-resume': ['query'],
+  'read-begin': ['query'],
+  'result-next': ['query'],
+  'result-close': ['query'],
 };
+
+/** What the caller must hold for as long as a request runs. */
+export const requiredPermissions = (request: DataRequest): readonly Permission[] =>
+  permissionsByKind[isReadOnly(request) ? 'query' : request.kind];
+
+export const isHrana = ({ render }: DataRequest): boolean => (render & renderBits.hrana) !== 0;
 
 /** The step in a request of kind `load-step`; undefined if it is malformed. */
 export const loadStepOf = ({ statements }: DataRequest): LoadStep | undefined => {
@@ -97,6 +107,16 @@ export interface DataResult {
   readonly servedBy: string;
   /** A one-line warning for the client, or empty. */
   readonly warning: string;
+  /** Set if `json` is only a chunk, which then ends after a row. Only readers produce these. */
+  readonly rest?: RestOfResult;
+}
+
+/** It holds a snapshot and counts as a running request, until it is read to its end or closed. */
+export interface RestOfResult {
+  /** The next chunk, which has a `rest` of its own unless it is the last. @throws CodedError */
+  readonly next: () => Promise<DataResult>;
+  /** Discards all further chunks. Harmless after the last. */
+  readonly close: () => void;
 }
 
 /** A result that this node produced. */
@@ -107,6 +127,10 @@ export const resultOf = (json: Uint8Array, raftIndex = 0, error = ''): DataResul
   servedBy: '',
   warning: '',
 });
+
+/** A result that is a whole body. */
+export const jsonResult = (body: unknown, raftIndex = 0): DataResult =>
+  resultOf(Buffer.from(JSON.stringify(body)), raftIndex);
 
 /** A result without elements. With `error`, it is a failure in rqlite's form: status 200. */
 export const emptyResult = (error = ''): DataResult => resultOf(new Uint8Array(0), 0, error);

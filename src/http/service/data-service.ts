@@ -2,7 +2,7 @@
 // control is applied here, so none depends on the protocol or on the node that has the client:
 //
 //   credential, address, permissions   `RunningRequest.enter`, before each step and during it
-//   size and memory                    `RunningRequests.run`
+//   size and memory                    `RunningRequests.admit`
 //   SQL sandbox and table rules        `RequestAuthorizer.authorize`
 //   time limits                        reads.ts and writes.ts, from the caller's current rules
 //   audit                              `DataService.run`
@@ -21,8 +21,11 @@ import {
   schemaRetryMs,
 } from '#http/limits.ts';
 import { InvariantError } from '#invariant.ts';
+import { transactionTotalMs } from '#limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import type { RequestAuthorizer } from './authorize.ts';
+import { type Holder, holderOf, isReadOnly, type Level } from '#protocol/forward.ts';
+import { IdleStreams } from '#transactions/idle-streams.ts';
+import type { AuthorizedSql, RequestAuthorizer } from './authorize.ts';
 import { type Caller, isDenial } from './caller.ts';
 import {
   type DataRequest,
@@ -32,12 +35,14 @@ import {
   loadStepOf,
   Redirect,
   requestDefaults,
+  resultOf,
   SchemaChanged,
 } from './data-request.ts';
 import { forward } from './forwarding.ts';
-import { type ReadLimits, read } from './reads.ts';
+import { ReadTransactions, type TransactionLimits } from './read-transactions.ts';
+import { awaitLevel, type ReadLimits, Reads } from './reads.ts';
 import type { RunningRequest, RunningRequests } from './running-requests.ts';
-import { isTransactionStep, runTransactionStep } from './transaction-steps.ts';
+import { describe, isTransactionStep, runTransactionStep } from './transaction-steps.ts';
 import { proposeLoadStep, write } from './writes.ts';
 
 export interface DataServiceOptions {
@@ -45,6 +50,7 @@ export interface DataServiceOptions {
   readonly authorizer: RequestAuthorizer;
   readonly running: RunningRequests;
   readonly reads: ReadLimits;
+  readonly transactions: TransactionLimits;
   /** A monotonic clock, in milliseconds. */
   readonly nowMs: () => number;
   /** Logs an unexpected error. */
@@ -70,30 +76,41 @@ const expiredTimeoutMs = 0.001;
 
 export class DataService {
   readonly #options: DataServiceOptions;
+  readonly #reads: Reads;
+  readonly #readTransactions: ReadTransactions;
+  readonly #streams: IdleStreams;
   /** Shared by all requests that wait for a leader. */
   #leaderPoll: Promise<void> | undefined;
   #isClosed = false;
 
   constructor(options: DataServiceOptions) {
     this.#options = options;
+    this.#reads = new Reads(options.backend, options.reads);
+    this.#readTransactions = new ReadTransactions(options.backend, options.transactions);
+    this.#streams = new IdleStreams(Math.max(transactionTotalMs, options.transactions.totalMs));
   }
 
   /**
-   * Serves a request, here or at the leader.
+   * Serves a request, here or at the leader. If the result has a `rest`, the caller must read it to
+   * its end or close it.
    *
    * @throws CodedError; nothing was changed unless its `applied` says otherwise
    */
-  run(caller: Caller, options: DataRequestOptions): Promise<DataResult> {
-    return this.#control(caller, options, (running) => this.#serve(running));
+  async run(caller: Caller, options: DataRequestOptions): Promise<DataResult> {
+    const running = await this.#admit(caller, options);
+    return this.#step(running, this.#serve(running));
   }
 
   /** Authorizes texts without running them, and returns a result for each. @throws CodedError */
-  check(
+  async check(
     caller: Caller,
     sql: Pick<DataRequest, 'texts' | 'statements'>,
   ): Promise<readonly AuthorizationResult[]> {
-    const { authorizer } = this.#options;
-    return this.#control(caller, { kind: 'query', ...sql }, (running) => authorizer.check(running));
+    const running = await this.#admit(caller, { kind: 'query', ...sql });
+    return running
+      .race(this.#options.authorizer.check(running))
+      .finally(() => running.end())
+      .catch((error: unknown) => this.#fail(caller, error));
   }
 
   /** Waits briefly for an election, which takes about a second. Returns whether one is known. */
@@ -115,21 +132,37 @@ export class DataService {
     this.#isClosed = true;
   }
 
-  async #control<Result>(
-    caller: Caller,
-    options: DataRequestOptions,
-    work: (running: RunningRequest) => Promise<Result>,
-  ): Promise<Result> {
+  #admit(caller: Caller, options: DataRequestOptions): RunningRequest | Promise<never> {
     try {
-      return await this.#options.running.run(caller, { ...requestDefaults, ...options }, work);
-    } catch (thrown) {
-      const error = thrown instanceof CodedError ? thrown : this.#internalError(caller, thrown);
-      if (isDenial(error.code)) caller.recordDenial(error.code);
-      if (error.code === 'killed') caller.killedBy = error;
-      // A refusal may need no I/O, and a long series of them must not stall other requests.
-      await nextTurn();
-      throw error;
+      return this.#options.running.admit(caller, { ...requestDefaults, ...options });
+    } catch (error) {
+      return this.#fail(caller, error);
     }
+  }
+
+  /** Waits for a chunk of the result. The request ends with the last one, or with an error. */
+  async #step(running: RunningRequest, work: Promise<DataResult>): Promise<DataResult> {
+    try {
+      const result = await running.race(work);
+      if (result.rest === undefined) {
+        running.end();
+        return result;
+      }
+      const { next, close } = result.rest;
+      return { ...result, rest: { next: () => this.#step(running, next()), close } };
+    } catch (error) {
+      running.end();
+      return this.#fail(running.caller, error);
+    }
+  }
+
+  async #fail(caller: Caller, thrown: unknown): Promise<never> {
+    const error = thrown instanceof CodedError ? thrown : this.#internalError(caller, thrown);
+    if (isDenial(error.code)) caller.recordDenial(error.code);
+    if (error.code === 'killed') caller.killedBy = error;
+    // A refusal may need no I/O, and a long series of them must not stall other requests.
+    await nextTurn();
+    throw error;
   }
 
   async #serve(running: RunningRequest): Promise<DataResult> {
@@ -149,12 +182,19 @@ export class DataService {
   }
 
   async #attempt(running: RunningRequest): Promise<DataResult> {
-    const { backend, authorizer, reads } = this.#options;
+    const { backend, authorizer } = this.#options;
     const { request, caller } = running;
+    const holder = holderOf(request.transactionId);
+    if (holder !== undefined) return this.#serveAtHolder(running, holder);
     const { role, voter } = backend.view;
     const autoLevel = voter ? 'weak' : 'none';
-    const level = request.level === 'auto' ? autoLevel : request.level;
-    const mayOnlyRead = request.kind === 'query' || request.kind === 'request';
+    let level = request.level === 'auto' ? autoLevel : request.level;
+    if (request.prefersThisNode === true) {
+      // The wait comes first, so that the statements are authorized for the schema after it.
+      if (role !== 'leader' && (await this.#canServe(running, level))) return this.#read(running);
+      if (level === 'none') level = 'weak';
+    }
+    const mayOnlyRead = isReadOnly(request) || request.kind === 'request';
     if (role !== 'leader' && !(mayOnlyRead && level === 'none'))
       return forward(backend, running, level);
     if (isTransactionStep(request.kind)) return runTransactionStep(backend, authorizer, running);
@@ -162,11 +202,55 @@ export class DataService {
       running.enter('proposed');
       return proposeLoadStep(backend, caller, loadStepOf(request));
     }
-    const sql = await authorizer.authorize(running);
-    const onlyReads = sql.access === 'read' && !sql.hasPrepareError;
-    if (request.kind === 'query' || (mayOnlyRead && onlyReads))
-      return read(backend, running, sql, level, reads);
-    return role === 'leader' ? write(backend, running, sql) : forward(backend, running, level);
+    const sql = request.kind === 'read-begin' ? undefined : await authorizer.authorize(running);
+    const onlyReads = mayOnlyRead && sql?.access === 'read' && !sql.hasPrepareError;
+    if (sql !== undefined && request.kind !== 'query' && !onlyReads)
+      return role === 'leader' ? write(backend, running, sql) : forward(backend, running, level);
+    const { error, raftIndex } = await awaitLevel(backend, running, level);
+    if (error !== '' && sql === undefined) throw new CodedError('not_ready', error);
+    return error === '' ? { ...(await this.#read(running, sql)), raftIndex } : emptyResult(error);
+  }
+
+  /** Whether this follower satisfies a level, after waiting for that if necessary. */
+  async #canServe(running: RunningRequest, level: Level): Promise<boolean> {
+    const { backend } = this.#options;
+    const { ready, quarantined } = backend.view;
+    return ready && !quarantined && (await awaitLevel(backend, running, level)).error === '';
+  }
+
+  /** Serves a request that needs only this node's readers. */
+  async #read(running: RunningRequest, sql?: AuthorizedSql): Promise<DataResult> {
+    const { authorizer } = this.#options;
+    const { kind } = running.request;
+    if (kind === 'describe') return describe(authorizer, running, {});
+    if (kind !== 'read-begin')
+      return this.#reads.read(running, sql ?? (await authorizer.authorize(running)));
+    const snapshot = await this.#reads.openSnapshot(running);
+    return this.#readTransactions.begin(running.caller.user, snapshot);
+  }
+
+  /** Continues a read-only transaction or a libSQL stream. No kind of request can write here. */
+  async #serveAtHolder(running: RunningRequest, holder: Holder): Promise<DataResult> {
+    const { backend, authorizer } = this.#options;
+    const { kind } = running.request;
+    const isHere =
+      holder.node === backend.holder.node && holder.apiServer === backend.holder.apiServer;
+    if (!isHere && running.caller.isForwarded !== true) return forward(backend, running, 'none');
+    if (kind === 'stream-save' || kind === 'stream-resume') return this.#keepStream(running);
+    if (kind === 'transaction-commit' || kind === 'transaction-rollback')
+      return this.#readTransactions.end(running);
+    const snapshot = this.#readTransactions.enter(running);
+    if (kind === 'describe') return describe(authorizer, running, { snapshot: snapshot.id });
+    const sql = await authorizer.authorizeInSnapshot(running, snapshot);
+    return this.#reads.read(running, sql, snapshot);
+  }
+
+  #keepStream({ caller, request }: RunningRequest): DataResult {
+    const baton = request.transactionId;
+    if (request.kind === 'stream-resume')
+      return resultOf(Buffer.from(this.#streams.resume(caller.user, baton)));
+    this.#streams.save(caller.user, baton, String(request.statements[0]?.positional[1]));
+    return emptyResult();
   }
 
   /** Returns whether another attempt is safe and may succeed, after waiting for that. */
@@ -189,7 +273,7 @@ export class DataService {
       running.enter('waiting');
       return sleep(lockedRetryMs, true);
     }
-    const isSafe = request.kind === 'query' || (error.details.applied ?? 'no') === 'no';
+    const isSafe = isReadOnly(request) || (error.details.applied ?? 'no') === 'no';
     if (!leadershipErrors.has(error.code) || !isSafe) return false;
     retries.leaderLostMs ??= elapsedMs;
     const leftMs = Math.min(request.timeoutMs, retries.leaderLostMs + leaderWaitMs) - elapsedMs;

@@ -1,24 +1,44 @@
 // Both ends of forwarding. The node that has the client authenticates it. The leader runs the
 // request through its own data service, with its own record of the user and the token.
+//
+// A large result stays with the API server that produces it, and each further chunk is fetched by a
+// request of its own. The steps of a read-only transaction go to their API server in the same way.
 
+import { LRUCache } from 'lru-cache';
 import type { Auth } from '#auth/auth.ts';
 import { CodedError, isErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
-import { payloadBytesMax } from '#limits.ts';
-import { decodeForwardRequest, encodeForwardReply, type Level } from '#protocol/forward.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { payloadBytesMax, resultIdleMs } from '#limits.ts';
+import {
+  decodeForwardRequest,
+  encodeForwardReply,
+  type ForwardRequest,
+  type Holder,
+  holderOf,
+  isReadOnly,
+  type Level,
+  newHeldId,
+} from '#protocol/forward.ts';
 import type { Caller } from './caller.ts';
 import {
   accepted,
   type DataRequestOptions,
   type DataResult,
+  emptyResult,
   Redirect,
+  type RestOfResult,
   requestDefaults,
   resultOf,
 } from './data-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 
-/** Has the leader serve a request. @throws CodedError, such as the leader's own; Redirect */
+/**
+ * Has the leader serve a request, or the holder of its read-only transaction.
+ *
+ * @throws CodedError, such as the other node's own; Redirect
+ */
 export const forward = async (
   backend: Backend,
   running: RunningRequest,
@@ -26,14 +46,15 @@ export const forward = async (
 ): Promise<DataResult> => {
   const { request, caller } = running;
   const { leader } = backend.view;
-  if (caller.isForwarded === true)
-    throw new CodedError('not_leader', 'This node is not the leader');
-  if (leader === undefined) throw new CodedError('no_leader', 'leader not found');
-  if (request.redirect) throw new Redirect(leader.apiUrl);
+  if (holderOf(request.transactionId) === undefined) {
+    if (caller.isForwarded === true)
+      throw new CodedError('not_leader', 'This node is not the leader');
+    if (leader === undefined) throw new CodedError('no_leader', 'leader not found');
+    if (request.redirect) throw new Redirect(leader.apiUrl);
+  }
   running.enter('forwarded');
-  const isQuery = request.kind === 'query';
-  const waitMs = (isQuery ? undefined : request.forwardedWriteMs) ?? request.timeoutMs;
-  const reply = await backend.forward({
+  const waitMs = (isReadOnly(request) ? undefined : request.forwardedWriteMs) ?? request.timeoutMs;
+  const message: ForwardRequest = {
     ...request,
     level,
     user: caller.user,
@@ -43,12 +64,49 @@ export const forward = async (
     timeoutMs: Math.max(1, Math.ceil(waitMs - running.elapsedMs)),
     linearizableTimeoutMs: Math.ceil(request.linearizableTimeoutMs),
     dbTimeoutMs: Math.ceil(request.dbTimeoutMs ?? 0),
+  };
+  const first = await exchange(backend, message);
+  if (first.resultId === '') {
+    // Rows go only to a caller who may still read them.
+    if (request.kind === 'query') running.enter('forwarded');
+    return first;
+  }
+  const timeoutMs = Math.ceil(request.timeoutMs);
+  const further = {
+    ...message,
+    texts: [],
+    statements: [],
+    transactionId: first.resultId,
+    timeoutMs,
+  };
+  let isComplete = false;
+  running.onEnd(() => {
+    if (!isComplete) void backend.forward({ ...further, kind: 'result-close' });
   });
-  const { status, json, error, raftIndex, servedBy, warning } = accepted(reply);
-  if (status !== 200) throw errorFromLeader(json);
-  // Rows go only to a caller who may still read them.
-  if (isQuery) running.enter('forwarded');
-  return { json, error, raftIndex, servedBy, warning };
+  const withRest = (chunk: ForwardedChunk): DataResult => {
+    isComplete = chunk.resultId === '';
+    running.enter('forwarded');
+    return isComplete ? chunk : { ...chunk, rest: running.restOfResult(next) };
+  };
+  const next = async (): Promise<DataResult> => {
+    running.enter('forwarded');
+    return withRest(await exchange(backend, { ...further, kind: 'result-next' }));
+  };
+  return withRest(first);
+};
+
+type ForwardedChunk = DataResult & { readonly resultId: string };
+
+const exchange = async (backend: Backend, request: ForwardRequest): Promise<ForwardedChunk> => {
+  const reply = await backend.forward(request);
+  const holder = holderOf(request.transactionId);
+  if (reply.kind === 'refused' && reply.code === 'unreachable' && holder !== undefined) {
+    const message = `The snapshot of this read is on the node ${holder.node}, which cannot be reached; start again`;
+    throw new CodedError('transaction_ended', message);
+  }
+  const { status, ...chunk } = accepted(reply);
+  if (status !== 200) throw errorFromLeader(chunk.json);
+  return chunk;
 };
 
 /** Anything unclear in the leader's error body counts as an unknown outcome. */
@@ -67,22 +125,64 @@ const errorFromLeader = (json: Uint8Array): CodedError => {
 export interface ForwardedOptions {
   readonly auth: Pick<Auth, 'currentPrincipal'>;
   readonly data: { run(caller: Caller, request: DataRequestOptions): Promise<DataResult> };
+  readonly holder: Holder;
   /** host:port of this node's peer port. */
   readonly peerAddress: string;
   readonly nowMs: () => number;
 }
 
-/** Serves an encoded ForwardRequest, and returns an encoded ForwardReply. Never rejects. */
-export const serveForwarded = async (
-  { auth, data, peerAddress, nowMs }: ForwardedOptions,
-  bytes: Uint8Array,
-): Promise<Uint8Array> => {
-  const startedMs = nowMs();
-  let requestId = '';
-  try {
-    const request = decodeForwardRequest(bytes);
-    const { user, tokenId, clientAddress: address } = request;
-    requestId = request.requestId;
+/** Serves the requests that other nodes, and other API servers of this node, forward. */
+export class ForwardedRequests {
+  readonly #options: ForwardedOptions;
+  /** Unfinished results. Their requests end by themselves if the forwarding node is lost. */
+  readonly #results = new LRUCache<string, RestOfResult>({
+    ttl: 2 * resultIdleMs,
+    ttlAutopurge: true,
+  });
+
+  constructor(options: ForwardedOptions) {
+    this.#options = options;
+  }
+
+  /** Serves an encoded ForwardRequest, and returns an encoded ForwardReply. Never rejects. */
+  async serve(bytes: Uint8Array): Promise<Uint8Array> {
+    const { holder, peerAddress, nowMs } = this.#options;
+    const startedMs = nowMs();
+    let requestId = '';
+    try {
+      const request = decodeForwardRequest(bytes);
+      requestId = request.requestId;
+      const continues = request.kind === 'result-next' || request.kind === 'result-close';
+      const { rest, ...result } = await (continues ? this.#continue(request) : this.#run(request));
+      if (result.json.length > payloadBytesMax) {
+        rest?.close();
+        const applied = request.kind !== 'query' && result.raftIndex > 0 ? 'yes' : 'no';
+        throw new CodedError('result_too_large', tooLargeMessage, { applied });
+      }
+      let resultId = '';
+      if (rest !== undefined) {
+        resultId = continues ? request.transactionId : newHeldId(holder, cryptoRandom);
+        this.#results.set(resultId, rest);
+      } else if (continues) this.#results.delete(request.transactionId);
+      const microseconds = Math.round((nowMs() - startedMs) * 1000);
+      const servedBy = peerAddress;
+      return encodeForwardReply({ ...result, resultId, status: 200, servedBy, microseconds });
+    } catch (error) {
+      const { applied = error instanceof CodedError ? 'no' : 'unknown', ...response } =
+        errorResponseFrom(error);
+      const result = resultOf(renderErrorBody({ ...response, applied }, requestId));
+      return encodeForwardReply({
+        ...result,
+        resultId: '',
+        status: response.status,
+        microseconds: 0,
+      });
+    }
+  }
+
+  #run(request: ForwardRequest): Promise<DataResult> {
+    const { auth, data } = this.#options;
+    const { user, tokenId, requestId, clientAddress: address } = request;
     const caller: Caller = {
       user,
       tokenId,
@@ -93,23 +193,22 @@ export const serveForwarded = async (
       recordDenial: () => undefined,
       isForwarded: true,
     };
-    const result = await data.run(caller, {
+    return data.run(caller, {
       ...request,
       linearizableTimeoutMs: request.linearizableTimeoutMs || requestDefaults.linearizableTimeoutMs,
       dbTimeoutMs: request.dbTimeoutMs || undefined,
     });
-    if (result.json.length > payloadBytesMax) {
-      const applied = request.kind !== 'query' && result.raftIndex > 0 ? 'yes' : 'no';
-      throw new CodedError('result_too_large', tooLargeMessage, { applied });
-    }
-    const microseconds = Math.round((nowMs() - startedMs) * 1000);
-    return encodeForwardReply({ ...result, status: 200, servedBy: peerAddress, microseconds });
-  } catch (error) {
-    const { applied = error instanceof CodedError ? 'no' : 'unknown', ...response } =
-      errorResponseFrom(error);
-    const json = renderErrorBody({ ...response, applied }, requestId);
-    return encodeForwardReply({ ...resultOf(json), status: response.status, microseconds: 0 });
   }
-};
 
-const tooLargeMessage = `A result of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;
+  /** Only the forwarding node knows the ID. Each chunk needs the rights of the first request. */
+  async #continue({ kind, transactionId }: ForwardRequest): Promise<DataResult> {
+    const rest = this.#results.get(transactionId);
+    if (rest === undefined)
+      throw new CodedError('transaction_ended', 'The rest of the result was lost; start again');
+    if (kind === 'result-next') return rest.next();
+    rest.close();
+    return emptyResult();
+  }
+}
+
+const tooLargeMessage = `A row, or the result of a write, of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;

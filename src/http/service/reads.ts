@@ -1,6 +1,13 @@
-// Runs an authorized read on this node, after waiting for whatever its consistency level requires.
+// Runs reads on this node, after waiting for whatever their consistency level requires. A result is
+// a series of chunks, usually of one. A reader produces each when the one before it was taken.
 import { CodedError } from '#errors.ts';
-import { type Backend, leaderSilentMs } from '#http/backend.ts';
+import {
+  type Backend,
+  type BackendRows,
+  leaderSilentMs,
+  type ReadSnapshot,
+} from '#http/backend.ts';
+import { invariant } from '#invariant.ts';
 import { leadershipTransferMs } from '#limits.ts';
 import type { Level } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -9,7 +16,7 @@ import {
   accepted,
   type DataRequest,
   type DataResult,
-  emptyResult,
+  isHrana,
   resultOf,
   SchemaChanged,
 } from './data-request.ts';
@@ -23,63 +30,145 @@ export interface ReadLimits {
   readonly deadlineMs: number;
 }
 
+/** The end of the wait for a level. `error` is rqlite's message, or empty if the read may run. */
+type LevelOutcome = Pick<DataResult, 'error' | 'raftIndex'>;
+
 /** As in rqlite, the client's timeout is meant for applying. Confirming leadership gets this. */
 const confirmMsMin = 1000;
 
-/** Levels other than `none` need the leader. @throws CodedError, SchemaChanged */
-export const read = async (
+/** Waits until this node satisfies a level. Some need the leader. @throws CodedError */
+export const awaitLevel = async (
   backend: Backend,
   running: RunningRequest,
-  sql: AuthorizedSql,
   level: Level,
-  limits: ReadLimits,
-): Promise<DataResult> => {
-  const { request, caller } = running;
+): Promise<LevelOutcome> => {
+  const { request } = running;
   const { appliedIndex, inheritedIndex } = backend.view;
-  let raftIndex = 0;
-  if (level === 'none') {
-    if (isStale(backend, request)) return emptyResult('stale read');
-  } else if (level !== 'weak' || leaderSilentMs(backend) > 0) {
+  if (level === 'none')
+    return { error: isStale(backend, request) ? 'stale read' : '', raftIndex: 0 };
+  if (level !== 'weak' || leaderSilentMs(backend) > 0) {
     running.enter('waiting');
     const waitMs = request.linearizableTimeoutMs;
     const kind = level === 'strong' ? level : 'linearizable';
     const { index } = accepted(await backend.readIndex(kind, Math.max(waitMs, confirmMsMin)));
     if (!(await backend.whenApplied(index, waitMs)))
-      return emptyResult(`index ${index}: timeout waiting for fsm`);
-    if (level === 'strong') raftIndex = index;
-  } else if (appliedIndex < inheritedIndex) {
+      return { error: `index ${index}: timeout waiting for fsm`, raftIndex: 0 };
+    return { error: '', raftIndex: level === 'strong' ? index : 0 };
+  }
+  if (appliedIndex < inheritedIndex) {
     running.enter('waiting');
     // Read even on timeout: if a write is stuck, no other node has newer data.
     await backend.whenApplied(inheritedIndex, leadershipTransferMs);
   }
+  return { error: '', raftIndex: 0 };
+};
 
-  const userDeadlineMs = running.enter('reading').limits.statement_deadline_ms ?? Infinity;
-  if (backend.view.quarantined) throw new CodedError('replica_differs', replicaDiffersMessage);
-  const reply = await backend.read(
-    {
+export class Reads {
+  readonly #backend: Backend;
+  readonly #limits: ReadLimits;
+
+  constructor(backend: Backend, limits: ReadLimits) {
+    this.#backend = backend;
+    this.#limits = limits;
+  }
+
+  /**
+   * Runs authorized statements in a transaction's snapshot, or else in a new one.
+   *
+   * @throws CodedError, SchemaChanged
+   */
+  async read(
+    running: RunningRequest,
+    sql: AuthorizedSql,
+    transaction?: ReadSnapshot,
+  ): Promise<DataResult> {
+    const { request } = running;
+    const deadlineMs = this.#deadlineMs(running);
+    const reply = await this.#start(running, sql, { deadlineMs, snapshot: transaction?.id });
+    if (reply.kind === 'refused' && reply.code === 'timeout' && !isHrana(request))
+      return resultOf(timeoutResults(request));
+    const rows = accepted(reply);
+    const { snapshot, schemaIndex } = rows;
+    const closeOwnSnapshot = (): void => {
+      if (transaction === undefined && snapshot !== undefined)
+        this.#backend.closeSnapshot(snapshot);
+    };
+    if (snapshot !== undefined) running.onEnd(closeOwnSnapshot);
+    // Under another schema the rows could come from tables that were not checked against the
+    // caller's rules, or from a text that could not be checked at all, or a cached error could be
+    // out of date. A transaction's schema can be far from the latest.
+    const { tables } = running.enter('reading');
+    const needsSameSchema =
+      tables !== undefined || sql.rewritten || sql.hasPrepareError || transaction !== undefined;
+    if (schemaIndex !== sql.schemaIndex && needsSameSchema) {
+      closeOwnSnapshot();
+      throw new SchemaChanged(schemaIndex);
+    }
+    return this.#resultOf(running, rows, 0);
+  }
+
+  /** Opens a snapshot, which the caller must close. @throws CodedError */
+  async openSnapshot(running: RunningRequest): Promise<ReadSnapshot> {
+    const options = { deadlineMs: this.#deadlineMs(running), beginsTransaction: true };
+    const { snapshot: id, schemaIndex } = accepted(await this.#start(running, noSql, options));
+    invariant(id !== undefined, 'a reader keeps the snapshot of a transaction');
+    return { id, schemaIndex };
+  }
+
+  #start(
+    { request, caller, signal }: RunningRequest,
+    sql: Parameters<typeof commandOf>[1],
+    options: { deadlineMs: number; snapshot?: string | undefined; beginsTransaction?: boolean },
+  ): ReturnType<Backend['read']> {
+    if (this.#backend.view.quarantined)
+      throw new CodedError('replica_differs', replicaDiffersMessage);
+    const read = {
       user: caller.user,
       requestId: caller.requestId,
       mayBeStale: request.level === 'none' && request.freshnessMs === 0,
       texts: sql.texts,
       command: commandOf(caller, sql, { transaction: request.transaction }),
       render: request.render,
-      rowsMax: limits.rowsMax,
-      bytesMax: limits.bytesMax,
-      deadlineMs: Math.min(limits.deadlineMs, userDeadlineMs, request.dbTimeoutMs ?? Infinity),
-    },
-    running.signal,
-  );
-  const isRqlite = (request.render & renderBits.hrana) === 0;
-  if (reply.kind === 'refused' && reply.code === 'timeout' && isRqlite)
-    return resultOf(timeoutResults(request), raftIndex);
-  const { json, error, schemaIndex } = accepted(reply);
-  // Rows go only to a caller who may still read them. Under another schema they could come from
-  // tables that were not checked against its rules, or a cached error could be out of date.
-  const { tables } = running.enter('reading');
-  if (schemaIndex !== sql.schemaIndex && (tables !== undefined || sql.rewritten))
-    throw new SchemaChanged(schemaIndex);
-  return resultOf(json, raftIndex, error);
-};
+      rowsMax: this.#limits.rowsMax,
+      bytesMax: this.#limits.bytesMax,
+      ...options,
+    };
+    return this.#backend.read(read, signal);
+  }
+
+  /** @param earlierMs what the reader has spent on earlier chunks */
+  #resultOf(running: RunningRequest, rows: BackendRows, earlierMs: number): DataResult {
+    const { json, hasMore, snapshot } = rows;
+    if (!hasMore) return resultOf(json);
+    invariant(snapshot !== undefined, 'a reader keeps the snapshot of an unfinished read');
+    const spentMs = earlierMs + rows.microseconds / 1000;
+    const next = async (): Promise<DataResult> => {
+      const { user, requestId } = running.caller;
+      const deadlineMs = this.#deadlineMs(running) - spentMs;
+      if (deadlineMs <= 0) throw new CodedError('timeout', timeoutMessage);
+      const job = { user, requestId, snapshot, deadlineMs: Math.max(deadlineMs, chunkMsMin) };
+      const chunk = accepted(await this.#backend.readMore(job, running.signal));
+      // Rows go only to a caller who may still read them.
+      running.enter('reading');
+      return this.#resultOf(running, chunk, spentMs);
+    };
+    return { ...resultOf(json), rest: running.restOfResult(next) };
+  }
+
+  /** Begins a step of reading, and returns the time limit of the whole read. */
+  #deadlineMs(running: RunningRequest): number {
+    const userMs = running.enter('reading').limits.statement_deadline_ms ?? Infinity;
+    return Math.min(this.#limits.deadlineMs, userMs, running.request.dbTimeoutMs ?? Infinity);
+  }
+}
+
+/** A read that still yields rows is stopped between two chunks, which does not cost its reader. */
+const chunkMsMin = 1000;
+
+const noSql = { texts: [], statements: [], schemaIndex: 0, access: 'read' } as const;
+
+const timeoutMessage =
+  'the statement exceeded its time limit; see db.statementDeadlineMs, db_timeout and the deadline of the user';
 
 const replicaDiffersMessage =
   'This replica differs from the others; send the request to another node';

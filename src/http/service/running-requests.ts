@@ -7,9 +7,15 @@ import type { Backend, RunningQuery } from '#http/backend.ts';
 import { accessCheckMs, listedRequestsMax } from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
 import { Slab } from '#io/slab.ts';
-import { apiServerInFlightBytesMax, payloadBytesMax } from '#limits.ts';
+import { apiServerInFlightBytesMax, payloadBytesMax, resultIdleMs } from '#limits.ts';
+import { holderOf, isReadOnly } from '#protocol/forward.ts';
 import { type Caller, requireAccess } from './caller.ts';
-import { type DataRequest, loadStepOf, requiredPermissions } from './data-request.ts';
+import {
+  type DataRequest,
+  loadStepOf,
+  type RestOfResult,
+  requiredPermissions,
+} from './data-request.ts';
 
 /** The result of an attempt to kill a request. */
 export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
@@ -25,7 +31,11 @@ export class RunningRequest {
   /** Why the request was stopped, if it was. */
   stoppedBy: CodedError | undefined;
   readonly #abort = new AbortController();
-  readonly #aborted = Promise.withResolvers<never>();
+  /** Fails the step in progress. */
+  #interrupt: ((reason: CodedError) => void) | undefined;
+  /** Undefined once the request has ended. */
+  #cleanups: (() => void)[] | undefined = [];
+  #sendingSinceMs = 0;
   readonly #nowMs: () => number;
   readonly #startedMs: number;
   /** Throws unless these rights allow the statements, once they are known. */
@@ -47,14 +57,14 @@ export class RunningRequest {
     return this.#abort.signal;
   }
 
-  /** Rejects when the request is aborted. */
-  get aborted(): Promise<never> {
-    return this.#aborted.promise;
+  /** For how long the client has left a chunk of the result untaken. */
+  get sendingMs(): number {
+    return this.state === 'sending' ? this.#nowMs() - this.#sendingSinceMs : 0;
   }
 
   /** Whether another process may be applying the request, so that only its reply can end it. */
   get mayBeApplied(): boolean {
-    const isForwardedWrite = this.state === 'forwarded' && this.request.kind !== 'query';
+    const isForwardedWrite = this.state === 'forwarded' && !isReadOnly(this.request);
     return this.state === 'proposed' || isForwardedWrite;
   }
 
@@ -76,18 +86,57 @@ export class RunningRequest {
     if (releasesWriter(this.request)) return nobody;
     const reason = this.stoppedBy ?? this.caller.killedBy;
     if (reason !== undefined) throw reason;
-    const principal = requireAccess(this.caller, requiredPermissions[this.request.kind]);
+    const principal = requireAccess(this.caller, requiredPermissions(this.request));
     this.#checkStatements?.(principal);
     return principal;
   }
 
+  /** Waits for `work`, unless the request is aborted first. @throws CodedError */
+  async race<Result>(work: Promise<Result>): Promise<Result> {
+    try {
+      return await new Promise<Result>((resolve, reject) => {
+        this.#interrupt = reject;
+        work.then(resolve, reject);
+      });
+    } catch (error) {
+      // The node and the leader know only that they were told to cancel it.
+      const wasCancelled = error instanceof CodedError && error.code === 'killed';
+      throw wasCancelled ? (this.stoppedBy ?? error) : error;
+    } finally {
+      this.#interrupt = undefined;
+    }
+  }
+
+  /** Waits for the client to ask for the next chunk. */
+  restOfResult(next: RestOfResult['next']): RestOfResult {
+    this.state = 'sending';
+    this.#sendingSinceMs = this.#nowMs();
+    return { next, close: () => this.abort(resultClosed) };
+  }
+
+  /** Runs `cleanup` when the request ends, or now if it has ended. */
+  onEnd(cleanup: () => void): void {
+    if (this.#cleanups === undefined) cleanup();
+    else this.#cleanups.push(cleanup);
+  }
+
+  end(): void {
+    const cleanups = this.#cleanups ?? [];
+    this.#cleanups = undefined;
+    for (const cleanup of cleanups) cleanup();
+  }
+
   /** Ends the request now. Its work stops at the next `enter`. */
   abort(reason: CodedError): void {
+    if (this.#cleanups === undefined) return;
     this.stoppedBy = reason;
-    this.#aborted.reject(reason);
+    this.#interrupt?.(reason);
     this.#abort.abort(reason);
+    this.end();
   }
 }
+
+const resultClosed = new CodedError('killed', 'The rest of the result was discarded');
 
 /** A caller who has lost access must still give up its transaction, or its load's write lock. */
 const releasesWriter = (request: DataRequest): boolean =>
@@ -121,28 +170,19 @@ export class RunningRequests {
     this.#options = options;
   }
 
-  /** Admits a request, and tracks it until `work` ends or is stopped. @throws CodedError */
-  async run<Result>(
-    caller: Caller,
-    request: DataRequest,
-    work: (running: RunningRequest) => Promise<Result>,
-  ): Promise<Result> {
+  /** Admits a request, and tracks it until it ends. @throws CodedError */
+  admit(caller: Caller, request: DataRequest): RunningRequest {
     const running = new RunningRequest(caller, request, this.#options.nowMs);
     running.checkAccess();
     const size = this.#reserveSql(caller, request);
     const slot = this.#running.put(running);
     this.#timer ??= setInterval(() => this.check(), accessCheckMs).unref();
-    try {
-      return await Promise.race([running.aborted, work(running)]);
-    } catch (error) {
-      // The node and the leader know only that they were told to cancel it.
-      const wasCancelled = error instanceof CodedError && error.code === 'killed';
-      throw wasCancelled ? (running.stoppedBy ?? error) : error;
-    } finally {
+    running.onEnd(() => {
       this.#running.take(slot);
       this.#sqlBudget.release(caller.user, size);
       this.#logIfSlow(running);
-    }
+    });
+    return running;
   }
 
   /** Lists the oldest running requests. */
@@ -168,7 +208,7 @@ export class RunningRequests {
     return result;
   }
 
-  /** Stops requests whose caller has lost access, and reads whose client has disconnected. */
+  /** Stops requests whose caller has lost access, and reads whose client has left or stalled. */
   check(): void {
     if (this.#running.size === 0) {
       clearInterval(this.#timer);
@@ -179,6 +219,7 @@ export class RunningRequests {
       try {
         running.checkAccess();
         checkConnection(running);
+        if (running.sendingMs > resultIdleMs) throw new CodedError('timeout', notTakenMessage);
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;
         this.#stop(running, error);
@@ -190,7 +231,8 @@ export class RunningRequests {
   #stop(running: RunningRequest, reason: CodedError): void {
     const { backend } = this.#options;
     const { requestId } = running.caller;
-    if (running.state === 'forwarded') backend.abandon(requestId);
+    if (running.state === 'forwarded')
+      backend.abandon(requestId, holderOf(running.request.transactionId)?.node);
     if (running.state === 'proposed') backend.kill(requestId).catch(() => undefined);
     if (running.mayBeApplied) running.stoppedBy = reason;
     else running.abort(reason);
@@ -257,6 +299,8 @@ const checkConnection = ({ caller, request, state, elapsedMs }: RunningRequest):
     );
   }
 };
+
+const notTakenMessage = `The rest of the result was not fetched within ${resultIdleMs} ms`;
 
 const killedMessage =
   'A user with the permission kill ended this request; check with them before you send it again';

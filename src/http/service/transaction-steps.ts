@@ -8,13 +8,14 @@ import { invariant, unreachable } from '#invariant.ts';
 import type { AuthorizationOptions } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
-import { renderBits } from '#protocol/outcome.ts';
 import type { TransactionAction, TransactionReply } from '#transactions/transactions.ts';
-import type { RequestAuthorizer } from './authorize.ts';
+import type { AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
 import {
   accepted,
   type DataRequest,
   type DataResult,
+  isHrana,
+  jsonResult,
   resultOf,
   SchemaChanged,
 } from './data-request.ts';
@@ -35,11 +36,8 @@ export const runTransactionStep = async (
 ): Promise<DataResult> => {
   const { request, caller } = running;
   const { kind, transactionId: id, render } = request;
-  if (kind === 'describe') {
-    const state = id === '' ? {} : await inspect(backend, running);
-    const { description } = await authorizer.authorize(running, { ...state, describe: true });
-    return jsonResult(description ?? []);
-  }
+  if (kind === 'describe')
+    return describe(authorizer, running, id === '' ? {} : await inspect(backend, running));
   if (kind !== 'transaction-run')
     return resultOfStep(await transact(backend, running, actionOf(request)));
   const { revision, ...state } = await inspect(backend, running);
@@ -55,6 +53,16 @@ export const runTransactionStep = async (
     ...resultOfStep(reply),
     error: isRolledBack ? 'the statement ended its transaction' : '',
   };
+};
+
+/** The result columns of a statement, or its error. @throws CodedError */
+export const describe = async (
+  authorizer: RequestAuthorizer,
+  running: RunningRequest,
+  connection: AuthorizeOptions,
+): Promise<DataResult> => {
+  const { description } = await authorizer.authorize(running, { ...connection, describe: true });
+  return jsonResult(description ?? []);
 };
 
 /** A step is authorized with the settings of its transaction, whatever its request says. */
@@ -90,11 +98,6 @@ const transact = async (
   const timedOut = reply.kind === 'refused' && reply.expired === true && isHrana(running.request);
   return accepted<AcceptedReply>(timedOut ? { ...reply, code: 'timeout' } : reply);
 };
-
-const isHrana = ({ render }: DataRequest): boolean => (render & renderBits.hrana) !== 0;
-
-const jsonResult = (body: unknown, raftIndex = 0): DataResult =>
-  resultOf(Buffer.from(JSON.stringify(body)), raftIndex);
 
 const resultOfStep = (reply: AcceptedReply): DataResult => {
   switch (reply.kind) {

@@ -100,7 +100,12 @@ export const proposeLoadStep = async (
  */
 export const commandOf = (
   { user, requestId }: Caller,
-  { texts, statements, schemaIndex, access }: AuthorizedSql,
+  {
+    texts,
+    statements,
+    schemaIndex,
+    access,
+  }: Pick<AuthorizedSql, 'texts' | 'statements' | 'schemaIndex' | 'access'>,
   fields: Pick<Command, 'transaction' | 'foreignKeys' | 'idempotency'>,
 ): Buffer => {
   const changesSchema = access === 'schema';

@@ -93,7 +93,8 @@ export declare type ForwardRequest = Message<"stockade.v1.ForwardRequest"> & {
   dbTimeoutMs: number;
 
   /**
-   * Set in each step of an interactive transaction after the first.
+   * Set in each step of an interactive transaction after the first. The ID of a read-only
+   * transaction or of a result names the node and the API server that hold it.
    *
    * @generated from field: string transaction_id = 16;
    */
@@ -204,6 +205,25 @@ export enum ForwardRequest_Kind {
    * @generated from enum value: KIND_STREAM_RESUME = 12;
    */
   STREAM_RESUME = 12,
+
+  /**
+   * Begins a read-only transaction. Its steps are queries, and it ends like any other.
+   *
+   * @generated from enum value: KIND_READ_BEGIN = 13;
+   */
+  READ_BEGIN = 13,
+
+  /**
+   * The next chunk of the result in `transaction_id`, or the end of it.
+   *
+   * @generated from enum value: KIND_RESULT_NEXT = 14;
+   */
+  RESULT_NEXT = 14,
+
+  /**
+   * @generated from enum value: KIND_RESULT_CLOSE = 15;
+   */
+  RESULT_CLOSE = 15,
 }
 
 /**
@@ -271,6 +291,11 @@ export declare type ForwardHeader = Message<"stockade.v1.ForwardHeader"> & {
    * @generated from field: string client_address = 9;
    */
   clientAddress: string;
+
+  /**
+   * @generated from field: string transaction_id = 16;
+   */
+  transactionId: string;
 };
 
 /**
@@ -323,6 +348,13 @@ export declare type ForwardReply = Message<"stockade.v1.ForwardReply"> & {
    * @generated from field: string warning = 7;
    */
   warning: string;
+
+  /**
+   * Set if `json` is not the last chunk of the result.
+   *
+   * @generated from field: string result_id = 8;
+   */
+  resultId: string;
 };
 
 /**

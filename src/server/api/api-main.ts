@@ -84,6 +84,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     residentBytesMax: db.readMemoryBytes,
     tempBytesMax: db.readTempBytes,
     readersMax: db.readers,
+    snapshots: { perUserMax: db.maxSnapshots, usersMax: db.maxSnapshotUsers },
     cores: availableParallelism(),
     now: nowMs,
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
@@ -91,8 +92,8 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
   });
   const walBytes = withoutLargestCommit(() => readWalBytes(config.node.data, systemEffects.files));
   new WalWatch(walBytes, readers, nowMs).start();
-  const backend = new ApiServerBackend(config, channel, readers, nowMs);
   const certificateExpiries = () => [...peerExpiries, ...httpsExpiries(material.current())];
+  const backend = new ApiServerBackend(start, channel, readers, nowMs);
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
     tls: httpsServerOptions(material.current(), http.verifyClient),
@@ -111,6 +112,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     requestIdPrefix: randomBytes(6).toString('hex'),
     nowMs,
     reads: { rowsMax: db.maxRows, bytesMax: db.maxBytes, deadlineMs: db.statementDeadlineMs },
+    transactions: { idleMs: db.transactionIdleMs, totalMs: db.transactionTotalMs },
     bodyBytesMax: http.limits.bodyBytes,
     certificates: {
       identify: (socket) =>

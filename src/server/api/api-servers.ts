@@ -12,6 +12,7 @@ import { Channel, type Notifier, type Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { watchLiveness } from '#ipc/liveness.ts';
 import { resultFrameBytesMax } from '#limits.ts';
+import type { Holder } from '#protocol/forward.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -46,7 +47,7 @@ const spawnApiServer = (): Child =>
   });
 
 export interface ApiServersOptions {
-  readonly start: Omit<ApiServerStart, 'authText'>;
+  readonly start: Omit<ApiServerStart, 'authText' | 'number'>;
   /** The text of the current auth file. */
   readonly authText: () => string;
   /** Resolves to the bound socket when the servers may listen. */
@@ -65,6 +66,7 @@ export interface ApiServersOptions {
 }
 
 interface ApiServerProcess {
+  readonly number: number;
   readonly child: Child;
   readonly calls: Remote<ApiService>;
   readonly notify: Notifier<ApiService>;
@@ -76,6 +78,7 @@ export class ApiServers {
   readonly #all = new Set<ApiServerProcess>();
   #running: readonly ApiServerProcess[] = [];
   #next = 0;
+  #lastNumber = 0;
   #stopped = false;
   /** Unexpected exits since startup. */
   restarts = 0;
@@ -113,10 +116,12 @@ export class ApiServers {
     for (const { notify } of this.#all) send(notify);
   }
 
-  /** Passes a follower's forwarded request to an API server, round robin. */
-  async serveForwarded(request: Uint8Array): Promise<CallResponse> {
+  /** Passes a forwarded request to the server that holds its state, or else round robin. */
+  async serveForwarded(request: Uint8Array, holder: Holder | undefined): Promise<CallResponse> {
     this.#next += 1;
-    const server = this.#running[this.#next % this.#running.length];
+    const server =
+      this.#running.find(({ number }) => number === holder?.apiServer) ??
+      this.#running[this.#next % this.#running.length];
     return server?.calls.serveForwarded(request).catch(() => 'lost' as const) ?? 'declined';
   }
 
@@ -193,7 +198,14 @@ export class ApiServers {
       onClose: () => this.#onExit(server),
     });
     channel.serve(serviceFor(channel, this));
-    const server: ApiServerProcess = { child, calls: channel.remote(), notify: channel.notifier() };
+    this.#lastNumber += 1;
+    const number = this.#lastNumber;
+    const server: ApiServerProcess = {
+      number,
+      child,
+      calls: channel.remote(),
+      notify: channel.notifier(),
+    };
     this.#all.add(server);
     server.notify.setDenied(denied());
     server.notify.setPeerExpiries(certificates());
@@ -202,7 +214,7 @@ export class ApiServers {
       async () => child.kill(),
       () =>
         Promise.all([
-          server.calls.start({ ...start, authText }),
+          server.calls.start({ ...start, number, authText }),
           // The server listens as soon as it has the handle.
           handle.then((bound) => child.process.send('listen', bound.forChild())),
         ]),

@@ -7,11 +7,8 @@ import type { AuditLog } from '#audit/audit-log.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { errorResponse, renderErrorBody } from '#http/error-response.ts';
 import type { NodeName } from '#identity/names.ts';
-import { encodeForwardReply, forwardKinds } from '#protocol/forward.ts';
-import { ForwardHeaderSchema } from '#protocol/generated/forward_pb.js';
-import { decodeProto } from '#protocol/protobuf.ts';
+import { encodeForwardReply, type ForwardHeader, isReadOnly } from '#protocol/forward.ts';
 import type { CallResponse } from '#transport/transport.ts';
-import { tryDecode } from '#transport/wire-fields.ts';
 
 /** Users recorded by name, per node and interval. A hostile node can invent any number. */
 const usersMax = 16;
@@ -43,22 +40,19 @@ export class ForwardedWrites {
     this.#replicaWrites = replicaWrites;
   }
 
-  /** Returns the response that refuses an encoded ForwardRequest, or undefined to serve it. */
-  check(from: NodeName, request: Buffer): CallResponse | undefined {
-    const header = tryDecode(() => decodeProto(ForwardHeaderSchema, request));
-    if (header.kind === 'broken') return 'declined';
-    const kind = forwardKinds[header.value.kind - 1];
-    if (kind === undefined) return 'declined';
-    if (kind === 'query' || kind === 'describe') return undefined;
+  /** Returns the response that refuses a request, or undefined to serve it. */
+  check(from: NodeName, header: ForwardHeader): CallResponse | undefined {
+    const { kind } = header;
+    if (isReadOnly(header) || kind === 'describe') return undefined;
     const isAllowed = this.#replicaWrites || this.#members.otherVoters.includes(from);
-    const requestId = printable(header.value.requestId);
+    const requestId = printable(header.requestId);
     const event: AuditEvent = {
       event: 'forwarded',
       by: `node ${from}`,
       ...(isAllowed ? {} : { code: replicaWriteRefusal.code }),
     };
-    const details = { action: kind, requestId, address: printable(header.value.clientAddress) };
-    this.#record(from, printable(header.value.user), event, details);
+    const details = { action: kind, requestId, address: printable(header.clientAddress) };
+    this.#record(from, printable(header.user), event, details);
     if (isAllowed) return undefined;
     return encodeForwardReply({
       status: replicaWriteRefusal.status,
@@ -68,6 +62,7 @@ export class ForwardedWrites {
       servedBy: '',
       microseconds: 0,
       warning: '',
+      resultId: '',
     });
   }
 

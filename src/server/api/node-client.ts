@@ -2,7 +2,6 @@
 
 import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
-import type { NodeConfig } from '#config/config.ts';
 import { type Applied, CodedError } from '#errors.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { singleFlight } from '#io/single-flight.ts';
@@ -10,11 +9,17 @@ import { withTimeout } from '#io/timers.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { payloadBytesMax } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
+import {
+  decodeForwardReply,
+  encodeForwardRequest,
+  type Holder,
+  holderOf,
+  isReadOnly,
+} from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 import type { ReaderPool } from '#workers/reader/reader-pool.ts';
-import type { ViewPush } from './node-rpc.ts';
+import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 import type { NodeService } from './node-service.ts';
 import type { PermitKind } from './permits.ts';
 
@@ -52,6 +57,7 @@ interface IndexWaiter {
 
 export class ApiServerBackend implements Backend {
   view: NodeView;
+  readonly holder: Holder;
   readonly electionMs: number;
   readonly #node: Remote<NodeService>;
   readonly #notify: Notifier<NodeService>;
@@ -64,7 +70,13 @@ export class ApiServerBackend implements Backend {
   readonly #directory: string;
   readonly #capturesChanges: boolean;
 
-  constructor(config: NodeConfig, channel: Channel, readers: ReaderPool, nowMs: () => number) {
+  constructor(
+    { config, number }: Pick<ApiServerStart, 'config' | 'number'>,
+    channel: Channel,
+    readers: ReaderPool,
+    nowMs: () => number,
+  ) {
+    this.holder = { node: config.node.name, apiServer: number };
     this.electionMs = config.raft.electionMs;
     this.#directory = config.node.data;
     this.#capturesChanges = config.cdc.enabled;
@@ -132,20 +144,34 @@ export class ApiServerBackend implements Backend {
     return isApplied;
   };
 
-  authorize: Backend['authorize'] = async ({ user, requestId, deadlineMs, ...request }, signal) => {
-    const reply = await this.#readers.authorize({ user, requestId, signal }, request, deadlineMs);
+  authorize: Backend['authorize'] = async (
+    { user, requestId, snapshot, deadlineMs, ...request },
+    signal,
+  ) => {
+    const reply = await this.#readers.authorize(
+      { user, requestId, snapshot, signal },
+      request,
+      deadlineMs,
+    );
     return 'kind' in reply ? reply : { kind: 'authorizations', ...reply };
   };
 
   read: Backend['read'] = async (
-    { user, requestId, texts, mayBeStale, deadlineMs, ...read },
+    { user, requestId, texts, snapshot, mayBeStale, deadlineMs, ...read },
     signal,
   ) => {
     const reply =
       (await this.#gate.pass(mayBeStale)) ??
-      (await this.#readers.read({ user, requestId, texts, signal }, read, deadlineMs));
+      (await this.#readers.read({ user, requestId, texts, snapshot, signal }, read, deadlineMs));
     return 'kind' in reply ? reply : { kind: 'rows', ...reply };
   };
+
+  readMore: Backend['readMore'] = async ({ deadlineMs, ...requester }, signal) => {
+    const reply = await this.#readers.readMore({ ...requester, signal }, deadlineMs);
+    return 'kind' in reply ? reply : { kind: 'rows', ...reply };
+  };
+
+  closeSnapshot: Backend['closeSnapshot'] = (snapshot) => this.#readers.closeSnapshot(snapshot);
 
   changes: Backend['changes'] = async ({ user, requestId, deadlineMs, ...range }) => {
     if (!this.#capturesChanges) return captureDisabled;
@@ -158,9 +184,10 @@ export class ApiServerBackend implements Backend {
     const { timeoutMs } = request;
     const encoded = encodeForwardRequest(request);
     if (encoded.length > payloadBytesMax) return tooLarge;
-    const call = this.#node.forward({ deadlineMs: timeoutMs, request: encoded });
+    const holder = holderOf(request.transactionId);
+    const call = this.#node.forward({ deadlineMs: timeoutMs, request: encoded, holder });
     // Only the leader determines whether a `request` is read-only.
-    const applied = request.kind === 'query' ? 'no' : 'unknown';
+    const applied = isReadOnly(request) ? 'no' : 'unknown';
     const reply = await withTimeout(call.catch(nodeLost), timeoutMs, timedOut(applied));
     return reply.kind === 'refused' ? reply : decodeLeaderReply(reply.bytes);
   };
@@ -197,10 +224,14 @@ export class ApiServerBackend implements Backend {
 
   queries: Backend['queries'] = singleFlight(() => this.#node.queries());
   kill: Backend['kill'] = (id) => this.#node.kill(id);
-  abandon: Backend['abandon'] = (id) => this.#notify.abandon(id);
+  abandon: Backend['abandon'] = (id, to) => this.#notify.abandon({ id, to });
 
   get readers(): number {
     return this.#readers.pids().length;
+  }
+
+  get snapshots(): number {
+    return this.#readers.snapshots;
   }
 
   get readersKilled(): number {
@@ -242,7 +273,7 @@ export class ApiServerBackend implements Backend {
 }
 
 /** If the leader's reply is malformed, the outcome of the request is unknown. */
-const decodeLeaderReply = (bytes: Buffer): ForwardedReply => {
+const decodeLeaderReply = (bytes: Uint8Array): ForwardedReply => {
   try {
     return { kind: 'reply', ...decodeForwardReply(bytes) };
   } catch {

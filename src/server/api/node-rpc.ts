@@ -8,6 +8,8 @@ import type { LeaderView, NodeView } from '#http/backend.ts';
 export interface ApiServerStart {
   readonly config: NodeConfig;
   readonly cluster: string;
+  /** Tells this process from the node's other API servers, also from earlier ones. */
+  readonly number: number;
   /** `http.advertise` and `peer.advertise` as `host:port`. */
   readonly advertise: string;
   readonly peerAdvertise: string;

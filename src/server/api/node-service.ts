@@ -7,6 +7,7 @@ import { CodedError, messageOf } from '#errors.ts';
 import type { BackendProposal, ReapReply, RunningQuery, SnapshotReply } from '#http/backend.ts';
 import type { Channel } from '#ipc/channel.ts';
 import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
+import type { Holder } from '#protocol/forward.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
 import { collectMetrics } from '#server/metrics.ts';
 import type { NodeUsers } from '#server/node-users.ts';
@@ -26,7 +27,7 @@ export interface NodeServiceParts {
 
 export type NodeService = ReturnType<typeof createNodeService>;
 
-type LeaderReply = { readonly kind: 'reply'; readonly bytes: Buffer } | BackendRefusal;
+type LeaderReply = { readonly kind: 'reply'; readonly bytes: Uint8Array } | BackendRefusal;
 
 const readIndexTimeoutMs = 5000;
 /** The response is ignored. This only limits how long the call stays pending. */
@@ -64,14 +65,19 @@ export const createNodeService = (
     return { kind: 'index', index: sequencer.readableIndex(result.index) };
   },
 
-  /** Passes an encoded ForwardRequest to the leader, and returns its encoded ForwardReply. */
-  forward: ({ request, deadlineMs }: { request: Uint8Array; deadlineMs: number }) =>
-    forwardToLeader(node, request, deadlineMs),
+  /** Passes an encoded ForwardRequest on, and returns its encoded ForwardReply. */
+  forward: (forward: Forward) => forwardRequest(node, apiServers, forward),
 
-  /** The client of a forwarded query has disconnected. */
-  abandon: (id: string): void => {
-    const { leader } = node.raft.softState;
-    void node.peers.calls.tryCall(leader, peerCalls.abandon, id, abandonTimeoutMs);
+  /** The client of a query that was forwarded to this node, or else to the leader, has left. */
+  abandon: ({
+    id,
+    to = node.raft.softState.leader,
+  }: {
+    id: string;
+    to: string | undefined;
+  }): void => {
+    if (to === node.identity.name) void apiServers.kill(id);
+    else void node.peers.calls.tryCall(to, peerCalls.abandon, id, abandonTimeoutMs);
   },
 
   probeNodes: ({ replicas, timeoutMs }: { replicas: boolean; timeoutMs: number }) =>
@@ -126,14 +132,27 @@ const refusalFrom = (error: unknown): BackendRefusal => {
   return { ...refused(error.code, hint === undefined ? message : `${message}. ${hint}`), applied };
 };
 
-const forwardToLeader = async (
-  { raft, peers }: RaftNode,
-  request: Uint8Array,
-  deadlineMs: number,
+interface Forward {
+  readonly request: Uint8Array;
+  readonly deadlineMs: number;
+  /** The request goes to the leader unless this is given. */
+  readonly holder: Holder | undefined;
+}
+
+const forwardRequest = async (
+  { identity, raft, peers }: RaftNode,
+  apiServers: ApiServers,
+  { request, deadlineMs, holder }: Forward,
 ): Promise<LeaderReply> => {
+  if (holder?.node === identity.name) {
+    const bytes = await apiServers.serveForwarded(request, holder);
+    if (bytes instanceof Uint8Array) return { kind: 'reply', bytes };
+    return refused('unreachable', 'the API server has exited');
+  }
   const { leader } = raft.softState;
   try {
-    const bytes = await peers.calls.callBytes(leader, peerCalls.forward, request, deadlineMs);
+    const to = holder?.node ?? leader;
+    const bytes = await peers.calls.callBytes(to, peerCalls.forward, request, deadlineMs);
     return { kind: 'reply', bytes };
   } catch (error) {
     const refusal = refusalFrom(error);

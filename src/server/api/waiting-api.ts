@@ -20,7 +20,7 @@ interface WaitingApiOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
   readonly log: Logger;
-  readonly start: Omit<ApiServerStart, 'authText'>;
+  readonly start: Omit<ApiServerStart, 'authText' | 'number'>;
   readonly certificates: readonly CertificateExpiry[];
   readonly openAudit: () => AuditLog;
 }

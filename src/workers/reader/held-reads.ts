@@ -1,5 +1,6 @@
 // Delays slow reads so that the WAL can be reset (see wal-watch.ts). Reads are classified by SQL
 // text: an application is usually one user, whose key lookups must not wait because of its reports.
+// A read-only transaction counts as slow.
 
 import { type HoldPolicy, longReadMs } from '#workers/writer/wal-watch.ts';
 import { textCharactersMax, textsMax } from './fast-statements.ts';
@@ -48,7 +49,7 @@ export class HeldReads {
     const mustWait =
       policy === 'long-texts'
         ? job.heldMs < this.#delayMsMax(job)
-        : this.#delayMsMax(job) > 0 || job.texts.some(isSlow);
+        : job.beginsTransaction === true || this.#delayMsMax(job) > 0 || job.texts.some(isSlow);
     if (mustWait) this.#held.set(job, now);
     return mustWait;
   }

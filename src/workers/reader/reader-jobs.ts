@@ -2,6 +2,7 @@
 
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
+import type { Declined } from './reader-main.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
 /** The user and request that a job belongs to. */
@@ -10,6 +11,9 @@ export interface Requester {
   readonly requestId: string;
   /** The SQL texts, if the job is a read. */
   readonly texts?: readonly string[];
+  /** The job runs in this snapshot, and so only on the reader that holds it. */
+  readonly snapshot?: string | undefined;
+  readonly beginsTransaction?: boolean | undefined;
   /** Cancels the job. */
   readonly signal?: AbortSignal;
 }
@@ -20,11 +24,13 @@ export interface JobReport {
   readonly intact: boolean;
   /** Execution time. */
   readonly microseconds?: number;
+  /** The snapshot that the reader holds after the job. */
+  readonly snapshot?: string;
 }
 
 export interface ReaderCall<Reply> {
   /** Returns the promise of the call itself, so that replies are handled in order. */
-  readonly send: (reader: ReaderProcess['calls']) => Promise<Reply>;
+  readonly send: (reader: ReaderProcess['calls']) => Promise<Reply | Declined>;
   /** Omitted if the reply carries no report. */
   readonly reportOf?: (reply: Reply) => JobReport;
 }
@@ -39,7 +45,8 @@ export interface Job extends Requester {
   sinceMs: number;
   /** Time spent waiting for a WAL reset. */
   heldMs: number;
-  readonly send: (reader: ReaderProcess, onReply: (report: JobReport) => void) => void;
+  /** `onReply` runs before the job completes, and may still fail it. */
+  readonly send: (reader: ReaderProcess, onReply: (report: JobReport | Declined) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set on completion or refusal. Later replies are dropped. */
   isDone: boolean;
@@ -47,7 +54,7 @@ export interface Job extends Requester {
 
 /** Creates a job whose deadline counts from `sinceMs`. `done` is called once, even on a resend. */
 export const createJob = <Reply>(
-  { user, requestId, texts = [] }: Requester,
+  { user, requestId, texts = [], snapshot, beginsTransaction }: Requester,
   { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,
   sinceMs: number,
   { send, reportOf }: ReaderCall<Reply>,
@@ -62,6 +69,8 @@ export const createJob = <Reply>(
     user,
     requestId,
     texts,
+    snapshot,
+    beginsTransaction,
     deadlineMs,
     runMs,
     sinceMs,
@@ -69,9 +78,9 @@ export const createJob = <Reply>(
     isDone: false,
     fail: finish,
     send: (reader, onReply) => {
-      const onResult = (reply: Reply): void => {
-        onReply(reportOf?.(reply) ?? { intact: true });
-        finish(reply);
+      const onResult = (reply: Reply | Declined): void => {
+        onReply(reply === 'declined' ? 'declined' : (reportOf?.(reply) ?? { intact: true }));
+        if (reply !== 'declined') finish(reply);
       };
       // If the reader exits, the pool fails its jobs or sends them again.
       send(reader.calls).then(onResult, () => undefined);
@@ -96,6 +105,8 @@ export interface PooledReader {
   /** When the first of `inFlight` started to run or, without any, when the reader became idle. */
   headSinceMs: number;
   ready: boolean;
+  /** The user whose snapshots it holds. Other readers are shared. */
+  owner: string | undefined;
 }
 
 /**
@@ -128,6 +139,7 @@ export const createPooledReader = (process: ReaderProcess): PooledReader => ({
   backlogMs: 0,
   headSinceMs: 0,
   ready: false,
+  owner: undefined,
 });
 
 /** Requests waiting for a reader, all users together. */

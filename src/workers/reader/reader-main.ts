@@ -2,8 +2,8 @@
 // state, so the pool can kill and replace it at any time.
 
 import { ChangeReader, type ChangesRange } from '#db/changes/read-changes.ts';
-import type { ContentHash, Reader } from '#db/reader/reader.ts';
-import { openReader } from '#db/reader/sqlite-reader.ts';
+import type { ContentHash } from '#db/reader/reader.ts';
+import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections.ts';
 import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { prepareSpillDirectory } from '#db/storage/database-files.ts';
 import { CodedError, toCodedError } from '#errors.ts';
@@ -15,7 +15,7 @@ import { Channel, type IncomingCall } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
-import type { AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
+import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { encodeAuthorizations } from './authorization-json.ts';
 import { FastStatements } from './fast-statements.ts';
@@ -34,22 +34,23 @@ export interface ReaderRead {
   readonly rowsMax: number;
   readonly bytesMax: number;
   readonly command: Uint8Array;
+  readonly beginsTransaction?: boolean;
 }
 
-/** The user and texts of the command, which decide whether it may be batched. */
-interface ReadCall extends ReaderRead {
+/** Whose job it is, and the snapshot in which it runs if that is not a new one. */
+export interface JobContext {
   readonly user: string;
-  readonly texts: readonly string[];
+  readonly snapshot?: string | undefined;
 }
 
-/** The result of a read. If `intact` is false, the reader must be replaced. */
-export interface ReaderRows extends SeenSchema {
-  readonly intact: boolean;
-  readonly appliedIndex: number;
-  readonly microseconds: number;
-  readonly error: string;
-  readonly json: Buffer;
-}
+/** The texts of the command decide whether it may be batched. */
+type ReadCall = ReaderRead & JobContext & { readonly texts: readonly string[] };
+
+/** A chunk of a read. If `intact` is false, the reader must be replaced. */
+export type ReaderRows = ReadChunk & { readonly intact: boolean };
+
+/** The job did not run: this reader holds snapshots of another user, or not that of the job. */
+export type Declined = 'declined';
 
 /** What the parent serves. */
 export interface ReaderEvents {
@@ -59,7 +60,7 @@ export interface ReaderEvents {
   snapshotOpen(appliedIndex: number): void;
 }
 
-let reader: Reader | undefined;
+let connections: ReaderConnections | undefined;
 let changes: ChangeReader | undefined;
 let directory = '';
 let doubleQuotedStrings = false;
@@ -68,39 +69,69 @@ const fastStatements = new FastStatements();
 /** The user of the previous read, whose reply may still be buffered. */
 let lastUser: string | undefined;
 
+/** The user of the snapshots, while there are any. */
+let owner: string | undefined;
+
+/**
+ * The pool sends an owned reader no job of another user. But one may already be waiting here when a
+ * result turns out to be large.
+ */
+const runFor = <Reply>(user: string, job: () => Reply | undefined): Reply | Declined => {
+  if (database().holdsSnapshots && user !== owner) return 'declined';
+  owner = user;
+  const reply = job();
+  return reply === undefined ? 'declined' : reply;
+};
+
+const withState = (chunk: ReadChunk | undefined): ReaderRows | undefined =>
+  chunk && { ...chunk, intact: database().isIntact };
+
 const service = {
   /** The first call. */
   open: (start: ReaderStart): void => {
     scheduleCodeCacheWrite();
     ({ doubleQuotedStrings, directory } = start);
     setTempDirectory(prepareSpillDirectory(directory, systemEffects.files));
-    reader = openReader({ dataDirectory: directory, ...systemEffects, collect: collectGarbage });
+    connections = new ReaderConnections({
+      dataDirectory: directory,
+      ...systemEffects,
+      collect: collectGarbage,
+    });
   },
 
   /** Authorizes texts that the API server has not cached. See authorization-json.ts. */
-  authorize: (json: string): string => {
-    const request = JSON.parse(json) as AuthorizeRequest;
-    return encodeAuthorizations(database().authorize({ doubleQuotedStrings, ...request }));
-  },
+  authorize: ({ user, snapshot, json }: JobContext & { readonly json: string }) =>
+    runFor(user, () => {
+      const request = { doubleQuotedStrings, ...(JSON.parse(json) as AuthorizeRequest) };
+      const reply = database().find(snapshot)?.authorize(request);
+      return reply && encodeAuthorizations(reply);
+    }),
 
-  /** Runs a read in one snapshot. */
-  read: ({ command, user, render, rowsMax, bytesMax }: ReadCall): ReaderRows => {
-    const { texts, statements } = decodeCommand(command);
-    const rows = database().read({ texts, statements, render, rowsMax, bytesMax });
-    lastUser = user;
-    fastStatements.recordRun(texts, rows.microseconds / 1000);
-    return { ...rows, intact: database().isIntact() };
-  },
+  /** Runs a read in one snapshot, up to its first chunk. */
+  read: ({ command, user, snapshot, ...request }: ReadCall) =>
+    runFor(user, () => {
+      const { texts, statements } = decodeCommand(command);
+      const chunk = database().read({ ...request, texts, statements }, snapshot);
+      lastUser = user;
+      fastStatements.recordRun(texts, (chunk?.microseconds ?? 0) / 1000);
+      return withState(chunk);
+    }),
+
+  readMore: ({ user, snapshot }: { readonly user: string; readonly snapshot: string }) =>
+    runFor(user, () => withState(database().readMore(snapshot))),
+
+  release: (snapshot: string) => database().release(snapshot),
 
   /** Reads captured changes. Null if this node has captured none. */
-  changes: (range: ChangesRange) => {
-    changes ??= ChangeReader.open(directory, systemEffects.files);
-    return changes?.read(range) ?? null;
-  },
+  changes: ({ user, ...range }: ChangesRange & { readonly user: string }) =>
+    runFor(user, () => {
+      changes ??= ChangeReader.open(directory, systemEffects.files);
+      return changes?.read(range) ?? null;
+    }),
 
   /** Hashes all user data in one read transaction. */
   hashContent: (): ContentHash =>
-    database().contentHash((appliedIndex) => {
+    database().free.contentHash((appliedIndex) => {
       // The node can resume the writer now, without waiting for the hash.
       parent.snapshotOpen(appliedIndex);
       channel.flush();
@@ -109,9 +140,9 @@ const service = {
 
 export type ReaderService = typeof service;
 
-const database = (): Reader => {
-  invariant(reader !== undefined, 'the first call opens the database');
-  return reader;
+const database = (): ReaderConnections => {
+  invariant(connections !== undefined, 'the first call opens the database');
+  return connections;
 };
 
 /** Whether the replies to earlier jobs may stay buffered while this one runs. */
@@ -127,7 +158,7 @@ const mayBatch = (call: IncomingCall<typeof jobs>): boolean => {
 
 const runBatch = (work: () => void): void => {
   try {
-    database().withSharedSnapshot(work);
+    database().free.withSharedSnapshot(work);
   } catch (error) {
     const sqlError = sqlErrorFrom(error instanceof CodedError ? error.cause : error);
     if (sqlError !== undefined) parent.failed(`${sqlError.message} (${sqlError.code})`);

@@ -5,9 +5,13 @@
 // Jobs are pipelined to amortize IPC. When a reader's current job is slow, the jobs after it are
 // also sent to another reader and the later reply is dropped, so a read can run twice. To bound
 // that duplicate work, a pipeline is limited by the expected duration of its jobs.
+//
+// A reader that holds snapshots belongs to one user and does not count towards the pool's size.
+// A job in a snapshot goes straight to its reader, and is never moved.
 
 import type { ChangesPage, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
+import { snapshotsPerUserMax, snapshotUsersMax } from '#limits.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -15,6 +19,7 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { HoldPolicy } from '#workers/writer/wal-watch.ts';
 import { decodeAuthorizations } from './authorization-json.ts';
 import { HeldReads } from './held-reads.ts';
+import { ReadSnapshots, type SnapshotLimits, snapshotEnded } from './read-snapshots.ts';
 import {
   authorizeRunMsFor,
   createJob,
@@ -22,6 +27,7 @@ import {
   evictFromLongestQueue,
   failOverdue,
   type Job,
+  type JobReport,
   type PooledReader,
   queueFull,
   type ReaderCall,
@@ -37,6 +43,7 @@ import {
   longestBusy,
   ReaderScheduler,
   readerStartMs,
+  sharedOf,
   slowMs,
 } from './reader-scheduler.ts';
 
@@ -50,6 +57,14 @@ const extraReadersMax = 8;
 
 const cancelled = refused('killed', 'the request was cancelled before its read completed');
 
+const readerLost = snapshotEnded(
+  'its reader process was stopped, for example by the time limit of a read of the same user',
+);
+const databaseReplaced = snapshotEnded('the database was replaced');
+const walTooLarge = snapshotEnded(
+  'it blocked a checkpoint of the write-ahead log, which had grown too large',
+);
+
 export interface ReaderPoolOptions {
   readonly directory: string;
   /** `compat.doubleQuotedStrings`; off unless given. */
@@ -60,6 +75,8 @@ export interface ReaderPoolOptions {
   /** `db.readMemoryBytes` and `db.readTempBytes`; their defaults unless given. */
   readonly residentBytesMax?: number;
   readonly tempBytesMax?: number;
+  /** The defaults of the settings unless given. */
+  readonly snapshots?: SnapshotLimits;
   /** A monotonic clock, milliseconds. */
   readonly now: () => number;
   /** Resident memory of a process, or 0 if unknown. */
@@ -73,6 +90,7 @@ export class ReaderPool {
   readonly #queues = new Map<string, Job[]>();
   readonly #scheduler: ReaderScheduler;
   readonly #held = new HeldReads();
+  readonly #snapshots: ReadSnapshots;
   /** Runs while there are readers or waiting jobs. */
   #timer: NodeJS.Timeout | undefined;
   /** The first reader has yet to start. That time does not count against deadlines. */
@@ -89,6 +107,9 @@ export class ReaderPool {
   constructor(options: ReaderPoolOptions) {
     this.#options = options;
     this.#scheduler = new ReaderScheduler(this.#readers, options.readersMax);
+    this.#snapshots = new ReadSnapshots(
+      options.snapshots ?? { perUserMax: snapshotsPerUserMax, usersMax: snapshotUsersMax },
+    );
   }
 
   async authorize(
@@ -97,11 +118,12 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<AuthorizeReply | BackendRefusal> {
     const runMs = authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]);
+    const { user, snapshot } = requester;
     const json = JSON.stringify(request);
     const reply = await this.#submit(
       requester,
       { deadlineMs, runMs },
-      { send: (reader) => reader.authorize(json) },
+      { send: (reader) => reader.authorize({ user, snapshot, json }) },
     );
     return typeof reply === 'string' ? decodeAuthorizations(reply) : reply;
   }
@@ -113,37 +135,65 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<ChangesPage | null | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    return this.#submit(requester, limits, { send: (reader) => reader.changes(range) });
+    const { user } = requester;
+    return this.#submit(requester, limits, {
+      send: (reader) => reader.changes({ ...range, user }),
+    });
   }
 
+  /** Returns the first chunk. If that names a new snapshot, the caller must close it. */
   read(
     requester: Requester,
     request: ReaderRead,
     deadlineMs: number,
   ): Promise<ReaderRows | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    const { user, texts = [] } = requester;
-    return this.#submit(requester, limits, {
-      send: (reader) => reader.read({ ...request, user, texts }),
+    const { user, snapshot, texts = [] } = requester;
+    return this.#submit({ ...requester, beginsTransaction: request.beginsTransaction }, limits, {
+      send: (reader) => reader.read({ ...request, user, snapshot, texts }),
       reportOf: (rows) => rows,
     });
   }
 
+  /** Returns the next chunk of the last read in a snapshot. */
+  readMore(
+    requester: Requester & { readonly snapshot: string },
+    deadlineMs: number,
+  ): Promise<ReaderRows | BackendRefusal> {
+    const limits = { deadlineMs, runMs: deadlineMs };
+    const { user, snapshot } = requester;
+    return this.#submit(requester, limits, {
+      send: (reader) => reader.readMore({ user, snapshot }),
+      reportOf: (rows) => rows,
+    });
+  }
+
+  closeSnapshot(snapshot: string): void {
+    this.#snapshots.close(snapshot);
+    if (this.#waiting > 0) this.#dispatch();
+  }
+
+  /** The number of open snapshots. */
+  get snapshots(): number {
+    return this.#snapshots.size;
+  }
+
   /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
   renew(): void {
+    this.#snapshots.end(() => true, databaseReplaced);
     for (const reader of [...this.#readers]) this.#replace(reader);
   }
 
-  /** Whether any reader has work that is slow or expected to be. */
+  /** Whether any reader holds a snapshot, or has work that is slow or expected to be. */
   hasSlowReads(): boolean {
     const now = this.#options.now();
-    return [...this.#readers].some((reader) => isSlow(reader, now));
+    return this.#snapshots.size > 0 || [...this.#readers].some((reader) => isSlow(reader, now));
   }
 
-  /** Age of the oldest running read, or 0. */
+  /** Age of the oldest running read or snapshot, or 0. */
   oldestMs(): number {
     const now = this.#options.now();
-    return now - (longestBusy(this.#readers)?.headSinceMs ?? now);
+    return Math.max(this.#longestRunMs(now), now - (this.#snapshots.oldestSinceMs ?? now));
   }
 
   /** Sets which reads are delayed. */
@@ -153,14 +203,18 @@ export class ReaderPool {
   }
 
   /**
-   * Kills the oldest read if it has run for at least `ranMs`, because its snapshot prevents a WAL
-   * reset. Returns whether there was one.
+   * Ends the snapshots that are at least `ranMs` old, and kills the oldest read if it has run for
+   * that long, because they prevent a WAL reset. Returns whether there were any.
    */
   killOldest(ranMs: number): boolean {
+    const now = this.#options.now();
+    const hasEnded = this.#snapshots.end(({ sinceMs }) => now - sinceMs >= ranMs, walTooLarge);
+    if (hasEnded) this.#options.log.warn('the snapshots of reads blocked a checkpoint; ended');
     const oldest = longestBusy(this.#readers);
     const job = oldest?.inFlight[0]?.job;
-    if (oldest === undefined || job === undefined || this.oldestMs() < ranMs) return false;
-    this.#held.recordRun(job, this.oldestMs());
+    if (oldest === undefined || job === undefined || this.#longestRunMs(now) < ranMs)
+      return hasEnded;
+    this.#held.recordRun(job, this.#longestRunMs(now));
     this.killed += 1;
     const reason =
       'the read was killed: it blocked a checkpoint of the write-ahead log, which had grown too large';
@@ -175,7 +229,12 @@ export class ReaderPool {
     this.#closed = true;
     clearInterval(this.#timer);
     for (const reader of this.#readers) reader.process.kill();
+    this.#snapshots.end(() => true, snapshotEnded('this node is stopping'));
     this.#failWaiting(refused('shutting_down', 'this node is stopping'));
+  }
+
+  #longestRunMs(now: number): number {
+    return now - (longestBusy(this.#readers)?.headSinceMs ?? now);
   }
 
   async #submit<Reply>(
@@ -183,16 +242,18 @@ export class ReaderPool {
     limits: Pick<Job, 'deadlineMs' | 'runMs'>,
     call: ReaderCall<Reply>,
   ): Promise<Reply | BackendRefusal> {
-    const { user, signal } = requester;
+    const { user, signal, snapshot } = requester;
     if (signal?.aborted === true) return cancelled;
-    const isFull = this.#waiting >= waitingMax;
+    const isFull = this.#waiting >= waitingMax && snapshot === undefined;
     if (this.#closed || (isFull && !evictFromLongestQueue(this.#queues, user))) return queueFull;
     if (isFull) this.#waiting -= 1;
     const { promise, resolve } = Promise.withResolvers<Reply | BackendRefusal>();
-    const job = createJob(requester, limits, this.#options.now(), call, resolve);
+    // A job must not lose all snapshots of its reader because it had to wait for another of them.
+    const ownLimits = snapshot === undefined ? limits : { ...limits, deadlineMs: Infinity };
+    const job = createJob(requester, ownLimits, this.#options.now(), call, resolve);
     const cancel = (): void => this.#cancel(job);
     signal?.addEventListener('abort', cancel);
-    const reader = this.#waiting === 0 ? this.#scheduler.readerFor(user, job.sinceMs) : undefined;
+    const reader = this.#readerForNewJob(job);
     if (reader === undefined) {
       this.#enqueue(job);
       this.#dispatch();
@@ -200,14 +261,22 @@ export class ReaderPool {
     return promise.finally(() => signal?.removeEventListener('abort', cancel));
   }
 
+  #readerForNewJob({ user, sinceMs, snapshot, beginsTransaction }: Job): PooledReader | undefined {
+    if (snapshot !== undefined) return this.#snapshots.readerOf(snapshot);
+    if (this.#waiting > 0) return undefined;
+    return this.#scheduler.readerFor(user, sinceMs, beginsTransaction);
+  }
+
   /**
    * Kills a reader that is running the job. A queued job is skipped by #dispatch. A pipelined one
-   * has not started; if it turns out to be slow, #tick kills its reader.
+   * has not started; if it turns out to be slow, #tick kills its reader. The same goes for a reader
+   * that holds snapshots.
    */
   #cancel(job: Job): void {
     if (job.isDone) return;
     job.fail(cancelled);
-    for (const reader of [...this.#readers].filter(({ inFlight }) => inFlight[0]?.job === job)) {
+    for (const reader of sharedOf(this.#readers)) {
+      if (reader.inFlight[0]?.job !== job) continue;
       this.killed += 1;
       const { requestId } = job;
       this.#options.log.warn(
@@ -218,7 +287,12 @@ export class ReaderPool {
     }
   }
 
+  /** A job in a snapshot gets here only when that has ended. */
   #enqueue(job: Job): void {
+    if (job.snapshot !== undefined) {
+      job.fail(this.#snapshots.reasonOf(job.snapshot));
+      return;
+    }
     const queue = this.#queues.get(job.user);
     if (queue === undefined) this.#queues.set(job.user, [job]);
     else queue.push(job);
@@ -235,7 +309,7 @@ export class ReaderPool {
       progress = false;
       starved = false;
       for (const [user, queue] of [...this.#queues]) {
-        const reader = this.#scheduler.readerFor(user, now);
+        const reader = this.#scheduler.readerFor(user, now, queue[0]?.beginsTransaction);
         if (reader === undefined) {
           starved ||= !this.#scheduler.isSuspended(user, now);
           continue;
@@ -251,47 +325,62 @@ export class ReaderPool {
       }
     }
     if (!starved) return;
-    const allReady = [...this.#readers].every((reader) => reader.ready);
-    if (this.#readers.size === 0 || (allReady && mayGrow && this.#needsAnotherReader(now)))
+    const shared = sharedOf(this.#readers);
+    const mayStart = mayGrow && shared.every((reader) => reader.ready);
+    if (shared.length === 0 || (mayStart && this.#needsAnotherReader(shared.length, now)))
       this.#start();
   }
 
   /** Once every free core has a reader, another is useful only to overtake slow jobs. */
-  #needsAnotherReader(now: number): boolean {
+  #needsAnotherReader(size: number, now: number): boolean {
     const { readersMax, cores } = this.#options;
     const users = [...this.#queues.keys()];
-    if (this.#readers.size >= readersMax + extraReadersMax) return false;
-    if (this.#readers.size >= readersMax)
-      return users.some((user) => this.#scheduler.isCrowdedOut(user, now));
-    if (this.#readers.size < cores - 1) return true;
+    if (size >= readersMax + extraReadersMax) return false;
+    if (size >= readersMax) return users.some((user) => this.#scheduler.isCrowdedOut(user, now));
+    if (size < cores - 1) return true;
     if (users.some((user) => this.#scheduler.isOffender(user, now))) return true;
-    return this.oldestMs() > readerStartMs || now - this.#slowJobAtMs < slowPeriodMs;
+    return this.#longestRunMs(now) > readerStartMs || now - this.#slowJobAtMs < slowPeriodMs;
   }
 
   #send(reader: PooledReader, job: Job, sentMs: number): void {
     const expectedMs = this.#scheduler.expectedMs(job.user);
-    if (this.#held.holdIfNeeded(job, expectedMs, sentMs)) return;
+    if (job.snapshot === undefined && this.#held.holdIfNeeded(job, expectedMs, sentMs)) return;
     if (reader.inFlight.length === 0) reader.headSinceMs = sentMs;
     reader.inFlight.push({ job, moved: false });
     reader.backlogMs += expectedMs;
-    job.send(reader.process, ({ intact, microseconds }) => {
+    job.send(reader.process, (report) => {
       const now = this.#options.now();
-      // Prefer the reader's own timing: replies arrive in batches.
-      const ranMs = microseconds === undefined ? now - reader.headSinceMs : microseconds / 1000;
-      this.#scheduler.recordRun(job.user, ranMs, now);
-      this.#held.recordRun(job, ranMs);
-      if (microseconds !== undefined && ranMs > slowMs) this.#slowJobAtMs = now;
-      reader.inFlight.shift();
+      const waitedMs = now - reader.headSinceMs;
+      const sent = reader.inFlight.shift();
       reader.backlogMs = reader.inFlight.length === 0 ? 0 : reader.backlogMs - expectedMs;
       reader.headSinceMs = now;
-      if (!intact) {
-        this.#options.log.warn(
-          'a request changed the connection state of its reader; replacing the reader',
-        );
-        this.#replace(reader, job.user);
-      }
+      if (report !== 'declined') this.#recordReply(reader, job, report, waitedMs);
+      else if (sent?.moved === false && !job.isDone) this.#enqueue(job);
       if (this.#waiting > 0) this.#dispatch();
     });
+  }
+
+  #recordReply(reader: PooledReader, job: Job, report: JobReport, waitedMs: number): void {
+    const { intact, microseconds, snapshot } = report;
+    const now = this.#options.now();
+    // Prefer the reader's own timing: replies arrive in batches.
+    const ranMs = microseconds === undefined ? waitedMs : microseconds / 1000;
+    this.#scheduler.recordRun(job.user, ranMs, now);
+    this.#held.recordRun(job, ranMs);
+    if (microseconds !== undefined && ranMs > slowMs) this.#slowJobAtMs = now;
+    if (snapshot !== undefined && job.snapshot === undefined && this.#readers.has(reader)) {
+      // The job may have been cancelled, or completed by another reader.
+      const refusal = job.isDone ? cancelled : this.#snapshots.add(snapshot, reader, job.user, now);
+      if (refusal !== undefined) {
+        reader.process.release(snapshot);
+        job.fail(refusal);
+      }
+    }
+    if (intact) return;
+    this.#options.log.warn(
+      'a request changed the connection state of its reader; replacing the reader',
+    );
+    this.#replace(reader, job.user);
   }
 
   /** Enforces deadlines and moves jobs away from slow readers. */
@@ -347,7 +436,8 @@ export class ReaderPool {
 
   #movePipelinedJobs(reader: PooledReader): void {
     for (const pipelined of reader.inFlight.slice(1)) {
-      if (pipelined.job.isDone || pipelined.moved) continue;
+      const { isDone, snapshot } = pipelined.job;
+      if (isDone || pipelined.moved || snapshot !== undefined) continue;
       pipelined.moved = true;
       this.#enqueue(pipelined.job);
     }
@@ -356,6 +446,7 @@ export class ReaderPool {
   /** Kills a reader and queues its jobs again. `culprit` is the user whose job is the cause. */
   #replace(reader: PooledReader, culprit?: string): void {
     const wasPooled = this.#readers.delete(reader);
+    this.#snapshots.end((snapshot) => snapshot.reader === reader, readerLost);
     reader.process.kill();
     if (wasPooled && culprit !== undefined) {
       this.#scheduler.recordKill(culprit, this.#start(), this.#options.now());

@@ -36,6 +36,8 @@ export interface ReaderProcess {
   readonly pid: number;
   readonly channel: Channel;
   readonly calls: Remote<ReaderService>;
+  /** Ends a snapshot, after the jobs that were sent so far. */
+  release(snapshot: string): void;
   kill(): void;
 }
 
@@ -88,5 +90,11 @@ export const startReaderProcess = (
     },
     (error: unknown) => terminate(() => events.onFailed(messageOf(error))),
   );
-  return { pid: child.pid, channel, calls, kill: () => terminate(() => undefined) };
+  return {
+    pid: child.pid,
+    channel,
+    calls,
+    release: channel.notifier<ReaderService>().release,
+    kill: () => terminate(() => undefined),
+  };
 };

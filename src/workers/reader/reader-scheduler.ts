@@ -1,5 +1,6 @@
 // The scheduling policy of the reader pool: which reader gets a job, and when a reader is killed.
-// A user's share counts the readers that it has destroyed as well as those that it occupies.
+// A user's share counts the readers that it has destroyed as well as those that it occupies, and
+// those that it owns because they hold its snapshots (read-snapshots.ts).
 
 import { LRUCache } from 'lru-cache';
 import { readerResidentBytesMax } from '#limits.ts';
@@ -17,6 +18,8 @@ export const backlogMsMax = 5;
 const batchMs = 1;
 /** An abandoned job may run this long, because starting another reader costs as much. */
 const abandonedMsMax = 250;
+/** The same on a reader whose snapshots would be lost. */
+const abandonedWithSnapshotsMsMax = 2000;
 
 /** About the time that a reader needs to start. A shorter delay may just be a busy machine. */
 export const readerStartMs = 100;
@@ -94,21 +97,31 @@ export class ReaderScheduler {
    * The reader for a user's next job: one whose small batch is about to leave, else the least
    * loaded. Undefined if the job must wait. A user never occupies all of `readersMax`, and
    * readers beyond that number serve only users who have no other.
+   *
+   * A user's transactions gather in the readers that it owns. Its other jobs keep away from those
+   * while its share allows, because a job that is killed takes the snapshots with it.
    */
-  readerFor(user: string, now: number): PooledReader | undefined {
+  readerFor(user: string, now: number, beginsTransaction = false): PooledReader | undefined {
     if (this.isSuspended(user, now)) return undefined;
     const mustLeaveSpare = this.#readersMax > 1 && this.isOffender(user, now);
-    let occupied = 0;
-    let busy = 0;
+    let [owned, occupied, busy] = [0, 0, 0];
     for (const reader of this.#readers) {
+      if (reader.owner === user) owned += 1;
+      if (reader.owner !== undefined) continue;
       if (isOccupiedBy(reader, user)) occupied += 1;
       if (reader.inFlight.length > 0) busy += 1;
     }
-    const isAtLimit =
-      occupied >= Math.max(1, this.#readersMax - 1) || (occupied > 0 && busy >= this.#readersMax);
+    const share = Math.max(1, this.#readersMax - 1);
+    const isAtLimit = owned + occupied >= share || (occupied > 0 && busy >= this.#readersMax);
     let best: PooledReader | undefined;
     for (const reader of this.#readers) {
-      if (!canAcceptJob(reader, now) || (isAtLimit && !isOccupiedBy(reader, user))) continue;
+      // It takes no time, and the steps of other transactions would always keep the backlog full.
+      if (beginsTransaction && reader.owner === user && !isStuck(reader, now)) return reader;
+      const mayUse =
+        reader.owner === undefined
+          ? !isAtLimit || isOccupiedBy(reader, user)
+          : reader.owner === user && owned >= share;
+      if (!mayUse || !canAcceptJob(reader, now)) continue;
       if (mustLeaveSpare && !this.#hasSpareBesides(reader, now)) continue;
       if (isBatchingFor(reader, user)) return reader;
       if (best === undefined || reader.inFlight.length < best.inFlight.length) best = reader;
@@ -122,7 +135,7 @@ export class ReaderScheduler {
       reader.inFlight.length > 0 &&
       now - reader.headSinceMs > readerStartMs &&
       !isOccupiedBy(reader, user);
-    return !this.isOffender(user, now) && [...this.#readers].every(isSlowForOthers);
+    return !this.isOffender(user, now) && sharedOf(this.#readers).every(isSlowForOthers);
   }
 
   /** Whether the user's jobs killed readers recently, and so must leave one free for others. */
@@ -134,7 +147,7 @@ export class ReaderScheduler {
 
   /** Whether another reader is running that no offender can destroy. */
   #hasSpareBesides(reader: PooledReader, now: number): boolean {
-    return [...this.#readers].some(
+    return sharedOf(this.#readers).some(
       (other) =>
         other !== reader &&
         other.ready &&
@@ -158,6 +171,10 @@ export class ReaderScheduler {
   }
 }
 
+/** The readers that any user may use. */
+export const sharedOf = (readers: ReadonlySet<PooledReader>): readonly PooledReader[] =>
+  [...readers].filter(({ owner }) => owner === undefined);
+
 /** Whether a reader is too busy for a checkpoint to wait for it. */
 export const isSlow = ({ inFlight, backlogMs, headSinceMs }: PooledReader, now: number): boolean =>
   inFlight.length > 0 && (backlogMs > backlogMsMax || now - headSinceMs > backlogMsMax);
@@ -173,8 +190,9 @@ export const findUnusedReader = (
   readers: ReadonlySet<PooledReader>,
   now: number,
 ): PooledReader | undefined => {
-  const idle = [...readers].filter(({ ready, inFlight }) => ready && inFlight.length === 0);
-  if (readers.size === 1) return idle.find(({ headSinceMs }) => now - headSinceMs > lastIdleMs);
+  const shared = sharedOf(readers);
+  const idle = shared.filter(({ ready, inFlight }) => ready && inFlight.length === 0);
+  if (shared.length === 1) return idle.find(({ headSinceMs }) => now - headSinceMs > lastIdleMs);
   // The oldest reader stays, because its code and caches are warm.
   return idle.slice(1).find(({ headSinceMs }) => now - headSinceMs > idleMs);
 };
@@ -191,14 +209,14 @@ const isBatchingFor = ({ process, backlogMs, inFlight }: PooledReader, user: str
   backlogMs < batchMs &&
   inFlight.every(({ job }) => job.user === user);
 
-const canAcceptJob = (
-  { ready, inFlight, headSinceMs, backlogMs }: PooledReader,
-  now: number,
-): boolean =>
-  ready &&
-  inFlight.length < inFlightMax &&
-  backlogMs <= backlogMsMax &&
-  (inFlight.length === 0 || now - headSinceMs <= slowMs);
+const isStuck = ({ inFlight, headSinceMs }: PooledReader, now: number): boolean =>
+  inFlight.length > 0 && now - headSinceMs > slowMs;
+
+const canAcceptJob = (reader: PooledReader, now: number): boolean =>
+  reader.ready &&
+  reader.inFlight.length < inFlightMax &&
+  reader.backlogMs <= backlogMsMax &&
+  !isStuck(reader, now);
 
 const timeLimitExceeded = refused(
   'timeout',
@@ -211,7 +229,7 @@ const memoryLimitExceeded = refused(
 
 /** Why the reader must be killed while it runs `head`, or undefined. */
 export const killReasonOf = (
-  { inFlight, headSinceMs, process }: PooledReader,
+  { inFlight, headSinceMs, process, owner }: PooledReader,
   head: Job,
   now: number,
   residentBytes: (pid: number) => number,
@@ -221,6 +239,7 @@ export const killReasonOf = (
   // A job that was cancelled or moved before it started occupies this reader needlessly.
   const isAbandoned = head.isDone || inFlight[0]?.moved === true;
   const isLate = now - head.sinceMs > head.deadlineMs || ranMs > head.runMs;
-  if (isAbandoned ? ranMs > abandonedMsMax : isLate) return timeLimitExceeded;
+  const graceMs = owner === undefined ? abandonedMsMax : abandonedWithSnapshotsMsMax;
+  if (isAbandoned ? ranMs > graceMs : isLate) return timeLimitExceeded;
   return residentBytes(process.pid) > residentBytesMax ? memoryLimitExceeded : undefined;
 };

@@ -80,7 +80,7 @@ export type HoldPolicy = 'none' | 'long-texts' | 'slow-texts' | 'slow-users';
 
 /** The readers of an API server. */
 export interface WatchedReaders {
-  /** Whether any read is slow or expected to be. */
+  /** Whether any read is slow or expected to be. One that holds a snapshot between jobs is. */
   hasSlowReads(): boolean;
   /** Age of the oldest running read, or 0. */
   oldestMs(): number;

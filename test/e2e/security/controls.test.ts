@@ -43,6 +43,15 @@ const db =
   (post, statements) =>
     post(path, statements);
 
+const transaction =
+  (suffix: string): Way['run'] =>
+  async (post, statements) => {
+    const opened = await post(`/db/transaction${suffix}`, '');
+    if (failed.test(opened)) return opened;
+    const path = `/db/transaction/${(JSON.parse(opened) as { id: string }).id}`;
+    return (await post(path, statements)) + (await post(`${path}/commit`, ''));
+  };
+
 /** A pipeline that stores the first text, as clients do, and names it by its id. */
 const pipeline =
   (requestsOf: (statements: readonly object[]) => readonly object[]): Way['run'] =>
@@ -78,16 +87,8 @@ const ways: readonly Way[] = [
   { name: 'execute', perms: ['execute'], run: db('/db/execute') },
   { name: 'request', perms: writer, run: db('/db/request') },
   { name: 'queue', perms: ['execute'], run: db('/db/execute?queue&wait&timeout=100s') },
-  {
-    name: 'transaction',
-    perms: transactor,
-    run: async (post, statements) => {
-      const opened = await post('/db/transaction', '');
-      if (failed.test(opened)) return opened;
-      const path = `/db/transaction/${(JSON.parse(opened) as { id: string }).id}`;
-      return (await post(path, statements)) + (await post(`${path}/commit`, ''));
-    },
-  },
+  { name: 'transaction', perms: transactor, run: transaction('') },
+  { name: 'read-transaction', perms: ['query'], onlyReads: true, run: transaction('/read-only') },
   { name: 'load', perms: ['load'], run: (post, texts) => post('/db/load', `${texts.join(';')};`) },
   { name: 'libsql-read', perms: ['query'], onlyReads: true, run: pipeline(executeEach) },
   { name: 'libsql-execute', perms: writer, run: pipeline(executeEach) },
@@ -102,6 +103,14 @@ const ways: readonly Way[] = [
     perms: transactor,
     run: pipeline((statements) =>
       executeEach([{ sql: 'BEGIN' }, ...statements, { sql: 'COMMIT' }]),
+    ),
+  },
+  {
+    name: 'libsql-read-transaction',
+    perms: ['query'],
+    onlyReads: true,
+    run: pipeline((statements) =>
+      executeEach([{ sql: 'BEGIN TRANSACTION READONLY' }, ...statements, { sql: 'COMMIT' }]),
     ),
   },
   {
@@ -221,7 +230,7 @@ const limits = [
     name: "LIM-01 a user's time limit",
     rules: { statement_deadline_ms: 100, write_timeout_ms: 100 },
     statements: (way: Way) => [statementOf(way, `(${endless})`)],
-    refusal: /query timeout|"TIMEOUT"|write_timeout_ms of the user/,
+    refusal: /query timeout|"(TRANSACTION_)?TIMEOUT"|write_timeout_ms of the user/,
   },
 ];
 

@@ -101,7 +101,7 @@ test("errors have SQLite's codes, and double quotes always mean an identifier", 
     ['COMMIT', 'SQLITE_ERROR'],
     ['SAVEPOINT a', 'SQLITE_ERROR'],
     ['SELECT 1; DELETE FROM parent', 'SQL_MANY_STATEMENTS'],
-    ['SELECT zeroblob(20000000)', 'RESPONSE_TOO_LARGE'],
+    ['SELECT zeroblob(40000000)', 'RESPONSE_TOO_LARGE'],
     ['-- nothing', 'ok'],
     ['VACUUM', 'ok'],
   ] as const) {

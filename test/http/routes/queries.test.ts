@@ -1,7 +1,7 @@
 // Listing and killing running requests, and the redaction of their SQL.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { ReadReply } from '#http/backend.ts';
+import type { Backend } from '#http/backend.ts';
 import { redactSql, type SlowRequest } from '#http/service/running-requests.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 
@@ -41,13 +41,13 @@ const openWithPausedReads = async (
   readonly finishReads: () => void;
 }> => {
   const apiServer = await openTestApiServer(context);
-  const pendingReads: ((reply: ReadReply) => void)[] = [];
+  const pendingReads: ((reply: Awaited<ReturnType<Backend['read']>>) => void)[] = [];
   const signals: AbortSignal[] = [];
   apiServer.backend.read = (_request, signal) => {
     signals.push(signal);
     return new Promise((resolve) => pendingReads.push(resolve));
   };
-  const rows = { kind: 'rows', json: Buffer.from('{}'), error: '', schemaIndex: 0 } as const;
+  const rows = { kind: 'rows', json: Buffer.from('{}'), hasMore: false, schemaIndex: 0 } as const;
   return {
     apiServer,
     signals,

@@ -39,6 +39,21 @@ await committed.batch([addChild('e'), addChild('f')]);
 assert.equal(await children(), 'ab');
 await committed.commit();
 
+// A read transaction keeps its snapshot, and no one waits for it.
+const report = await db.transaction('read');
+assert.equal((await report.execute(names)).rows[0][0], 'abdef');
+await db.execute(addChild('r'));
+const otherReport = await db.transaction('read');
+assert.equal((await otherReport.execute(names)).rows[0][0], 'abdefr');
+await db.execute("DELETE FROM child WHERE name = 'r'");
+assert.equal((await report.execute(names)).rows[0][0], 'abdef');
+await Promise.all([report.commit(), otherReport.rollback()]);
+
+const many =
+  await db.execute(`WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 100000)
+  SELECT x, 'name ' || x, x / 7.0, x % 3, 'a city', NULL FROM c`);
+assert.deepEqual([many.rows.length, many.rows.at(-1)[1]], [100_000, 'name 100000']);
+
 // The outside write waits until the transaction is evicted.
 const evicted = await db.transaction('write');
 await evicted.execute(addChild('x'));

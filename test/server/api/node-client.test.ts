@@ -47,7 +47,7 @@ const createBackend = (context: TestContext, nowMs: () => number): ApiServerBack
     readers.close();
     stream.destroy();
   });
-  return new ApiServerBackend(configWith(), channel, readers, nowMs);
+  return new ApiServerBackend({ config: configWith(), number: 1 }, channel, readers, nowMs);
 };
 
 test('the time since leader contact keeps growing while the node is silent', (context) => {

@@ -1,0 +1,104 @@
+// The snapshots that readers hold between jobs, for read-only transactions and for results that are
+// still being sent. A runaway query is stopped by killing its reader, so a reader that holds
+// snapshots belongs to their user and runs no job of another.
+
+import type { BackendRefusal } from '#protocol/backend.ts';
+import { refused } from '#protocol/write-request.ts';
+import type { PooledReader } from './reader-jobs.ts';
+
+/** `db.maxSnapshots` and `db.maxSnapshotUsers`. */
+export interface SnapshotLimits {
+  readonly perUserMax: number;
+  readonly usersMax: number;
+}
+
+interface OpenSnapshot {
+  readonly reader: PooledReader;
+  readonly user: string;
+  readonly sinceMs: number;
+}
+
+/** The refusal for a job whose snapshot has ended. */
+export const snapshotEnded = (reason: string): BackendRefusal =>
+  refused('transaction_ended', `the snapshot of this read was ended, because ${reason}`);
+
+const lost = snapshotEnded('an error in SQLite rolled it back');
+
+export class ReadSnapshots {
+  readonly #limits: SnapshotLimits;
+  /** Oldest first. */
+  readonly #open = new Map<string, OpenSnapshot>();
+  /** Why snapshots were ended, until they are closed. */
+  readonly #reasons = new Map<string, BackendRefusal>();
+
+  constructor(limits: SnapshotLimits) {
+    this.#limits = limits;
+  }
+
+  get size(): number {
+    return this.#open.size;
+  }
+
+  /** When the oldest was opened. */
+  get oldestSinceMs(): number | undefined {
+    return this.#open.values().next().value?.sinceMs;
+  }
+
+  /** Records a snapshot that a reader has opened, unless a limit is exceeded. */
+  add(id: string, reader: PooledReader, user: string, now: number): BackendRefusal | undefined {
+    const refusal = this.#refusalFor(user);
+    if (refusal === undefined) {
+      this.#open.set(id, { reader, user, sinceMs: now });
+      reader.owner = user;
+    }
+    return refusal;
+  }
+
+  /** The reader that holds a snapshot, unless it has ended. */
+  readerOf(id: string): PooledReader | undefined {
+    return this.#open.get(id)?.reader;
+  }
+
+  /** Why a snapshot has ended. */
+  reasonOf(id: string): BackendRefusal {
+    return this.#reasons.get(id) ?? lost;
+  }
+
+  /** Releases and forgets a snapshot. Every id must be closed, also one that was ended. */
+  close(id: string): void {
+    this.#reasons.delete(id);
+    const reader = this.readerOf(id);
+    if (reader === undefined) return;
+    this.#open.delete(id);
+    reader.process.release(id);
+    if (![...this.#open.values()].some((other) => other.reader === reader))
+      reader.owner = undefined;
+  }
+
+  /** Ends the snapshots that match. Returns whether there were any. */
+  end(matches: (snapshot: OpenSnapshot) => boolean, reason: BackendRefusal): boolean {
+    const ids = [...this.#open].filter(([, snapshot]) => matches(snapshot)).map(([id]) => id);
+    for (const id of ids) {
+      this.close(id);
+      this.#reasons.set(id, reason);
+    }
+    return ids.length > 0;
+  }
+
+  #refusalFor(user: string): BackendRefusal | undefined {
+    const { perUserMax, usersMax } = this.#limits;
+    const users = [...this.#open.values()].map((snapshot) => snapshot.user);
+    const what = 'read-only transactions or unfinished large results';
+    if (users.filter((other) => other === user).length >= perUserMax)
+      return refused(
+        'queue_full',
+        `this user has ${perUserMax} ${what} (db.maxSnapshots); try again`,
+      );
+    if (new Set([...users, user]).size > usersMax)
+      return refused(
+        'queue_full',
+        `${usersMax} users have ${what} (db.maxSnapshotUsers); try again`,
+      );
+    return undefined;
+  }
+}

@@ -350,7 +350,7 @@ export class StatementRunner {
     const error =
       rowidFailure ?? flushError ?? (checksSegments ? this.#checkSegments?.() : undefined);
     const { code } = outcome;
-    const keepChanges = this.#undoesFailed ? isHandledBySqlite(code) : code !== rowidsExhausted;
+    const keepChanges = this.#undoesFailed ? isHandledBySqlite(outcome) : code !== rowidsExhausted;
     this.#transactions.statement.end(error === undefined && keepChanges);
     if (counters !== undefined && counters.changes !== this.counters.read().changes) {
       this.counters.set(counters);
@@ -494,9 +494,15 @@ const noEffect: Effect = { rowsAffected: 0, lastInsertId: 0n };
 
 const plainInsertStart = /^\s*insert\s+into\s/i;
 
-/** After a constraint error SQLite has undone the statement, or kept rows as `FAIL` requires. */
-const isHandledBySqlite = (code: string): boolean =>
-  code === '' || (code.startsWith('SQLITE_CONSTRAINT') && code !== 'SQLITE_CONSTRAINT_DATATYPE');
+/**
+ * After a constraint error SQLite has undone the statement, or kept rows as `FAIL` requires. The
+ * exceptions are wrong types: in a STRICT table, and in a vec0 table, which keeps half the row.
+ */
+const isHandledBySqlite = ({ code, message = '' }: StatementOutcome): boolean =>
+  code === '' ||
+  (code.startsWith('SQLITE_CONSTRAINT') &&
+    code !== 'SQLITE_CONSTRAINT_DATATYPE' &&
+    !message.startsWith('Auxiliary column type mismatch'));
 
 const virtualTablesSql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
 

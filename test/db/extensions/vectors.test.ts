@@ -168,6 +168,22 @@ test('vec0 tables are written, searched, replicated, dumped and dropped', (t) =>
   assert.deepEqual(run("SELECT name FROM sqlite_schema WHERE name GLOB '[pr]*'"), []);
 });
 
+test('a row that a vec0 table rejects leaves nothing behind, also in a transaction', (t) => {
+  const { replicas, run, succeeds, fails, assertCopiesMatch } = openDatabase(t);
+  succeeds('CREATE VIRTUAL TABLE v USING vec0(e float[2], kind text, +body text)');
+  const inserts = ["'[1,1]', 'a', 5", "'[1,1]', 5, 'a'", "x'000000', 'a', 'a'"].map(
+    (values) => `INSERT INTO v(e, kind, body) VALUES (${values})`,
+  );
+  for (const insert of inserts) fails(insert, /type mismatch|Expected text|BLOB length/);
+  replicas.send(['BEGIN', ...inserts, 'COMMIT']);
+  replicas.begin();
+  for (const insert of inserts) assert.match(replicas.step([insert]).text, /"error"/);
+  replicas.step(["INSERT INTO v(e, kind, body) VALUES ('[2,2]', 'a', 'kept')"]);
+  replicas.finish();
+  assert.deepEqual(run('SELECT rowid, body FROM v'), [[1, 'kept']]);
+  assertCopiesMatch();
+});
+
 test('SQL cannot damage the storage of a vec0 table, or reach a file', (t) => {
   const { fails, succeeds, assertCopiesMatch } = withVec0(t);
   for (const text of [

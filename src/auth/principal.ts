@@ -163,6 +163,12 @@ export class TableRules {
     return read === undefined ? undefined : `read the table ${read}`;
   }
 
+  /** The lower-case names of the tables that may be read; undefined for all. */
+  get readable(): readonly string[] | undefined {
+    if (this.#read.has(everyTable)) return undefined;
+    return [...this.#read].filter((name) => !derivedTable.test(name));
+  }
+
   /** Without foreign keys, a write could break the constraints of tables that the rules protect. */
   get mayDisableForeignKeys(): boolean {
     return this.#write.has(everyTable);

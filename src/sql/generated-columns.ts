@@ -52,7 +52,10 @@ export const refuseBuiltins = (
   const [action, next] = [1, 2].map((offset) => keywordOf(text, tokens[table + offset]));
   const addsCheck = action === 'ADD' && (next === 'CHECK' || next === 'CONSTRAINT');
   const setsNotNull =
-    action === 'ALTER' && tokens.some((token) => keywordOf(text, token) === 'SET');
+    action === 'ALTER' &&
+    tokens.some(
+      (token, at) => keywordOf(text, token) === 'SET' && keywordOf(text, tokens[at + 1]) === 'NOT',
+    );
   if (!addsCheck && !setsNotNull) return undefined;
   const sql = textOfTable(nameOf(text, tokens[table]));
   const generated = generatedColumnsOf(sql).flatMap(({ expression }) => expression);

@@ -19,7 +19,7 @@ export interface Parameterized {
  * - `search`: FROM and WHERE, whose literals the query planner examines.
  * - `rows`, `assignments`: the values of INSERT and of UPDATE.
  * - `verbatim`: its text names result columns, or is matched with that of another clause.
- * - `nested`: anything in parentheses within a `verbatim` clause, or after LIKE or ESCAPE.
+ * - `nested`: anything in parentheses within a `verbatim` clause, or in a call within `search`.
  */
 type Clause = 'search' | 'rows' | 'assignments' | 'verbatim' | 'nested';
 
@@ -48,7 +48,7 @@ const nullTests = new Set(['IS', 'ISNULL', 'NOTNULL', 'NOT']);
 const valuesMax = 2000;
 
 /** Statements on SQLite's own tables have special rules, and a NUL is refused. */
-const excludedText = /sqlite_|\0/i;
+const excludedText = /sqlite_|dbstat|\0/i;
 
 /**
  * Returns undefined if there is nothing to replace, or the text is not one query or data change
@@ -83,13 +83,16 @@ export const parameterize = (
       isDoubleQuotedItem(text, tokens, at);
     if (token.kind === 'open') {
       outer.push(clause);
-      if (clause === 'verbatim' || mayEncloseEscape(text, tokens, at)) clause = 'nested';
+      if (clause === 'verbatim' || (clause === 'search' && isCall(text, tokens, at)))
+        clause = 'nested';
     } else if (token.kind === 'close') clause = outer.pop() ?? 'nested';
     else if (token.kind === 'word' && clause !== 'nested') {
       clause = clauseAt(text, tokens, at, outer.length) ?? clause;
     } else if (isQuotedString || (isLiteral(token) && isReplaceable(text, tokens, at, clause))) {
       if (clause === 'search' && affectsPlan(keyOf(text, token))) continue;
       const sign = signOf(text, tokens, at);
+      if (clause === 'search' && followsSign(text, tokens, sign === undefined ? at : at - 1))
+        continue;
       const value = literalValue(text, token, sign !== undefined);
       if (value === undefined) continue;
       if (values.push(value) > valuesMax) return undefined;
@@ -156,9 +159,18 @@ const clauseAt = (
   return clauses.get(keyword);
 };
 
-/** `like('a%', name, '!')` and `ESCAPE ('!')` can use an index only if the escape is a literal. */
-const mayEncloseEscape = (text: string, tokens: readonly Token[], open: number): boolean =>
-  ['LIKE', 'ESCAPE'].includes(keywordOf(text, tokens[open - 1]));
+const beforePlainParenthesis = /^(?:AND|AS|BETWEEN|EXISTS|FROM|IN|JOIN|NOT|ON|OR|WHERE)$/;
+
+/**
+ * The planner does not look at parameters in the arguments of a call. It needs the escape of
+ * `like('a%', name, '!')`, and computes `lower('A')` or a CAST to look it up in the statistics.
+ */
+const isCall = (text: string, tokens: readonly Token[], open: number): boolean => {
+  const name = tokens[open - 1];
+  if (name?.kind !== 'word' && name?.kind !== 'name') return false;
+  const isTable = ['FROM', 'JOIN'].includes(keywordOf(text, tokens[open - 2]));
+  return !isTable && !beforePlainParenthesis.test(keywordOf(text, name));
+};
 
 const precedesOperand = (text: string, token: Token | undefined): boolean =>
   token?.kind === 'operator' ||
@@ -206,6 +218,14 @@ const signOf = (text: string, tokens: readonly Token[], at: number): Token | und
   const sign = tokens[at - 1];
   const isMinus = tokens[at]?.kind === 'number' && text[sign?.start ?? 0] === '-';
   return isMinus && precedesOperand(text, tokens[at - 2]) ? sign : undefined;
+};
+
+/** Nor would it know that of `+?` or `-(?)`. */
+const followsSign = (text: string, tokens: readonly Token[], at: number): boolean => {
+  let before = at - 1;
+  while (tokens[before]?.kind === 'open') before -= 1;
+  const isSign = /^[+-]$/.test(text.slice(tokens[before]?.start, tokens[before]?.end));
+  return isSign && precedesOperand(text, tokens[before - 1]);
 };
 
 const integerMax = 2n ** 63n - 1n;

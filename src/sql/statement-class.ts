@@ -39,7 +39,7 @@ export const classify = (text: string, tokens: readonly Token[]): StatementClass
   // Every node must load changed statistics at the same point of the log, as after ANALYZE.
   if (access === 'write' && namesStatistics(text, tokens)) access = 'maintenance';
   if (explained && access !== 'unknown') access = 'read';
-  return { access, verb, explained, refusal: refusalOf(text, tokens, verb) };
+  return { access, verb, explained, refusal: refusalOf(text, tokens, verb, access) };
 };
 
 /** Whether a statement is an UPDATE of sqlite_schema, which writer/schema-edit.ts emulates. */
@@ -155,14 +155,19 @@ const verbAfterWith = (text: string, tokens: readonly Token[], from: number): st
 
 const beforeTables = new Set(['FROM', 'JOIN', 'INTO', 'UPDATE', 'TABLE']);
 
-const deniedNameIn = (text: string, tokens: readonly Token[]): string | undefined => {
+const deniedNameIn = (
+  text: string,
+  tokens: readonly Token[],
+  access: StatementAccess,
+): string | undefined => {
   for (const [at, token] of tokens.entries()) {
     const isName = token.kind === 'word' || token.kind === 'name';
     // SQLite accepts a string wherever only a name is valid.
     const tableString =
       token.kind === 'string' && beforeTables.has(keywordOf(text, tokens[at - 1]));
     const name = isName || tableString ? nameOf(text, token) : '';
-    if (isDeniedName(name)) return name;
+    // See dbstat.ts.
+    if (isDeniedName(name) && !(name === 'dbstat' && access === 'read')) return name;
   }
   return undefined;
 };
@@ -223,7 +228,12 @@ const refusePragma = (
   return refusal(`PRAGMA ${name} is not available for the database ${schema}`, 'use main');
 };
 
-const refusalOf = (text: string, tokens: readonly Token[], verb: string): Refusal | undefined => {
+const refusalOf = (
+  text: string,
+  tokens: readonly Token[],
+  verb: string,
+  access: StatementAccess,
+): Refusal | undefined => {
   const rule = statementRuleOf(verb);
   if (rule?.treatment === 'refused') {
     return refusal(`${verb} is refused: ${rule.note}`, 'import data with /db/load');
@@ -238,7 +248,7 @@ const refusalOf = (text: string, tokens: readonly Token[], verb: string): Refusa
   if (verb === 'ANALYZE' && second === 'temp') {
     return refusal('statistics of TEMP tables would outlive the request', 'remove this ANALYZE');
   }
-  const denied = deniedNameIn(text, tokens);
+  const denied = deniedNameIn(text, tokens, access);
   if (denied === undefined) return undefined;
   return refusal(`the name ${denied} is reserved`, 'use another name');
 };

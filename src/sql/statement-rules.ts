@@ -93,9 +93,14 @@ export const moduleRules: readonly Rule[] = [
     note: 'they can be created, and read in queries',
   },
   {
-    names: ['dbstat', 'sqlite_dbpage'],
+    names: ['dbstat'],
     treatment: 'refused',
-    note: "they expose the file's pages, including those of Stockade's own tables",
+    note: 'except after FROM or JOIN in a query, where it shows the tables that the user may read',
+  },
+  {
+    names: ['sqlite_dbpage'],
+    treatment: 'refused',
+    note: "it exposes the file's pages, including those of Stockade's own tables",
   },
 ];
 

@@ -72,7 +72,7 @@ test("the guide's application runs, and drizzle-kit rebuilds a table without los
   await kit('migrate');
   assert.match(
     (await node(copy, 'main.js')).stdout,
-    /^rolled back: .*not_overdrawn\nAda: 70\nBob: 30\n$/,
+    /^rolled back: SQLITE_CONSTRAINT: CHECK constraint failed: not_overdrawn\nAda: 70\nBob: 30\n$/,
   );
 
   const schema = join(copy, 'schema.js');

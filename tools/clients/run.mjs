@@ -2,7 +2,7 @@
 // are installed into a temporary directory, which needs network access. A client is skipped if its
 // toolchain is missing, and fails if its node does not remain a follower.
 //
-//   node tools/clients/run.mjs [FIRST-PORT]
+//   node tools/clients/run.mjs [FIRST-PORT [CLIENT...]]
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -14,8 +14,12 @@ import { findNode, root } from '../find-node.mjs';
 
 const here = import.meta.dirname;
 const directory = mkdtempSync(join(tmpdir(), 'stockade-clients-'));
+const selected = process.argv.slice(3);
 const versions = {
   '@mastra/libsql': '1.31.1',
+  alembic: '1.20.1',
+  'django-libsql-backend': '0.1.3',
+  'drizzle-kit': '0.31.11',
   libsql: '0.1.11',
   'libsql-client-go': 'v0.0.0-20260528064733-9d5d30a29a60',
   pyrqlite: '2.2.3',
@@ -72,6 +76,7 @@ const findFollower = async () => {
 
 /** Installs a client and runs the command that `check` builds from a follower's URL. */
 const checkClient = async (name, installs, check) => {
+  if (selected.length > 0 && !selected.includes(name)) return;
   for (const [command, ...args] of installs) {
     // Installers need the system CAs, not the cluster's.
     const { status, stderr } = spawnSync(command, args, { cwd: directory, encoding: 'utf8' });
@@ -90,6 +95,7 @@ const checkClient = async (name, installs, check) => {
 
 const checkPython = async () => {
   const python = join(directory, 'venv/bin/python');
+  spawnSync('python3', ['-m', 'venv', 'venv'], { cwd: directory, stdio: 'inherit' });
   const pip = [python, '-m', 'pip', 'install', '-q'];
   const script = (name) => (url) => [
     python,
@@ -101,10 +107,7 @@ const checkPython = async () => {
   ];
   await checkClient(
     'pyrqlite',
-    [
-      ['python3', '-m', 'venv', 'venv'],
-      [...pip, `pyrqlite==${versions.pyrqlite}`],
-    ],
+    [[...pip, `pyrqlite==${versions.pyrqlite}`]],
     script('check_pyrqlite.py'),
   );
   await checkClient(
@@ -118,6 +121,16 @@ const checkPython = async () => {
     url.origin,
     token,
   ]);
+  await checkClient(
+    'django-libsql-backend',
+    [[...pip, `django-libsql-backend==${versions['django-libsql-backend']}`, 'django==5.2.20']],
+    (url) => [python, join(here, 'check_django.py'), url.origin, token],
+  );
+  await checkClient(
+    'alembic',
+    [[...pip, `alembic==${versions.alembic}`, 'sqlalchemy-libsql==0.2.0']],
+    (url) => [python, join(here, 'check_alembic.py'), url.host, token],
+  );
 };
 
 const checkGoClient = (name, importPath, argumentsFor) => {
@@ -159,6 +172,19 @@ const checkJavaScript = async () => {
     '@mastra/libsql',
     [[...install, `@mastra/libsql@${versions['@mastra/libsql']}`]],
     (url) => [findNode(), 'mastra.mjs', url.origin, token],
+  );
+  cpSync(join(here, 'check-drizzle-kit.mjs'), join(directory, 'check-drizzle-kit.mjs'));
+  await checkClient(
+    'drizzle-kit',
+    [
+      [
+        ...install,
+        `drizzle-kit@${versions['drizzle-kit']}`,
+        'drizzle-orm@0.45.4',
+        '@libsql/client@0.18.0',
+      ],
+    ],
+    (url) => [process.execPath, 'check-drizzle-kit.mjs', url.origin, token],
   );
   await checkClient(
     'rqlite-client',

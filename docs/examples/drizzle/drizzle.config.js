@@ -1,9 +1,8 @@
-// The dialect is `sqlite`, because `turso` generates an ALTER COLUMN that SQLite does not have.
 const { DATABASE_URL, DATABASE_TOKEN } = process.env;
 
 export default {
-  dialect: 'sqlite',
+  dialect: 'turso',
   schema: './schema.js',
   out: './migrations',
-  dbCredentials: { url: `${DATABASE_URL}?authToken=${DATABASE_TOKEN}` },
+  dbCredentials: { url: DATABASE_URL, authToken: DATABASE_TOKEN },
 };

@@ -29,7 +29,9 @@ const [ada, bob] = await db
 
 await transfer(ada.id, bob.id, 30);
 await transfer(ada.id, bob.id, 500).catch((error) => {
-  console.log(`rolled back: ${(error.cause ?? error).message}`);
+  // Drizzle wraps the client's error, which wraps the server's.
+  const { code, message } = error.cause.cause;
+  console.log(`rolled back: ${code}: ${message}`);
 });
 
 for (const { name, balance } of await db.select().from(accounts)) {

@@ -3,8 +3,10 @@
 // database. A statement is refused only if it reaches outside the database, would make replicas
 // differ or corrupt the file, or needs connection state that outlives its request.
 
+import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
+import { dbstatQueryOf } from '#sql/dbstat.ts';
 import { foldCase } from '#sql/names.ts';
 import { literalsOf } from '#sql/parameterize.ts';
 import { isPragmaOn, type Pragma } from '#sql/pragmas.ts';
@@ -121,8 +123,10 @@ export class Authorizer {
       this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
       const quoted = doubleQuotedStrings ? withSingleQuotes(statement, this.#schemaDb) : statement;
       const { parsed, error } = withVectorSql(quoted, this.#schemaDb);
+      const dbstat = dbstatQueryOf(parsed);
+      const [authorized = parsed] = parseText(dbstat?.withoutRows ?? '').statements;
       const authorization =
-        error === undefined ? this.#authorizeStatement(parsed) : errorResult(error);
+        error === undefined ? this.#authorizeStatement(authorized) : errorResult(error);
       if (authorization.kind === 'refused') return authorization;
       if (authorization.kind === 'error') {
         if (allowed.every(({ access }) => access === 'read')) return authorization;
@@ -133,8 +137,8 @@ export class Authorizer {
         };
       }
       allowed.push(authorization);
-      texts.push(parsed.text);
-      isRewritten ||= parsed !== original;
+      texts.push(dbstat?.text ?? parsed.text);
+      isRewritten ||= authorized !== original;
     }
     return isRewritten
       ? { ...combineResults(allowed), instead: texts.join('; ') }
@@ -161,7 +165,11 @@ export class Authorizer {
     }
     if (isSchemaEdit(parsed))
       return { ...allowedDefaults, access: 'schema', parameters: parsed.parameters.length };
-    const authorization = this.#authorizeByPreparing(parsed);
+    // SQLite cannot prepare libSQL's ALTER COLUMN. The table that results is checked below.
+    const authorization: AuthorizationResult =
+      columnChangeOf(parsed) === undefined
+        ? this.#authorizeByPreparing(parsed)
+        : { ...allowedDefaults, access: 'schema' };
     if (authorization.kind !== 'allowed' || parsed.access !== 'schema') return authorization;
     const change = changeOf(parsed, this.#state);
     const failure = applySchemaChange(this.#schemaDb, parsed, change, this.#origin);

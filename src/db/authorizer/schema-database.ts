@@ -9,12 +9,18 @@ import { constants, DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { currentFunctionNames } from '#db/determinism/time-functions.ts';
 import { extendSchemaDatabase } from '#db/extensions/schema-extensions.ts';
+import {
+  alteredTable,
+  type ColumnChange,
+  columnChangeOf,
+  storeTableSql,
+} from '#db/sqlite/alter-column.ts';
 import { type Instruction, parseInstruction } from '#db/sqlite/explain.ts';
 import { inLoadOrder, type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import type { Refusal } from '#sql/statement-class.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
+import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import type { VirtualTable } from '#sql/virtual-tables.ts';
 import { computedIndexRoots } from './program-faults.ts';
 import type { SchemaChange, Settings } from './request-state.ts';
@@ -115,7 +121,10 @@ export class SchemaDb {
     this.#computedIndexRoots = undefined;
     if (/\b(?:virtual|alter|drop)\b/i.test(text)) this.#clearCaches();
     try {
-      this.#database.exec(text);
+      const [parsed] = /^ALTER\b/i.test(text) ? parseText(text).statements : [];
+      const change = parsed && columnChangeOf(parsed);
+      if (change === undefined) this.#database.exec(text);
+      else this.#alterColumn(change);
       return undefined;
     } catch (thrown) {
       this.#clearCaches();
@@ -326,6 +335,18 @@ export class SchemaDb {
       this.#refusal ??= refusal;
       return constants.SQLITE_DENY;
     });
+  }
+
+  #alterColumn(change: ColumnChange): void {
+    const table = alteredTable(this.#objectsIn('main.sqlite_schema'), change);
+    this.#database.enableDefensive(false);
+    try {
+      this.#database.exec(`${storeTableSql(table)}; PRAGMA writable_schema = RESET`);
+      // Loading the schema must not be reported to the authorizer of the next statement.
+      this.#database.exec('SELECT 1 FROM sqlite_schema');
+    } finally {
+      this.#database.enableDefensive(this.#options.defensive ?? true);
+    }
   }
 
   #clearCaches(): void {

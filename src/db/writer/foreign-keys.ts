@@ -2,6 +2,7 @@
 // at COMMIT, which comes after replication, and ignores PRAGMA foreign_keys inside a transaction.
 
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
+import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import { type Engine, type EngineStatement, noBindings } from '#db/sqlite/connection.ts';
 import type { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
 import { explain, type Instruction } from '#db/sqlite/explain.ts';
@@ -176,9 +177,12 @@ export class ForeignKeys {
     const has = (keyword: string): boolean =>
       tokens.some((token) => keywordOf(text, token) === keyword);
     if (verb === 'ALTER' && has('REFERENCES') && has('DEFAULT')) return true;
-    const movesTable = verb === 'DROP' || (verb === 'ALTER' && legacyAlterTable && has('RENAME'));
+    const mayRunActions =
+      verb === 'DROP' ||
+      columnChangeOf(parsed) !== undefined ||
+      (verb === 'ALTER' && legacyAlterTable && has('RENAME'));
     return (
-      movesTable && tokens.some((token) => this.#linkedTables().parents.has(nameOf(text, token)))
+      mayRunActions && tokens.some((token) => this.#linkedTables().parents.has(nameOf(text, token)))
     );
   }
 

@@ -3,7 +3,11 @@
 // such an edit, so the statement is never run as it is. The writer computes the new definitions,
 // and stores them only if they differ in column types, NOT NULL and literal defaults, and the rows
 // still fit. Such an edit changes neither the file's structure nor what a statement can reach.
+//
+// ALTER COLUMN (sqlite/alter-column.ts) is stored in the same way. The authorizer follows it, so
+// it may change more.
 import { checkTable } from '#db/snapshot/find-damage.ts';
+import { alteredTable, type ColumnChange, storeTableSql } from '#db/sqlite/alter-column.ts';
 import {
   type Bindings,
   type Engine,
@@ -11,10 +15,10 @@ import {
   openEngine,
   StatementError,
 } from '#db/sqlite/connection.ts';
-import { tablesOf } from '#db/sqlite/schema-objects.ts';
+import { objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
 import { definitionsOf, refuseCommentInGenerated } from '#sql/generated-columns.ts';
-import { quoteString } from '#sql/names.ts';
+import { quoteName } from '#sql/names.ts';
 import { closingParenIndex, refuseSchemaText, tableConstraints } from '#sql/schema-rules.ts';
 import { type ParsedStatement, parseUserText } from '#sql/statement-text.ts';
 import { keywordOf, type Token, tokensOf } from '#sql/tokenizer.ts';
@@ -49,18 +53,70 @@ export const editSchema = (
     ) {
       throw new StatementError('SQLITE_ERROR', unsafeEditMessage);
     }
-    // Other connections reload the schema when its version changes.
-    const version = (Number(engine.value('PRAGMA schema_version')) + 1) | 0;
-    engine.executeWithoutDefensive(`PRAGMA writable_schema = ON;
-      UPDATE main.sqlite_schema SET sql = ${quoteString(after)} WHERE type = 'table' AND name = ${quoteString(table.name)};
-      PRAGMA schema_version = ${version}`);
-    engine.reloadSchema();
-    const finding = checkTable(engine, table.name);
-    if (finding !== 'ok') {
-      throw new StatementError('SQLITE_ERROR', `the rows do not fit the edited table: ${finding}`);
-    }
+    writeSchema(engine, storeTableSql({ name: table.name, sql: after }));
+    checkRows(engine, table.name);
   }
   return rows.length;
+};
+
+/**
+ * Unlike libSQL, this keeps the rows consistent with their table: they keep their values under a
+ * new default, and are converted to a new type.
+ *
+ * @throws as {@link editSchema} does
+ */
+export const alterColumn = (engine: Engine, change: ColumnChange): void => {
+  const table = alteredTable(objectsOf(engine), change);
+  const [name, column] = [`main.${quoteName(table.name)}`, quoteName(change.column)];
+  // A row that violates a constraint stays as it is, and is left to `checkRows`.
+  const rewriteRows = (): void =>
+    withoutTriggers(engine, () =>
+      engine.execute(`UPDATE OR IGNORE ${name} SET ${column} = ${column}`),
+    );
+  // A row that is older than its column has no value for it, and shows the current default.
+  if (table.changesDefault) rewriteRows();
+  writeSchema(engine, storeTableSql(table));
+  if (table.changesValues) {
+    engine.execute(`REINDEX ${name}`);
+    rewriteRows();
+  }
+  checkRows(engine, table.name);
+};
+
+const writeSchema = (engine: Engine, sql: string): void => {
+  // Other connections reload the schema when its version changes.
+  const version = (Number(engine.value('PRAGMA schema_version')) + 1) | 0;
+  engine.executeWithoutDefensive(`${sql}; PRAGMA schema_version = ${version}`);
+  engine.reloadSchema();
+};
+
+const checkRows = (engine: Engine, table: string): void => {
+  const finding = checkTable(engine, table);
+  if (finding !== 'ok') {
+    throw new StatementError('SQLITE_ERROR', `the rows do not fit the edited table: ${finding}`);
+  }
+};
+
+const userTriggers = "type = 'trigger' AND name NOT GLOB '_stockade_*'";
+
+/** The binding cannot disable triggers. They return to their rows, which decide their order. */
+const withoutTriggers = (engine: Engine, work: () => void): void => {
+  if (engine.value(`SELECT 1 FROM temp.sqlite_schema WHERE ${userTriggers}`) === 1)
+    throw new StatementError('SQLITE_ERROR', 'drop the TEMP triggers before altering this column');
+  const rows =
+    engine.value(`SELECT group_concat(format('(%d, %Q, %Q, %Q, 0, %Q)', rowid, type, name, tbl_name, sql))
+    FROM main.sqlite_schema WHERE ${userTriggers}`);
+  if (typeof rows !== 'string') return work();
+  writeSchema(
+    engine,
+    `PRAGMA writable_schema = ON; DELETE FROM main.sqlite_schema WHERE ${userTriggers}`,
+  );
+  work();
+  writeSchema(
+    engine,
+    `PRAGMA writable_schema = ON;
+    INSERT INTO main.sqlite_schema(rowid, type, name, tbl_name, rootpage, sql) VALUES ${rows}`,
+  );
 };
 
 const unsafeEditMessage =

@@ -1,6 +1,7 @@
 // Makes one log entry behave like a short-lived SQLite connection, inside the writer's transaction.
 // The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred
 // foreign keys, and pragmas are reset at the end. Leader and followers run the same code.
+import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
@@ -9,6 +10,7 @@ import type { RecordedFailure } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { affectsAuthorization, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
+import { type DroppedParents, noDroppedParents } from './dropped-parents.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
 import type { RequestStatus } from './idempotency.ts';
 import { isRead, type ParsedCommand, type SingleStatement } from './parsed-command.ts';
@@ -63,6 +65,7 @@ interface Level {
   readonly name: string | undefined;
   readonly depth: number;
   readonly schemaChanged: boolean;
+  readonly dropped: DroppedParents;
 }
 
 /** What to restore when an atomic request or step fails. */
@@ -137,12 +140,15 @@ export class Session {
   #schemaChanged = false;
   #schemaTouched = false;
   #hasDeferredAll = false;
+  /** Of the user's open transaction. */
+  #dropped = noDroppedParents;
 
   /** Starts within the writer's open transaction. */
   constructor(runner: StatementRunner, transactions: Transactions, options: SessionOptions) {
     this.#runner = runner;
     this.#transactions = transactions;
     this.#options = options;
+    runner.totalChanges = 0;
     const { interactive, transaction, foreignKeys } = options.command;
     this.#isInteractive = interactive !== undefined;
     this.#foreignKeys = foreignKeys ?? runner.keys.enforcedByDefault;
@@ -201,6 +207,7 @@ export class Session {
       if (outcome === keysConflict) return { ending: keysConflict, texts, failure };
       this.#returnsRows ||= isRead(single) || single.parsed?.returning === true;
       this.chain.record(outcome.code, outcome.rowsAffected, outcome.lastInsertId);
+      if (single.parsed?.access === 'write') this.#runner.totalChanges += outcome.rowsAffected;
       counters = countersAfter(counters, single, outcome);
       if (render !== 0 && (outcome.code !== '' || single.last)) {
         texts.push(resultOf(single, outcome, counters, render));
@@ -336,13 +343,27 @@ export class Session {
     if (toCheck === keysConflict) return keysConflict;
     const changesRows = parsed.access === 'write' || parsed.verb === 'DROP';
     const mayFailLate = this.#keysUnenforced || (this.#isAutocommit && this.#mayDeferKeys);
-    const level = changesRows && mayFailLate ? this.#openLevel() : undefined;
+    // ALTER COLUMN may add a deferred key, and then rewrite the rows.
+    const altersColumn = this.#isAutocommit && columnChangeOf(parsed) !== undefined;
+    const level = (changesRows && mayFailLate) || altersColumn ? this.#openLevel() : undefined;
+    const watchesDrops =
+      parsed.access === 'schema' && !this.#isAutocommit && !this.#options.isReplay;
+    const dropped = watchesDrops ? runner.droppedParentsAfter(this.#dropped, parsed) : undefined;
     this.#schemaTouched ||= touchesSchema(parsed);
     // TEMP objects and a needless IF NOT EXISTS leave other requests' authorizations valid.
     const mayChangeNothing = parsed.verb === 'CREATE' || parsed.verb === 'DROP';
     const version = mayChangeNothing ? runner.schemaVersion() : undefined;
     let outcome = runner.run(single, render);
     if (!this.#transactions.open) return outcome;
+    if (dropped !== undefined && outcome.code === '') {
+      this.#dropped = dropped;
+      const error = runner.findRebuildError(dropped);
+      // As after RAISE(ROLLBACK), the entry records the failure for the other nodes.
+      if (error !== undefined) {
+        this.#transactions.rollback();
+        return runner.report(render, error);
+      }
+    }
     if (level !== undefined && runner.keys.haveOrphans(toCheck)) {
       // A deferred key might still be satisfied before COMMIT.
       const mayBeDeferred = this.#hasDeferredAll || runner.keys.hasDeferred;
@@ -436,6 +457,7 @@ export class Session {
   #release(at: number): SqlError | undefined {
     if (at === 0 && this.#outer === undefined && this.#violatesKeys()) return foreignKeyError;
     this.#levels.length = at;
+    if (this.#isAutocommit) this.#dropped = noDroppedParents;
     return undefined;
   }
 
@@ -468,13 +490,14 @@ export class Session {
   #openLevel(name?: string): Level {
     this.#depth += 1;
     this.#transactions.nested(this.#depth).begin();
-    return { name, depth: this.#depth, schemaChanged: this.#schemaChanged };
+    return { name, depth: this.#depth, schemaChanged: this.#schemaChanged, dropped: this.#dropped };
   }
 
-  #rollBackTo({ depth, schemaChanged }: Level): void {
+  #rollBackTo({ depth, schemaChanged, dropped }: Level): void {
     this.#transactions.nested(depth).rollBack();
     this.#depth = depth;
     this.#schemaChanged = schemaChanged;
+    this.#dropped = dropped;
     this.#runner.afterRollback(this.#schemaTouched);
   }
 

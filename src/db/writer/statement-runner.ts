@@ -14,6 +14,7 @@ import {
   withRowidCheck,
 } from '#db/determinism/rowid-space.ts';
 import { dropTimeTriggers, storesTime } from '#db/determinism/stored-times.ts';
+import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import type {
   Bindings,
@@ -27,7 +28,12 @@ import {
   objectSeesCounters,
   schemaSeesCounters,
 } from '#db/sqlite/connection-counters.ts';
-import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
+import {
+  ignoreStatementError,
+  MachineError,
+  runInternal,
+  statementErrorFrom,
+} from '#db/sqlite/machine-errors.ts';
 import {
   enforceByteLimit,
   formatEmptyResult,
@@ -47,9 +53,10 @@ import { createdKind, isPlainCreate } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
 import { type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { withVisibleSchema } from '#sql/visible-schema.ts';
+import { type DroppedParents, droppedParentsAfter, findRebuildError } from './dropped-parents.ts';
 import { ForeignKeys } from './foreign-keys.ts';
 import type { ParsedCommand, SingleStatement } from './parsed-command.ts';
-import { editSchema } from './schema-edit.ts';
+import { alterColumn, editSchema } from './schema-edit.ts';
 import type { Transactions } from './transactions.ts';
 
 /** The outcome of a statement. */
@@ -79,6 +86,8 @@ export class StatementRunner {
   readonly texts: TextCache;
   readonly counters: ConnectionCounters;
   readonly keys: ForeignKeys;
+  /** The result of total_changes(), which the session keeps. SQLite's differs between nodes. */
+  totalChanges = 0;
   readonly #engine: Engine;
   readonly #transactions: Transactions;
   readonly #functions: DeterministicFunctions;
@@ -114,6 +123,10 @@ export class StatementRunner {
     this.#nowMs = nowMs;
     this.counters = new ConnectionCounters(engine);
     this.keys = new ForeignKeys(engine, this.counters);
+    engine.define('total_changes', 0, {
+      deterministic: false,
+      call: () => BigInt(this.totalChanges),
+    });
     this.#addedObjects = new AddedObjects(engine);
     this.#checkTriggerFired = watchCheckTriggers(engine);
     this.#invalidateSchema();
@@ -175,6 +188,18 @@ export class StatementRunner {
 
   dependsOnKeys(parsed: ParsedStatement): boolean {
     return this.keys.mayAffect(parsed, this.#pragmas.has('legacy_alter_table'));
+  }
+
+  /** See dropped-parents.ts. */
+  droppedParentsAfter(before: DroppedParents, parsed: ParsedStatement): DroppedParents {
+    const after = ignoreStatementError(() =>
+      droppedParentsAfter(this.#engine, before, parsed, this.keys.enforced),
+    );
+    return after ?? before;
+  }
+
+  findRebuildError(dropped: DroppedParents): SqlError | undefined {
+    return runInternal(() => findRebuildError(this.#engine, dropped));
   }
 
   /** Sets a request-scoped pragma other than foreign_keys. */
@@ -244,9 +269,10 @@ export class StatementRunner {
     const alters = parsed.verb === 'ALTER' && !parsed.explained;
     // Before preparing, which may call a function to choose a plan.
     this.#functions.startStatement(single.number, buildsIndex || alters);
-    if (isSchemaEdit(parsed)) return this.#editSchema(single, parsed, render);
     // The triggers are recreated whether or not ALTER succeeds.
     if (alters) dropTimeTriggers(this.#engine);
+    if (isSchemaEdit(parsed) || columnChangeOf(parsed) !== undefined)
+      return this.#editSchema(single, parsed, render);
     let prepared: CachedStatement;
     try {
       const clockReads = this.#functions.clockReads();
@@ -295,14 +321,20 @@ export class StatementRunner {
   #editSchema(single: SingleStatement, parsed: ParsedStatement, render: number): StatementOutcome {
     const bound = bindParameters(parsed, single.element, single.parameterOffset);
     if (bound.kind === 'error') return this.#failureOutcome(render, 'PARAMETERS', bound.message);
-    let rowsAffected: number;
+    const change = columnChangeOf(parsed);
+    let rowsAffected = 0;
+    const counters = this.counters.read();
     this.#transactions.statement.begin();
     try {
-      rowsAffected = editSchema(this.#engine, parsed, bound.bindings);
+      if (change === undefined) rowsAffected = editSchema(this.#engine, parsed, bound.bindings);
+      else alterColumn(this.#engine, change);
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
       this.#transactions.statement.end(false);
       return this.#failureOutcome(render, code, message);
+    } finally {
+      // The rowids of sqlite_schema differ between nodes.
+      if (change !== undefined) this.counters.set(counters);
     }
     this.#transactions.statement.end(true);
     this.#afterSchemaChange(parsed, undefined);

@@ -1,6 +1,7 @@
-// Carries last_insert_rowid() and changes() from one statement of a stream to the next. Outside a
-// transaction each statement runs on a fresh connection, where a script would silently store 0 as a
-// row's parent. The stream's values are therefore written into the SQL before it is authorized.
+// Carries last_insert_rowid(), changes() and total_changes() from one statement of a stream to the
+// next. Outside a transaction each statement runs on a fresh connection, where a script would
+// silently store 0 as a row's parent. The stream's values are therefore written into the SQL before
+// it is authorized.
 import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
 import { Failure, type Result } from './messages.ts';
 import { firstKeyword, joinStatements, type Sql, tokensIn } from './sql-text.ts';
@@ -9,20 +10,23 @@ import { firstKeyword, joinStatements, type Sql, tokensIn } from './sql-text.ts'
 export interface Counters {
   readonly rowid: string;
   readonly changes: string;
+  readonly total: string;
 }
 
-export const initialCounters: Counters = { rowid: '0', changes: '0' };
+export const initialCounters: Counters = { rowid: '0', changes: '0', total: '0' };
 
 /** Excludes DDL: a call in a trigger, view or default is evaluated later. */
 const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 const mentionsCounter = /last_insert_rowid|changes/i;
-const replacedCall = /iif\(\/\*stream\*\/(?:0|last_insert_rowid\(\)),([^,]{1,64}),-?\d+\)/g;
+const replacedCall =
+  /iif\(\/\*stream\*\/(?:0|last_insert_rowid\(\)),([^,]{1,64}),-?\d+\)|\(\/\*stream\*\/([^+]{1,64})\+\d+\)/g;
 const countsPattern = /"affected_row_count":(\d+),"last_insert_rowid":(?:null|"(-?\d+)")\}$/;
 const countsLengthMax = 100;
 
 /**
  * Returns the text to send. The rowid applies until the connection inserts a row itself.
  *
+ * @param counters with the `total` from before the connection, which counts its own changes
  * @param isAlone no other statement shares the connection, so changes() is replaced too
  */
 export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): string => {
@@ -38,15 +42,16 @@ export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): st
   for (const token of tokensIn(text)) {
     const name = keywordOf(text, token);
     const isRowid = name === 'LAST_INSERT_ROWID' && counters.rowid !== '0';
-    if (!isRowid && !(name === 'CHANGES' && isAlone)) continue;
+    const isTotal = name === 'TOTAL_CHANGES' && counters.total !== '0';
+    if (!isRowid && !isTotal && !(name === 'CHANGES' && isAlone)) continue;
     const open = tokenFrom(text, token.end);
     const close = open?.kind === 'open' ? tokenFrom(text, open.end) : undefined;
     if (close?.kind !== 'close') continue;
     const call = text.slice(token.start, close.end);
     result += text.slice(copiedLength, token.start);
-    result += isRowid
-      ? `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`
-      : `iif(/*stream*/0,${call},${counters.changes})`;
+    if (isRowid) result += `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`;
+    else if (isTotal) result += `(/*stream*/${call}+${counters.total})`;
+    else result += `iif(/*stream*/0,${call},${counters.changes})`;
     copiedLength = close.end;
   }
   return result + text.slice(copiedLength);
@@ -56,7 +61,7 @@ export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): st
 export const withOriginalColumnNames = (result: string): string => {
   const columns = result.slice(0, result.indexOf(',"rows":['));
   if (!columns.includes('/*stream*/')) return result;
-  return columns.replace(replacedCall, '$1') + result.slice(columns.length);
+  return columns.replace(replacedCall, '$1$2') + result.slice(columns.length);
 };
 
 /** The counters after a statement has run. */
@@ -70,5 +75,6 @@ export const countersAfter = (before: Counters, sql: Sql, result: Result): Count
   return {
     rowid: match?.[2] ?? (isUnknown ? '0' : before.rowid),
     changes: match?.[1] ?? '0',
+    total: String(BigInt(before.total) + BigInt(match?.[1] ?? 0)),
   };
 };

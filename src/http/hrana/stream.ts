@@ -30,6 +30,8 @@ export interface BoundSql {
 interface Transaction {
   readonly id: string;
   readonly readOnly: boolean;
+  /** total_changes() at BEGIN. */
+  readonly totalBefore: string;
 }
 
 /** A stream between requests, as JSON. */
@@ -43,11 +45,11 @@ interface SavedStream {
 
 /**
  * The baton of a stream that has no state but its counters. Such streams cost nothing and never
- * expire. A client that forges one only chooses two integers in its own SQL.
+ * expire. A client that forges one only chooses three integers in its own SQL.
  */
-const statelessBaton = /^initial(?::(-?\d{1,19}):(\d{1,19}))?$/;
-const statelessBatonOf = ({ rowid, changes }: Counters): string =>
-  rowid === '0' && changes === '0' ? 'initial' : `initial:${rowid}:${changes}`;
+const statelessBaton = /^initial(?::(-?\d{1,19}):(\d{1,19}):(\d{1,19}))?$/;
+const statelessBatonOf = ({ rowid, changes, total }: Counters): string =>
+  rowid === '0' && total === '0' ? 'initial' : `initial:${rowid}:${changes}:${total}`;
 const batonLength = 36;
 /** libSQL enforces foreign keys by default, and ORMs rely on cascades. */
 const initialState: SavedStream = {
@@ -117,8 +119,8 @@ export class Stream {
     if (baton === null) return Stream.create(client);
     const stateless = statelessBaton.exec(baton);
     if (stateless !== null) {
-      const [, rowid = '0', changes = '0'] = stateless;
-      return new Stream(client, { ...initialState, counters: { rowid, changes } });
+      const [, rowid = '0', changes = '0', total = '0'] = stateless;
+      return new Stream(client, { ...initialState, counters: { rowid, changes, total } });
     }
     if (baton.length !== batonLength && holderOf(baton) === undefined) return undefined;
     const reply = await client.send(stateCall('stream-resume', baton));
@@ -367,7 +369,8 @@ export class Stream {
 
   /** Returns the text to send, and records a pragma that is set inside a transaction. */
   #translate(sql: Sql, isAlone: boolean): string {
-    if (sql.kind !== 'setting') return withCounters(sql, this.#counters, isAlone);
+    const total = this.#transaction?.totalBefore ?? this.#counters.total;
+    if (sql.kind !== 'setting') return withCounters(sql, { ...this.#counters, total }, isAlone);
     const { name, isOn } = sql;
     if (isOn === undefined) return `SELECT ${Number(this.#pragmas.has(name))} AS ${name}`;
     // As in SQLite, this one does nothing inside a transaction.
@@ -499,7 +502,7 @@ export class Stream {
       );
     }
     const { id } = JSON.parse(reply.json) as { readonly id: string };
-    this.#transaction = { id, readOnly: isReadOnly };
+    this.#transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
     const pragmas = this.#pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyResult;
     const pragmaReply = await this.#send('transaction-run', pragmas);

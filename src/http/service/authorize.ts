@@ -21,6 +21,7 @@ import type {
   ResultColumn,
 } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
+import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { denied, requirePermission } from './caller.ts';
 import { accepted, type DataRequest } from './data-request.ts';
@@ -106,8 +107,15 @@ export class RequestAuthorizer {
       const message = 'cannot VACUUM from within a transaction; commit first';
       throw new CodedError('statement_refused', message);
     }
-    running.restrict((principal) => checkRights(principal, kind, analysis, options));
-    return sql;
+    const showsSizes = sql.rewritten && sql.texts.some(usesDbstat);
+    const readable = showsSizes ? running.enter('authorizing').tables?.readable : undefined;
+    running.restrict((principal) => {
+      checkRights(principal, kind, analysis, options);
+      if (showsSizes && !isDeepStrictEqual(principal.tables?.readable, readable))
+        throw denied('The table rules of this user changed while it read dbstat');
+    });
+    if (!showsSizes) return sql;
+    return { ...sql, texts: sql.texts.map((text) => withReadableTables(text, readable)) };
   }
 
   /** The same for a read-only transaction. The cache serves it until the schema changes. */

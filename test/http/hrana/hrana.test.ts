@@ -368,17 +368,20 @@ test('a script that ends its stream runs on one connection, without the transact
   assert.equal(await db.value(ids), '1,2,3,7');
 });
 
-test('last_insert_rowid() and changes() follow a stream as they follow a SQLite connection', async (context) => {
+test('last_insert_rowid(), changes() and total_changes() follow a stream as they follow a SQLite connection', async (context) => {
   const { db, connect } = await open(context);
   const local = new Database(':memory:').exec(schema);
   context.after(() => local.close());
-  const counters = "SELECT Last_Insert_Rowid ( ) || ' changes() ' || changes()";
+  const counters =
+    "SELECT Last_Insert_Rowid ( ) || ' changes() ' || changes() || ' ' || total_changes()";
   for (const texts of [
     [insert(-5)],
     ['CREATE TABLE log(id INTEGER PRIMARY KEY, seen DEFAULT (last_insert_rowid()))'],
     ['INSERT INTO log(seen) VALUES (last_insert_rowid()), (changes())'],
     ['UPDATE parent SET v = v'],
     ['BEGIN', 'INSERT INTO log VALUES (20, last_insert_rowid())', 'COMMIT'],
+    ['BEGIN', 'UPDATE log SET seen = 1'],
+    ['DELETE FROM log WHERE id = 1', 'ROLLBACK'],
     ['PRAGMA foreign_keys=OFF', 'DELETE FROM parent WHERE 0'],
   ]) {
     await db.run(...texts);

@@ -72,6 +72,8 @@ const planSensitive = [
   "SELECT * FROM job WHERE like('ne%', state) AND n > 4",
   "SELECT * FROM job WHERE like('ne%', state, '!') AND n > 4",
   "SELECT * FROM job WHERE state LIKE 'ne%' ESCAPE ('!')",
+  `SELECT * FROM job WHERE "like"('ne%', state, '!') AND n > 4`,
+  "SELECT * FROM job WHERE glob('ne*', state) AND n > 4",
 ];
 
 const edgeCases = `0 1 2 3 7 9 007 0.0 0.5 2. .5 7.0 1e3 0x7 1_0 99999 9223372036854775807
@@ -153,6 +155,20 @@ test('what is run has the rows, column names, error and plan of what was sent', 
   const examples = planSensitive.map((text): [string] => [text]);
   await fc.assert(property, { numRuns: 2000, examples });
   assert.ok(replaced > 500);
+});
+
+test('with statistics, a computed constant gets the plan that SQLite chooses for it', (context) => {
+  const database = new Database(':memory:').exec(`CREATE TABLE t(common, spread);
+    CREATE INDEX by_common ON t(common); CREATE INDEX by_spread ON t(spread);
+    INSERT INTO t WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 3000)
+      SELECT iif(i < 2900, 5, i), i FROM n; ANALYZE`);
+  context.after(() => database.close());
+  for (const value of ['5', '(5)', '+5', '-(-5)', 'abs(-5)', "CAST('5' AS INT)", 'round(5.2)']) {
+    const sent = `SELECT * FROM t WHERE common = ${value} AND spread > 2000`;
+    const { text, values } = parameterize(sent, new Set()) ?? assert.fail(sent);
+    const plan = database.prepare(`EXPLAIN QUERY PLAN ${text}`).all(values);
+    assert.match(JSON.stringify(plan), /by_spread/, text);
+  }
 });
 
 test('texts that differ only in their values are authorized once', async (context) => {

@@ -6,14 +6,14 @@ export const transportMutations: readonly Mutation[] = [
   {
     name: 'transport: a replaced connection still delivers messages',
     file: 'transport/peer-transport.ts',
-    find: "    if (older.boot === connection.boot) older.close('replaced by a newer connection');\n    else older",
-    replace: '    if (older.boot !== connection.boot) older',
+    find: "older.close('replaced by a newer connection');",
+    replace: 'return;',
   },
   {
     name: 'transport: a replaced process still delivers messages',
     file: 'transport/peer-transport.ts',
-    find: "    else older.refuse('replaced by another process of this node');\n",
-    replace: '',
+    find: "older.refuse('replaced by another process of this node');",
+    replace: 'return;',
   },
   {
     name: 'transport: messages of one kind take turns between two connections',

@@ -146,7 +146,8 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:readline', only: ['cli/', 'certs-tool/'] },
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },
   { module: 'node:crypto', only: impureLayers },
-  { module: 'node:zlib', only: ['log/', 'db/', 'transport/', 'cluster/', 'http/'] },
+  { module: 'node:zlib', only: ['log/', 'db/', 'transport/', 'cluster/', 'http/', 'backup/'] },
+  { module: 'node:stream/consumers', only: impureLayers },
   // Modules without side effects.
   { module: 'node:buffer', only: impureLayers },
   { module: 'node:events', only: impureLayers },

@@ -117,6 +117,19 @@ groups:
         annotations:
           summary: "Processes of {{ $labels.instance }} are restarting repeatedly"
           action: See the log of the node for the process and the reason.
+      - alert: StockadeArchiveBehind
+        expr: stockade_archive_lag_seconds > 30
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} reports writes that have not been archived for 30 seconds"
+          action: "Check the backup store, and `archive` in `/status`. If all nodes are lost, so are these writes."
+      - alert: StockadeArchiveGap
+        expr: increase(stockade_archive_gaps_total[15m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} could not continue the archive, and began a new timeline"
+          action: "`stockade backups` shows the moments that can still be restored; see docs/guides/point-in-time.md."
       - alert: StockadeChangesNotPosted
         expr: stockade_cdc_lag_entries > 10000
         for: 10m

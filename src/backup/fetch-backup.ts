@@ -3,8 +3,7 @@
 
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
-import type { BackupStore } from '#backup/store/backup-store.ts';
-import { type Manifest, readManifest, selectBackup } from '#backup/store/catalog.ts';
+import type { Manifest } from '#backup/store/object-names.ts';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
 import { type FileContent, verifyBackupFile } from '#db/backup/backup-state.ts';
 import { gunzipChunks, isGzip } from '#db/backup/compression.ts';
@@ -24,7 +23,7 @@ export interface FetchedContent extends FileContent {
 
 const invalidBackupError = (reason: string): CodedError =>
   new CodedError('backup_invalid', `the backup ${reason}`, {
-    hint: 'Use another backup. To list them, run stockade backups --store FILE.',
+    hint: 'Choose another backup with --name. To list them, run stockade backups --store FILE.',
   });
 
 /** Passes chunks through, and throws if their size or digest differs from the manifest. */
@@ -132,27 +131,3 @@ export const fetchChunks = async (
 
 /** Verifies an uncompressed file without copying it. @throws CodedError `backup_invalid` */
 export const verifyInPlace = (path: string): FileContent => verifyBackupFile(path);
-
-/** A backup that was copied to a local file. */
-export interface FetchedBackup extends FetchedContent {
-  readonly name: string;
-  readonly manifest: Manifest;
-}
-
-/**
- * Fetches the backup of that name, or the newest, from a store.
- *
- * @throws CodedError as {@link fetchChunks}, and `not_found`, `store_failed`
- */
-export const fetchBackup = async (
-  store: BackupStore,
-  backupName: string | undefined,
-  path: string,
-  files: FileSystem,
-  identities: readonly string[] = [],
-): Promise<FetchedBackup> => {
-  const { name } = await selectBackup(store, backupName);
-  const manifest = await readManifest(store, name);
-  const content = await fetchChunks(store.get(name), manifest, path, files, identities);
-  return { name, manifest, ...content };
-};

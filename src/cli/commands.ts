@@ -6,6 +6,8 @@ import { initCommand } from './admission/init-command.ts';
 import { joinCommand } from './admission/join-command.ts';
 import { auditCommand } from './audit-command.ts';
 import { backupsCommand } from './backups/backups-command.ts';
+import { historyCommand } from './backups/history-command.ts';
+import { restoreCommand } from './backups/restore-command.ts';
 import { certificatesCommands } from './certificates-commands.ts';
 import { checkCommand } from './check/check-command.ts';
 import { fileCommands } from './client/file-commands.ts';
@@ -51,7 +53,9 @@ export const commands: readonly CommandUnknownOpts[] = [
   checkCommand,
   shellCommand,
   ...fileCommands,
+  restoreCommand,
   backupsCommand,
+  historyCommand,
   importCommand,
   ...maintenanceCommands,
 ];

@@ -106,9 +106,17 @@ const checkBackups = ({ backup, restore }: Settings): void => {
     'restore.auto.file and restore.auto.store are both set',
     'Set one of them.',
   );
+  const { store, name, to, before, cluster } = restore.auto;
+  for (const [key, value] of Object.entries({ name, to, before: before || undefined, cluster })) {
+    refuseIf(
+      value !== undefined && !isSet(store),
+      `restore.auto.${key} is set without restore.auto.store`,
+      'Set the store, too.',
+    );
+  }
   refuseIf(
-    isSet(restore.auto.name) && !isSet(restore.auto.store),
-    'restore.auto.name is set without restore.auto.store',
-    'Set the store, too.',
+    to !== undefined && before > 0,
+    'restore.auto.to and restore.auto.before are both set',
+    'Set one of them.',
   );
 };

@@ -7,6 +7,7 @@ import { type Permission, permissionNames } from '#auth/principal.ts';
 import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
 import { userFields } from '#identity/certificate-uri.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
+import { parseTimeMs, timeFormat } from '#io/time-text.ts';
 import {
   bodyBytesMax,
   readerResidentBytesMax,
@@ -88,6 +89,12 @@ const regularExpression = (source: string, { key }: SettingContext): string => {
   } catch {
     throw configError(`${key} is not a regular expression`, 'For example ^(orders|customers)$.');
   }
+};
+
+const time = (value: string, { key }: SettingContext): number => {
+  const ms = parseTimeMs(value);
+  if (ms === undefined) throw configError(`${key} is not a valid time`, `Use ${timeFormat}.`);
+  return ms;
 };
 
 /** Errors do not quote the URL, which may hold a secret. */
@@ -254,7 +261,7 @@ export const sections = {
     trailingBytes: integer(
       256 * MiB,
       [MiB, TiB],
-      'Maximum size of retained entries, also capped at the larger of a quarter of the database and four segments (one segment on a single node); up to four times this value while another node needs them.',
+      'Maximum size of retained entries, also capped at the larger of a quarter of the database and four segments (one segment on a single node); up to four times this value while another node or the archive needs them.',
     ),
   },
   db: {
@@ -410,7 +417,7 @@ export const sections = {
   backup: {
     auto: {
       store: path(
-        'JSON file (mode 0600) that describes the store for scheduled backups; see docs/guides/backups.md.',
+        'JSON file (mode 0600) that describes the store for scheduled backups and the archive; see docs/guides/backups.md.',
       ),
       interval: duration(
         'off',
@@ -423,18 +430,21 @@ export const sections = {
         true,
         'Download each backup to verify it. Otherwise the local copy is verified.',
       ),
-      keep: integer(0, [0, 100_000], 'Number of backups to keep. 0 keeps all.'),
       keepFor: duration(
-        'off',
+        '7d',
         [1000, 100 * yearMs],
-        'Delete backups older than this, except the newest. `off` disables the age limit.',
+        'Every moment of this period can be restored; what is older is deleted. `off` keeps everything.',
       ),
+      keep: integer(1, [1, 100_000], 'Number of newest backups that are kept beyond `keepFor`.'),
     },
   },
   restore: {
     auto: {
       store: path('JSON file that describes the store from which a new cluster is restored.'),
-      name: text('Name of the backup to restore. Defaults to the newest.'),
+      to: optional('Restore the state at this time, instead of the newest.', time),
+      before: integer(0, [0, Number.MAX_SAFE_INTEGER], 'Restore the state before this log entry.'),
+      name: text('Restore this backup. With `to` or `before`, start from it.'),
+      cluster: text('ID of the cluster to restore, if the store holds several.'),
       file: path('Database file, optionally gzipped, from which a new cluster is restored.'),
       onFailure: choice(
         'refuse',

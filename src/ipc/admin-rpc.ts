@@ -39,6 +39,8 @@ export interface AdminStatus {
   readonly appliedIndex: number;
   readonly leader: string;
   readonly ready: boolean;
+  /** Absent unless backups are configured. */
+  readonly archive?: { readonly archivedIndex: number; readonly lagSeconds: number };
   /** Messages of the active alarms. */
   readonly alarms?: readonly string[];
   readonly members: readonly AdminMember[];

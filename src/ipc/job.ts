@@ -39,6 +39,8 @@ interface JobOptions {
   readonly environment?: Readonly<Record<string, string>>;
   /** How long a released job has to remove its files before it is killed. */
   readonly cleanUpMs?: number;
+  /** A terminal's Ctrl-C stops the job too, even inside SQLite. */
+  readonly inGroup?: boolean;
   /** Called if the job exits before it is released. */
   readonly onLost?: () => void;
 }
@@ -50,7 +52,7 @@ interface JobOptions {
 export const startJob = <Service>(
   program: URL,
   title: string,
-  { environment = {}, cleanUpMs = 60_000, onLost }: JobOptions = {},
+  { environment = {}, cleanUpMs = 60_000, inGroup = false, onLost }: JobOptions = {},
 ): Job<Service> => {
   const child = spawnChild({
     file: fileURLToPath(program),
@@ -58,6 +60,7 @@ export const startJob = <Service>(
     title,
     takesHandle: false,
     shellLimits,
+    inGroup,
     environment,
   });
   const kill = (): void => child.kill();

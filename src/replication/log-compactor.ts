@@ -1,6 +1,6 @@
 // Bounds the Raft log by discarding entries that are durable in the database. It retains a trailing
 // window for nodes that were briefly away and, up to a larger limit, the entries that an active
-// follower or a snapshot transfer needs.
+// follower, a snapshot transfer or the archive needs.
 import type { Settings } from '#config/settings.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -39,7 +39,7 @@ export interface LogCompactorOptions {
   readonly settings: Pick<Settings['raft'], 'trailingEntries' | 'trailingBytes' | 'segmentBytes'>;
   /** The size of a snapshot. If it throws, the size is ignored this time. */
   readonly databaseBytes: () => number;
-  /** Each needs the entries after its `heldIndex`, for a snapshot that is in progress. */
+  /** Each needs the entries after its `heldIndex`, for a snapshot or the archive. */
   readonly holders: readonly { readonly heldIndex: number | undefined }[];
   /** Entries up to `suspectIndex` may differ from the cluster's. It is 0 if none do. */
   readonly quarantine: { readonly suspectIndex: number };

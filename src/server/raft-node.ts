@@ -2,7 +2,7 @@
 // subscribes to their events: `DriverEvents` for Raft, and `FeedEvents` for the database.
 
 import { EventEmitter } from 'node:events';
-import { openScheduledBackups } from '#backup/scheduled/scheduled-backups.ts';
+import { openBackups } from '#backup/open-backups.ts';
 import { Webhook } from '#cdc/webhook.ts';
 import { AddressRefresh } from '#cluster/bootstrap/address-refresh.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
@@ -37,7 +37,8 @@ import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { WritePath } from '#replication/write-path.ts';
 import { DiskMonitor } from '#server/disk/disk-monitor.ts';
-import { Quota } from '#server/disk/disk-space.ts';
+import { levelOf, Quota } from '#server/disk/disk-space.ts';
+import { lastNeutralizedIndex } from '#server/recovery/neutralize.ts';
 import type { RestoreAtStart } from '#server/recovery/restore-at-start.ts';
 import { recoverInstallation, SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { SnapshotSender } from '#snapshot/snapshot-sender.ts';
@@ -250,7 +251,25 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   });
   opened.defer(() => checker.stop());
 
-  // Snapshots and compaction.
+  // Backups, snapshots, and the compaction of the entries that neither needs.
+  const backups = openBackups({
+    config,
+    identity,
+    neutralizedIndex: lastNeutralizedIndex(directory, files),
+    mayRun: (): boolean => state.isTrustedLeader && !state.isCatchingUp,
+    // Twice the space at which writes are refused.
+    hasDiskSpace: () =>
+      levelOf({ ...disk.state, freeBytes: disk.state.freeBytes / 2 }, 'ok') === 'ok',
+    raft,
+    raftLog,
+    feed,
+    rounds,
+    calls,
+    alarms,
+    effects,
+    log,
+  });
+  opened.defer(() => backups?.stop());
   const sender = new SnapshotSender({
     directory,
     raft,
@@ -272,7 +291,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
       supervisor,
       settings: config.raft,
       databaseBytes,
-      holders: [sender, quarantine],
+      holders: [sender, quarantine, ...(backups ? [backups.archiver] : [])],
       quarantine,
     },
     raftLog.recovered.compactedIndex,
@@ -342,17 +361,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
       })
     : undefined;
   opened.defer(() => webhook?.stop());
-  const mayBackUp = (): boolean => state.isTrustedLeader && !state.isCatchingUp;
-  const backups = openScheduledBackups({
-    config,
-    identity,
-    mayRun: mayBackUp,
-    alarms,
-    effects,
-    monotonicMs,
-    log,
-  });
-  opened.defer(() => backups?.stop());
 
   // Everything has subscribed, so events may flow.
   await transport.listen();
@@ -403,6 +411,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     /** Transfers leadership, then closes the components in reverse order. */
     stop: async (): Promise<void> => {
       state.isStopping = true;
+      await backups?.archiver.flush();
       await leadership.resign();
       await running.disposeAsync();
     },

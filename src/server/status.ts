@@ -37,7 +37,7 @@ export const collectStatus = (
   audit: AuditState,
 ): Record<string, unknown> => {
   const { config, identity, effects, raft, members, startedMs, supervisor } = node;
-  const [cdc, backups] = [node.webhook?.status(), node.backups?.status()];
+  const { webhook, backups } = node;
   const view = node.state.view();
   const nowMs = effects.clock.wallMs();
   const voting = votingNames(raft.membership);
@@ -96,8 +96,8 @@ export const collectStatus = (
       message,
       since: new Date(sinceMs).toISOString(),
     })),
-    ...(cdc === undefined ? {} : { cdc }),
-    ...(backups === undefined ? {} : { backups }),
+    ...(webhook && { cdc: webhook.status() }),
+    ...(backups && { backups: backups.scheduled.status(), archive: backups.archiver.status() }),
     processes: {
       node: process.pid,
       writer: { pid: supervisor.pid, restarts: supervisor.restarts },

@@ -19,6 +19,7 @@ export const alarmNames = [
   'renewal_failed',
   'token_expiring',
   'backup_failed',
+  'archive_failed',
   'cdc_failed',
   'audit_failed',
   'audit_changed',

@@ -2,200 +2,127 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
-import { fetchBackup, fetchChunks } from '#backup/fetch-backup.ts';
-import {
-  type BackupProgress,
-  type BackupResult,
-  type BackupTask,
-  takeBackup,
-} from '#backup/scheduled/take-backup.ts';
+import { fetchChunks } from '#backup/fetch-backup.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
-import {
-  completeBackups,
-  expiredObjects,
-  manifestNameOf,
-  parseBackupName,
-  readManifest,
-} from '#backup/store/catalog.ts';
-import { openDirectoryStore } from '#backup/store/directory-store.ts';
+import { expiredObjects, readCatalog } from '#backup/store/catalog.ts';
+import { backupFrom, manifestNameOf, readManifest } from '#backup/store/object-names.ts';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
-import { hashContent } from '#db/reader/content-hash.ts';
-import { openEngine } from '#db/sqlite/connection.ts';
-import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
-import { writerWithEverything } from '#test/db/backup/support.ts';
-import { effects, executeJson, temporaryDirectory } from '#test/db/support.ts';
-
-const cluster = '0123456789abcdef0123456789abcdef';
-const dayMs = 24 * 3_600_000;
-const wholeSecond = (ms: number): number => Math.floor(ms / 1000) * 1000;
-
-const createTask = (directory: string, overrides: Partial<BackupTask> = {}): BackupTask => ({
-  directory,
-  cluster,
-  node: 'n1',
-  version: '0',
-  compress: true,
-  vacuum: false,
-  readBack: true,
-  intervalMs: 1,
-  keep: { count: 0, ageMs: undefined },
-  ...overrides,
-});
-
-interface Fixture {
-  readonly directory: string;
-  readonly writer: ReturnType<typeof writerWithEverything>;
-  readonly take: (
-    store: BackupStore,
-    overrides?: Partial<BackupTask>,
-    onProgress?: (progress: BackupProgress) => void,
-  ) => Promise<BackupResult>;
-  /** Lets time pass. */
-  readonly advanceClock: (ms: number) => void;
-  /** Moves only the wall clock. */
-  readonly jumpClock: (ms: number) => void;
-}
-
-const setUp = (t: TestContext): Fixture => {
-  const directory = temporaryDirectory(t);
-  let nowMs = effects.clock.wallMs();
-  let errorMs = 0;
-  const clock = { ...effects.clock, wallMs: () => nowMs + errorMs, monotonicMs: () => nowMs };
-  const writer = writerWithEverything(t, directory, { clock });
-  return {
-    directory,
-    writer,
-    take: (store, overrides = {}, onProgress = () => undefined) =>
-      takeBackup(createTask(directory, overrides), store, { ...effects, clock }, onProgress),
-    advanceClock: (ms) => {
-      nowMs += ms;
-    },
-    jumpClock: (ms) => {
-      errorMs += ms;
-    },
-  };
-};
-
-const assertStored = (result: BackupResult): Extract<BackupResult, { kind: 'stored' }> => {
-  assert.ok(result.kind === 'stored', JSON.stringify(result));
-  return result;
-};
-
-/** The hash of user data only. Replicas also compare ANALYZE statistics. */
-const contentHashOf = (directory: string): string => {
-  const { database } = currentDatabaseFiles(directory, systemFiles);
-  const engine = openEngine(database, { readonly: true, busyTimeoutMs: 0 });
-  try {
-    return hashContent(engine, false).digest;
-  } finally {
-    engine.close();
-  }
-};
-
-const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
-  assert.ok(error instanceof CodedError, String(error));
-  assert.equal(error.code, code, error.message);
-  assert.match(error.message, pattern);
-  return true;
-};
+import { convertedBytes, fileOf, stepsOf } from '#test/db/load/support.ts';
+import { ArchivedDatabase, cluster, dayMs, refusal } from './support.ts';
 
 test('a backup matches its manifest, and unchanged data is not stored again', async (t) => {
-  const { directory, writer, take, advanceClock } = setUp(t);
-  const storePath = temporaryDirectory(t);
-  const store = openDirectoryStore(storePath, systemFiles);
+  const database = new ArchivedDatabase(t);
+  const { directory, store, storePath } = database;
   const phases: string[] = [];
-  const first = assertStored(await take(store, {}, ({ phase }) => phases.push(phase)));
+  const first = await database.backUp({}, store, ({ phase }) => phases.push(phase));
   assert.deepEqual(
     [...new Set(phases)],
     ['checking', 'copying', 'sending', 'verifying', 'pruning'],
   );
-  assert.equal(first.content, contentHashOf(directory));
+  assert.equal(first.content, database.contentHash());
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
-  assert.deepEqual(parseBackupName(first.name), {
+  assert.deepEqual(backupFrom(first.name), {
+    name: first.name,
     createdMs: first.lastMs,
     cluster: cluster.slice(0, 8),
-    index: writer.state.appliedIndex,
-    compressed: true,
+    timeline: 1,
+    index: database.index,
   });
-  const path = join(temporaryDirectory(t), 'x.sqlite');
-  const fetched = await fetchBackup(store, undefined, path, systemFiles);
-  assert.equal(fetched.name, first.name);
-  assert.equal(fetched.digest, first.content);
-  assert.equal(fetched.bytes, first.databaseBytes);
-  assert.deepEqual(readFileSync(path), gunzipSync(readFileSync(join(storePath, first.name))));
+  assert.equal(gunzipSync(readFileSync(join(storePath, first.name))).length, first.databaseBytes);
+  const restored = await database.restore({});
+  assert.deepEqual([restored.name, restored.content], [first.name, first.content]);
 
+  database.advanceClock(2000);
+  assert.equal((await database.take()).result.kind, 'unchanged', 'no new entries');
+  database.write(['CREATE TABLE more(a)', 'INSERT INTO more VALUES(1)']);
   assert.equal(
-    (await take(store, { intervalMs: dayMs })).kind,
+    (await database.take({ intervalMs: dayMs })).result.kind,
     'early',
     'the time of the last backup comes from the store',
   );
-  advanceClock(2000);
-  assert.equal((await take(store)).kind, 'unchanged', 'no new entries');
-  executeJson(writer, ['CREATE TABLE once(a)']);
-  executeJson(writer, ['DROP TABLE once']);
-  assert.equal((await take(store)).kind, 'unchanged', 'new entries, but the same content');
-  executeJson(writer, ['CREATE TABLE more(a)', 'INSERT INTO more VALUES(1)']);
-  const second = assertStored(
-    await take(store, { vacuum: true, compress: false, readBack: false }),
-  );
+  const second = await database.backUp({ vacuum: true, compress: false, readBack: false });
   assert.notEqual(second.content, first.content);
-  assert.equal(second.content, contentHashOf(directory));
+  assert.equal(second.content, database.contentHash());
   assert.match(second.name, /\.sqlite$/);
   assert.equal((await readManifest(store, second.name)).content, second.content);
   await assert.rejects(
     fetchChunks(
       store.get(second.name),
       await readManifest(store, first.name),
-      `${path}.other`,
+      join(directory, 'other.sqlite'),
       systemFiles,
     ),
     refusal('backup_invalid', /longer|digest|bytes/),
   );
 });
 
-test('retention by count and age keeps the newest backup and those of other clusters', async (t) => {
-  const { writer, take, advanceClock } = setUp(t);
-  const storePath = temporaryDirectory(t);
-  const store = openDirectoryStore(storePath, systemFiles);
-  const foreign = 'stockade-20200101T000000Z-ffffffff-7.sqlite.gz';
-  const unfinished = `stockade-20200101T000000Z-${cluster.slice(0, 8)}-7.sqlite.gz`;
-  for (const name of [foreign, `${foreign}.json`, 'notes.txt', unfinished]) {
-    writeFileSync(join(storePath, name), 'x');
-  }
-  const names: string[] = [];
-  for (let at = 0; at < 4; at++) {
-    executeJson(writer, [`CREATE TABLE t${at}(a)`]);
-    names.push(assertStored(await take(store, { keep: { count: 2, ageMs: undefined } })).name);
-    advanceClock(dayMs);
-  }
-  const expectedFiles = (...backups: readonly string[]): readonly string[] =>
-    [
-      foreign,
-      `${foreign}.json`,
-      'notes.txt',
-      ...backups.flatMap((name) => [name, `${name}.json`]),
-    ].sort();
-  assert.deepEqual(readdirSync(storePath).sort(), expectedFiles(...names.slice(2)));
-  advanceClock(30 * dayMs);
-  executeJson(writer, ['CREATE TABLE late(a)']);
-  const last = assertStored(await take(store, { keep: { count: 0, ageMs: dayMs } }));
-  assert.equal(last.removed, 4);
-  assert.deepEqual(readdirSync(storePath).sort(), expectedFiles(last.name));
-  const expiredAt = (ms: number) => expiredObjects(store, cluster, { count: 1, ageMs: 1 }, ms);
-  assert.deepEqual(await expiredAt(Date.now() + 999 * dayMs), [], 'the newest is kept at any age');
-  writeFileSync(join(storePath, unfinished), '');
-  assert.deepEqual(await expiredAt(Date.now()), [unfinished]);
+test('a load, a new timeline, another engine or a damaged manifest forces a backup', async (t) => {
+  const database = new ArchivedDatabase(t);
+  const notDue = { intervalMs: dayMs };
+  const force = async (overrides = {}): Promise<string> => {
+    database.advanceClock(1);
+    const { name } = await database.backUp({ ...notDue, ...overrides });
+    assert.equal((await database.take({ ...notDue, ...overrides })).result.kind, 'early');
+    return join(database.storePath, manifestNameOf(name));
+  };
+  await force();
+  database.load(stepsOf(convertedBytes(t, fileOf(t, 'CREATE TABLE loaded(a)'))));
+  const path = await force();
+  writeFileSync(path, readFileSync(path, 'utf8').replace(/"engine": "/, '$&0.0.1/'));
+  writeFileSync(await force(), '{');
+  await force();
+  await force({ timeline: 2 });
+});
+
+test('retention keeps what its period needs, the newest backups and other objects', async (t) => {
+  const database = new ArchivedDatabase(t);
+  const { store, storePath } = database;
+  const foreign = 'stockade-20200101T000000.000Z-ffffffff-1-7.sqlite.gz';
+  const unfinished = foreign.replace('ffffffff', cluster.slice(0, 8));
+  const others = [foreign, `${foreign}.json`, 'notes.txt'];
+  for (const name of [...others, unfinished]) writeFileSync(join(storePath, name), 'x');
+  const days: { readonly name: string; readonly index: number }[] = [];
+  const passDay = async (count: number): Promise<void> => {
+    database.advanceClock(dayMs);
+    database.write([`CREATE TABLE t${days.length}(a)`]);
+    await database.archive();
+    days.push(await database.backUp({ keep: { count, periodMs: 2.5 * dayMs } }));
+  };
+  const assertKept = async (backups: number, segments: number): Promise<void> => {
+    const catalog = await readCatalog(store, cluster);
+    const expected = days.slice(-backups).map(({ name }) => name);
+    assert.deepEqual(
+      catalog.backups.map(({ name }) => name),
+      expected,
+    );
+    assert.equal(catalog.segments.length, segments);
+    assert.equal(readdirSync(storePath).length, others.length + 2 * backups + segments);
+  };
+  for (let day = 0; day < 6; day++) await passDay(5);
+  await assertKept(5, 4);
+  await passDay(1);
+  await assertKept(4, 4);
+  const periodStartMs = database.clock.wallMs() - 2.5 * dayMs;
+  const restored = await database.restore({ cluster, to: periodStartMs });
+  assert.equal(restored.index, days.at(-4)?.index);
+
+  const catalog = await readCatalog(store, cluster);
+  const expired = await expiredObjects(store, catalog, { count: 1, periodMs: 1 }, 9e12);
+  assert.ok(!expired.includes(days.at(-1)?.name ?? ''), 'the newest is kept at any age');
+  assert.deepEqual(
+    await expiredObjects(store, catalog, { count: 1, periodMs: undefined }, 9e12),
+    [],
+  );
 });
 
 test('a backup corrupted by the store gets no manifest and is removed', async (t) => {
-  const { take } = setUp(t);
-  const storePath = temporaryDirectory(t);
-  const plain = openDirectoryStore(storePath, systemFiles);
+  const database = new ArchivedDatabase(t);
+  const { store: plain, storePath } = database;
   const damaging: BackupStore = {
     ...plain,
     put: async (name, file, onSent) => {
@@ -205,15 +132,14 @@ test('a backup corrupted by the store gets no manifest and is removed', async (t
       writeFileSync(join(storePath, name), bytes);
     },
   };
-  await assert.rejects(take(damaging), (error) => error instanceof CodedError);
+  await assert.rejects(database.take({}, damaging), (error) => error instanceof CodedError);
   assert.deepEqual(readdirSync(storePath), []);
 });
 
 test('a corrupt, truncated, oversized, mismatching or non-database backup is refused', async (t) => {
-  const { take, directory } = setUp(t);
-  const storePath = temporaryDirectory(t);
-  const store = openDirectoryStore(storePath, systemFiles);
-  const { name } = assertStored(await take(store));
+  const database = new ArchivedDatabase(t);
+  const { directory, store, storePath } = database;
+  const { name } = await database.backUp();
   const manifest = await readManifest(store, name);
   const good = readFileSync(join(storePath, name));
   const path = join(directory, 'fetched.sqlite');
@@ -244,7 +170,8 @@ test('a corrupt, truncated, oversized, mismatching or non-database backup is ref
 });
 
 test('an S3 backup is signed and verified, and a failure leaves no objects', async (t) => {
-  const { take, writer, directory, advanceClock } = setUp(t);
+  const database = new ArchivedDatabase(t);
+  const { directory } = database;
   const server = await S3Server.start(t);
   writeFileSync(join(directory, 'ca.pem'), server.ca);
   writeFileSync(
@@ -255,63 +182,66 @@ test('an S3 backup is signed and verified, and a failure leaves no objects', asy
   const settings = readStoreSettings(join(directory, 'store.json'), systemFiles);
   const store = await openStore(settings, systemFiles, new AbortController().signal);
   t.after(() => store.close());
-  const { name, content } = assertStored(await take(store));
+  const { name, content } = await database.backUp({}, store);
   assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
-  assert.equal(content, contentHashOf(directory));
-  executeJson(writer, ['CREATE TABLE other(a)']);
-  advanceClock(2000);
+  assert.equal(content, database.contentHash());
+  database.advanceClock(2000);
+  database.write(['CREATE TABLE other(a)']);
   server.fault = ({ method, url }) =>
     method === 'PUT' && url.includes('.json') ? { status: 403, code: 'AccessDenied' } : undefined;
-  await assert.rejects(take(store), refusal('store_failed', /AccessDenied/));
+  await assert.rejects(database.take({}, store), refusal('store_failed', /AccessDenied/));
   assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
   server.fault = ({ method }) =>
     method === 'DELETE' ? { status: 403, code: 'AccessDenied' } : undefined;
-  const result = assertStored(await take(store, { keep: { count: 1, ageMs: undefined } }));
-  assert.match(result.pruneError, /AccessDenied/, 'the backup still succeeds');
-  assert.equal(completeBackups(await store.list()).length, 2);
+  const keep = { count: 1, periodMs: 1 };
+  await database.backUp({ keep }, store);
+  database.advanceClock(2000);
+  database.write(['CREATE TABLE third(a)']);
+  const { result, pruneError } = await database.take({ keep }, store);
+  assert.match(pruneError, /AccessDenied/);
+  assert.equal(result.kind, 'stored', 'the backup still succeeds');
+  assert.equal((await readCatalog(store)).backups.length, 3);
 });
 
 test('a malformed manifest is refused', async (t) => {
-  const { take } = setUp(t);
-  const storePath = temporaryDirectory(t);
-  const store = openDirectoryStore(storePath, systemFiles);
-  const { name } = assertStored(await take(store));
+  const database = new ArchivedDatabase(t);
+  const { store, storePath } = database;
+  const { name } = await database.backUp();
   const path = join(storePath, manifestNameOf(name));
   const good = JSON.parse(readFileSync(path, 'utf8')) as Record<string, unknown>;
   const cases = [
     '{',
     '1',
-    { ...good, format: 2 },
+    { ...good, format: 1 },
     { ...good, bytes: -1 },
     { ...good, sha256: 'x' },
     { ...good, cluster: 1 },
-    { ...good, compressed: 1 },
+    { ...good, name: 'another' },
     'x'.repeat(100_000),
   ];
   for (const content of cases) {
     writeFileSync(path, typeof content === 'string' ? content : JSON.stringify(content));
     await assert.rejects(readManifest(store, name), refusal('backup_invalid', /manifest of/));
   }
-  assert.ok(wholeSecond(Number(good['createdMs'])) === good['createdMs']);
 });
 
 for (const [direction, jumpMs] of [
   ['forwards', 400 * dayMs],
   ['backwards', -400 * dayMs],
 ] as const) {
-  test(`a clock that jumps ${direction} and is corrected expires no backup early`, async (t) => {
-    const { writer, take, advanceClock, jumpClock } = setUp(t);
-    const store = openDirectoryStore(temporaryDirectory(t), systemFiles);
-    const names: string[] = [];
+  test(`a clock that jumps ${direction} and is corrected expires nothing early`, async (t) => {
+    const database = new ArchivedDatabase(t);
+    const days: { readonly name: string; readonly index: number }[] = [];
     for (const [day, errorMs] of [0, 0, jumpMs, 0, -jumpMs, 0, 0].entries()) {
-      advanceClock(dayMs);
-      jumpClock(errorMs);
-      executeJson(writer, [`CREATE TABLE t${day}(a)`]);
-      names.push(assertStored(await take(store, { keep: { count: 3, ageMs: 7 * dayMs } })).name);
-      const stored = completeBackups(await store.list()).map(({ name }) => name);
-      assert.deepEqual(stored.sort(), names.slice(-3).sort(), `day ${day}`);
-      const path = join(temporaryDirectory(t), 'newest.sqlite');
-      assert.equal((await fetchBackup(store, undefined, path, systemFiles)).name, names.at(-1));
+      database.advanceClock(dayMs);
+      database.jumpClock(errorMs);
+      database.write([`CREATE TABLE t${day}(a)`]);
+      await database.archive();
+      days.push(await database.backUp({ keep: { count: 1, periodMs: 2.5 * dayMs } }));
+      const { name, index } = days.slice(-4)[0] ?? assert.fail();
+      const oldest = await database.restore({ name, before: database.index + 1 });
+      assert.equal(oldest.content, database.contentHash(), `day ${day}, from entry ${index}`);
+      assert.equal((await database.restore({})).name, days.at(-1)?.name);
     }
   });
 }

@@ -49,11 +49,15 @@ const prepare = async (
   return { port, password, pids, execute };
 };
 
-/** @param program the bundled main program of `stockade` */
+/**
+ * @param program the bundled main program of `stockade`
+ * @param archives archive the writes, which rqlite cannot
+ */
 export const startStockade = async (
   program: string,
   directory: string,
   count: number,
+  archives = false,
 ): Promise<BenchCluster> => {
   const portBase = await freePortBase(count);
   startServer(process.execPath, [
@@ -63,6 +67,7 @@ export const startStockade = async (
     directory,
     `--port-base=${portBase}`,
     `--nodes=${count}`,
+    ...(archives ? [] : ['--no-archive']),
   ]);
   const path = join(directory, 'cluster.json');
   await eventually('Stockade has started', () => Promise.resolve(existsSync(path)));

@@ -63,7 +63,7 @@ const literalRead = workload('read, value in the SQL text', 16, [
   '/db/query',
   '["SELECT * FROM item WHERE id = @"]',
 ]);
-const literalUpdate = workload('update, values in the SQL text', 16, [
+export const literalUpdate = workload('update, values in the SQL text', 16, [
   '/db/execute',
   '["UPDATE item SET amount = @ WHERE id = @"]',
 ]);

@@ -1,26 +1,45 @@
-// The process that fetches and verifies a backup for a restore, so that the node never opens an
-// untrusted file. When its IPC channel closes, it removes its files and exits.
+// The process that fetches, replays and verifies backups, so that neither a node nor a command
+// opens an untrusted file. When its IPC channel closes, it removes its files and exits.
 
-import { basename } from 'node:path';
-import { fetchBackup, fetchChunks } from '#backup/fetch-backup.ts';
+import { basename, dirname } from 'node:path';
+import { fetchChunks } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
+import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
 import { newBackupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
 import { Upload } from '#db/load/upload.ts';
+import { setTempDirectory } from '#db/sqlite/connection.ts';
+import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openStream } from '#io/file-streams.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { type ChunkRange, readRange, serveJob } from '#ipc/job.ts';
+import { type ChunkRange, readRange, serveJob, toJobError } from '#ipc/job.ts';
+import {
+  type ReplayOptions,
+  type RestoredDatabase,
+  type RestoreProgress,
+  restoreDatabase,
+  verifyStore,
+} from './replay.ts';
+import { describeRanges, planRestore, type RestoreTarget, selectRuns } from './target.ts';
+
+/** Store settings can contain credentials, so they are never command-line arguments. */
+export interface StoreOrigin {
+  readonly store: StoreSettings;
+  readonly target: RestoreTarget;
+}
 
 /** The source of a restore: a store or a local file. */
 export type BackupOrigin =
-  | { readonly kind: 'store'; readonly store: StoreSettings; readonly name: string | undefined }
+  | ({ readonly kind: 'store' } & StoreOrigin)
   | { readonly kind: 'file'; readonly path: string };
 
 /** A fetched and verified backup. */
 export interface RestoreFileInfo {
   readonly name: string;
+  /** The last entry that was replayed, for a store. */
+  readonly index?: number;
   /** Content hash, hexadecimal. */
   readonly content: string;
   readonly rows: number;
@@ -29,10 +48,65 @@ export interface RestoreFileInfo {
   readonly digest: string;
 }
 
+/** What the parent serves. */
+export interface FetchEvents {
+  progress(progress: RestoreProgress): void;
+  /** One step of `verify` has succeeded, or failed. */
+  verified(database: RestoredDatabase): void;
+  failed(reason: string): void;
+}
+
 const { files } = systemEffects;
 const cancellation = new AbortController();
 let upload: Upload | undefined;
-let work: Promise<RestoreFileInfo> | undefined;
+let work: Promise<unknown> | undefined;
+
+/** Runs `use` on a store. If it fails, the error says what the store can restore. */
+const withStore = async <Value>(
+  { store: settings, target }: StoreOrigin,
+  path: string,
+  use: (catalog: Catalog, options: ReplayOptions) => Promise<Value>,
+): Promise<Value> => {
+  setTempDirectory(dirname(path));
+  const identities = readIdentities(settings.identityFile, files);
+  const store = await openStore(settings, files, cancellation.signal);
+  const onProgress = (progress: RestoreProgress): void => {
+    cancellation.signal.throwIfAborted();
+    parent.progress(progress);
+    // A replay does not yield to the event loop between batches.
+    channel.flush();
+  };
+  let catalog: Catalog | undefined;
+  try {
+    catalog = await readCatalog(store, target.cluster);
+    return await use(catalog, { store, identities, path, effects: systemEffects, onProgress });
+  } catch (thrown) {
+    if (catalog === undefined) throw thrown;
+    const { code, message, details } = toJobError(thrown);
+    const hint = `${details.hint ?? ''} ${describeRanges(catalog)}`.trim();
+    throw new CodedError(code, message, { hint });
+  } finally {
+    store.close();
+  }
+};
+
+const restoreTo = (path: string, origin: StoreOrigin): Promise<RestoredDatabase> =>
+  withStore(origin, path, async (catalog, options) =>
+    restoreDatabase(await planRestore(options, catalog, origin.target), options),
+  );
+
+const verify = (path: string, origin: StoreOrigin): Promise<void> =>
+  withStore(origin, path, async (catalog, options) => {
+    let faults = 0;
+    const runs = selectRuns(catalog, origin.target);
+    for await (const result of verifyStore({ ...catalog, runs }, options)) {
+      if (result instanceof CodedError) {
+        faults += 1;
+        parent.failed(`${result.message}. ${result.details.hint ?? ''}`.trim());
+      } else parent.verified(result);
+    }
+    if (faults > 0) throw new CodedError('backup_invalid', 'the store failed verification');
+  });
 
 const fetchToFile = async (
   origin: BackupOrigin,
@@ -44,14 +118,8 @@ const fetchToFile = async (
     const { rows, digest } = await fetchChunks(stream, undefined, path, files);
     return { name: basename(origin.path), rows, content: digest };
   }
-  const identities = readIdentities(origin.store.identityFile, files);
-  const store = await openStore(origin.store, files, cancellation.signal);
-  try {
-    const { name, rows, digest } = await fetchBackup(store, origin.name, path, files, identities);
-    return { name, rows, content: digest };
-  } finally {
-    store.close();
-  }
+  const { name, index, rows, digest } = await restoreTo(path, origin);
+  return { name, index, rows, content: digest };
 };
 
 /** Fetches the backup and builds the database file to replicate. */
@@ -70,20 +138,30 @@ const prepareFile = async (directory: string, origin: BackupOrigin): Promise<Res
   }
 };
 
+/** Lets the process wait for `promise` before it exits. */
+const track = <Value>(promise: Promise<Value>): Promise<Value> => {
+  work = promise;
+  return promise;
+};
+
 const service = {
-  /** Store settings can contain credentials, so they are never command-line arguments. */
-  fetch: ({ directory, origin }: { readonly directory: string; readonly origin: BackupOrigin }) => {
-    work = prepareFile(directory, origin);
-    return work;
-  },
+  /** For a node: prepares the file that `read` returns. */
+  fetch: ({ directory, origin }: { directory: string; origin: BackupOrigin }) =>
+    track(prepareFile(directory, origin)),
   read: (range: ChunkRange) => readRange(upload, range),
+
+  /** For commands. `path` is an unused name in a private directory. */
+  restore: ({ path, origin }: { path: string; origin: StoreOrigin }) =>
+    track(restoreTo(path, origin)),
+  verify: ({ path, origin }: { path: string; origin: StoreOrigin }) => track(verify(path, origin)),
 };
 
 export type FetchService = typeof service;
 
 lowerPriority();
-serveJob(service, async () => {
+const channel = serveJob(service, async () => {
   cancellation.abort();
   await work?.catch(() => undefined);
   upload?.close();
 });
+const parent = channel.notifier<FetchEvents>();

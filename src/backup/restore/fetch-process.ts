@@ -2,9 +2,20 @@
 
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { startJob } from '#ipc/job.ts';
+import { type Job, startJob } from '#ipc/job.ts';
 import type { LoadableFile } from '#protocol/backend.ts';
-import type { BackupOrigin, FetchService, RestoreFileInfo } from './fetch-main.ts';
+import type { BackupOrigin, FetchEvents, FetchService, RestoreFileInfo } from './fetch-main.ts';
+
+/** The caller must release the job. A command passes `events`, and stops it with Ctrl-C. */
+export const startFetchJob = (events?: FetchEvents): Job<FetchService> => {
+  const job = startJob<FetchService>(
+    new URL('./fetch-main.ts', import.meta.url),
+    'stockade-restore',
+    { environment: credentialEnvironment(processEnvironment()), inGroup: events !== undefined },
+  );
+  job.channel.serve<Partial<FetchEvents>>(events ?? { progress: () => undefined });
+  return job;
+};
 
 /** A verified backup, readable until it is released. */
 export interface RestoreSource {
@@ -22,13 +33,7 @@ export const openRestoreSource = async (
   directory: string,
   origin: BackupOrigin,
 ): Promise<RestoreSource> => {
-  const job = startJob<FetchService>(
-    new URL('./fetch-main.ts', import.meta.url),
-    'stockade-restore',
-    {
-      environment: credentialEnvironment(processEnvironment()),
-    },
-  );
+  const job = startFetchJob();
   const { release } = job;
   try {
     const info = await job.calls.fetch({ directory, origin });

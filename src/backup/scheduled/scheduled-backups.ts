@@ -1,23 +1,19 @@
 // Schedules backups on the leader, one at a time, and reports their status. The interval counts
 // from the newest backup in the store. A child process does the work.
+import type { Archiver } from '#backup/archive/archiver.ts';
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
-import { credentialEnvironment, readStoreSettings } from '#backup/store/open-store.ts';
-import type { NodeConfig } from '#config/config.ts';
+import { credentialEnvironment } from '#backup/store/open-store.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { CodedError, toCodedError } from '#errors.ts';
-import { timeUntilDueMs } from '#io/clock.ts';
-import type { NodeEffects } from '#io/effects.ts';
+import { type Clock, timeUntilDueMs } from '#io/clock.ts';
 import { type Job, startJob } from '#ipc/job.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { version } from '#version.ts';
 import type { ScheduledEvents, ScheduledService } from './scheduled-main.ts';
-import type { BackupProgress, BackupResult, BackupTask } from './take-backup.ts';
+import type { BackupProgress, BackupResult, BackupRun, BackupTask } from './take-backup.ts';
 
-/** A new leader lets its cluster settle first. */
-const settleMs = 2000;
 /** The delay after a failure. It doubles up to `retryMsMax` or the backup interval. */
 const retryMsMin = 60_000;
 const retryMsMax = 3_600_000;
@@ -31,13 +27,14 @@ export interface ScheduledBackupsOptions {
    * @throws CodedError `config_invalid`
    */
   readonly store: () => StoreSettings;
-  readonly task: BackupTask;
+  readonly task: Omit<BackupTask, 'timeline'>;
+  readonly archiver: Archiver;
+  readonly feed: Pick<ApplyFeed, 'on'>;
   readonly alarms: Alarms;
   readonly log: Logger;
   /** Whether this node is the leader and its data can be trusted. */
   readonly mayRun: () => boolean;
-  readonly monotonicMs: () => number;
-  readonly wallMs: () => number;
+  readonly clock: Clock;
 }
 
 type RunResult = 'stored' | 'unchanged' | 'failed';
@@ -54,8 +51,9 @@ export class ScheduledBackups {
   readonly #timer: NodeJS.Timeout;
   #storeDescription: string;
   readonly #counts: Record<RunResult, number> = { stored: 0, unchanged: 0, failed: 0 };
-  /** The monotonic time of the next attempt; undefined unless this node is the leader. */
-  #nextAttemptMs: number | undefined;
+  /** The monotonic time of the next attempt. */
+  #nextAttemptMs = 0;
+  #isCheckWanted = false;
   #job: Job<ScheduledService> | undefined;
   #jobStartMs = 0;
   #progress: BackupProgress | undefined;
@@ -69,6 +67,10 @@ export class ScheduledBackups {
     this.#options = options;
     this.#storeDescription = describeStore(options.store());
     this.#timer = setInterval(() => this.#tick(), tickMs);
+    options.archiver.on('started', () => this.#check());
+    options.feed.on('applied', ({ replaced }) => {
+      this.#isCheckWanted ||= replaced;
+    });
   }
 
   /** The section of `/status`. Every key is always present. */
@@ -118,27 +120,34 @@ export class ScheduledBackups {
     this.#job = undefined;
   }
 
+  /** Takes a backup now, if the archive needs one. */
+  #check(): void {
+    this.#isCheckWanted = true;
+    this.#tick();
+  }
+
   #tick(): void {
-    const { mayRun, monotonicMs, alarms } = this.#options;
-    const now = monotonicMs();
+    const { mayRun, archiver, clock, alarms } = this.#options;
+    const now = clock.monotonicMs();
     if (!mayRun()) {
-      if (this.#nextAttemptMs === undefined) return;
       // The new leader takes over the schedule and the alarm.
-      this.#nextAttemptMs = undefined;
       this.#consecutiveFailures = 0;
       alarms.clear('backup_failed');
       this.#job?.release();
       this.#job = undefined;
-      return;
-    }
-    this.#nextAttemptMs ??= now + settleMs;
-    if (this.#job !== undefined) {
+    } else if (this.#job !== undefined) {
       if (now - this.#jobStartMs > backupMsMax) this.#job.release();
-    } else if (now >= this.#nextAttemptMs) void this.#run(now);
+    } else if (
+      archiver.timeline !== undefined &&
+      (this.#isCheckWanted || now >= this.#nextAttemptMs)
+    ) {
+      void this.#run(now, archiver.timeline);
+    }
   }
 
-  async #run(now: number): Promise<void> {
-    const { task } = this.#options;
+  async #run(now: number, timeline: number): Promise<void> {
+    const task = { ...this.#options.task, timeline };
+    this.#isCheckWanted = false;
     this.#jobStartMs = now;
     let store: StoreSettings;
     try {
@@ -169,15 +178,17 @@ export class ScheduledBackups {
     else this.#onSuccess(result);
   }
 
-  #onSuccess(result: BackupResult): void {
-    const { alarms, log, wallMs, monotonicMs, task } = this.#options;
+  #onSuccess({ ranges, pruneError, result }: BackupRun): void {
+    const { archiver, alarms, log, clock, task } = this.#options;
+    archiver.ranges = ranges;
+    if (pruneError !== '') log.warn({ reason: pruneError }, 'old backups could not be removed');
     this.#consecutiveFailures = 0;
     this.#newestMs = result.lastMs;
     alarms.clear('backup_failed');
-    const now = monotonicMs();
+    const now = clock.monotonicMs();
     this.#nextAttemptMs = now + task.intervalMs;
     if (result.kind === 'early') {
-      this.#nextAttemptMs = now + timeUntilDueMs(result.lastMs, task.intervalMs, wallMs());
+      this.#nextAttemptMs = now + timeUntilDueMs(result.lastMs, task.intervalMs, clock.wallMs());
       return;
     }
     this.#counts[result.kind] += 1;
@@ -187,19 +198,17 @@ export class ScheduledBackups {
     }
     this.#lastStored = { ...result, tookMs: Math.round(now - this.#jobStartMs) };
     log.info({ backup: describeBackup(this.#lastStored) }, 'backup stored and verified');
-    if (result.pruneError !== '') {
-      log.warn({ reason: result.pruneError }, 'old backups could not be removed');
-    }
   }
 
   #onFailure(error: Error): void {
-    const { alarms, wallMs, monotonicMs, task } = this.#options;
+    const { alarms, clock, task } = this.#options;
     this.#consecutiveFailures += 1;
     this.#counts.failed += 1;
     const hint = error instanceof CodedError ? ` ${error.details.hint ?? ''}` : '';
     const message = `a scheduled backup failed: ${error.message}.${hint}`.trim();
-    this.#lastFailure = { message, atMs: wallMs() };
-    this.#nextAttemptMs = monotonicMs() + retryDelayMs(this.#consecutiveFailures, task.intervalMs);
+    this.#lastFailure = { message, atMs: clock.wallMs() };
+    this.#nextAttemptMs =
+      clock.monotonicMs() + retryDelayMs(this.#consecutiveFailures, task.intervalMs);
     alarms.raise('backup_failed', message);
   }
 }
@@ -214,51 +223,3 @@ const describeBackup = ({
   ...rest,
   at: formatTime(lastMs),
 });
-
-export interface OpenScheduledOptions {
-  readonly config: NodeConfig;
-  readonly effects: NodeEffects;
-  readonly identity: DirectoryIdentity;
-  readonly log: Logger;
-  readonly alarms: Alarms;
-  readonly mayRun: () => boolean;
-  readonly monotonicMs: () => number;
-}
-
-/** Returns undefined if not configured. @throws CodedError `config_invalid`, `file_permissions` */
-export const openScheduledBackups = (
-  options: OpenScheduledOptions,
-): ScheduledBackups | undefined => {
-  const { config, effects, identity, log, alarms, mayRun, monotonicMs } = options;
-  const {
-    store: storeFile,
-    interval,
-    compress,
-    vacuum,
-    readBack,
-    keep,
-    keepFor,
-  } = config.backup.auto;
-  if (storeFile === undefined || interval === undefined) return undefined;
-  const store = (): StoreSettings => readStoreSettings(storeFile, effects.files);
-  const { name: node, cluster } = identity;
-  return new ScheduledBackups({
-    store,
-    task: {
-      directory: config.node.data,
-      cluster,
-      node,
-      version,
-      compress,
-      vacuum,
-      readBack,
-      keep: { count: keep, ageMs: keepFor },
-      intervalMs: interval,
-    },
-    alarms,
-    log,
-    mayRun,
-    monotonicMs,
-    wallMs: () => effects.clock.wallMs(),
-  });
-};

@@ -6,12 +6,7 @@ import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
-import {
-  type BackupProgress,
-  type BackupResult,
-  type BackupTask,
-  takeBackup,
-} from './take-backup.ts';
+import { type BackupProgress, type BackupRun, type BackupTask, takeBackup } from './take-backup.ts';
 
 /** Store settings can contain credentials, so they are never command-line arguments. */
 interface BackupRequest {
@@ -25,9 +20,9 @@ export interface ScheduledEvents {
 }
 
 const cancellation = new AbortController();
-let work: Promise<BackupResult> | undefined;
+let work: Promise<BackupRun> | undefined;
 
-const run = async ({ task, store: settings }: BackupRequest): Promise<BackupResult> => {
+const run = async ({ task, store: settings }: BackupRequest): Promise<BackupRun> => {
   const { recipients } = settings;
   const store = await openStore(settings, systemEffects.files, cancellation.signal);
   return takeBackup({ ...task, recipients }, store, systemEffects, node.progress).finally(() =>

@@ -1,26 +1,35 @@
-// Takes one scheduled backup: checks that it is due and that the data has changed, then copies,
-// compresses, encrypts, uploads and verifies it, writes the manifest and removes expired backups.
+// Takes one scheduled backup, if it is due or the archive needs it: copies, compresses, encrypts,
+// uploads and verifies it, and writes the manifest. Then removes what has expired.
 
 import { encrypt } from '#backup/encryption.ts';
 import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
-import type { BackupStore, UploadSource } from '#backup/store/backup-store.ts';
+import { type BackupStore, type UploadSource, writeObject } from '#backup/store/backup-store.ts';
 import {
-  backupsOf,
-  encodeManifest,
+  type Catalog,
   expiredObjects,
+  type Range,
+  type Retention,
+  rangesOf,
+  readCatalog,
+} from '#backup/store/catalog.ts';
+import {
   formatBackupName,
   type Manifest,
   manifestFormat,
   manifestNameOf,
-  type Retention,
-  readManifest,
   shortClusterId,
-} from '#backup/store/catalog.ts';
+  tryReadManifest,
+} from '#backup/store/object-names.ts';
 import { newBackupPath } from '#db/backup/backup-copy.ts';
-import { type BackupState, backupStateOf, positionIn } from '#db/backup/backup-state.ts';
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
 import { type CreatedBackup, createBackup } from '#db/backup/create-backup.ts';
-import { CodedError } from '#errors.ts';
+import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
+import { lastLoadId } from '#db/load/load-store.ts';
+import { hashContent } from '#db/reader/content-hash.ts';
+import type { Engine } from '#db/sqlite/connection.ts';
+import { PositionStore } from '#db/storage/position.ts';
+import { messageOf } from '#errors.ts';
+import { invariant } from '#invariant.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 
@@ -28,8 +37,9 @@ import type { NodeEffects } from '#io/effects.ts';
 export interface BackupTask {
   readonly directory: string;
   readonly cluster: string;
+  /** The timeline of the archive that this node is writing. */
+  readonly timeline: number;
   readonly node: string;
-  readonly version: string;
   readonly compress: boolean;
   readonly vacuum: boolean;
   /** Verify by downloading the stored object, instead of checking the local file. */
@@ -37,7 +47,7 @@ export interface BackupTask {
   /** The age public keys to encrypt to. Absent: no encryption. */
   readonly recipients?: readonly string[] | undefined;
   readonly keep: Retention;
-  /** No backup is taken while the newest one is younger than this. */
+  /** The next backup is due this long after the newest. */
   readonly intervalMs: number;
 }
 
@@ -62,29 +72,28 @@ export type BackupResult =
       readonly content: string;
       readonly bytes: number;
       readonly databaseBytes: number;
-      readonly removed: number;
-      /** The error from removing expired backups, or empty. */
-      readonly pruneError: string;
     };
 
-/** Aborts the copy when the data has not changed. */
-class DataUnchanged extends Error {}
+export interface BackupRun {
+  readonly result: BackupResult;
+  /** What can be restored afterwards. */
+  readonly ranges: readonly Range[];
+  /** The error from removing expired objects, or empty. It does not fail the backup. */
+  readonly pruneError: string;
+}
 
-const readLatestManifest = async (
-  store: BackupStore,
-  cluster: string,
-): Promise<Manifest | undefined> => {
-  const [newest] = await backupsOf(store, await store.list(), cluster);
-  return newest === undefined ? undefined : readManifest(store, newest.name);
-};
+/** What is known of a backup before it is copied. */
+type BackupState = Omit<Manifest, 'databaseBytes' | 'bytes' | 'sha256'>;
 
-const textSource = (text: string): UploadSource => {
-  const content = Buffer.from(text);
-  return {
-    bytes: content.length,
-    read: (into, position) => content.copy(into, 0, position),
-  };
-};
+/** Cancels the copy. */
+class NotNeeded extends Error {
+  readonly result: BackupResult;
+
+  constructor(result: BackupResult) {
+    super(result.kind);
+    this.result = result;
+  }
+}
 
 async function* readChunks(file: UploadSource): AsyncGenerator<Buffer> {
   const chunkBytes = 1024 * 1024;
@@ -97,11 +106,12 @@ async function* readChunks(file: UploadSource): AsyncGenerator<Buffer> {
   }
 }
 
-class BackupRun {
+class BackupTaker {
   readonly #task: BackupTask;
   readonly #store: BackupStore;
   readonly #effects: NodeEffects;
   readonly #onProgress: (progress: BackupProgress) => void;
+  #createdMs = 0;
 
   constructor(
     task: BackupTask,
@@ -115,43 +125,93 @@ class BackupRun {
     this.#onProgress = onProgress;
   }
 
-  async run(): Promise<BackupResult> {
-    const { cluster, intervalMs, compress } = this.#task;
+  async run(): Promise<BackupRun> {
+    const { cluster, keep } = this.#task;
+    const store = this.#store;
     this.#reportPhase('checking');
-    const last = await readLatestManifest(this.#store, cluster);
-    const createdMs = Math.floor(this.#effects.clock.wallMs() / 1000) * 1000;
-    if (last !== undefined && timeUntilDueMs(last.createdMs, intervalMs, createdMs) > 0) {
-      return { kind: 'early', lastMs: last.createdMs };
-    }
-    this.#reportPhase('copying');
-    let state: BackupState | undefined;
-    let backup: CreatedBackup;
-    // A backup for other keys does not count, because those keys may have been lost.
-    const sameKeys = String(last?.recipients) === String(this.#task.recipients);
+    const result = await this.#take(await readCatalog(store, cluster)).catch((error: unknown) => {
+      if (error instanceof NotNeeded) return error.result;
+      throw error;
+    });
+    this.#reportPhase('pruning');
+    let catalog = await readCatalog(store, cluster);
+    let pruneError = '';
     try {
-      backup = await createBackup(this.#source, this.#task.vacuum, (snapshot) => {
-        const { index, term } = positionIn(snapshot);
-        if (sameKeys && last?.index === index && last.term === term) throw new DataUnchanged();
-        state = backupStateOf(snapshot);
-        if (sameKeys && last?.content === state.digest) throw new DataUnchanged();
-      });
+      const expired = await expiredObjects(store, catalog, keep, this.#effects.clock.wallMs());
+      for (const name of expired) await store.remove(name);
+      if (expired.length > 0) catalog = await readCatalog(store, cluster);
     } catch (error) {
-      if (!(error instanceof DataUnchanged)) throw error;
-      return { kind: 'unchanged', lastMs: last?.createdMs ?? 0 };
+      pruneError = messageOf(error);
     }
-    if (state === undefined)
-      throw new CodedError('internal', 'the state of the copy was not recorded');
-    const databaseBytes = backup.bytes;
+    return { result, ranges: rangesOf(catalog), pruneError };
+  }
+
+  async #take(catalog: Catalog): Promise<BackupResult> {
+    const { vacuum, compress } = this.#task;
+    const newest = catalog.backups.at(-1);
+    const last = newest && (await tryReadManifest(this.#store, newest.name));
+    let state: BackupState | undefined;
+    const inspect = (snapshot: Engine): void => {
+      if (last !== undefined) this.#cancelUnlessNeeded(snapshot, catalog, last);
+      this.#reportPhase('copying');
+      state = this.#describe(snapshot, last);
+    };
+    const backup: CreatedBackup = await createBackup(this.#source, vacuum, inspect, true);
+    invariant(state !== undefined, 'a copy is inspected');
     const { files } = this.#effects;
     const file = await prepareForUpload(backup, compress, newBackupPath(this.#source), files);
     try {
-      // After a restore, cluster time is lower than in the last backup.
-      const sinceLastMs = Math.max(1, state.clusterTimeMs - (last?.clusterTimeMs ?? 0));
-      const elapsedMs = last === undefined ? 0 : last.elapsedMs + sinceLastMs;
-      return await this.#send(file, { ...state, createdMs, elapsedMs, databaseBytes });
+      const { bytes, sha256 } = file;
+      return await this.#send(file, { ...state, databaseBytes: backup.bytes, bytes, sha256 });
     } finally {
       file.close();
     }
+  }
+
+  #cancelUnlessNeeded(snapshot: Engine, { runs }: Catalog, last: Manifest): void {
+    const { timeline, recipients, intervalMs } = this.#task;
+    const store = new PositionStore(snapshot);
+    const base = runs.findLast((run) => run.timeline === timeline)?.backups.at(-1);
+    // A replay should not have to cross any of these changes. The old keys may have been lost.
+    const isUsable =
+      base?.name === last.name &&
+      last.load === lastLoadId(store) &&
+      last.engine === ownEngine().id &&
+      String(last.recipients) === String(recipients);
+    if (!isUsable) return;
+    const lastMs = base.createdMs;
+    if (timeUntilDueMs(lastMs, intervalMs, this.#effects.clock.wallMs()) > 0) {
+      throw new NotNeeded({ kind: 'early', lastMs });
+    }
+    if (store.read().clusterTimeMs === last.clusterTimeMs) {
+      throw new NotNeeded({ kind: 'unchanged', lastMs });
+    }
+  }
+
+  #describe(snapshot: Engine, last: Manifest | undefined): BackupState {
+    const { cluster, timeline, node, compress } = this.#task;
+    const store = new PositionStore(snapshot);
+    const { index, term, clusterTimeMs } = store.read();
+    // After the snapshot was opened, so that the backup has no write that is later.
+    const createdMs = Math.floor(this.#effects.clock.wallMs());
+    this.#createdMs = createdMs;
+    const stem = formatBackupName({ createdMs, cluster: shortClusterId(cluster), timeline, index });
+    const { digest: content, rows } = hashContent(snapshot, false);
+    return {
+      format: manifestFormat,
+      name: compress ? `${stem}.gz` : stem,
+      cluster,
+      node,
+      engine: ownEngine().id,
+      load: lastLoadId(store),
+      index,
+      term,
+      clusterTimeMs,
+      // After a restore, cluster time is lower than in the last backup.
+      elapsedMs: last ? last.elapsedMs + Math.max(0, clusterTimeMs - last.clusterTimeMs) : 0,
+      content,
+      rows,
+    };
   }
 
   get #source() {
@@ -162,87 +222,37 @@ class BackupRun {
     this.#onProgress({ phase, bytes: 0, bytesAll: 0 });
   }
 
-  async #send(
-    file: UploadableBackup,
-    state: BackupState & Pick<Manifest, 'createdMs' | 'elapsedMs' | 'databaseBytes'>,
-  ): Promise<BackupResult> {
-    const { cluster, node, version, compress: compressed } = this.#task;
-    const {
-      index,
-      term,
-      createdMs,
-      clusterTimeMs,
-      elapsedMs,
-      databaseBytes,
-      digest: content,
-      rows,
-    } = state;
-    const { bytes, sha256 } = file;
-    const name = formatBackupName({
-      createdMs,
-      cluster: shortClusterId(cluster),
-      index,
-      compressed,
-    });
-    const manifest: Manifest = {
-      format: manifestFormat,
-      cluster,
-      node,
-      version,
-      index,
-      term,
-      createdMs,
-      clusterTimeMs,
-      elapsedMs,
-      content,
-      rows,
-      databaseBytes,
-      compressed,
-      bytes,
-      sha256,
-    };
+  async #send(file: UploadableBackup, manifest: Manifest): Promise<BackupResult> {
     const { recipients, readBack } = this.#task;
     // The node has no private key, so it checks the content before it encrypts.
     if (!readBack || recipients !== undefined) await this.#verify(readChunks(file), manifest);
-    if (recipients === undefined) return this.#upload(name, file, manifest);
+    if (recipients === undefined) return this.#upload(file, manifest);
     const path = newBackupPath(this.#source);
     const encrypted = await spool(encrypt(readChunks(file), recipients), path, this.#effects.files);
     try {
-      const encryptedManifest = {
-        ...manifest,
-        recipients,
-        bytes: encrypted.bytes,
-        sha256: encrypted.sha256,
-      };
-      return await this.#upload(`${name}.age`, encrypted, encryptedManifest);
+      const { bytes, sha256 } = encrypted;
+      const name = `${manifest.name}.age`;
+      return await this.#upload(encrypted, { ...manifest, name, recipients, bytes, sha256 });
     } finally {
       encrypted.close();
     }
   }
 
-  async #upload(name: string, file: UploadableBackup, manifest: Manifest): Promise<BackupResult> {
-    const { createdMs, index, content, bytes, databaseBytes } = manifest;
+  async #upload(file: UploadableBackup, manifest: Manifest): Promise<BackupResult> {
+    const { name, index, content, bytes, databaseBytes } = manifest;
     this.#onProgress({ phase: 'sending', bytes: 0, bytesAll: bytes });
     await this.#store.put(name, file, (sentBytes) => {
       this.#onProgress({ phase: 'sending', bytes: sentBytes, bytesAll: bytes });
     });
     try {
       if (this.#task.readBack) await this.#verify(this.#store.get(name), manifest);
-      await this.#store.put(manifestNameOf(name), textSource(encodeManifest(manifest)));
+      const text = `${JSON.stringify(manifest, undefined, 2)}\n`;
+      await writeObject(this.#store, manifestNameOf(name), Buffer.from(text));
     } catch (error) {
       await this.#store.remove(name).catch(() => undefined);
       throw error;
     }
-    return {
-      kind: 'stored',
-      name,
-      lastMs: createdMs,
-      index,
-      content,
-      bytes,
-      databaseBytes,
-      ...(await this.#prune()),
-    };
+    return { kind: 'stored', name, lastMs: this.#createdMs, index, content, bytes, databaseBytes };
   }
 
   async #verify(chunks: AsyncIterable<Buffer>, manifest: Manifest): Promise<void> {
@@ -256,33 +266,12 @@ class BackupRun {
     await fetchChunks(chunks, manifest, path, files);
     files.remove(path);
   }
-
-  /** Removes expired backups. A failure here does not fail the new backup. */
-  async #prune(): Promise<{ readonly removed: number; readonly pruneError: string }> {
-    this.#reportPhase('pruning');
-    let removed = 0;
-    try {
-      const { cluster, keep } = this.#task;
-      const nowMs = this.#effects.clock.wallMs();
-      for (const name of await expiredObjects(this.#store, cluster, keep, nowMs)) {
-        await this.#store.remove(name);
-        removed += 1;
-      }
-      return { removed, pruneError: '' };
-    } catch (error) {
-      return { removed, pruneError: error instanceof Error ? error.message : String(error) };
-    }
-  }
 }
 
-/**
- * Takes one backup.
- *
- * @throws CodedError `store_failed`, `backup_invalid`, `disk_full`, `storage_failed`
- */
+/** @throws CodedError `store_failed`, `backup_invalid`, `disk_full`, `storage_failed` */
 export const takeBackup = (
   task: BackupTask,
   store: BackupStore,
   effects: NodeEffects,
   onProgress: (progress: BackupProgress) => void,
-): Promise<BackupResult> => new BackupRun(task, store, effects, onProgress).run();
+): Promise<BackupRun> => new BackupTaker(task, store, effects, onProgress).run();

@@ -65,3 +65,26 @@ export const describeStore = (settings: StoreSettings): string =>
   settings.kind === 'directory'
     ? settings.path
     : `s3://${settings.bucket}/${settings.prefix} at ${new URL(settings.endpoint).host}`;
+
+/** Stores a small object. */
+export const writeObject = (store: BackupStore, name: string, content: Buffer): Promise<void> =>
+  store.put(name, {
+    bytes: content.length,
+    read: (into, position) => content.copy(into, 0, position),
+  });
+
+/** Downloads a small object. What exceeds `bytesMax` is left out. */
+export const readObject = async (
+  store: BackupStore,
+  name: string,
+  bytesMax: number,
+): Promise<Buffer> => {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of store.get(name)) {
+    bytes += chunk.length;
+    if (bytes > bytesMax) break;
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
+};

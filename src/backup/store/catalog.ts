@@ -1,225 +1,179 @@
-// The catalog of a backup store: object names, manifests and retention
-// (docs/internals/formats/backup.md). A backup consists of a database file and a manifest. The
-// manifest is written last and deleted first, so its presence marks a complete backup. Names
-// include the cluster ID, which lets clusters share a store.
-import * as Type from 'typebox';
+// What a store holds, as far as the names of its objects tell: the ranges of the log that can be
+// restored, and the objects that have expired. Names include the cluster, so clusters can share it.
 import { CodedError } from '#errors.ts';
-import { parseJsonFile } from '#json/schema.ts';
-import { count, hexDigits } from '#json/shapes.ts';
-import type { BackupStore, StoredObject } from './backup-store.ts';
+import type { BackupStore } from './backup-store.ts';
+import {
+  type Backup,
+  backupFrom,
+  manifestNameOf,
+  type Segment,
+  segmentFrom,
+  shortClusterId,
+  type TimelineId,
+  tryReadManifest,
+} from './object-names.ts';
 
-/** The fields encoded in a backup's object name. */
-export interface BackupName {
-  /** Milliseconds since the Unix epoch. */
-  readonly createdMs: number;
-  readonly cluster: string;
-  /** Index of the last log entry in the backup. */
-  readonly index: number;
-  readonly compressed: boolean;
+/** The objects of a store, in the order of cluster, timeline and index. */
+export interface Catalog {
+  /** Those that have a manifest. */
+  readonly backups: readonly Backup[];
+  readonly unfinished: readonly Backup[];
+  /** They may overlap, because two leaders can store the same entries. */
+  readonly segments: readonly Segment[];
+  readonly runs: readonly Run[];
 }
 
-const namePattern =
-  /^stockade-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-([0-9a-f]{8})-(\d{1,16})\.sqlite(\.gz)?(?:\.age)?$/;
-
-/** The prefix of a cluster ID that appears in object names. */
-export const shortClusterId = (cluster: string): string => cluster.replaceAll('-', '').slice(0, 8);
-
-/** Names sort by time, with a resolution of one second. */
-export const formatBackupName = ({ createdMs, cluster, index, compressed }: BackupName): string => {
-  const time = `${new Date(createdMs).toISOString().slice(0, 19).replaceAll(/[-:]/g, '')}Z`;
-  return `stockade-${time}-${cluster}-${index}.sqlite${compressed ? '.gz' : ''}`;
-};
-
-/** Returns undefined if `name` is not a backup name. */
-export const parseBackupName = (name: string): BackupName | undefined => {
-  const match = namePattern.exec(name);
-  if (match === null) return undefined;
-  const [, year, month, day, hour, minute, second, cluster = '', index, gz] = match;
-  const createdMs = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
-  if (Number.isNaN(createdMs)) return undefined;
-  return { createdMs, cluster, index: Number(index), compressed: gz !== undefined };
-};
-
-/** The object name of a backup's manifest. */
-export const manifestNameOf = (name: string): string => `${name}.json`;
-
-const manifestBytesMax = 64 * 1024;
-
-export const manifestFormat = 1;
-
-const manifestSchema = Type.Object({
-  format: Type.Literal(manifestFormat, {
-    title: `${manifestFormat}, the only format that this build supports`,
-  }),
-  cluster: Type.String(),
-  node: Type.String(),
-  /** The Stockade version that took the backup. */
-  version: Type.String(),
-  /** Index of the last log entry in the backup. */
-  index: count(),
-  term: count(),
-  /** Milliseconds since the Unix epoch. */
-  createdMs: count(),
-  /** Cluster time of the last entry in the backup. A restore starts it again from 0. */
-  clusterTimeMs: count(),
-  /**
-   * The cluster time that has passed since the cluster's first backup in this store, across
-   * restores. It orders backups and bounds their age, whatever the wall clock said.
-   */
-  elapsedMs: count(),
-  /** Content hash of the database (docs/internals/formats/database.md). */
-  content: hexDigits(64),
-  rows: count(),
-  /** Size before compression. */
-  databaseBytes: count(),
-  compressed: Type.Boolean(),
-  bytes: count(),
-  /** Hash of the stored object. */
-  sha256: hexDigits(64),
-  /** The age public keys that the object is encrypted to. Absent if it is not encrypted. */
-  recipients: Type.Optional(Type.Immutable(Type.Array(Type.String()))),
-});
-
-/** The origin and checksums of a backup. */
-export type Manifest = Readonly<Type.Static<typeof manifestSchema>>;
-
-export const encodeManifest = (manifest: Manifest): string =>
-  `${JSON.stringify(manifest, undefined, 2)}\n`;
-
-const parseManifest = (name: string, text: string): Manifest => {
-  const invalid = (reason: string): CodedError =>
-    new CodedError('backup_invalid', `the manifest of ${name} is invalid: ${reason}`, {
-      hint: 'Choose another backup.',
-    });
-  return parseJsonFile(manifestSchema, text, invalid).value;
-};
-
-export interface ListedBackup extends BackupName {
-  readonly name: string;
-  readonly bytes: number;
+/** Backups and segments with no entry missing between them. */
+export interface Run extends TimelineId {
+  /** The entry before its first segment, or its first backup. */
+  readonly startIndex: number;
+  lastIndex: number;
+  readonly backups: Backup[];
+  /** Each ends later than the one before. */
+  readonly segments: Segment[];
 }
-
-/** The backups that have a manifest, by date, latest first. */
-export const completeBackups = (objects: readonly StoredObject[]): readonly ListedBackup[] => {
-  const names = new Set(objects.map(({ name }) => name));
-  return objects
-    .flatMap(({ name, bytes }): readonly ListedBackup[] => {
-      const parsed = names.has(manifestNameOf(name)) ? parseBackupName(name) : undefined;
-      return parsed === undefined ? [] : [{ ...parsed, name, bytes }];
-    })
-    .sort((left, right) => right.createdMs - left.createdMs || right.index - left.index);
-};
-
-/** 0 for a damaged manifest, whose backup cannot be restored. */
-const elapsedMsOf = async (store: BackupStore, { name }: ListedBackup): Promise<number> => {
-  try {
-    return (await readManifest(store, name)).elapsedMs;
-  } catch (error) {
-    if (error instanceof CodedError && error.code === 'backup_invalid') return 0;
-    throw error;
-  }
-};
 
 /**
- * The complete backups of a cluster, newest first. Manifests are read only if dates and log indexes
- * disagree about the order, which they do after a jump of the clock or a restore.
+ * Lists a store.
  *
- * @param cluster its ID, full or short
+ * @param cluster its ID, full or short; by default all
  * @throws CodedError `store_failed`
  */
-export const backupsOf = async (
-  store: BackupStore,
-  objects: readonly StoredObject[],
-  cluster: string,
-): Promise<readonly ListedBackup[]> => {
-  const byDate = completeBackups(objects).filter(
-    (backup) => backup.cluster === shortClusterId(cluster),
+export const readCatalog = async (store: BackupStore, cluster?: string): Promise<Catalog> => {
+  const names = new Set((await store.list()).map(({ name }) => name));
+  const parse = <Item extends Backup | Segment>(from: (name: string) => Item | undefined): Item[] =>
+    [...names]
+      .flatMap((name) => from(name) ?? [])
+      .filter((item) => cluster === undefined || item.cluster === shortClusterId(cluster))
+      .sort(inLogOrder);
+  const backups = parse((name) =>
+    name.endsWith('.json') ? backupFrom(name.slice(0, -'.json'.length)) : undefined,
   );
-  if (byDate.every(({ index }, at) => index >= (byDate[at + 1]?.index ?? 0))) return byDate;
-  const timed = [];
-  for (const backup of byDate) timed.push({ backup, elapsedMs: await elapsedMsOf(store, backup) });
-  return timed.sort((left, right) => right.elapsedMs - left.elapsedMs).map(({ backup }) => backup);
+  const unfinished = parse(backupFrom).filter(({ name }) => !names.has(manifestNameOf(name)));
+  const segments = parse(segmentFrom);
+  return { backups, unfinished, segments, runs: runsOf([...backups, ...segments]) };
 };
 
+/** A backup is like a segment without entries. */
+const startOf = (item: Backup | Segment): number =>
+  'index' in item ? item.index : item.firstIndex - 1;
+const endOf = (item: Backup | Segment): number => ('index' in item ? item.index : item.lastIndex);
+
+const inLogOrder = (left: Backup | Segment, right: Backup | Segment): number =>
+  left.cluster.localeCompare(right.cluster) ||
+  left.timeline - right.timeline ||
+  startOf(left) - startOf(right) ||
+  endOf(right) - endOf(left) ||
+  left.name.localeCompare(right.name);
+
+const runsOf = (items: (Backup | Segment)[]): readonly Run[] => {
+  const runs: Run[] = [];
+  for (const item of items.sort(inLogOrder)) {
+    const { cluster, timeline } = item;
+    const startIndex = startOf(item);
+    let run = runs.at(-1);
+    if (run?.cluster !== cluster || run.timeline !== timeline || run.lastIndex < startIndex) {
+      run = { cluster, timeline, startIndex, lastIndex: startIndex, backups: [], segments: [] };
+      runs.push(run);
+    }
+    if ('index' in item) run.backups.push(item);
+    else if (item.lastIndex > run.lastIndex) {
+      run.segments.push(item);
+      run.lastIndex = item.lastIndex;
+    }
+  }
+  return runs;
+};
+
+/** The database can be restored as it was after any of these entries, or at any of these times. */
+export interface Range extends TimelineId {
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  /** Milliseconds since the Unix epoch. */
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** The part of a run from its first backup on. Undefined if it has none. */
+export const rangeOf = (run: Run): Range | undefined => {
+  const { cluster, timeline, lastIndex, backups, segments } = run;
+  const [first] = backups;
+  if (first === undefined) return undefined;
+  let [fromMs, toMs] = [first.createdMs, first.createdMs];
+  for (const { createdMs } of backups) toMs = Math.max(toMs, createdMs);
+  for (const segment of segments) {
+    if (segment.firstIndex > first.index) fromMs = Math.min(fromMs, segment.fromMs);
+    if (segment.lastIndex > first.index) toMs = Math.max(toMs, segment.toMs);
+  }
+  return { cluster, timeline, firstIndex: first.index, lastIndex, fromMs, toMs };
+};
+
+export const rangesOf = ({ runs }: Catalog): readonly Range[] =>
+  runs.flatMap((run) => rangeOf(run) ?? []);
+
+/** An error for each hole between two segments of one timeline, which no leader leaves. */
+export const findMissingEntries = ({ runs }: Catalog): readonly CodedError[] =>
+  runs
+    .filter(({ segments }) => segments.length > 0)
+    .flatMap(({ cluster, timeline, startIndex }, at, withSegments) => {
+      const previous = withSegments[at - 1];
+      if (previous?.cluster !== cluster || previous.timeline !== timeline) return [];
+      const entries = `entries ${previous.lastIndex + 1} to ${startIndex} of timeline ${timeline}`;
+      return new CodedError('backup_invalid', `${entries} are missing from the store`);
+    });
+
 export interface Retention {
-  /** Number of backups to keep; 0 means unlimited. */
+  /** Every moment of this period can be restored. Undefined: forever. */
+  readonly periodMs: number | undefined;
+  /** This many of the newest backups are kept at any age. */
   readonly count: number;
-  /** Maximum age; undefined means unlimited. */
-  readonly ageMs: number | undefined;
 }
 
 /** A backup that has no manifest after this long is considered abandoned. */
 const unfinishedMsMax = 24 * 3_600_000;
 
 /**
- * The cluster's objects to delete, in deletion order. The newest backup is always kept. A backup is
- * too old only if the wall clock and cluster time both say so.
+ * The objects of one cluster to delete, in deletion order.
  *
  * @throws CodedError `store_failed`
  */
 export const expiredObjects = async (
   store: BackupStore,
-  cluster: string,
-  { count: countMax, ageMs = Number.POSITIVE_INFINITY }: Retention,
+  { backups, segments, unfinished }: Catalog,
+  { count, periodMs = Number.POSITIVE_INFINITY }: Retention,
   nowMs: number,
 ): Promise<readonly string[]> => {
-  const objects = await store.list();
-  const [newest, ...older] = await backupsOf(store, objects, cluster);
-  if (newest === undefined) return [];
-  const expired = countMax === 0 ? [] : older.splice(countMax - 1);
-  const newestMs = await elapsedMsOf(store, newest);
-  for (const backup of older.filter(({ createdMs }) => nowMs - createdMs > ageMs).reverse()) {
-    if (newestMs - (await elapsedMsOf(store, backup)) <= ageMs) break;
-    expired.push(backup);
-  }
-  const complete = new Set(completeBackups(objects).map(({ name }) => name));
-  const unfinished = objects.flatMap(({ name }) => {
-    const parsed = parseBackupName(name);
-    const isOwnIncomplete = parsed?.cluster === shortClusterId(cluster) && !complete.has(name);
-    return isOwnIncomplete && nowMs - parsed.createdMs > unfinishedMsMax ? [name] : [];
-  });
-  return [...expired.flatMap(({ name }) => [manifestNameOf(name), name]), ...unfinished];
-};
-
-/** Downloads and validates a manifest. @throws CodedError `store_failed`, `backup_invalid` */
-export const readManifest = async (store: BackupStore, name: string): Promise<Manifest> => {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of store.get(manifestNameOf(name))) {
-    bytes += chunk.length;
-    if (bytes > manifestBytesMax) break;
-    chunks.push(chunk);
-  }
-  return parseManifest(name, Buffer.concat(chunks).toString('utf8'));
+  const abandoned = unfinished.filter(({ createdMs }) => nowMs - createdMs > unfinishedMsMax);
+  const base = await lastBackupBefore(store, backups, periodMs, nowMs);
+  if (base === undefined) return abandoned.map(({ name }) => name);
+  const older = backups.slice(
+    0,
+    Math.min(backups.indexOf(base), Math.max(0, backups.length - count)),
+  );
+  const olderSegments = segments.filter(({ timeline, lastIndex }) =>
+    timeline === base.timeline ? lastIndex < base.index : timeline < base.timeline,
+  );
+  return [
+    ...older.flatMap(({ name }) => [manifestNameOf(name), name]),
+    ...[...olderSegments, ...abandoned].map(({ name }) => name),
+  ];
 };
 
 /**
- * Selects the named backup, or by default the newest.
- *
- * @throws CodedError `not_found` if there is none, or if several clusters make it ambiguous
+ * The backup from which the beginning of the period is restored: the newest that is older by both
+ * the wall clock and cluster time.
  */
-export const selectBackup = async (
+const lastBackupBefore = async (
   store: BackupStore,
-  backupName: string | undefined,
-): Promise<ListedBackup> => {
-  const location = store.description;
-  const objects = await store.list();
-  const backups = completeBackups(objects);
-  const backup =
-    backupName === undefined ? backups[0] : backups.find(({ name }) => name === backupName);
-  if (backup === undefined) {
-    const description = backupName === undefined ? 'no backup' : `no backup ${backupName}`;
-    throw new CodedError('not_found', `there is ${description} in ${location}`, {
-      hint: 'List the backups: stockade backups --store FILE',
-    });
+  backups: readonly Backup[],
+  periodMs: number,
+  nowMs: number,
+): Promise<Backup | undefined> => {
+  const elapsedMsOf = async (backup: Backup | undefined): Promise<number | undefined> =>
+    backup && (await tryReadManifest(store, backup.name))?.elapsedMs;
+  const endMs = (await elapsedMsOf(backups.at(-1))) ?? 0;
+  for (const backup of backups.filter(({ createdMs }) => nowMs - createdMs > periodMs).reverse()) {
+    if (endMs - ((await elapsedMsOf(backup)) ?? endMs) > periodMs) return backup;
   }
-  if (backupName !== undefined) return backup;
-  const clusters = new Set(backups.map(({ cluster }) => cluster));
-  if (clusters.size > 1) {
-    throw new CodedError('not_found', `${location} holds backups of ${clusters.size} clusters`, {
-      hint: 'Specify a backup by name. List them with: stockade backups --store FILE',
-    });
-  }
-  const [newest = backup] = await backupsOf(store, objects, backup.cluster);
-  return newest;
+  return undefined;
 };

@@ -21,7 +21,7 @@ const partsMax = 10_000;
 /** Limit on XML responses, which the SDK buffers. */
 const responseBytesMax = 2 * mib;
 /** A page holds up to 1,000 names. */
-const listPagesMax = 100;
+const listPagesMax = 1000;
 const idleTimeoutMs = 30_000;
 /** Enough for the largest part at 1 Mbit/s. */
 const requestTimeoutMs = 10 * 60_000;

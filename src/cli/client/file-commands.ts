@@ -1,18 +1,8 @@
-// `stockade backup`, `dump` and `restore`: save and load the database through the HTTPS API.
-import { resolve } from 'node:path';
-import { readIdentities } from '#backup/store/open-store.ts';
-import {
-  identityOption,
-  nameOption,
-  storeOption,
-  withStoredBackup,
-} from '#cli/backups/backups-command.ts';
-import { verifyBackupFile, withUncompressed } from '#cli/backups/verified-download.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
+// `stockade backup` and `dump`: save the database through the HTTPS API.
+import { verifyBackupFile } from '#cli/backups/verified-download.ts';
 import { withClient } from './api-client.ts';
 import { clientCommand } from './connection-options.ts';
-import { loadFile, saveBackup } from './transfer.ts';
+import { saveBackup } from './transfer.ts';
 
 const report = (text: string): void => {
   process.stderr.write(text);
@@ -50,43 +40,4 @@ const dump = clientCommand('dump')
     );
   });
 
-const restore = clientCommand('restore')
-  .description('load a SQLite file (it replaces the database) or SQL text (it adds to it)')
-  .usage('FILE|--store FILE --force [options]')
-  .argument('[FILE]', 'the file to load, or - for standard input')
-  .option('--force', 'confirm that the current data may be replaced')
-  .option('--replace', 'a dump replaces the database instead of adding to it')
-  .addOption(storeOption)
-  .addOption(nameOption)
-  .addOption(identityOption)
-  .addHelpText('after', '\nExample: stockade restore before-upgrade.sqlite --force')
-  .action((argument, options, command) => {
-    const { store, identity } = options;
-    const file = store ?? argument ?? command.error('specify a file, or --store');
-    if (!options.force) {
-      throw new CodedError(
-        'already_exists',
-        'a restore of a database file replaces the current data',
-        {
-          hint: 'Back up the current data first (stockade backup before-restore.sqlite), then pass --force.',
-        },
-      );
-    }
-    return withClient(options, async (client) => {
-      if (store !== undefined) {
-        return withStoredBackup(store, options, async (path, { name }) => {
-          report(`${name} is downloaded and verified\n`);
-          await loadFile(client, path, report);
-          report(`${name} is loaded\n`);
-        });
-      }
-      if (identity === undefined) await loadFile(client, file, report, options.replace);
-      else {
-        const identities = readIdentities(resolve(identity), systemFiles);
-        await withUncompressed(file, identities, (path) => loadFile(client, path, report));
-      }
-      report(`${file} is loaded\n`);
-    });
-  });
-
-export const fileCommands = [backup, dump, restore];
+export const fileCommands = [backup, dump];

@@ -62,6 +62,12 @@ export const saveBackup = async (
   report(`${formatBytes(savedBytes)} saved to ${target}\n`);
 };
 
+/** Copies a file atomically. @throws CodedError, leaving no partial file */
+export const saveFile = async (source: string, target: string): Promise<void> =>
+  saveStream(target, (await openStream(source)).stream).catch((error: unknown) => {
+    throw fileError(target, error);
+  });
+
 /** Limits the server's message when it is quoted in an error. */
 const messageCharactersMax = 500;
 

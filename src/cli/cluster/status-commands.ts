@@ -89,12 +89,15 @@ const formatNodes = ({ members, leader }: AdminStatus): string =>
   ]);
 
 const formatStatus = (status: AdminStatus): string => {
-  const { name, role, voter, ready, leader, appliedIndex, commitIndex } = status;
+  const { name, role, voter, ready, leader, appliedIndex, commitIndex, archive } = status;
   const lag = commitIndex - appliedIndex;
   const rows: readonly (readonly [string, string])[] = [
     ['node', `${name}: ${role}, ${voter ? 'votes' : 'does not vote'}, ${formatReadiness(ready)}`],
     ['leader', leader === '' ? 'none' : `${leader} in term ${status.term}`],
     ['applied', `${appliedIndex}${lag > 0 ? `, ${lag} behind` : ''}`],
+    ...(archive === undefined
+      ? []
+      : [['archived', `${archive.archivedIndex}, lag ${archive.lagSeconds.toFixed(1)}s`] as const]),
     ['cluster', status.cluster],
     ['version', status.version],
     ...(status.alarms ?? []).map((alarm) => ['ALARM', alarm] as const),

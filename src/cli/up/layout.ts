@@ -33,6 +33,9 @@ export interface UpLayout {
   readonly adminCertificate: string;
   readonly adminKey: string;
   readonly applicationToken: string;
+  /** The store file, and the directory that it names. */
+  readonly storeFile: string;
+  readonly backups: string;
   readonly nodes: readonly NodeLayout[];
 }
 
@@ -51,6 +54,8 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
   adminCertificate: join(root, 'admin.crt'),
   adminKey: join(root, 'admin.key'),
   applicationToken: join(root, 'application.token'),
+  storeFile: join(root, 'backups.json'),
+  backups: join(root, 'backups'),
   nodes: Array.from({ length: count }, (_, index) => {
     const name = `n${index + 1}`;
     const directory = join(root, name);

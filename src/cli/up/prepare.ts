@@ -1,7 +1,7 @@
 // Atomically creates the directory of `stockade up`: two CAs, certificates, an administrator and a
 // configuration for each node.
 
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { newToken } from '#auth/credentials.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { loopbackHosts } from '#cli/admission/certified-hosts.ts';
@@ -29,6 +29,8 @@ export interface PrepareOptions {
   readonly portBase: number;
   readonly files: FileSystem;
   readonly random: Random;
+  /** Archive the database to a directory beside the nodes. */
+  readonly archives?: boolean;
   /** Overrides the bcrypt cost of the administrator's password. */
   readonly hashCost?: number;
   /** Receives progress messages. */
@@ -62,6 +64,14 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
   const admin = authority.issueWithKey({ kind: 'user', name: adminName }, { hosts: [] });
   writePair(join(layout.root, 'admin'), admin, write);
 
+  if (options.archives) {
+    files.createDirectory(layout.backups);
+    write(
+      layout.storeFile,
+      `${JSON.stringify({ type: 'directory', path: basename(layout.backups) })}\n`,
+    );
+  }
+
   const members = layout.nodes.map((node): MemberRecord => {
     progress(`creating the certificates of ${node.name}`);
     const name = nodeNameFrom(node.name);
@@ -70,7 +80,7 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
       files.createDirectory(directory);
     const hosts = { host: '127.0.0.1', peerHosts: loopbackHosts, httpsHosts: loopbackHosts };
     const keyPin = writeNodeCertificates(node.certs, name, hosts, authority, write);
-    write(node.config, formatConfig(node));
+    write(node.config, formatConfig(node) + (options.archives ? backupConfig : ''));
     write(
       join(node.data, identityFileName),
       formatIdentity({ name, cluster, store, hasLog: false }),
@@ -115,6 +125,13 @@ const createApplicationUser = (
     token,
   };
 };
+
+const backupConfig = `backup:
+  auto:
+    store: ../backups.json
+    interval: 6h
+    keepFor: 1d
+`;
 
 const formatConfig = (node: NodeLayout): string =>
   formatNodeConfig({

@@ -9,8 +9,10 @@ import { integerIn } from '#command-line/parsers.ts';
 import { listenForStop, type StopRequest } from '#command-line/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
+import { systemClock } from '#io/clock.ts';
 import { openAppend, publicFileMode, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
+import { pollUntil } from '#io/timers.ts';
 import { replaceFiles, writeFileAtomically } from '#io/write-file-atomically.ts';
 import {
   formatClusterFile,
@@ -42,6 +44,7 @@ export const upCommand = new Command('up')
     `node i uses PORT+10(i-1) for HTTPS and the next port for peers (default: ${portBaseDefault})`,
     integerIn(1024, 65_000),
   )
+  .option('--no-archive', 'create the cluster without backups and an archive')
   .option('--no-restart', 'do not restart nodes that exit')
   .addHelpText('after', '\nExample: stockade up --nodes 3 --data ./stockade-data')
   .action(async (options) => {
@@ -56,6 +59,7 @@ export const upCommand = new Command('up')
         root,
         count,
         portBase,
+        archives: options.archive,
         files: systemFiles,
         random: cryptoRandom,
         progress,
@@ -67,6 +71,7 @@ export const upCommand = new Command('up')
     try {
       progress(`starting ${nodes.length === 1 ? 'the node' : `${nodes.length} nodes`}`);
       if (await waitForAllReady(layout, nodes, stop)) {
+        if (!resumed && options.archive) await waitForFirstBackup(layout);
         writeClusterFile(layout, nodes);
         process.stdout.write(welcomeText(layout, resumed));
         await stop.requested;
@@ -163,6 +168,16 @@ const waitForAllReady = async (
   );
   return ready.every(Boolean);
 };
+
+const firstBackupMsMax = 10_000;
+
+/** Writes that come before it could not be undone. */
+const waitForFirstBackup = ({ backups }: UpLayout): Promise<boolean> =>
+  pollUntil(
+    () => listDirectory(backups, systemFiles).some((name) => name.endsWith('.json')),
+    firstBackupMsMax,
+    systemClock,
+  );
 
 /** Startup has failed after this many early exits. */
 const earlyExitsMax = 3;

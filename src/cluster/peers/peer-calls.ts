@@ -63,6 +63,28 @@ const contentHash = Type.Object({
   tables: list(Type.Object({ name: text(10_000), rows: count(), digest }), 100_000),
 });
 
+/** The section `archive` of `/status`. Times are in RFC 3339. */
+const archiveStatus = Type.Object({
+  /** 0 until a leader has reached the store. */
+  timeline: count(),
+  archived_index: count(),
+  lag_entries: count(),
+  lag_seconds: Type.Number({ minimum: 0 }),
+  /** What can be restored, oldest first. */
+  ranges: list(
+    Type.Object({
+      timeline: count(),
+      first_index: count(),
+      last_index: count(),
+      from: text(32),
+      to: text(32),
+    }),
+    1000,
+  ),
+});
+
+export type ArchiveStatus = Type.Static<typeof archiveStatus>;
+
 /** The most entries that a stalled node compares with the leader's: one apply batch. */
 export const digestEntriesMax = 1024;
 
@@ -90,6 +112,8 @@ export const peerCalls = {
   usersDigest: define(20, none, digest),
   /** From the leader: the webhook has received the changes up to this index. */
   changesSent: define(14, count(), none),
+  /** To the leader: how far it has archived the log. */
+  archiveStatus: define(30, none, archiveStatus),
 
   /** To the leader. Returns its commit index after the change, as do the next two. */
   changeMembers: define(25, clusterChangeSchema, count()),

@@ -57,6 +57,7 @@ const calls: Rows<keyof typeof peerCalls> = {
   requestReport: members,
   requestDigests: members,
   usersDigest: members,
+  archiveStatus: members,
   transferLeadership: voters,
   changeMembers: voters,
   certificates: voters,

@@ -13,26 +13,8 @@ export interface FileContent {
   readonly rows: number;
 }
 
-/** The state that a backup is taken from. */
-export interface BackupState extends FileContent {
-  readonly index: number;
-  readonly term: number;
-  readonly clusterTimeMs: number;
-}
-
 /** The applied position in the connection's read transaction. */
 export const positionIn = (snapshot: Engine): Position => new PositionStore(snapshot).read();
-
-/**
- * The state in the connection's read transaction.
- *
- * @throws CodedError `storage_failed`
- */
-export const backupStateOf = (snapshot: Engine): BackupState => {
-  const { digest, rows } = hashContent(snapshot, false);
-  const { index, term, clusterTimeMs } = positionIn(snapshot);
-  return { index, term, clusterTimeMs, digest, rows };
-};
 
 const invalidBackupError = (reason: string, cause?: unknown): CodedError =>
   new CodedError('backup_invalid', `the file is not a valid database: ${reason}`, {

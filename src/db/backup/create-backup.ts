@@ -1,9 +1,10 @@
-// Creates a backup as a plain SQLite file without Stockade's internal tables. Unless it is
-// vacuumed, deleted rows may remain in free pages. Runs in a separate process.
+// Creates a backup as a SQLite file without the cluster's members and users. Unless it is vacuumed,
+// deleted rows may remain in free pages. Runs in a separate process.
 
 import { findPageDamageQuickly } from '#db/snapshot/find-damage.ts';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { damageAdvice } from '#db/sqlite/damage.ts';
+import { configurationKey } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { dropFile } from '#io/large-file.ts';
@@ -13,7 +14,7 @@ import {
   openBackupCopy,
   removeBackupFile,
 } from './backup-copy.ts';
-import { compactCopy } from './compact-copy.ts';
+import { compactReplica } from './compact-copy.ts';
 
 /** An unlinked backup file, which disappears when it is closed or the process exits. */
 export interface CreatedBackup {
@@ -36,6 +37,14 @@ const dropInternalTables = (engine: Engine): void => {
   for (const [name] of names) engine.execute(`DROP TABLE "${String(name)}"`);
 };
 
+/** Clears the whole table, because its pages may hold stale copies of the row. */
+const eraseConfiguration = (engine: Engine): void =>
+  engine.execute(`PRAGMA secure_delete = ON;
+    CREATE TEMP TABLE kept AS SELECT * FROM main._stockade_values WHERE name <> '${configurationKey}';
+    DELETE FROM main._stockade_values;
+    INSERT INTO main._stockade_values SELECT * FROM temp.kept;
+    DROP TABLE temp.kept`);
+
 /** Pages are copied verbatim, so corruption would otherwise surface only at restore. */
 const requireIntact = (engine: Engine): void => {
   const damage = findPageDamageQuickly(engine);
@@ -49,6 +58,7 @@ const requireIntact = (engine: Engine): void => {
  * Creates a backup of the committed state.
  *
  * @param inspect runs before the copy, in the same read transaction; it may throw to cancel
+ * @param forReplay keep the internal state that is needed to apply later log entries
  * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed` for a corrupt
  *   database; SQLite and file system errors
  */
@@ -56,6 +66,7 @@ export const createBackup = async (
   source: BackupSource,
   vacuum: boolean,
   inspect?: (snapshot: Engine) => void,
+  forReplay = false,
 ): Promise<CreatedBackup> => {
   const copyPath = newBackupPath(source);
   const resultPath = vacuum ? newBackupPath(source) : copyPath;
@@ -69,8 +80,9 @@ export const createBackup = async (
       inspect,
     );
     try {
-      dropInternalTables(engine);
-      if (vacuum) compactCopy(engine, resultPath);
+      if (forReplay) eraseConfiguration(engine);
+      else dropInternalTables(engine);
+      if (vacuum) compactReplica(engine, resultPath);
       else requireIntact(engine);
     } finally {
       engine.close();

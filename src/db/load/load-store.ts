@@ -27,6 +27,10 @@ export const createLoadTable = (engine: Engine): void => {
   ) STRICT`);
 };
 
+/** The ID of the last load that took effect, or empty. */
+export const lastLoadId = (store: PositionStore): string =>
+  String(store.readValue(finishedKey) ?? '');
+
 const idOf = ({ load }: LoadStep): string => Buffer.from(load).toString('hex');
 
 const lockIndexAt = (load: ActiveLoad | undefined, clusterTimeMs: number): number =>
@@ -83,7 +87,7 @@ export class LoadStore {
 
   /** Whether this load has taken effect already. */
   isFinished(step: LoadStep): boolean {
-    return this.#store.readValue(finishedKey) === idOf(step);
+    return lastLoadId(this.#store) === idOf(step);
   }
 
   /** Why the chunks must not replace the database, or undefined. */

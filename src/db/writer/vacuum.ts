@@ -1,18 +1,10 @@
 // Vacuums the database into a new generation, so that readers continue and a crash leaves one
-// complete file. All rowids are preserved, including those of sqlite_schema, which affect trigger
-// order, plans and ANALYZE. A replica without the disk space can therefore skip the vacuum.
+// complete file. All rowids are preserved, so a replica without the disk space can skip the vacuum.
 
 import { dirname } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
-import { compactCopy } from '#db/backup/compact-copy.ts';
+import { compactReplica } from '#db/backup/compact-copy.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
-import {
-  type Engine,
-  noBindings,
-  openEngine,
-  type SqlValue,
-  sqlErrorFrom,
-} from '#db/sqlite/connection.ts';
+import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import {
   type DatabasePaths,
   type FileEffects,
@@ -23,11 +15,7 @@ import { buildGeneration } from '#db/storage/generations.ts';
 import { maintenanceKey, type Position, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
 import { isDiskFull } from '#io/file-system.ts';
-
-/** A temporary offset that keeps schema rowids from colliding while they are reassigned. */
-const rowidOffset = 2 ** 40;
 
 /** A vacuum that frees more than it needs has to leave only this share of the usual space. */
 const shrinkingShare = 1 / 3;
@@ -56,8 +44,8 @@ export const vacuumGeneration = (options: VacuumOptions): string | undefined => 
     const share = reusableBytes > neededBytes ? shrinkingShare : 1;
     requireDiskSpace(dataDirectory, neededBytes, files, share);
     buildGeneration(dataDirectory, generation, files, (path) => {
-      compactCopy(source, path);
-      finalizeCopy(path, schemaOf(source), position);
+      compactReplica(source, path);
+      finalizeCopy(path, position);
       // A copy of diverged data is still diverged.
       const mark = readQuarantine(dataDirectory, files);
       if (mark !== undefined) writeQuarantine(dataDirectory, mark, options, dirname(path));
@@ -75,39 +63,12 @@ const isOutOfSpace = (thrown: unknown): boolean => {
   return isDiskFull(thrown);
 };
 
-/** Type, name and rowid of a row of sqlite_schema. */
-type SchemaRow = readonly SqlValue[];
-
-const schemaOf = (engine: Engine): readonly SchemaRow[] =>
-  engine
-    .prepare('SELECT type, name, rowid FROM sqlite_schema ORDER BY rowid')
-    .all(noBindings, true);
-
-const finalizeCopy = (path: string, schema: readonly SchemaRow[], position: Position): void => {
+const finalizeCopy = (path: string, position: Position): void => {
   using target = openEngine(path, { readonly: false });
   // The whole file is synced before it is used.
   target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
   const store = new PositionStore(target);
   store.write(position);
   store.writeValue(maintenanceKey('vacuum'), position.timeMs);
-  restoreSchemaRows(target, schema);
   target.execute('COMMIT');
-};
-
-/** VACUUM writes tables first, then indexes, then the rest. This restores the original rowids. */
-const restoreSchemaRows = (target: Engine, schema: readonly SchemaRow[]): void => {
-  target.execute(
-    'CREATE TEMP TABLE places(type, name, place, PRIMARY KEY(type, name)) WITHOUT ROWID',
-  );
-  const insert = target.prepare('INSERT INTO temp.places VALUES(?, ?, ?)');
-  for (const row of schema) insert.run({ anonymous: row });
-  target.executeWithoutDefensive(`
-    PRAGMA writable_schema = ON;
-    UPDATE sqlite_schema SET rowid = rowid + ${rowidOffset};
-    UPDATE sqlite_schema AS s SET rowid =
-      (SELECT place FROM temp.places AS p WHERE p.type = s.type AND p.name = s.name)`);
-  invariant(
-    isDeepStrictEqual(schemaOf(target), schema),
-    'the copy has the same schema rows and rowids',
-  );
 };

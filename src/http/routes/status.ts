@@ -115,7 +115,10 @@ const withHttpStatus = (
     ...allowedOrigins(services),
     queue: queueStatus(services.queue, isAdmin),
   };
-  const entries = Object.entries(nodeStatus).filter(([key]) => key !== 'http');
+  const { archive } = nodeStatus;
+  const redacted = !isAdmin &&
+    typeof archive === 'object' && { archive: { ...archive, ranges: undefined } };
+  const entries = Object.entries({ ...nodeStatus, ...redacted }).filter(([key]) => key !== 'http');
   const afterStore = entries.findIndex(([key]) => key === 'store') + 1;
   const insertAt = afterStore === 0 ? entries.length : afterStore;
   const expiries = services.certificateExpiries();

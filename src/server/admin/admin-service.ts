@@ -86,6 +86,7 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
 
 const describeNode = (node: RaftNode): AdminStatus => {
   const { leader, ready, role, voter, term, commitIndex, appliedIndex } = node.state.view();
+  const archive = node.backups?.archiver.status();
   return {
     name: node.identity.name,
     cluster: node.identity.cluster,
@@ -98,6 +99,9 @@ const describeNode = (node: RaftNode): AdminStatus => {
     leader: leader?.name ?? '',
     // As in /readyz, a node without a leader is not ready.
     ready: ready && (leader !== undefined || role === 'leader'),
+    ...(archive && {
+      archive: { archivedIndex: archive.archived_index, lagSeconds: archive.lag_seconds },
+    }),
     alarms: node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
     members: describeMembers(node),
   };

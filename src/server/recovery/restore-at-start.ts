@@ -99,9 +99,8 @@ export class RestoreAtStart {
       return;
     }
     this.#finish();
-    const { name, rows, content, bytes } = info;
     const tookMs = Math.round(performance.now() - startMs);
-    log.info({ name, rows, content, bytes, tookMs }, 'the cluster was initialized from a backup');
+    log.info({ ...info, tookMs }, 'the cluster was initialized from a backup');
   }
 
   #finish(): void {
@@ -122,7 +121,8 @@ export const prepareRestore = async (
 ): Promise<RestoreAtStart | undefined> => {
   const { directory, restore, effects, log, createsCluster, schemaIndex } = options;
   const hasMarker = hasRestoreMarker(directory, effects.files);
-  const { file, store, name, onFailure } = restore.auto;
+  const { file, store, name, cluster, to, before, onFailure } = restore.auto;
+  const target = { name, cluster, to, before: before || undefined };
   const path = file ?? store;
   if (path === undefined || schemaIndex > 0) {
     if (hasMarker) removeRestoreMarker(directory, effects.files);
@@ -133,7 +133,7 @@ export const prepareRestore = async (
     const origin: BackupOrigin =
       store === undefined
         ? { kind: 'file', path }
-        : { kind: 'store', store: readStoreSettings(store, effects.files), name };
+        : { kind: 'store', store: readStoreSettings(store, effects.files), target };
     const source = await openRestoreSource(directory, origin);
     log.info({ name: source.info.name }, 'fetched and verified the backup to restore');
     if (!hasMarker) writeRestoreMarker(directory, source.info.name, effects);

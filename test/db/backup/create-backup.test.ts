@@ -28,11 +28,13 @@ for (const vacuum of [false, true]) {
     const directory = temporaryDirectory(t);
     const writer = writerWithEverything(t, directory);
     executeJson(writer, ['CREATE TABLE gone AS SELECT zeroblob(500000) AS b']);
-    executeJson(writer, ['DROP TABLE gone']);
+    executeJson(writer, ['DROP TABLE gone'], { key: 'key-that-stays-here' });
     const bytes = bytesOf(await createBackup({ dataDirectory: directory, ...effects }, vacuum));
     assert.deepEqual(readdirSync(join(directory, 'backups')), []);
     assert.equal(bytes.includes(secretStoreId), false);
-    assert.equal(bytes.includes('_stockade_'), false);
+    assert.equal(bytes.includes('key-that-stays-here'), false);
+    // When SQLite splits a page of the schema, old definitions can remain in its unused space.
+    if (vacuum) assert.equal(bytes.includes('_stockade_'), false);
     const path = join(temporaryDirectory(t), 'backup.sqlite');
     writeFileSync(path, bytes);
     const database = new Database(path, { readonly: true });

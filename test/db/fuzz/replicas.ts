@@ -1,8 +1,9 @@
 // Two replicas fed through the authorizer, and the checks that any allowed schema must pass.
 import assert from 'node:assert/strict';
-import { backupStateOf, verifyBackupFile } from '#db/backup/backup-state.ts';
+import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { createBackup } from '#db/backup/create-backup.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
+import { hashContent } from '#db/reader/content-hash.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';
@@ -132,7 +133,7 @@ export class Replicas {
     backup.read(bytes, 0);
     backup.close();
     const path = fileWith(this.#context, bytes);
-    const { digest } = withDatabase(this.directory, backupStateOf);
+    const { digest } = withDatabase(this.directory, (engine) => hashContent(engine, false));
     assert.equal(verifyBackupFile(path).digest, digest, 'the backup does not verify');
     const loaded = fileWith(this.#context, convertedBytes(this.#context, path));
     assert.equal(verifyBackupFile(loaded).digest, digest, 'the backup loads as something else');

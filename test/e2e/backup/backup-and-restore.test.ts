@@ -14,7 +14,7 @@ process.umask(0o077);
 
 interface BackupStatus {
   readonly backups: {
-    readonly runs: { readonly stored: number; readonly failed: number };
+    readonly runs: { readonly stored: number; readonly unchanged: number; readonly failed: number };
     readonly last_stored: { readonly name: string; readonly content: string } | null;
     readonly last_failure: { readonly error: string } | null;
   };
@@ -63,15 +63,21 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     'an inaccessible store raises an alarm, and backups resume once it is accessible',
     async () => {
       server.fault = denyAccess;
-      const auto = `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1s\n    keep: 2\n`;
+      const auto = `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1s\n    keep: 2\n    keepFor: 1s\n`;
       await startNode(first, await initFirstNode(first, auto));
       await first.execute(0, 'CREATE TABLE t(a)', 'INSERT INTO t VALUES(1),(2)');
       const failing = await eventually('the alarm is raised', async () => {
         const status = await statusOf(first, 0);
+        return status.alarms.some(({ name }) => name === 'archive_failed') && status;
+      });
+      assert.match(JSON.stringify(failing.alarms), /AccessDenied.*under the prefix/);
+      assert.doesNotMatch(JSON.stringify(failing), /test\/secret/);
+      server.fault = ({ url }) => (url.includes('.sqlite') ? denyAccess() : undefined);
+      const { backups } = await eventually('a backup fails', async () => {
+        const status = await statusOf(first, 0);
         return status.alarms.some(({ name }) => name === 'backup_failed') && status;
       });
-      assert.match(failing.backups.last_failure?.error ?? '', /AccessDenied.*under the prefix/);
-      assert.doesNotMatch(JSON.stringify(failing), /test\/secret/);
+      assert.match(backups.last_failure?.error ?? '', /AccessDenied.*under the prefix/);
       const metrics = (await first.request(0, '/metrics')).text;
       assert.match(metrics, /stockade_backup_runs_total\{result="failed"\} [1-9]/);
       await first.stopAll();
@@ -87,8 +93,15 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
         const { backups, alarms } = await statusOf(first, 0);
         return alarms.length === 0 && backups.runs.stored === count && backups.last_stored;
       });
+    // It comes a whole interval, and so a whole period of retention, after the last backup.
+    const waitForSkippedBackup = async (): Promise<void> => {
+      const skipped = async () => (await statusOf(first, 0)).backups.runs.unchanged;
+      const before = await skipped();
+      await eventually('unchanged data is skipped', async () => (await skipped()) > before);
+    };
     await waitForBackup(1);
     for (const count of [2, 3]) {
+      await waitForSkippedBackup();
       await first.execute(0, `INSERT INTO t VALUES(${count})`);
       await waitForBackup(count);
     }
@@ -97,15 +110,14 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     assert.deepEqual(await first.digests(1), [content], 'the backup matches the replicas');
     const metrics = (await first.request(0, '/metrics')).text;
     assert.match(metrics, /stockade_backup_runs_total\{result="stored"\} 3\n/);
-    assert.match(metrics, /stockade_backup_newest_timestamp_seconds 1\d{9}\n/);
-    await eventually('unchanged data is skipped', async () =>
-      /result="unchanged"\} [1-9]/.test((await first.request(0, '/metrics')).text),
-    );
-    assert.equal(server.objects.size, 4, 'two backups and their manifests exist');
+    assert.match(metrics, /stockade_backup_newest_timestamp_seconds 1\d{9}(\.\d+)?\n/);
+    await waitForSkippedBackup();
+    const objects = [...server.objects.keys()].filter((key) => key.includes('.sqlite'));
+    assert.equal(objects.length, 4, 'two backups and their manifests exist');
     await run.waitForOutput(/backup stored and verified/);
     assert.doesNotMatch(run.stderr, /test\/secret/);
     const listed = await stockade(['backups', '--store', storeFile]);
-    assert.equal(listed.stdout.trim().split('\n').length, 3, listed.stdout + listed.stderr);
+    assert.equal(listed.stdout.match(/\.sqlite\.gz$/gm)?.length, 2, listed.stdout + listed.stderr);
     await first.stopAll();
   });
 
@@ -147,7 +159,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
   await t.test('the documented procedure restores from the store into new nodes', async () => {
     const values = { STORE: storeFile, NODE: second.data(0) };
     const listed = await stockade(documentedArgs('list-backups', values));
-    assert.match(listed.stdout, /stockade-\d{8}T\d{6}Z-/, listed.stderr);
+    assert.match(listed.stdout, /stockade-\d{8}T\d{6}\.\d{3}Z-/, listed.stderr);
     const result = await stockade(documentedArgs('restore-backup', values));
     assert.equal(result.code, 0, result.stderr);
     assert.match(result.stderr, /is downloaded and verified[\s\S]*is loaded/);
@@ -160,7 +172,9 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
   await t.test(
     'a compressed file is restored directly, and a damaged one changes nothing',
     async () => {
-      const [name = ''] = [...server.objects.keys()].filter((key) => key.endsWith('.gz')).sort();
+      const [name = ''] = [...server.objects.keys()]
+        .filter((key) => key.endsWith('.sqlite.gz'))
+        .sort();
       const file = join(second.directory, 'old.sqlite.gz');
       writeFileSync(file, server.objects.get(name) ?? '');
       const args = (path: string) =>

@@ -29,7 +29,7 @@ const allNodes = [0, 1, 2] as const;
 const storedManifests = (directory: string): readonly Manifest[] => {
   const names = readdirSync(directory).sort();
   const manifestNames = names.filter((name) => name.endsWith('.json'));
-  const bodies = names.filter((name) => name.endsWith('.gz')).length;
+  const bodies = names.filter((name) => name.endsWith('.sqlite.gz')).length;
   assert.ok(
     bodies <= manifestNames.length + 1,
     `at most one backup is in progress: ${names.join(' ')}`,

@@ -121,6 +121,22 @@ test('a single node works, and its secrets are private', async (t) => {
   assert.doesNotMatch(readFileSync(file.auth, 'utf8'), new RegExp(cluster.password));
 });
 
+test('the archive of a new cluster brings back a dropped table', async (t) => {
+  const cluster = await Cluster.startFromNothing(1);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE book (title)', "INSERT INTO book VALUES ('Emma')"]);
+  await cluster.execute(0, ['DROP TABLE book']);
+  const store = ['--store', join(cluster.directory, 'backups.json')];
+  const index = await eventually('the statement is archived', async () => {
+    const { stdout } = await stockade(['history', ...store, '--text', 'drop table']);
+    return /^(\d+) +\S+Z +admin +DROP TABLE book\n$/.exec(stdout)?.[1];
+  });
+  const server = ['--force', '--server', cluster.directory];
+  const { code, stderr } = await stockade(['restore', ...store, '--before', index, ...server]);
+  assert.equal(code, 0, stderr);
+  assert.deepEqual(await cluster.query(0, 'SELECT title FROM book'), [['Emma']]);
+});
+
 test('admit and join add a node to a `stockade up` cluster', async (t) => {
   const cluster = await Cluster.startFromNothing(1);
   t.after(() => cluster.remove());

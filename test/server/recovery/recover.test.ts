@@ -18,7 +18,7 @@ import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { type Entry, type EntryKind, logIndex, term } from '#raft/types.ts';
-import { neutralize, planNeutralize } from '#server/recovery/neutralize.ts';
+import { lastNeutralizedIndex, neutralize, planNeutralize } from '#server/recovery/neutralize.ts';
 import { beginEpoch, planEpoch } from '#server/recovery/new-epoch.ts';
 import { parsePeersFile } from '#server/recovery/peers-file.ts';
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
@@ -147,8 +147,10 @@ test('a neutralized entry keeps its index, term, time and user, and is applied a
     });
   });
   assert.equal(chains[0], chains[1]);
-  for (const directory of directories)
+  for (const directory of directories) {
     assert.ok(existsSync(join(directory, 'raft.before-neutralize-2')));
+    assert.equal(lastNeutralizedIndex(directory, systemEffects.files), 2);
+  }
 });
 
 test('an entry that is applied, missing, not a write, or different on another node is refused', async (t) => {

@@ -1,0 +1,303 @@
+// Sends the leader's committed entries to the store, about once a second, through a child process.
+// The store is the only record of how far the archive has come. A new leader continues its newest
+// timeline if its own log has the last entry there, and otherwise begins the next timeline.
+// Followers ask the leader for its status, and keep the entries that they would have to store.
+import { EventEmitter } from 'node:events';
+import { isDeepStrictEqual } from 'node:util';
+import type { StoreSettings } from '#backup/store/backup-store.ts';
+import type { Range } from '#backup/store/catalog.ts';
+import { type Segment, shortClusterId } from '#backup/store/object-names.ts';
+import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { type ArchiveStatus, type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
+import { processEnvironment } from '#config/process-environment.ts';
+import { epochOf } from '#data-directory/epoch.ts';
+import { CodedError, toCodedError } from '#errors.ts';
+import type { Clock } from '#io/clock.ts';
+import { formatTime } from '#io/time-text.ts';
+import { pollUntil } from '#io/timers.ts';
+import { type Job, startJob } from '#ipc/job.ts';
+import type { DurableLog } from '#log/durable-log.ts';
+import type { Raft } from '#raft/raft.ts';
+import { type Entry, logIndex } from '#raft/types.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
+import type { ReadRounds } from '#replication/read-rounds.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
+import type { Sample } from '#telemetry/exposition.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import type { ArchiveService } from './archive-main.ts';
+import { archivedDigest } from './segments.ts';
+
+const tickMs = 100;
+/** The time between uploads, and between a follower's requests for the status. */
+const intervalMs = 1000;
+/** The delay after a failure doubles from `intervalMs` up to this. */
+const retryMsMax = 15_000;
+/** A store that is slow, or does not respond, raises the alarm at this lag. */
+const lagMsMax = 60_000;
+/** How long a stopping leader waits for its last entries to be stored. */
+const flushMsMax = 3000;
+const uploadBytesMax = 4 * 1024 * 1024;
+/** Bounds the status. `stockade backups` shows all ranges. */
+const rangesMax = 1000;
+
+export interface ArchiverOptions {
+  readonly cluster: string;
+  /**
+   * Called for each upload, so that new credentials or recipients need no restart.
+   * @throws CodedError `config_invalid`
+   */
+  readonly store: () => StoreSettings;
+  /** The last entry that `stockade recover` replaced in this node's log, or 0. */
+  readonly neutralizedIndex: number;
+  /** Whether this node is the leader and its data can be trusted. */
+  readonly mayRun: () => boolean;
+  /** Whether the log may grow for the sake of the archive. */
+  readonly hasDiskSpace: () => boolean;
+  readonly raft: Pick<Raft, 'cachedEntries' | 'softState'>;
+  readonly raftLog: Pick<DurableLog, 'read'>;
+  readonly feed: Pick<ApplyFeed, 'settledIndex'>;
+  readonly rounds: Pick<ReadRounds, 'request'>;
+  readonly calls: Pick<PeerCalls, 'serve' | 'tryCall'>;
+  readonly alarms: Alarms;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly log: Logger;
+}
+
+/** A leader's connection to the store. It ends with the first failure. */
+interface Session {
+  readonly job: Job<ArchiveService>;
+  readonly settings: StoreSettings;
+  /** Set once the store has a segment of the timeline that this leader writes. */
+  last?: Segment;
+}
+
+/** Emits `started` when a session has found or begun its timeline. */
+export class Archiver extends EventEmitter<{ started: [] }> {
+  /** As of the last listing of the store. */
+  ranges: readonly Range[] = [];
+  readonly #options: ArchiverOptions;
+  readonly #timer: NodeJS.Timeout;
+  #session: Session | undefined;
+  /** The last segment that this node has seen as the leader. */
+  #last: Segment | undefined;
+  /** On a follower, the leader's last status. */
+  #leaderStatus: ArchiveStatus | undefined;
+  /** Monotonic times: of the next step, and since which an entry has been waiting. */
+  #nextStepMs = 0;
+  #behindSinceMs: number | undefined;
+  #isBusy = false;
+  #consecutiveFailures = 0;
+  #gaps = 0;
+
+  constructor(options: ArchiverOptions) {
+    super();
+    this.#options = options;
+    this.#timer = setInterval(() => this.#tick(), tickMs);
+    options.calls.serve(peerCalls.archiveStatus, () => this.status());
+  }
+
+  /** The timeline that this node is writing, if it is. */
+  get timeline(): number | undefined {
+    return this.#session?.last?.timeline;
+  }
+
+  /** For the log compactor. The last archived entry is kept too, for `#continues` to compare. */
+  get heldIndex(): number | undefined {
+    return this.#options.hasDiskSpace() ? Math.max(0, this.#archivedIndex - 1) : undefined;
+  }
+
+  /** The section of `/status`. */
+  status(): ArchiveStatus {
+    const { feed, clock, mayRun } = this.#options;
+    if (!mayRun() && this.#leaderStatus !== undefined) return this.#leaderStatus;
+    const nowMs = clock.monotonicMs();
+    return {
+      timeline: this.#last?.timeline ?? this.#leaderStatus?.timeline ?? 0,
+      archived_index: this.#archivedIndex,
+      lag_entries: Math.max(0, feed.settledIndex - this.#archivedIndex),
+      lag_seconds: Math.round(nowMs - (this.#behindSinceMs ?? nowMs)) / 1000,
+      ranges: this.#describeRanges(),
+    };
+  }
+
+  /** For `/metrics`. */
+  samples(): readonly Sample[] {
+    const { lag_entries: entries, lag_seconds: seconds } = this.status();
+    return [
+      { name: 'stockade_archive_lag_entries', labels: {}, value: entries },
+      { name: 'stockade_archive_lag_seconds', labels: {}, value: seconds },
+      { name: 'stockade_archive_gaps_total', labels: {}, value: this.#gaps },
+    ];
+  }
+
+  /** Waits briefly until the store has the entries that are applied now. */
+  async flush(): Promise<void> {
+    const { feed, clock } = this.#options;
+    const index = feed.settledIndex;
+    const isDone = (): boolean => {
+      this.#nextStepMs = 0;
+      return this.#session === undefined || this.#archivedIndex >= index;
+    };
+    await pollUntil(isDone, flushMsMax, clock);
+  }
+
+  stop(): void {
+    clearInterval(this.#timer);
+    this.#endSession();
+  }
+
+  get #archivedIndex(): number {
+    return this.#last?.lastIndex ?? this.#leaderStatus?.archived_index ?? 0;
+  }
+
+  /** The newest range has grown since the store was listed. */
+  #describeRanges(): ArchiveStatus['ranges'] {
+    const last = this.#last;
+    if (last === undefined) return this.#leaderStatus?.ranges ?? [];
+    return this.ranges.slice(-rangesMax).map((range) => {
+      const end = range === this.ranges.at(-1) && range.timeline === last.timeline ? last : range;
+      return {
+        timeline: range.timeline,
+        first_index: range.firstIndex,
+        last_index: Math.max(range.lastIndex, end.lastIndex),
+        from: formatTime(range.fromMs),
+        to: formatTime(Math.max(range.toMs, end.toMs)),
+      };
+    });
+  }
+
+  #tick(): void {
+    const { mayRun, feed, alarms, clock } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const isLeading = mayRun();
+    if (!isLeading) {
+      // The new leader takes over the archive and the alarm.
+      this.#endSession();
+      this.#behindSinceMs = undefined;
+      this.#consecutiveFailures = 0;
+      alarms.clear('archive_failed');
+    } else if (feed.settledIndex > this.#archivedIndex) {
+      this.#behindSinceMs ??= nowMs;
+      if (nowMs - this.#behindSinceMs > lagMsMax && this.#consecutiveFailures === 0) {
+        alarms.raise('archive_failed', 'the archive is over a minute behind. Check the store.');
+      }
+    } else if (this.#session !== undefined) return;
+    if (this.#isBusy || nowMs < this.#nextStepMs) return;
+    this.#isBusy = true;
+    this.#nextStepMs = nowMs + intervalMs;
+    void (isLeading ? this.#lead() : this.#follow()).finally(() => {
+      this.#isBusy = false;
+    });
+  }
+
+  async #follow(): Promise<void> {
+    const { calls, raft } = this.#options;
+    const { leader } = raft.softState;
+    const status = await calls.tryCall(leader, peerCalls.archiveStatus, null, 5 * intervalMs);
+    // A leader that has not reached the store yet knows less than this node may.
+    if (status === undefined || status.timeline === 0) return;
+    this.#leaderStatus = status;
+    this.#last = undefined;
+  }
+
+  async #lead(): Promise<void> {
+    const { store, feed, alarms, clock } = this.#options;
+    let settings: StoreSettings | undefined;
+    try {
+      settings = store();
+      if (!isDeepStrictEqual(settings, this.#session?.settings)) this.#endSession();
+      const session = this.#session ?? (await this.#startSession(settings));
+      const [index, startMs] = [feed.settledIndex, clock.monotonicMs()];
+      while (session.last !== undefined && session.last.lastIndex < index) {
+        await this.#append(session, session.last.timeline, session.last.lastIndex + 1);
+      }
+      this.#behindSinceMs = feed.settledIndex > this.#archivedIndex ? startMs : undefined;
+      this.#consecutiveFailures = 0;
+      alarms.clear('archive_failed');
+    } catch (thrown) {
+      const wasCancelled = settings !== undefined && this.#session === undefined;
+      this.#endSession();
+      const { code, message, details } = toCodedError(thrown);
+      if (wasCancelled || code === 'not_leader') return;
+      const delayMs = Math.min(intervalMs * 2 ** this.#consecutiveFailures, retryMsMax);
+      this.#consecutiveFailures += 1;
+      this.#nextStepMs = clock.monotonicMs() + delayMs;
+      const text = `new writes are not archived: ${message}. ${details.hint ?? ''}`;
+      alarms.raise('archive_failed', text.trim());
+    }
+  }
+
+  async #startSession(settings: StoreSettings): Promise<Session> {
+    const { cluster, rounds, feed, clock, log } = this.#options;
+    const job = startJob<ArchiveService>(
+      new URL('./archive-main.ts', import.meta.url),
+      'stockade-archive',
+      { environment: credentialEnvironment(processEnvironment()) },
+    );
+    const session: Session = { job, settings };
+    this.#session = session;
+    const { timeline, startIndex, lastSegment, ranges } = await job.calls.open({
+      settings,
+      cluster,
+    });
+    // A deposed leader would mistake the entries of its successor for another history.
+    const confirmed = await rounds.request();
+    const isCurrent =
+      confirmed.kind === 'index' &&
+      (await pollUntil(() => feed.settledIndex >= confirmed.index, intervalMs, clock));
+    if (!isCurrent) throw new CodedError('not_leader', 'the leader is not confirmed');
+    this.ranges = ranges;
+    if (lastSegment !== undefined && (await this.#continues(lastSegment, startIndex))) {
+      session.last = lastSegment;
+      this.#last = lastSegment;
+    } else {
+      // The store may look empty only because it is not mounted.
+      const next = Math.max(timeline, this.status().timeline) + 1;
+      await this.#append(session, next, feed.settledIndex);
+      if (next > 1) {
+        this.#gaps += 1;
+        const gap = { timeline: next, previousEnd: lastSegment?.lastIndex };
+        log.warn(gap, 'the log does not continue the archive, which begins a new timeline');
+      }
+    }
+    this.emit('started');
+    return session;
+  }
+
+  /** Whether this node's log continues the run of segments from `startIndex` up to `last`. */
+  async #continues(last: Segment, startIndex: number): Promise<boolean> {
+    const { raft, neutralizedIndex } = this.#options;
+    // The run may have entries that a recovery has replaced, or the old cluster may still add some.
+    const isRecovered =
+      epochOf(last.lastTerm) !== epochOf(raft.softState.term) ||
+      (neutralizedIndex > 0 && startIndex < neutralizedIndex);
+    const [entry] = await this.#read(last.lastIndex, 1);
+    return !isRecovered && entry !== undefined && archivedDigest(entry) === last.lastDigest;
+  }
+
+  async #append(session: Session, timeline: number, fromIndex: number): Promise<void> {
+    const entries = await this.#read(fromIndex, uploadBytesMax);
+    if (entries.length === 0) {
+      throw new CodedError('store_failed', `the log no longer has entry ${fromIndex}`, {
+        hint: 'The archive starts again from a new backup.',
+      });
+    }
+    const cluster = shortClusterId(this.#options.cluster);
+    session.last = await session.job.calls.append({ timeline: { cluster, timeline }, entries });
+    this.#last = session.last;
+  }
+
+  /** Applied entries from `index` on. None if the log does not have it. */
+  async #read(index: number, bytesMax: number): Promise<readonly Entry[]> {
+    const { raft, raftLog, feed } = this.#options;
+    const [from, through] = [logIndex(index), logIndex(feed.settledIndex)];
+    const entries =
+      raft.cachedEntries(from, through, bytesMax) ?? (await raftLog.read(from, bytesMax));
+    return entries.filter((entry) => entry.index <= through);
+  }
+
+  #endSession(): void {
+    this.#session?.job.release();
+    this.#session = undefined;
+  }
+}

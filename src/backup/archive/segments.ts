@@ -1,0 +1,194 @@
+// Writes and reads the segments of the archive: committed log entries in the encoding of the Raft
+// log, compressed, and encrypted like backups.
+import { createHash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
+import { constants, gunzipSync, gzipSync } from 'node:zlib';
+import { decrypt, encrypt } from '#backup/encryption.ts';
+import { type BackupStore, readObject, writeObject } from '#backup/store/backup-store.ts';
+import { readCatalog } from '#backup/store/catalog.ts';
+import { formatSegmentStem, type Segment, type TimelineId } from '#backup/store/object-names.ts';
+import { CodedError, messageOf } from '#errors.ts';
+import { invariant } from '#invariant.ts';
+import type { Clock } from '#io/clock.ts';
+import { entryDigest } from '#log/entry-digest.ts';
+import { decodeBatch, encodeBatch } from '#log/log-record.ts';
+import { decodeProposal } from '#protocol/proposal.ts';
+import { noBytes } from '#protocol/protobuf.ts';
+import type { Entry } from '#raft/types.ts';
+
+/** Small segments are merged at either limit, or a store would gain an object every second. */
+const mergeBytes = 4 * 1024 * 1024;
+const mergeCount = 128;
+
+/** Far above `mergeBytes` plus the largest entry. */
+const segmentBytesMax = 64 * 1024 * 1024;
+
+/** Identifies an entry, even among logs that reuse its index and term. */
+export const archivedDigest = (entry: Entry): string =>
+  entryDigest(withoutRecords(entry)).slice(0, 16);
+
+/** A configuration holds the members and the password hashes. It changes no table. */
+const withoutRecords = (entry: Entry): Entry =>
+  entry.kind === 'command' ? entry : { ...entry, kind: 'barrier', data: noBytes };
+
+const checksumOf = (stem: string, content: Buffer): string =>
+  createHash('sha256').update(stem).update(content).digest('hex').slice(0, 32);
+
+/** Appends to the archive, for one leader. */
+export class SegmentWriter {
+  readonly #store: BackupStore;
+  readonly #recipients: readonly string[] | undefined;
+  readonly #clock: Pick<Clock, 'wallMs'>;
+  /** The segments since the last merge, with their encoded entries. */
+  #parts: { readonly segment: Segment; readonly batch: Buffer }[] = [];
+
+  constructor(
+    store: BackupStore,
+    recipients: readonly string[] | undefined,
+    clock: Pick<Clock, 'wallMs'>,
+  ) {
+    this.#store = store;
+    this.#recipients = recipients;
+    this.#clock = clock;
+  }
+
+  /**
+   * Stores entries that follow those of the previous call, and returns the segment that has them.
+   *
+   * @throws CodedError `store_failed`, `disk_full`, `config_invalid`
+   */
+  async append(timeline: TimelineId, entries: readonly Entry[]): Promise<Segment> {
+    const own = { ...timeline, ...this.#describe(entries) };
+    const batch = encodeBatch(
+      entries.map((entry) => ({ kind: 'entry', entry: withoutRecords(entry) })),
+    );
+    const parts = this.#parts;
+    const bytes = parts.reduce((sum, part) => sum + part.batch.length, batch.length);
+    if (bytes < mergeBytes && parts.length < mergeCount) {
+      const segment = await this.#put(own, batch);
+      parts.push({ segment, batch });
+      return segment;
+    }
+    const all = [...parts.map(({ segment }) => segment), own];
+    const merged = await this.#put(
+      {
+        ...own,
+        firstIndex: Math.min(...all.map(({ firstIndex }) => firstIndex)),
+        fromMs: Math.min(...all.map(({ fromMs }) => fromMs)),
+        toMs: Math.max(...all.map(({ toMs }) => toMs)),
+      },
+      // Concatenated protobuf messages are one message.
+      Buffer.concat([...parts.map((part) => part.batch), batch]),
+    );
+    this.#parts = [];
+    // A part that remains does no harm, and expires like any other segment.
+    this.#remove(parts.map(({ segment }) => segment.name)).catch(() => undefined);
+    return merged;
+  }
+
+  #describe(entries: readonly Entry[]): Omit<Segment, 'name' | keyof TimelineId> {
+    const [first, last] = [entries[0], entries.at(-1)];
+    invariant(first !== undefined && last !== undefined, 'a segment has entries');
+    const times = entries
+      .flatMap(({ kind, data }) => (kind === 'command' ? decodeProposal(data).timeMs : []))
+      .sort((left, right) => left - right);
+    const nowMs = Math.floor(this.#clock.wallMs());
+    return {
+      firstIndex: first.index,
+      lastIndex: last.index,
+      lastTerm: last.term,
+      lastDigest: archivedDigest(last),
+      fromMs: times[0] ?? nowMs,
+      toMs: times.at(-1) ?? nowMs,
+    };
+  }
+
+  async #put(fields: Omit<Segment, 'name'>, batch: Buffer): Promise<Segment> {
+    const recipients = this.#recipients;
+    const compressed = gzipSync(batch, { level: constants.Z_BEST_SPEED });
+    const content = recipients
+      ? await buffer(encrypt(Readable.from([compressed]), recipients))
+      : compressed;
+    const stem = formatSegmentStem(fields);
+    const name = `${stem}${checksumOf(stem, content)}.gz${recipients ? '.age' : ''}`;
+    await writeObject(this.#store, name, content);
+    return { ...fields, name };
+  }
+
+  async #remove(names: readonly string[]): Promise<void> {
+    for (const name of names) await this.#store.remove(name);
+  }
+}
+
+/** A store, and the age private keys for it. */
+export interface ArchiveSource {
+  readonly store: BackupStore;
+  readonly identities: readonly string[];
+}
+
+/**
+ * Yields the entries after `afterIndex` and up to `lastIndex`, one segment at a time.
+ *
+ * @param segments those of one run, or some of them
+ * @throws CodedError `backup_invalid`, `store_failed`, `config_invalid`
+ */
+export async function* readEntries(
+  source: ArchiveSource,
+  segments: readonly Segment[],
+  afterIndex = 0,
+  lastIndex = Number.POSITIVE_INFINITY,
+): AsyncGenerator<readonly Entry[]> {
+  let readIndex = afterIndex;
+  for (const segment of segments) {
+    if (readIndex >= lastIndex) return;
+    if (segment.lastIndex <= readIndex) continue;
+    const entries = await readSegment(source, segment).catch(async (error: unknown) => {
+      const merged = await findMerged(source.store, segment);
+      if (merged === undefined) throw error;
+      return readSegment(source, merged);
+    });
+    const fromIndex = Math.max(readIndex + 1, segment.firstIndex);
+    yield entries.filter(({ index }) => index >= fromIndex && index <= lastIndex);
+    readIndex = entries.at(-1)?.index ?? readIndex;
+  }
+}
+
+/** The leader may have merged a segment since the store was listed. */
+const findMerged = async (store: BackupStore, part: Segment): Promise<Segment | undefined> =>
+  (await readCatalog(store, part.cluster)).segments.find(
+    ({ name, timeline, firstIndex, lastIndex }) =>
+      name !== part.name &&
+      timeline === part.timeline &&
+      firstIndex <= part.firstIndex &&
+      lastIndex >= part.lastIndex,
+  );
+
+const readSegment = async (
+  { store, identities }: ArchiveSource,
+  segment: Segment,
+): Promise<readonly Entry[]> => {
+  const { name, firstIndex, lastIndex } = segment;
+  const damaged = (reason: string): CodedError =>
+    new CodedError('backup_invalid', `entries ${firstIndex} to ${lastIndex} ${reason}: ${name}`, {
+      hint: `Restore with --before ${firstIndex}, or from a later backup.`,
+    });
+  const content = await readObject(store, name, segmentBytesMax);
+  const stem = formatSegmentStem(segment);
+  if (!name.startsWith(stem + checksumOf(stem, content))) {
+    throw damaged('are in an object that was truncated, altered or renamed');
+  }
+  const compressed = name.endsWith('.age')
+    ? await buffer(decrypt(Readable.from([content]), identities))
+    : content;
+  let entries: readonly Entry[];
+  try {
+    const records = decodeBatch(gunzipSync(compressed, { maxOutputLength: segmentBytesMax }));
+    entries = records.flatMap((record) => (record.kind === 'entry' ? record.entry : []));
+  } catch (error) {
+    throw damaged(`cannot be decoded (${messageOf(error)})`);
+  }
+  const isInOrder = entries.every(({ index }, at) => index === firstIndex + at);
+  if (isInOrder && entries.at(-1)?.index === lastIndex) return entries;
+  throw damaged('are not those that their object holds');
+};

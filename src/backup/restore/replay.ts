@@ -1,0 +1,170 @@
+// Rebuilds a database from a backup and the archived entries after it. The entries go through the
+// server's own writer, whose rules keep SQL away from other files.
+import { type ArchiveSource, readEntries } from '#backup/archive/segments.ts';
+import { fetchChunks } from '#backup/fetch-backup.ts';
+import { type Catalog, findMissingEntries } from '#backup/store/catalog.ts';
+import { type Manifest, readManifest } from '#backup/store/object-names.ts';
+import { type FileContent, positionIn, verifyBackupFile } from '#db/backup/backup-state.ts';
+import { dropInternalTables } from '#db/load/convert-file.ts';
+import { checkSchema } from '#db/snapshot/check-schema.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
+import { currentDatabaseFiles, prepareDatabaseFiles } from '#db/storage/database-files.ts';
+import type { Position } from '#db/storage/position.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { AppliedBatch } from '#db/writer/writer.ts';
+import { CodedError, toCodedError } from '#errors.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import { removeAll } from '#io/file-system.ts';
+import type { RestorePlan } from './target.ts';
+
+/** Bounds the memory of a transaction, and the time between reports of progress. */
+const batchEntriesMax = 4096;
+
+/** `done` of `total` bytes have been downloaded, or entries replayed. */
+export interface RestoreProgress {
+  readonly phase: 'downloading' | 'replaying';
+  readonly done: number;
+  readonly total: number;
+}
+
+export interface ReplayOptions extends ArchiveSource {
+  /** Where to write the database. Its directory also holds the files of the replay. */
+  readonly path: string;
+  readonly effects: NodeEffects;
+  readonly onProgress: (progress: RestoreProgress) => void;
+}
+
+/** A restored and verified database. */
+export interface RestoredDatabase extends FileContent {
+  /** The backup that the restore started from. */
+  readonly name: string;
+  /** The last entry in the database. */
+  readonly index: number;
+  /** The time of its last write, in milliseconds since the Unix epoch; 0 if there was none. */
+  readonly timeMs: number;
+}
+
+/**
+ * Writes an ordinary SQLite file, without internal tables.
+ *
+ * @throws CodedError `backup_invalid`, `store_failed`, `disk_full`, `config_invalid`
+ */
+export const restoreDatabase = async (
+  plan: RestorePlan,
+  options: ReplayOptions,
+): Promise<RestoredDatabase> => {
+  const { path, effects } = options;
+  const { files } = effects;
+  const { name, index } = plan.backup;
+  const dataDirectory = `${path}.replay`;
+  using cleanUp = new DisposableStack();
+  files.createDirectory(dataDirectory);
+  cleanUp.defer(() => removeAll(dataDirectory, files));
+  const manifest = await readManifest(options.store, name);
+  await fetchBase(manifest, prepareDatabaseFiles(dataDirectory, effects).database, options);
+  const replays = plan.lastIndex > index;
+  if (replays) await replay(plan, dataDirectory, options);
+  // A load or a vacuum has made another file current.
+  const { database } = currentDatabaseFiles(dataDirectory, files);
+  const position = readPosition(database);
+  dropInternalTables(database, true);
+  files.rename(database, path);
+  const { digest, rows } = replays
+    ? verifyBackupFile(path, true)
+    : { digest: manifest.content, rows: manifest.rows };
+  return { name, index: position.index, timeMs: position.timeMs, digest, rows };
+};
+
+const readPosition = (path: string): Position => {
+  using engine = openEngine(path, { readonly: true });
+  return positionIn(engine);
+};
+
+/** Downloads a backup, and checks it as a node checks a snapshot. */
+const fetchBase = async (manifest: Manifest, path: string, options: ReplayOptions) => {
+  const { store, identities, effects, onProgress } = options;
+  async function* download(): AsyncGenerator<Buffer> {
+    let done = 0;
+    for await (const chunk of store.get(manifest.name)) {
+      done += chunk.length;
+      onProgress({ phase: 'downloading', done, total: manifest.bytes });
+      yield chunk;
+    }
+  }
+  effects.files.remove(path);
+  await fetchChunks(download(), manifest, path, effects.files, identities);
+  const invalid = (reason: string): CodedError =>
+    new CodedError('backup_invalid', `the backup ${manifest.name} is refused: ${reason}`);
+  using engine = openEngine(path, { readonly: true });
+  applySettings(engine, readerSettings);
+  checkSchema(engine, invalid, true);
+  if (positionIn(engine).index !== manifest.index) throw invalid('it ends at another entry');
+};
+
+const replay = async (
+  { run, backup, lastIndex }: RestorePlan,
+  dataDirectory: string,
+  options: ReplayOptions,
+): Promise<void> => {
+  const writer = openWriter({ dataDirectory, ...options.effects });
+  using cleanUp = new DisposableStack();
+  cleanUp.defer(() => writer.close());
+  for await (const entries of readEntries(options, run.segments, backup.index, lastIndex)) {
+    for (let at = 0; at < entries.length; at += batchEntriesMax) {
+      const batch = writer.apply(
+        entries.slice(at, at + batchEntriesMax).map((entry) => ({ ...entry, render: 0 })),
+      );
+      requireSameOutcomes(batch);
+      if (batch.replaced) writer.reap();
+      writer.maintain();
+      const [done, total] = [batch.appliedIndex - backup.index, lastIndex - backup.index];
+      options.onProgress({ phase: 'replaying', done, total });
+    }
+  }
+};
+
+const requireSameOutcomes = ({ mismatches: [index], blocked }: AppliedBatch): void => {
+  if (index !== undefined) {
+    throw new CodedError('backup_invalid', `entry ${index} has another outcome than it had`, {
+      hint: `Restore with --before ${index}, or from a later backup.`,
+    });
+  }
+  if (blocked === undefined) return;
+  throw new CodedError('backup_invalid', `entry ${blocked.index} ${blocked.reason}`, {
+    hint: `Restore with that version, on the cluster's kind of machine and with its extensions (--config), or with --before ${blocked.index}.`,
+  });
+};
+
+/**
+ * Replays each backup up to the next one, whose content it must then have, or to the end of its
+ * range. Yields each database that it reached, and each fault.
+ */
+export async function* verifyStore(
+  catalog: Catalog,
+  options: ReplayOptions,
+): AsyncGenerator<RestoredDatabase | CodedError> {
+  yield* findMissingEntries(catalog);
+  if (catalog.runs.at(-1)?.backups.length === 0) {
+    yield new CodedError('backup_invalid', 'no backup leads to the newest entries');
+  }
+  for (const run of catalog.runs) {
+    for (const [at, backup] of run.backups.entries()) {
+      const next = run.backups[at + 1];
+      const plan = { run, backup, lastIndex: next?.index ?? run.lastIndex };
+      yield await verifyPlan(plan, next?.name, options).catch((thrown: unknown) => {
+        const { code, message, details } = toCodedError(thrown);
+        return new CodedError(code, `from ${backup.name}: ${message}`, details);
+      });
+    }
+  }
+}
+
+const verifyPlan = async (plan: RestorePlan, next: string | undefined, options: ReplayOptions) => {
+  const restored = await restoreDatabase(plan, options);
+  options.effects.files.remove(options.path);
+  if (next === undefined || (await readManifest(options.store, next)).content === restored.digest) {
+    return restored;
+  }
+  throw new CodedError('backup_invalid', `the replay does not have the content of ${next}`);
+};

@@ -1,0 +1,132 @@
+// Turns what the operator asks for into a backup to start from and the last entry to replay.
+import { type ArchiveSource, readEntries } from '#backup/archive/segments.ts';
+import { type Catalog, type Run, rangeOf, rangesOf } from '#backup/store/catalog.ts';
+import type { Backup } from '#backup/store/object-names.ts';
+import { CodedError } from '#errors.ts';
+import { formatTime } from '#io/time-text.ts';
+import { decodeProposal } from '#protocol/proposal.ts';
+
+/** What to restore. By default, the newest state in the store. */
+export interface RestoreTarget {
+  /** The state at this time, in milliseconds since the Unix epoch. */
+  readonly to?: number | undefined;
+  /** The state before this entry. */
+  readonly before?: number | undefined;
+  /** The backup to start from. Without `to` or `before`, nothing is replayed. */
+  readonly name?: string | undefined;
+  /** The cluster's ID, full or short. Needed if the store holds several. */
+  readonly cluster?: string | undefined;
+  readonly timeline?: number | undefined;
+}
+
+export interface RestorePlan {
+  readonly run: Run;
+  readonly backup: Backup;
+  readonly lastIndex: number;
+}
+
+/** An error message names at most this many ranges. */
+const rangesShownMax = 10;
+
+/** Says what can be restored, for the end of an error's hint. */
+export const describeRanges = (catalog: Catalog): string => {
+  const lines = rangesOf(catalog).map(
+    ({ cluster, timeline, firstIndex, lastIndex, fromMs, toMs }) =>
+      `\n  cluster ${cluster}, timeline ${timeline}: entries ${firstIndex} to ${lastIndex}, ${formatTime(fromMs)} to ${formatTime(toMs)}`,
+  );
+  if (lines.length === 0) return 'The store holds nothing that can be restored.';
+  return `The store holds:${lines.slice(-rangesShownMax).join('')}`;
+};
+
+const notFound = (message: string, hint: string): CodedError =>
+  new CodedError('not_found', message, { hint });
+
+/**
+ * The runs that a cluster, timeline and backup name select.
+ *
+ * @throws CodedError `not_found` if there is none, or if they belong to several clusters
+ */
+export const selectRuns = (catalog: Catalog, target: RestoreTarget): readonly Run[] => {
+  const runs = catalog.runs.filter(
+    ({ timeline, backups }) =>
+      timeline === (target.timeline ?? timeline) &&
+      (target.name === undefined || backups.some(({ name }) => name === target.name)),
+  );
+  const clusters = new Set(runs.map(({ cluster }) => cluster)).size;
+  if (clusters === 1) return runs;
+  throw clusters === 0
+    ? notFound('there is no such backup in the store', 'Check the store file and the options.')
+    : notFound(`the store holds backups of ${clusters} clusters`, 'Choose one with --cluster.');
+};
+
+/** @throws CodedError `not_found` unless the target is in exactly one range; as `readEntries` */
+export const planRestore = async (
+  source: ArchiveSource,
+  catalog: Catalog,
+  target: RestoreTarget,
+): Promise<RestorePlan> => {
+  const { to, before, name } = target;
+  const runs = selectRuns(catalog, target);
+  const named = catalog.backups.find((backup) => backup.name === name);
+  let run: Run;
+  let lastIndex: number;
+  if (to !== undefined) {
+    run = onlyRun(runs.filter(hasTime(to)), formatTime(to));
+    lastIndex = await indexAtTime(source, run, to);
+  } else if (before !== undefined) {
+    lastIndex = before - 1;
+    run = onlyRun(runs.filter(hasIndex(lastIndex)), `the state before entry ${before}`);
+  } else {
+    run = onlyRun(runs.slice(-1), 'the newest state');
+    lastIndex = named?.index ?? run.lastIndex;
+  }
+  const backup = named ?? run.backups.findLast(({ index }) => index <= lastIndex);
+  if (backup !== undefined && backup.index <= lastIndex) return { run, backup, lastIndex };
+  throw notFound(
+    `entry ${lastIndex} of timeline ${run.timeline} cannot be restored: no backup leads to it, or entries before ${run.startIndex + 1} are missing`,
+    'Choose another moment with --before or --to.',
+  );
+};
+
+const hasIndex = (index: number) => (run: Run) => run.startIndex <= index && index <= run.lastIndex;
+
+const hasTime = (timeMs: number) => (run: Run) => {
+  const range = rangeOf(run);
+  return range !== undefined && range.fromMs <= timeMs && timeMs <= range.toMs;
+};
+
+const onlyRun = (runs: readonly Run[], moment: string): Run => {
+  const [run] = runs;
+  if (run === undefined) {
+    const hint = 'Without --to and --before, the newest state is restored.';
+    throw notFound(`${moment} is outside the ranges that can be restored`, hint);
+  }
+  if (runs.length === 1) return run;
+  const timelines = runs.map(({ timeline }) => timeline).join(' and ');
+  throw notFound(`${moment} is ambiguous: it is in timelines ${timelines}`, 'Add --timeline.');
+};
+
+/** The entry before the first write that is later than `timeMs`. */
+const indexAtTime = async (source: ArchiveSource, run: Run, timeMs: number): Promise<number> => {
+  const baseIndex = run.backups[0]?.index ?? 0;
+  const segments = run.segments.filter(({ lastIndex }) => lastIndex > baseIndex);
+  // Only these can have a later write, or an earlier one that follows it.
+  const from = segments.findIndex(({ toMs }) => toMs > timeMs);
+  const through = segments.findLastIndex(({ fromMs }) => fromMs <= timeMs);
+  if (from < 0) return run.lastIndex;
+  let laterIndex: number | undefined;
+  const candidates = segments.slice(from, Math.max(from, through) + 1);
+  for await (const entries of readEntries(source, candidates, baseIndex)) {
+    for (const { index, kind, data } of entries) {
+      if (kind !== 'command') continue;
+      if (decodeProposal(data).timeMs > timeMs) laterIndex ??= index;
+      else if (laterIndex !== undefined) {
+        throw notFound(
+          `${formatTime(timeMs)} is ambiguous, because the clock went backwards: entry ${laterIndex} is later, but entry ${index} is not`,
+          'Find the entry with stockade history, and restore with --before.',
+        );
+      }
+    }
+  }
+  return laterIndex === undefined ? (candidates.at(-1)?.lastIndex ?? baseIndex) : laterIndex - 1;
+};

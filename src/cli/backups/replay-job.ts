@@ -1,0 +1,68 @@
+// Runs a replay in a child process, and shows its progress on standard error.
+
+import type { FetchEvents, FetchService } from '#backup/restore/fetch-main.ts';
+import { startFetchJob } from '#backup/restore/fetch-process.ts';
+import type { RestoredDatabase, RestoreProgress } from '#backup/restore/replay.ts';
+import { formatTime } from '#io/time-text.ts';
+import type { Remote } from '#ipc/channel.ts';
+import { withTemporaryFile } from './verified-download.ts';
+
+const barWidth = 30;
+/** Returns to the start of the line, and clears it. */
+const clearLine = '\r\u001b[K';
+
+/** A terminal gets a bar, and a log gets a line every second. */
+const createProgressBar = () => {
+  const { isTTY } = process.stderr;
+  let shownMs = performance.now();
+  return {
+    show: ({ phase, done, total }: RestoreProgress): void => {
+      if (performance.now() - shownMs < (isTTY ? 100 : 1000)) return;
+      shownMs = performance.now();
+      const share = Math.min(1, done / total);
+      const bar = '#'.repeat(Math.floor(share * barWidth)).padEnd(barWidth);
+      const unit = phase === 'replaying' ? 'entries' : 'bytes';
+      const line = `${phase} [${bar}] ${Math.floor(share * 100)}% of ${total} ${unit}`;
+      process.stderr.write(isTTY ? clearLine + line : `${line}\n`);
+    },
+    clear: (): void => {
+      if (isTTY) process.stderr.write(clearLine);
+    },
+  };
+};
+
+/**
+ * Runs `replay` with the job and an unused path, then `use` with its result. Both may use the file
+ * at that path, which is removed afterwards.
+ */
+export const withReplay = <Result>(
+  replay: (job: Remote<FetchService>, path: string) => Promise<Result>,
+  use: (result: Result, path: string) => unknown,
+  onVerified?: FetchEvents['verified'],
+): Promise<void> =>
+  withTemporaryFile(async (path) => {
+    const bar = createProgressBar();
+    const job = startFetchJob({
+      progress: bar.show,
+      verified: (database) => {
+        bar.clear();
+        onVerified?.(database);
+      },
+      failed: (reason) => {
+        bar.clear();
+        process.stderr.write(`${reason}\n`);
+      },
+    });
+    const result = await replay(job.calls, path).finally(() => {
+      bar.clear();
+      job.release();
+      return job.exited;
+    });
+    await use(result, path);
+  });
+
+/** Where a replay has ended. */
+export const describeRestored = ({ index, timeMs, rows, digest }: RestoredDatabase): string => {
+  const time = timeMs === 0 ? 'no write yet' : `last write at ${formatTime(timeMs)}`;
+  return `entry ${index}, ${time}: ${rows} rows, content hash ${digest}`;
+};

@@ -1,0 +1,113 @@
+// `stockade restore`: loads a file into a cluster, or restores a moment from a store.
+
+import { resolve } from 'node:path';
+import { Option } from '@commander-js/extra-typings';
+import type { StoreOrigin } from '#backup/restore/fetch-main.ts';
+import { readIdentities } from '#backup/store/open-store.ts';
+import { withClient } from '#cli/client/api-client.ts';
+import { clientCommand } from '#cli/client/connection-options.ts';
+import { loadFile, saveFile } from '#cli/client/transfer.ts';
+import { integerIn } from '#command-line/parsers.ts';
+import { CodedError } from '#errors.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { describeRestored, withReplay } from './replay-job.ts';
+import {
+  clusterOption,
+  configOption,
+  identityOption,
+  parseMoment,
+  settingsFrom,
+  storeOption,
+  timelineOption,
+  useExtensionsOf,
+} from './store-options.ts';
+import { withUncompressed } from './verified-download.ts';
+
+const report = (text: string): void => {
+  process.stderr.write(text);
+};
+
+export const restoreCommand = clientCommand('restore')
+  .description('load a SQLite file or SQL text, or restore any moment from a store')
+  .usage('FILE|--store FILE --force|--output FILE [options]')
+  .argument(
+    '[FILE]',
+    'a database (it replaces the data), SQL (it adds to it), or - for standard input',
+  )
+  .option('--force', 'confirm that the current data may be replaced')
+  .option('--replace', 'a dump replaces the database instead of adding to it')
+  .addOption(storeOption)
+  .option(
+    '--to <TIME>',
+    'the state at this time, or this long ago (default: the newest)',
+    parseMoment,
+  )
+  .addOption(
+    new Option('--before <INDEX>', 'the state before this entry of stockade history')
+      .argParser(integerIn(1))
+      .conflicts('to'),
+  )
+  .option('--name <NAME>', 'this backup; with --to or --before, start from it')
+  .addOption(clusterOption)
+  .addOption(timelineOption)
+  .option('--output <FILE>', 'write a SQLite file, and change no cluster')
+  .addOption(identityOption)
+  .addOption(configOption)
+  .addHelpText(
+    'after',
+    '\nExample: stockade restore --store backups.json --before 812 --output old.sqlite',
+  )
+  .action((argument, options, command) => {
+    const { store, identity, output, force, to, before, name, cluster, timeline } = options;
+    const target = { to, before, name, cluster, timeline };
+    const file = store ?? argument ?? command.error('specify a file, or --store');
+    if (store === undefined) {
+      const [stray] =
+        Object.entries({ ...target, output }).find(([, one]) => one !== undefined) ?? [];
+      if (stray !== undefined) command.error(`--${stray} needs --store`);
+    } else if (argument !== undefined) command.error('specify a file or --store, not both');
+    useExtensionsOf(options.config);
+    const origin =
+      store === undefined ? undefined : { store: settingsFrom(store, identity), target };
+    if (origin !== undefined && output !== undefined) {
+      requireUnused(resolve(output), force === true);
+      return restoreFrom(origin, (path) => saveFile(path, resolve(output)), `saved to ${output}`);
+    }
+    if (!force) {
+      throw new CodedError(
+        'already_exists',
+        'a restore of a database file replaces the current data',
+        {
+          hint: 'Back up the current data first (stockade backup before-restore.sqlite), then pass --force.',
+        },
+      );
+    }
+    return withClient(options, async (client) => {
+      const load = (path: string) => loadFile(client, path, report);
+      if (origin !== undefined) return restoreFrom(origin, load, 'loaded');
+      if (identity === undefined) await loadFile(client, file, report, options.replace);
+      else await withUncompressed(file, readIdentities(resolve(identity), systemFiles), load);
+      report(`${file} is loaded\n`);
+    });
+  });
+
+/** SQLite would apply an old journal or WAL to the new file, so not even `--force` allows one. */
+const requireUnused = (path: string, force: boolean): void => {
+  for (const suffix of force ? ['-wal', '-journal'] : ['', '-wal', '-journal']) {
+    if (systemFiles.status(path + suffix) === undefined) continue;
+    throw new CodedError('already_exists', `${path}${suffix} exists`, {
+      hint: `Choose another --output, or ${suffix === '' ? 'pass --force' : 'close that database'}.`,
+    });
+  }
+};
+
+const restoreFrom = (origin: StoreOrigin, use: (path: string) => Promise<void>, outcome: string) =>
+  withReplay(
+    (job, path) => job.restore({ path, origin }),
+    async (database, path) => {
+      report(`${database.name} is downloaded and verified\n`);
+      report(`restored up to ${describeRestored(database)}\n`);
+      await use(path);
+      report(`the database is ${outcome}\n`);
+    },
+  );

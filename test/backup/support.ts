@@ -1,0 +1,168 @@
+// A real database, with its backups and archive in a directory store, on a simulated clock.
+import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { type ArchiveSource, SegmentWriter } from '#backup/archive/segments.ts';
+import { restoreDatabase } from '#backup/restore/replay.ts';
+import { planRestore, type RestoreTarget } from '#backup/restore/target.ts';
+import { type BackupProgress, type BackupTask, takeBackup } from '#backup/scheduled/take-backup.ts';
+import type { BackupStore } from '#backup/store/backup-store.ts';
+import { readCatalog } from '#backup/store/catalog.ts';
+import { openDirectoryStore } from '#backup/store/directory-store.ts';
+import { shortClusterId } from '#backup/store/object-names.ts';
+import { hashContent } from '#db/reader/content-hash.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import type { Writer } from '#db/writer/writer.ts';
+import { CodedError } from '#errors.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
+import { type Entry, logIndex, term } from '#raft/types.ts';
+import { writerWithEverything } from '#test/db/backup/support.ts';
+import {
+  type CleanupScope,
+  type CommandOptions,
+  effects,
+  requestOf,
+  type TestStatement,
+  temporaryDirectory,
+} from '#test/db/support.ts';
+
+export const cluster = '0123456789abcdef0123456789abcdef';
+export const dayMs = 24 * 3_600_000;
+
+/** For `assert.rejects`. */
+export const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
+  assert.ok(error instanceof CodedError, String(error));
+  assert.equal(error.code, code, error.message);
+  assert.match(error.message, pattern);
+  return true;
+};
+
+/** The hash of user data only. Replicas also compare ANALYZE statistics. */
+export const contentHashOf = (path: string): string => {
+  using engine = openEngine(path, { readonly: true });
+  return hashContent(engine, false).digest;
+};
+
+/** Restores in this process. `content` is computed from the resulting file. */
+export const restoreFrom = async (
+  t: CleanupScope,
+  source: ArchiveSource,
+  target: RestoreTarget,
+) => {
+  const path = join(temporaryDirectory(t), 'restored.sqlite');
+  const plan = await planRestore(source, await readCatalog(source.store, target.cluster), target);
+  const options = { ...source, path, effects, onProgress: () => undefined };
+  return { ...(await restoreDatabase(plan, options)), path, content: contentHashOf(path) };
+};
+
+export class ArchivedDatabase {
+  readonly directory: string;
+  readonly storePath: string;
+  readonly storeFile: string;
+  readonly store: BackupStore;
+  readonly clock = {
+    ...effects.clock,
+    wallMs: () => this.#nowMs + this.#errorMs,
+    monotonicMs: () => this.#nowMs,
+  };
+  /** Entries that `archive` has not stored yet. */
+  readonly pending: Entry[] = [];
+  readonly #t: TestContext;
+  readonly #writer: Writer;
+  readonly #segments: SegmentWriter;
+  #nowMs = Date.UTC(2030, 0, 1);
+  #errorMs = 0;
+
+  constructor(t: TestContext) {
+    this.#t = t;
+    this.directory = temporaryDirectory(t);
+    this.storePath = temporaryDirectory(t);
+    this.storeFile = join(this.directory, 'directory-store.json');
+    const settings = JSON.stringify({ type: 'directory', path: this.storePath });
+    writeFileSync(this.storeFile, settings, { mode: 0o600 });
+    this.store = openDirectoryStore(this.storePath, systemFiles);
+    this.#writer = writerWithEverything(t, this.directory, { clock: this.clock });
+    this.#segments = new SegmentWriter(this.store, undefined, this.clock);
+  }
+
+  /** The last applied entry. */
+  get index(): number {
+    return this.#writer.state.appliedIndex;
+  }
+
+  contentHash(): string {
+    return contentHashOf(currentDatabaseFiles(this.directory, systemFiles).database);
+  }
+
+  /** Lets time pass. */
+  advanceClock(ms: number): void {
+    this.#nowMs += ms;
+  }
+
+  /** Moves only the wall clock. */
+  jumpClock(ms: number): void {
+    this.#errorMs += ms;
+  }
+
+  /** Executes and commits a request as a leader does. Returns its index. */
+  write(statements: readonly TestStatement[], options: CommandOptions = {}): number {
+    const { schemaIndex } = this.#writer.state;
+    return this.execute(requestOf(this.index + 1, statements, { schemaIndex, ...options }).command);
+  }
+
+  load(steps: readonly LoadStep[]): void {
+    for (const step of steps) this.execute(encodeLoadStep(step));
+  }
+
+  /** As `write`, for any encoded command. */
+  execute(command: Uint8Array): number {
+    const index = logIndex(this.index + 1);
+    const request = { ...requestOf(index, [], { timeMs: this.clock.wallMs() }), command };
+    const [result] = this.#writer.execute({ term: 1, firstIndex: index, requests: [request] });
+    assert.ok(result?.kind === 'executed', JSON.stringify(result));
+    this.#writer.commit();
+    this.pending.push({ index, term: term(1), kind: 'command', data: result.data });
+    return index;
+  }
+
+  /** Stores entries, by default the pending ones, as one segment. Returns its path. */
+  async archive(entries = this.pending.splice(0), timeline = 1): Promise<string> {
+    const id = { cluster: shortClusterId(cluster), timeline };
+    return join(this.storePath, (await this.#segments.append(id, entries)).name);
+  }
+
+  /** Runs the scheduled job once. */
+  take(
+    overrides: Partial<BackupTask> = {},
+    store = this.store,
+    onProgress = (_progress: BackupProgress): unknown => undefined,
+  ) {
+    const task: BackupTask = {
+      directory: this.directory,
+      cluster,
+      timeline: 1,
+      node: 'n1',
+      compress: true,
+      vacuum: false,
+      readBack: true,
+      intervalMs: 0,
+      keep: { count: 1, periodMs: undefined },
+      ...overrides,
+    };
+    return takeBackup(task, store, { ...effects, clock: this.clock }, onProgress);
+  }
+
+  /** As `take`, and asserts that a backup is stored. */
+  async backUp(...parameters: Parameters<ArchivedDatabase['take']>) {
+    const { result } = await this.take(...parameters);
+    assert.ok(result.kind === 'stored', JSON.stringify(result));
+    return result;
+  }
+
+  restore(target: RestoreTarget) {
+    return restoreFrom(this.#t, { store: this.store, identities: [] }, target);
+  }
+}

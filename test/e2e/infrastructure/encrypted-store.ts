@@ -1,0 +1,75 @@
+// An encrypted store in a real S3 server (SeaweedFS), with keys from the real `age-keygen`.
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { mkdtempSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { CreateBucketCommand, S3Client } from '@aws-sdk/client-s3';
+import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { eventually, freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
+import { killAndWait } from '#test/e2e/support/run-node.ts';
+
+const credentials = { accessKeyId: 'stockade', secretAccessKey: 'test-secret' };
+
+const spawnSeaweed = (directory: string, port: number) => {
+  const ports = ['s3', 'master', 'volume', 'filer'].flatMap((service, at) => [
+    `-${service}.port=${port + 10 * at}`,
+    `-${service}.port.grpc=${port + 10 * at + 1}`,
+  ]);
+  const options = [
+    '-ip=127.0.0.1',
+    '-ip.bind=127.0.0.1',
+    '-master.volumeSizeLimitMB=16',
+    '-volume.max=32',
+    '-master.telemetry=false',
+    '-s3.port.iceberg=0',
+  ];
+  return spawn(
+    'weed',
+    [`-logdir=${directory}`, 'server', '-s3', `-dir=${directory}`, ...options, ...ports],
+    {
+      cwd: directory,
+      stdio: 'ignore',
+      env: {
+        PATH: process.env['PATH'],
+        AWS_ACCESS_KEY_ID: credentials.accessKeyId,
+        AWS_SECRET_ACCESS_KEY: credentials.secretAccessKey,
+      },
+    },
+  );
+};
+
+/** Everything is removed when the test ends. */
+export const startEncryptedStore = async (t: TestContext) => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-s3-'));
+  const port = await freePortBase(4);
+  const seaweed = spawnSeaweed(directory, port);
+  t.after(() => killAndWait(seaweed, 'SIGKILL').then(() => removeDirectory(directory)));
+  const endpoint = `http://127.0.0.1:${port}`;
+  const s3 = new S3Client({
+    endpoint,
+    region: 'us-east-1',
+    forcePathStyle: true,
+    credentials: { ...credentials },
+  });
+  t.after(() => s3.destroy());
+  await eventually('the bucket is created', () => {
+    assert.equal(seaweed.exitCode, null);
+    return s3.send(new CreateBucketCommand({ Bucket: 'backups' })).catch(() => false);
+  });
+
+  const key = join(directory, 'backup.key');
+  const wrongKey = join(directory, 'wrong.key');
+  for (const path of [key, wrongKey]) execFileSync('age-keygen', ['-o', path], { stdio: 'ignore' });
+  const recipients = [execFileSync('age-keygen', ['-y', key], { encoding: 'utf8' }).trim()];
+  const storeFile = join(directory, 'store.json');
+  const settings = { type: 's3', endpoint, insecure: true, pathStyle: true, bucket: 'backups' };
+  writeFileSync(storeFile, JSON.stringify({ ...settings, ...credentials, recipients }), {
+    mode: 0o600,
+  });
+  const store = await openStore(readStoreSettings(storeFile, systemFiles), systemFiles, t.signal);
+  t.after(() => store.close());
+  return { seaweed, directory, store, storeFile, key, wrongKey };
+};

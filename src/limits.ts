@@ -37,8 +37,8 @@ export const loadRequestStatementsMax = 20_000;
 export const dumpStatementBytesMax = 500 * mib;
 /** Deadlines of a load grow with its size, at this rate: 4 s per MiB. */
 export const loadBytesPerMsMin = 256;
-/** One file of the web console, which an API server keeps in memory; the largest has 10 KiB. */
-export const consoleFileBytesMax = 256 * 1024;
+/** One file of the web console, which an API server keeps in memory. */
+export const consoleFileBytesMax = 2 * 1024 * 1024;
 
 /** One request body on /db/ routes (default; `http.limits.bodyBytes`). */
 export const bodyBytesMax = 8 * mib;

@@ -23,6 +23,7 @@ export const layers: readonly string[] = [
   'raft',
   'io',
   'sql',
+  'console',
   'protocol',
   'ipc',
   'telemetry',
@@ -62,6 +63,7 @@ export const layers: readonly string[] = [
 /** Lower layers that a layer must not import either, by prefix. */
 export const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
   io: ['raft'],
+  console: ['raft', 'io'],
   http: ['db', 'raft', 'log', 'transport', 'workers'],
   cli: ['db/writer', 'db/reader'],
 };
@@ -106,6 +108,11 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
   { module: 'ipaddr.js', only: ['auth/'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
+  // The browser's packages.
+  ...['preact', 'preact/', '@preact/', '@codemirror/', '@lezer/', 'uplot'].map((module) => ({
+    module,
+    only: ['console/'],
+  })),
   // The disk. certs-tool reads only standard input itself.
   { module: 'node:fs', only: ['io/', 'db/writer/marker.ts', 'certs-tool/commands/options.ts'] },
   { module: 'node:fs/promises', only: ['io/'] },

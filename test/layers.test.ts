@@ -19,7 +19,7 @@ const isAllowedIn = (tablePath: string, only: readonly string[]): boolean =>
 const checkLayerImport = (tablePath: string, module: string): string | undefined => {
   const from = layerOf(tablePath);
   const to = layerOf(module.slice(1));
-  if (!module.endsWith('.ts')) return 'the import must name a .ts file';
+  if (!/\.tsx?$/.test(module)) return 'the import must name a .ts file';
   if (to === from) {
     const sameDirectory = directoryOf(tablePath) === directoryOf(module.slice(1));
     return sameDirectory ? 'inside a directory import ./x.ts' : undefined;
@@ -42,24 +42,16 @@ const checkExternalImport = (tablePath: string, module: string): string | undefi
     : `it is allowed only in ${rule.only.join(', ')}`;
 };
 
-/** Browser code may import only its own files. */
-const isConsoleFile = (path: string): boolean => path.startsWith('src/http/console/');
-
 const checkImport = (path: string, imported: Import): string | undefined => {
   const tablePath = tablePathOf(path);
   const { kind, module } = imported;
-  if (isConsoleFile(path)) {
-    return /^\.\/[\w-]+\.js$/.test(module)
-      ? undefined
-      : 'the console may import only its own files';
-  }
   if (kind === 'export') return 're-exports are not allowed';
   if (/^(?:\.|#protocol)\/generated\/\w+_pb\.js$/.test(module)) return undefined;
   if (path === 'src/http/licenses.ts' && module.endsWith('/package-lock.json')) return undefined;
   if (module === '?') return 'a dynamic import must use a string literal';
   if (module.startsWith('..')) return 'across directories import #layer/x.ts, never ../';
   if (module.startsWith('./')) {
-    return /^\.\/[\w-]+(?:\/[\w-]+)*\.ts$/.test(module)
+    return /^\.\/[\w-]+(?:\/[\w-]+)*\.tsx?$/.test(module)
       ? undefined
       : 'the import must name a .ts file';
   }
@@ -112,8 +104,8 @@ test('imports that violate a layer or module rule, or use ../, are reported', ()
     ['src/http/x.ts', "import { open } from '#db/writer/open-writer.ts';"],
     ['src/http/x.ts', "import { left } from 'left-pad';"],
     ['src/cli/x.ts', "import { open } from '#db/writer/open-writer.ts';"],
-    ['src/http/console/x.js', "import { clock } from '#io/clock.ts';"],
-    ['src/http/console/x.js', "import { left } from 'left-pad';"],
+    ['src/console/x.ts', "import { clock } from '#io/clock.ts';"],
+    ['src/console/x.ts', "import { left } from 'left-pad';"],
     ['src/server/x.ts', "import { issue } from '#certs-tool/ca/directory.ts';"],
     ['src/identity/x.ts', "import '#io/clock.ts';"],
     ['src/identity/x.ts', "type Clock = import('#io/clock.ts').Clock;"],
@@ -130,7 +122,7 @@ test('allowed imports are not reported', () => {
     ['src/http/x.ts', "import helmet from '@fastify/helmet';"],
     ['src/cli/x.ts', "import { parseConfig } from '#config/config.ts';"],
     ['src/cli/x.ts', "import { issue } from '#certs-tool/pki/authority.ts';"],
-    ['src/http/console/x.js', "import { y } from './y.js';"],
+    ['src/console/x.tsx', "import { y } from './y.tsx';"],
     ['src/cli/up/x.ts', "import type { Command } from '#cli/command.ts';"],
   ] as const) {
     assert.deepEqual(checkSource(path, text), [], text);

@@ -11,5 +11,11 @@ const programPath = (path: string): string =>
 /** The main program of `stockade`. */
 export const stockadeProgram = programPath('src/cli/main');
 
+/** The built web console. The sources have only its page and its icon. */
+export const consoleDirectory = join(
+  bundleDirectory ?? join(import.meta.dirname, '..'),
+  'src/console',
+);
+
 /** The main program of `stockade-certs`. */
 export const certsProgram = programPath('certs-tool/main');

@@ -26,7 +26,7 @@ export const sourceFiles = (directories: readonly string[], from = root): readon
   directories
     .flatMap((directory) => listFiles(join(from, directory)))
     .map((path) => ({ path: relative(from, path).replaceAll('\\', '/'), full: path }))
-    .filter(({ path }) => /\.(?:ts|mjs|js)$/.test(path) && !excludedPaths.test(path))
+    .filter(({ path }) => /\.(?:tsx?|mjs|js)$/.test(path) && !excludedPaths.test(path))
     .map(({ path, full }) => ({ path, text: readFileSync(full, 'utf8') }))
     .sort((one, other) => (one.path < other.path ? -1 : 1));
 

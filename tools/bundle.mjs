@@ -35,9 +35,6 @@ const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.js
 const bundled = ['@bufbuild/protobuf', 'typebox'];
 const external = Object.keys(dependencies).filter((name) => !bundled.includes(name));
 
-/** The console's files are served unmodified. */
-const consoleDirectory = join('src', 'http', 'console');
-
 /**
  * Rewrites paths that are relative to a source file (child programs, console files) to be relative
  * to the bundle, with `.js` as the extension of programs.
@@ -147,18 +144,32 @@ const bundle = async (program, target) => {
   write({ path, contents: Buffer.from(loader.replace("'ROOT'", toRoot)) });
 };
 
+/** One script and one style sheet for browsers, which include their packages and fonts. */
+const bundleConsole = async (target) => {
+  const directory = join('src', 'console');
+  const names = ['index.html', 'icon.svg', 'console.tsx', 'console.css'];
+  const { build } = await import('esbuild');
+  const { outputFiles } = await build({
+    entryPoints: names.map((name) => join(root, directory, name)),
+    outdir: join(target, directory),
+    bundle: true,
+    minify: true,
+    format: 'esm',
+    target: 'es2023',
+    loader: { '.html': 'copy', '.svg': 'copy', '.woff2': 'dataurl' },
+    logLevel: 'warning',
+    write: false,
+  });
+  for (const file of outputFiles) write(file);
+};
+
 /** Writes all programs and their assets below `target`. */
 export const bundlePrograms = async (target) => {
-  await Promise.all(programs.map((program) => bundle(program, target)));
+  await Promise.all([bundleConsole(target), ...programs.map((program) => bundle(program, target))]);
   // Force CommonJS regardless of the enclosing package, to avoid the cost of the ESM loader.
   const manifest = Buffer.from(`${JSON.stringify({ version, type: 'commonjs' })}\n`);
   for (const name of directories)
     write({ path: join(target, name, 'package.json'), contents: manifest });
-  for (const name of readdirSync(join(root, consoleDirectory))) {
-    if (name === 'tsconfig.json') continue;
-    const contents = readFileSync(join(root, consoleDirectory, name));
-    write({ path: join(target, consoleDirectory, name), contents });
-  }
 };
 
 /** Changes whenever a file that affects the bundles is added, removed or modified. */

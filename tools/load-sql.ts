@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { splitSql } from '#cli/shell/split-sql.ts';
+import { splitSql } from '#sql/split-sql.ts';
 import { type Reply, resolveTarget, type ServerTarget, sendRequest } from './server-target.ts';
 
 interface SqlStatement {

@@ -59,6 +59,8 @@ const batchesMax = 20_000;
 const externalChangeMessage =
   'another program has removed or changed the audit log; run stockade audit verify, and see docs/guides/monitoring.md';
 
+const recentDenialsMax = 100;
+
 interface PendingBatch {
   readonly batch: number;
   readonly events: number;
@@ -78,6 +80,7 @@ export class AuditLog {
   readonly #log: Logger;
   readonly #timer: NodeJS.Timeout;
   #pendingBatches: PendingBatch[] = [];
+  #recentDenials: readonly AuditEvent[] = [];
   #lastBatchNumber = 0;
   #fault = '';
   #head: ChainHead | undefined;
@@ -109,8 +112,17 @@ export class AuditLog {
     return { fault: this.#fault, lines, hash, waiting, lost: this.#lost };
   }
 
+  /** The latest denials since the start, newest first. */
+  get recentDenials(): readonly AuditEvent[] {
+    return this.#recentDenials;
+  }
+
   /** Records events. Calls `done` once, with whether they are durable. */
   record(events: readonly AuditEvent[], done: (durable: boolean) => void = () => {}): void {
+    for (const event of events.filter((each) => each.event === 'denied')) {
+      const denial = { time: new Date().toISOString(), ...event };
+      this.#recentDenials = [denial, ...this.#recentDenials].slice(0, recentDenialsMax);
+    }
     if (this.#pendingBatches.length >= batchesMax) {
       this.#reportFailure('its thread does not respond');
       done(false);

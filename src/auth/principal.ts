@@ -174,9 +174,9 @@ export class TableRules {
     return this.#write.has(everyTable);
   }
 
-  /** Canonical form, for comparing rules. */
-  get canonicalForm(): string {
-    return JSON.stringify([[...this.#read].sort(), [...this.#write].sort()]);
+  /** Sorted and in lower case. */
+  get canonicalForm(): Readonly<Record<'read' | 'write', readonly string[]>> {
+    return { read: [...this.#read].sort(), write: [...this.#write].sort() };
   }
 
   #has(allowed: ReadonlySet<string>, name: string): boolean {

@@ -21,7 +21,6 @@ import { RequestBodies } from './plugins/bodies.ts';
 import type { Services } from './plugins/context.ts';
 import { UnsentResponses } from './plugins/responses.ts';
 import { type QueueFailure, WriteQueue } from './queue/write-queue.ts';
-import { type ReadConsoleFile, readConsoleFiles } from './routes/console.ts';
 import { RequestAuthorizer } from './service/authorize.ts';
 import { ChangeStreams } from './service/change-streams.ts';
 import { DataService } from './service/data-service.ts';
@@ -37,7 +36,7 @@ export interface ApiServerOptions extends AppOptions {
   readonly awaitsCluster: boolean;
   /** The value of X-RQLITE-VERSION. */
   readonly version: string;
-  readonly readConsoleFile: ReadConsoleFile;
+  readonly readConsoleFile: Services['readConsoleFile'];
   /** The `host:port` at which clients reach this node. */
   readonly advertisedAddress: string;
   /** The `host:port` at which other nodes reach this node. */
@@ -123,7 +122,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     peerAddress,
     nowMs,
   });
-  const services = await createServices(options, data);
+  const services = createServices(options, data);
   const { listener, connections, certificates, bodies, changes, counters, queue } = services;
   await startApp(services, options);
   return {
@@ -156,7 +155,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
   };
 };
 
-const createServices = async (options: ApiServerOptions, data: DataService): Promise<Services> => {
+const createServices = (options: ApiServerOptions, data: DataService): Services => {
   const { backend, nowMs, onFault } = options;
   const counters = new ApiServerCounters(nowMs);
   const connections = new ConnectionTable(
@@ -200,7 +199,7 @@ const createServices = async (options: ApiServerOptions, data: DataService): Pro
     unsentResponses: new UnsentResponses(nowMs),
     audit: new RequestAudit(options.audit, nowMs),
     counters,
-    consoleFiles: await readConsoleFiles(options.readConsoleFile),
+    readConsoleFile: options.readConsoleFile,
     version: options.version,
     awaitsCluster: options.awaitsCluster,
     advertisedAddress: options.advertisedAddress,

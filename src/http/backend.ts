@@ -1,5 +1,7 @@
 // What the API server needs from the rest of the node; server/api implements it.
 
+import type { AuditEvent } from '#audit/audit-event.ts';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type {
   AuthorizationOptions,
@@ -66,6 +68,10 @@ export interface Backend {
   removeMember(name: string): Promise<DoneReply>;
   /** Deletes replaced database files and checkpoints the WAL. */
   reap(): Promise<ReapReply>;
+  /** The entries of the auth file that is in force, including their hashes. */
+  users(): Promise<readonly UserEntry[]>;
+  /** The latest denials at this node, newest first. */
+  denials(): Promise<readonly AuditEvent[]>;
   /** Reads the auth file again, for all API servers of this node. */
   reloadUsers(requestId: string): Promise<UsersReply>;
   /**

@@ -46,6 +46,7 @@ export const parameterSchemas = {
   noleader: flag('Do not require a leader.'),
   sync: flag('Wait until this node has caught up.'),
   nonvoters: flag('Include read replicas.'),
+  lag: flag('Report how far each member is behind the most advanced one.'),
   ver: oneOf(['2'], 'Return a list instead of a map.'),
   key: Type.String({ description: 'Return only the value at this dotted path.' }),
   fmt: oneOf(['binary', 'sql', 'delete'], 'A database file or SQL text.'),
@@ -167,6 +168,7 @@ export const parametersFrom = (query: Query) => ({
   replace: query.replace === '' || query.replace === 'true' || query.replace === '1',
   noLeader: query.noleader !== undefined,
   sync: query.sync !== undefined,
+  lag: query.lag !== undefined,
   nonVoters: query.nonvoters !== undefined,
   /** `/nodes?ver=2`: the list form. */
   listForm: query.ver === '2',

@@ -20,6 +20,8 @@ export interface ClusterNode {
   readonly voter: boolean;
   readonly reachable: boolean;
   readonly leader: boolean;
+  /** The last entry in its database. Absent if it is unreachable. */
+  readonly appliedIndex?: number;
   /** Seconds the probe took. */
   readonly seconds: number;
   readonly error: string;

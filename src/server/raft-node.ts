@@ -117,6 +117,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     identity,
     material,
     engine,
+    appliedIndex: (): number => feed.appliedIndex,
     raft,
     members,
     alarms,

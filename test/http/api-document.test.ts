@@ -131,7 +131,7 @@ const unknownTransactionId = `a-${'0'.repeat(32)}`;
 
 /** Fills in a path with an open transaction or an existing file. */
 const pathFor = async ({ send }: TestApiServer, { path }: RouteInfo): Promise<string> => {
-  if (path.startsWith('/console/:')) return '/console/main.js';
+  if (path.startsWith('/console/:')) return '/console/console.js';
   if (!path.startsWith('/db/transaction/')) return path;
   const open = jsonOf(await send('POST', '/db/transaction', { user }));
   return path.replace(':id', (open as { readonly id: string }).id);

@@ -166,6 +166,8 @@ export class LocalBackend implements Backend {
     );
   };
 
+  users: Backend['users'] = () => Promise.resolve([]);
+  denials: Backend['denials'] = () => Promise.resolve([]);
   reloadUsers: Backend['reloadUsers'] = () => Promise.resolve(this.onReloadUsers());
 
   readIndex: Backend['readIndex'] = async () => {

@@ -20,6 +20,7 @@ import { bodyBytesMax, resultBytesMax, rowsMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { queueDefaults } from '#test/config/support.ts';
+import { consoleDirectory } from '#test/programs.ts';
 import { createAuthority, issueHttps } from '#test/tls/test-pki.ts';
 import { findUndocumented } from './documented.ts';
 import { LocalBackend } from './local-backend.ts';
@@ -57,8 +58,8 @@ export const testUsers = [
     .map((name) => ({ username: `only-${name}`, password: testHash, perms: [name] })),
 ];
 
-/** Reads a file of the web console. */
-export const readConsoleFile = (path: string): Promise<string> => readFile(path, 'utf8');
+const readConsoleFile = (name: string): Promise<string> =>
+  readFile(join(consoleDirectory, name), 'utf8');
 
 /** A response with its body as text. */
 export interface TestResponse {

@@ -222,14 +222,16 @@ test('AZ-01 no credential works from a disallowed address', async (context) => {
   assert.equal((await apiServer.send('GET', '/status', { user: 'admin' })).status, 200);
 });
 
-/** What an unauthenticated client gets: readiness, and redirects to the console. */
+/** What an unauthenticated client gets: readiness, and the console's login page. */
 const anonymousStatuses: Readonly<Record<string, number>> = {
   '/readyz': 200,
   '/': 302,
   '/console': 301,
+  '/console/': 200,
+  '/console/:id': 404,
 };
 
-test('AZ-01 without credentials only the readiness status and the console redirects are available', async (context) => {
+test('AZ-01 without credentials only the readiness status and the files of the console are available', async (context) => {
   const apiServer = await setUp(context, []);
   for (const route of routes) {
     for (const method of route.methods) {

@@ -21,11 +21,14 @@ process.stdin.resume().on('end', () => {
 /** A checkout with the real tools and two tiny programs. */
 const createCheckout = (t: TestContext) => {
   const directory = temporaryDirectory(t);
-  for (const name of ['src/cli', 'src/http/console', 'certs-tool']) {
+  for (const name of ['src/cli', 'src/console', 'certs-tool']) {
     mkdirSync(join(directory, name), { recursive: true });
   }
   for (const name of ['tools', 'package.json']) {
     cpSync(join(root, name), join(directory, name), { recursive: true });
+  }
+  for (const name of ['index.html', 'icon.svg', 'console.tsx', 'console.css']) {
+    writeFileSync(join(directory, 'src/console', name), '');
   }
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
   writeFileSync(join(directory, 'src/cli/main.ts'), mainProgram);

@@ -1,51 +1,107 @@
-// Takes screenshots of the web console on a real cluster.
-import { Browser, type Login } from './browser.ts';
+// Photographs every page of the web console, in both themes and in a narrow window, on a cluster
+// with the Chinook database under load. The README's picture is updated, and the rest is for review.
+//
+//   node tools/run.mjs tools/pictures/console.ts     writes build/pictures/*.png
+import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import type { Page } from 'playwright-core';
+import { currentPrograms } from '../bundle.mjs';
 
-const statements = `CREATE TABLE book (id INTEGER PRIMARY KEY, title TEXT, author TEXT, year INTEGER);
-INSERT INTO book (title, author, year) VALUES
-  ('Middlemarch', 'George Eliot', 1871),
-  ('Emma', 'Jane Austen', 1815),
-  ('Moby-Dick', 'Herman Melville', 1851);
-SELECT * FROM book ORDER BY year;`;
+// Only a build has the console's script.
+process.env['STOCKADE_TEST_PROGRAMS'] = await currentPrograms();
+const { button, launchBrowser, loadChinook, newPage, openView, runSql, submitLogin } = await import(
+  '#test/e2e/support/browser.ts'
+);
+const { Cluster, steadyElectionMs } = await import('#test/e2e/support/cluster.ts');
 
-/** A picture: its name, and a PNG. */
-export interface Screenshot {
-  readonly name: string;
-  readonly png: Buffer;
-}
+const root = join(import.meta.dirname, '..', '..');
+const target = join(root, 'build', 'pictures');
+const chartFillMs = 45_000;
 
-/**
- * Captures the console at `https://host:port`. The narrow and dark variants are for review only.
- */
-export const captureConsole = async (url: string, login: Login): Promise<readonly Screenshot[]> => {
-  const browser = await Browser.open(login);
-  try {
-    await browser.setViewport(1000, 830, false);
-    await browser.navigate(`${url}/`);
-    await browser.waitFor(`document.getElementById('user').innerText === '${login.username}'`);
-    await browser.evaluate('document.getElementById("editor").focus()');
-    await browser.type(statements);
-    await browser.pressEnter(true);
-    await browser.waitFor("document.querySelector('#results table') !== null");
-    const query = { name: 'console', png: await browser.screenshot() };
-    await browser.setViewport(400, 900, true);
-    const narrow = { name: 'console-narrow', png: await browser.screenshot() };
-    await browser.evaluate('location.hash = "cluster"');
-    await browser.waitFor("document.querySelectorAll('#cluster-parts table').length > 1");
-    const narrowCluster = { name: 'console-narrow-cluster', png: await browser.screenshot() };
-    await browser.evaluate('location.hash = "schema"');
-    await browser.waitFor("document.querySelector('#schema-list details') !== null");
-    await browser.evaluate('document.querySelector("#schema-list summary").click()');
-    const narrowSchema = { name: 'console-narrow-schema', png: await browser.screenshot() };
-    await browser.setViewport(1000, 700, true);
-    await browser.evaluate('location.hash = "cluster"');
-    await browser.waitFor("document.querySelectorAll('#cluster-parts table').length > 1");
-    const cluster = { name: 'console-cluster', png: await browser.screenshot() };
-    await browser.evaluate('location.hash = "backup"');
-    const backup = { name: 'console-backup', png: await browser.screenshot() };
-    if (browser.consoleErrors.length > 0) throw new Error(browser.consoleErrors.join('\n'));
-    return [query, cluster, narrow, narrowCluster, narrowSchema, backup];
-  } finally {
-    await browser.close();
+const query = `-- The best-selling artists
+SELECT Artist.Name AS artist, Genre.Name AS genre, count(*) AS sold,
+       round(sum(InvoiceLine.UnitPrice), 2) AS revenue, max(Track.Composer) AS composer
+FROM InvoiceLine
+  JOIN Track USING (TrackId) JOIN Genre USING (GenreId)
+  JOIN Album USING (AlbumId) JOIN Artist USING (ArtistId)
+WHERE Genre.Name <> 'TV Shows'
+GROUP BY ArtistId ORDER BY revenue DESC;`;
+
+const photograph = async (page: Page, name: string): Promise<void> => {
+  const variants = [
+    ['light', 'light', 1280],
+    ['dark', 'dark', 1280],
+    ['narrow', 'light', 400],
+  ] as const;
+  await page.locator('.spinner').waitFor({ state: 'detached' });
+  for (const [variant, colorScheme, width] of variants) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 800 });
+    await page.screenshot({ path: join(target, `${name}-${variant}.png`) });
   }
+  await page.setViewportSize({ width: 1280, height: 800 });
+  process.stderr.write(`${name}\n`);
 };
+
+const store = mkdtempSync(join(tmpdir(), 'backups-'));
+const storeFile = join(store, 'store.json');
+writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }), { mode: 0o600 });
+const cluster = await Cluster.startWith(
+  `raft: { electionMs: ${steadyElectionMs} }\nbackup: { auto: { store: ${storeFile}, interval: 1h } }\n`,
+);
+const browser = await launchBrowser();
+try {
+  await loadChinook(cluster);
+  const page = await newPage(browser);
+  page.on('pageerror', (error) => process.stderr.write(`${error.stack}\n`));
+  await page.goto(cluster.file.nodes[0]?.url ?? '');
+  await button(page, 'Log in').waitFor();
+  await photograph(page, 'login');
+  await submitLogin(page, 'admin', cluster.password);
+  await button(page, 'Insert an example').waitFor();
+  await photograph(page, 'start');
+  await runSql(page, query);
+  await photograph(page, 'query');
+  await button(page, 'Plan').click();
+  await page.locator('.plan').waitFor();
+  await photograph(page, 'plan');
+  await runSql(page, 'SELECT * FROM Albums');
+  await page.keyboard.type(' JOIN Track ON Mil');
+  await page.getByRole('listbox').waitFor();
+  await photograph(page, 'error');
+
+  await openView(page, 'Tables');
+  await page.getByRole('link', { name: /^Track 3/ }).click();
+  const cell = page.getByRole('gridcell', { name: 'Balls to the Wall' });
+  await cell.waitFor();
+  await photograph(page, 'tables');
+  await cell.dblclick();
+  await page.getByRole('textbox', { name: 'Name' }).fill('Balls to the Wall (live)');
+  await photograph(page, 'edit');
+  await page.keyboard.press('Escape');
+  await page.getByRole('radio', { name: 'Structure' }).check();
+  await photograph(page, 'structure');
+
+  await openView(page, 'Cluster');
+  for (const endMs = Date.now() + chartFillMs; Date.now() < endMs; await pause(50)) {
+    const reads = Math.round(3 + 2 * Math.sin(Date.now() / 4000));
+    await Promise.all([
+      cluster.execute(0, ['UPDATE Invoice SET Total = Total + 1 WHERE InvoiceId = 1']),
+      ...Array.from({ length: reads }, () => cluster.query(0, 'SELECT count(*) FROM Album')),
+    ]);
+  }
+  await photograph(page, 'cluster');
+  await cluster.request(0, '/db/backup', { user: { name: 'admin', password: 'a wrong password' } });
+  for (const view of ['Security', 'Backups']) {
+    await openView(page, view);
+    await page.getByRole('heading', { name: view, exact: true }).waitFor();
+    await photograph(page, view.toLowerCase());
+  }
+  copyFileSync(join(target, 'query-light.png'), join(root, 'docs', 'pictures', 'console.png'));
+} finally {
+  await browser.close();
+  await cluster.remove();
+  rmSync(store, { recursive: true });
+}

@@ -1,17 +1,14 @@
-// Generates docs/pictures from a real cluster under load. Needs Chromium and `script`.
+// Generates the terminal pictures in docs/pictures from a real cluster under load. Needs Chromium
+// and `script`. console.ts makes those of the web console.
 //
-//   node tools/run.mjs tools/pictures/main.ts [--port-base PORT]
-//     [--shell-only | --console-only DIRECTORY]
-//
-// With `--console-only`, the narrow and dark variants are written to DIRECTORY for review.
+//   node tools/run.mjs tools/pictures/main.ts [--port-base PORT] [--shell-only]
 import { spawn, spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Load } from '../soak/load.ts';
 import { Nodes, pause } from '../soak/nodes.ts';
-import { captureConsole } from './console.ts';
 import { renderScreen, Screen } from './screen.ts';
 
 const chromiumFile = '/usr/bin/chromium';
@@ -24,7 +21,6 @@ const target = join(root, 'docs', 'pictures');
 const { values } = parseArgs({
   options: {
     'shell-only': { type: 'boolean', default: false },
-    'console-only': { type: 'string' },
     'port-base': { type: 'string', default: '36001' },
   },
 });
@@ -106,24 +102,6 @@ const statusPicture = async (nodes: Nodes): Promise<void> => {
   takePicture('status-watch', renderScreen(screen));
 };
 
-/** The screenshots used in the documentation. */
-const publishedScreenshots: ReadonlySet<string> = new Set(['console']);
-
-const consolePictures = async (nodes: Nodes): Promise<void> => {
-  const password = readFileSync(join(nodes.directoryOf(0), 'admin.password'), 'utf8').trim();
-  const shots = await captureConsole(`https://127.0.0.1:${nodes.portBase}`, {
-    username: 'admin',
-    password,
-  });
-  const reviewDirectory = values['console-only'] ?? directory;
-  for (const { name, png } of shots) {
-    const file = join(publishedScreenshots.has(name) ? target : reviewDirectory, `${name}.png`);
-    if (png.length > pictureBytesMax) throw new Error(`${file} is ${png.length} bytes`);
-    writeFileSync(file, png);
-    process.stdout.write(`${file}: ${png.length} bytes\n`);
-  }
-};
-
 const nodes = new Nodes(directory, Number(values['port-base']), {
   stockade: program,
 });
@@ -131,10 +109,8 @@ try {
   mkdirSync(target, { recursive: true });
   const numbers = values['shell-only'] ? [1] : [1, 2, 3];
   await nodes.form(numbers.map((number) => join(directory, `n${number}`)));
-  const onlyConsole = values['console-only'] !== undefined;
-  if (!values['shell-only']) await consolePictures(nodes);
-  if (!values['shell-only'] && !onlyConsole) await statusPicture(nodes);
-  if (!onlyConsole) await shellPicture(nodes);
+  if (!values['shell-only']) await statusPicture(nodes);
+  await shellPicture(nodes);
 } finally {
   await nodes.stop();
   rmSync(directory, { recursive: true, force: true });

@@ -2,10 +2,10 @@
 // is independent of the terminal and also runs piped scripts.
 import type { ApiClient } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
+import { isComplete, splitSql } from '#sql/split-sql.ts';
 import { escapeForTerminal, formatRows, type Mode } from './render.ts';
 import { parseResults, type StatementResult } from './results.ts';
 import { createsTemporary, isPrerequisite, usesPreviousStatement } from './script.ts';
-import { isComplete, splitSql } from './split-sql.ts';
 
 /** The settings that dot commands change. */
 export interface SessionState {

@@ -99,7 +99,11 @@ export const peerCalls = {
   /** To the leader: begin a transfer to this voter, or to any if the name is empty. */
   transferLeadership: define(4, text(256), none),
 
-  describe: define(2, none, Type.Object({ version: text(256), apiUrl: text(1024) })),
+  describe: define(
+    2,
+    none,
+    Type.Object({ version: text(256), apiUrl: text(1024), appliedIndex: count() }),
+  ),
   /** To a voter: the members, with their current addresses. */
   introduce: define(13, none, list(memberSchema, 1024)),
   /** To a voter: its clock, for how long its database has made no progress, and its disk. */

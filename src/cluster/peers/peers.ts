@@ -33,6 +33,8 @@ export interface PeersOptions {
   readonly config: NodeConfig;
   readonly identity: DirectoryIdentity;
   readonly material: () => PeerMaterial;
+  /** The last entry in this node's database. */
+  readonly appliedIndex: () => number;
   /** The fingerprint of this node's SQL engine. */
   readonly engine: string;
   readonly raft: Raft;
@@ -118,7 +120,7 @@ export class Peers extends EventEmitter<PeerEvents> {
     const { transport } = this;
     this.calls = new PeerCalls(transport);
     this.introductions = new Introductions({ self, members, transport, calls: this.calls, clock });
-    this.calls.serve(peerCalls.describe, () => this.#description);
+    this.calls.serve(peerCalls.describe, () => this.#describeSelf());
     members.on('change', () => this.update());
   }
 
@@ -137,9 +139,9 @@ export class Peers extends EventEmitter<PeerEvents> {
     });
   }
 
-  /** A member's version and API URL. @throws CodedError `unreachable` */
-  async describe(name: string, timeoutMs: number): Promise<{ version: string; apiUrl: string }> {
-    if (name === this.#options.identity.name) return this.#description;
+  /** A member's version, API URL and applied index. @throws CodedError `unreachable` */
+  async describe(name: string, timeoutMs: number) {
+    if (name === this.#options.identity.name) return this.#describeSelf();
     return this.calls.call(name, peerCalls.describe, null, timeoutMs);
   }
 
@@ -152,7 +154,7 @@ export class Peers extends EventEmitter<PeerEvents> {
       probed.map(async ({ name, apiUrl, peerAddress }) => {
         const startMs = effects.clock.monotonicMs();
         const result = await this.describe(name, timeoutMs).then(
-          (description) => ({ version: description.version, reachable: true, error: '' }),
+          ({ version, appliedIndex }) => ({ version, appliedIndex, reachable: true, error: '' }),
           (error: unknown) => ({ version: '', reachable: false, error: messageOf(error) }),
         );
         const seconds = (effects.clock.monotonicMs() - startMs) / 1000;
@@ -162,6 +164,10 @@ export class Peers extends EventEmitter<PeerEvents> {
     // Read last, because the leader may have changed during the probes.
     const { leader } = raft.softState;
     return nodes.map((node) => ({ ...node, leader: node.name === leader }));
+  }
+
+  #describeSelf() {
+    return { ...this.#description, appliedIndex: this.#options.appliedIndex() };
   }
 
   #onLink(name: NodeName, up: boolean, reason: string): void {

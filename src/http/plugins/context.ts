@@ -56,15 +56,6 @@ declare module 'fastify' {
   }
 }
 
-interface ConsoleFile {
-  readonly contentType: string;
-  readonly body: string;
-  readonly etag: string;
-}
-
-/** Keyed by the path after `/console/`, which is empty for the page itself. */
-export type ConsoleFiles = ReadonlyMap<string, ConsoleFile>;
-
 /** The long-lived parts of one API server. */
 export interface Services {
   readonly backend: Backend;
@@ -81,7 +72,8 @@ export interface Services {
   readonly unsentResponses: UnsentResponses;
   readonly audit: RequestAudit;
   readonly counters: ApiServerCounters;
-  readonly consoleFiles: ConsoleFiles;
+  /** Reads a built file of the web console, such as `index.html`. */
+  readonly readConsoleFile: (name: string) => Promise<string>;
   readonly version: string;
   /** The node waits for `cluster.bootstrapExpect`, and only reports its state. */
   readonly awaitsCluster: boolean;

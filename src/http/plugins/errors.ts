@@ -40,7 +40,11 @@ export const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse
   if (unexpected) reply.server.services.onFault(id, error);
   state.errorCode = response.code;
   reply.code(response.status);
-  if (response.status === 401) reply.header('www-authenticate', 'Basic realm="rqlite"');
+  if (response.status === 401) {
+    // The scheme Basic would open the browser's own login box over the console.
+    const scheme = reply.request.headers['sec-fetch-site'] === 'same-origin' ? 'Bearer' : 'Basic';
+    reply.header('www-authenticate', `${scheme} realm="rqlite"`);
+  }
   if (response.retryAfterSeconds !== undefined) {
     reply.header('retry-after', response.retryAfterSeconds);
   }

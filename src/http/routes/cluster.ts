@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import { jsonType } from '#http/go-json.ts';
 import { empty, redirected } from '#http/openapi/schemas.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import { closedObject, nullable } from '#json/shapes.ts';
+import { closedObject, count, nullable } from '#json/shapes.ts';
 import type { ClusterNode } from '#protocol/backend.ts';
 import { formatGoDuration } from '#text/duration.ts';
 import {
@@ -37,6 +37,7 @@ const nodeSchema = closedObject(
     time: Type.Optional(Type.Number()),
     time_s: Type.Optional(Type.String()),
     error: Type.Optional(Type.String()),
+    lag_entries: Type.Optional(count()),
   },
   { description: 'A member.' },
 );
@@ -53,7 +54,7 @@ export const clusterRoutes: FastifyPluginAsyncTypebox = async (app) => {
     config: { permissions: ['status'] },
     schema: {
       summary: 'Probes and lists the members.',
-      querystring: querySchema('nonvoters', 'ver', 'timeout', 'pretty'),
+      querystring: querySchema('nonvoters', 'lag', 'ver', 'timeout', 'pretty'),
       response: { 200: nodeList },
     },
     handler: listNodes,
@@ -112,12 +113,17 @@ export const clusterRoutes: FastifyPluginAsyncTypebox = async (app) => {
 };
 
 const listNodes = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
-  const { nonVoters, timeoutMs, listForm } = request.state.parameters;
+  const { nonVoters, lag, timeoutMs, listForm } = request.state.parameters;
   const probedNodes = await request.server.services.backend.nodes(nonVoters, timeoutMs);
   const nodes = probedNodes.toSorted((left, right) => (left.name < right.name ? -1 : 1));
-  if (listForm) return sendJson(reply, toJson({ nodes: nodes.map(nodeObject) }));
+  const newestIndex = Math.max(...nodes.map(({ appliedIndex = 0 }) => appliedIndex));
+  const describe = (node: ClusterNode): Type.Static<typeof nodeSchema> => ({
+    ...nodeObject(node),
+    ...(lag && node.appliedIndex !== undefined && { lag_entries: newestIndex - node.appliedIndex }),
+  });
+  if (listForm) return sendJson(reply, toJson({ nodes: nodes.map(describe) }));
   // Built as text, because an object would reorder names that look like integers.
-  const members = nodes.map((node) => `${toJson(node.name)}:${toJson(nodeObject(node))}`);
+  const members = nodes.map((node) => `${toJson(node.name)}:${toJson(describe(node))}`);
   return sendJson(reply, `{${members.join(',')}}`);
 };
 

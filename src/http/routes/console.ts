@@ -1,47 +1,30 @@
-// The web console. Its files are a fixed list that is read at startup, so no request can name a
-// path on disk.
+// Serves the web console, which tools/bundle.mjs builds from src/console. Its files hold no data,
+// so the login page needs no credentials. They are a fixed list: no request names a path on disk.
 
-import { createHash } from 'node:crypto';
-import { fileURLToPath } from 'node:url';
+import { hash } from 'node:crypto';
 import type { FastifyHelmetOptions } from '@fastify/helmet';
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { LRUCache } from 'lru-cache';
 import { CodedError } from '#errors.ts';
 import { hranaSocketConfig, hranaSocketHandler } from '#http/hrana/socket-session.ts';
 import { empty, textOf } from '#http/openapi/schemas.ts';
-import type { ConsoleFiles } from '#http/plugins/context.ts';
 
 const consolePath = '/console/';
-const page = 'index.html';
+const htmlType = 'text/html; charset=utf-8';
 
-export const consoleFileNames = [
-  page,
-  'console.css',
-  'icon.svg',
-  'main.js',
-  'api.js',
-  'backup.js',
-  'cluster.js',
-  'elements.js',
-  'exact-json.js',
-  'history.js',
-  'present.js',
-  'query.js',
-  'schema.js',
-  'split-statements.js',
-] as const;
-
-const contentTypes = {
-  html: 'text/html; charset=utf-8',
-  css: 'text/css; charset=utf-8',
-  js: 'text/javascript; charset=utf-8',
-  svg: 'image/svg+xml; charset=utf-8',
-} as const;
+/** By the path after `/console/`. */
+const files = new Map([
+  ['', { name: 'index.html', type: htmlType }],
+  ['console.js', { name: 'console.js', type: 'text/javascript; charset=utf-8' }],
+  ['console.css', { name: 'console.css', type: 'text/css; charset=utf-8' }],
+  ['icon.svg', { name: 'icon.svg', type: 'image/svg+xml; charset=utf-8' }],
+]);
 
 const self = ["'self'"];
 const none = ["'none'"];
 
-/** The console may load its own files and call its own server. No inline code runs. */
+/** The console may load its own files and call its own server. Text never becomes HTML or code. */
 const pageHeaders: FastifyHelmetOptions = {
   crossOriginOpenerPolicy: { policy: 'same-origin' },
   contentSecurityPolicy: {
@@ -52,6 +35,9 @@ const pageHeaders: FastifyHelmetOptions = {
       'style-src': self,
       'connect-src': self,
       'img-src': self,
+      'font-src': ['data:'],
+      'require-trusted-types-for': ["'script'"],
+      'trusted-types': none,
       'frame-ancestors': none,
       'base-uri': none,
       'form-action': none,
@@ -59,25 +45,30 @@ const pageHeaders: FastifyHelmetOptions = {
   },
 };
 
-/** Reads a UTF-8 text file. */
-export type ReadConsoleFile = (path: string) => Promise<string>;
-
-const contentTypeOf = (name: string): string =>
-  Object.entries(contentTypes).find(([extension]) => name.endsWith(`.${extension}`))?.[1] ?? '';
-
-export const readConsoleFiles = async (read: ReadConsoleFile): Promise<ConsoleFiles> => {
-  const files = consoleFileNames.map(async (name) => {
-    const body = await read(fileURLToPath(new URL(`../console/${name}`, import.meta.url)));
-    const etag = `"${createHash('sha256').update(body).digest('base64url')}"`;
-    return [name === page ? '' : name, { contentType: contentTypeOf(name), body, etag }] as const;
-  });
-  return new Map(await Promise.all(files));
-};
-
 const link = textOf('A link to the console.', 'text/html');
 const unchanged = empty('The cached copy is current.');
 
 export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
+  // Read on first use, because most API servers never serve the console.
+  const contents = new LRUCache<string, { body: Buffer; etag: string }>({
+    max: files.size,
+    fetchMethod: async (name) => {
+      const body = Buffer.from(await app.services.readConsoleFile(name));
+      return { body, etag: `"${hash('sha256', body, 'base64url')}"` };
+    },
+  });
+
+  const sendConsoleFile = async ({ state, headers }: FastifyRequest, reply: FastifyReply) => {
+    const file = files.get(state.path.slice(consolePath.length));
+    if (file === undefined) throw new CodedError('not_found', 'There is no such file');
+    const { body, etag } = await contents.forceFetch(file.name);
+    reply.helmet(pageHeaders);
+    // Browsers must revalidate, because an upgraded node has a different console.
+    reply.header('cache-control', 'no-cache').header('etag', etag);
+    if (matchesEtag(headers['if-none-match'], etag)) return reply.code(304).send();
+    return reply.type(file.type).send(body);
+  };
+
   app.route({
     method: ['GET', 'HEAD'],
     url: '/',
@@ -104,7 +95,7 @@ export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: ['GET', 'HEAD'],
     url: '/console/',
-    config: { permissions: ['ui'] },
+    config: { permissions: ['ui'], anonymous: true },
     schema: {
       summary: 'The web console.',
       response: { 200: textOf('The page.', 'text/html'), 304: unchanged },
@@ -115,7 +106,7 @@ export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: ['GET', 'HEAD'],
     url: '/console/:id',
-    config: { permissions: ['ui'], errors: ['not_found'] },
+    config: { permissions: ['ui'], anonymous: true, errors: ['not_found'] },
     schema: {
       summary: 'A script, style sheet or image of the web console.',
       response: {
@@ -129,21 +120,8 @@ export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
 
 /** The body is the one that rqlite sends. */
 const redirectToConsole = (reply: FastifyReply, status: number, label: string): FastifyReply => {
-  reply.code(status).header('location', consolePath).type(contentTypes.html);
+  reply.code(status).header('location', consolePath).type(htmlType);
   return reply.send(`<a href="${consolePath}">${label}</a>.\n\n`);
-};
-
-const sendConsoleFile = async (
-  { state, headers, server }: FastifyRequest,
-  reply: FastifyReply,
-): Promise<FastifyReply> => {
-  const file = server.services.consoleFiles.get(state.path.slice(consolePath.length));
-  if (file === undefined) throw new CodedError('not_found', 'There is no such file');
-  reply.helmet(pageHeaders);
-  // Browsers must revalidate, because an upgraded node has a different console.
-  reply.header('cache-control', 'no-cache').header('etag', file.etag);
-  if (matchesEtag(headers['if-none-match'], file.etag)) return reply.code(304).send();
-  return reply.type(file.contentType).send(file.body);
 };
 
 /** Whether an If-None-Match header (RFC 9110, 13.1.2) names this version of a file. */

@@ -1,6 +1,8 @@
-// The current user, and reloading the auth file.
+// The current user, and for administrators all users, recent denials and reloading the auth file.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
+import { describeSigner, signerFrom } from '#auth/jwt/signer.ts';
 import { CodedError } from '#errors.ts';
 import { principalOf } from '#http/plugins/auth.ts';
 import { querySchema } from '#http/query-parameters.ts';
@@ -13,6 +15,54 @@ const reloaded = closedObject(
   { description: 'What has changed.' },
 );
 
+const optionalText = Type.Optional(Type.String());
+const tableRules = Type.Optional(closedObject({ read: names, write: names }));
+
+const userSchema = closedObject({
+  user: Type.String(),
+  permissions: names,
+  has_password: Type.Boolean(),
+  tables: tableRules,
+  allow_from: Type.Optional(names),
+  tokens: Type.Array(
+    closedObject({
+      id: Type.String(),
+      expires: Type.String(),
+      note: optionalText,
+      perms: Type.Optional(names),
+    }),
+  ),
+  signers: Type.Array(closedObject({ id: Type.String(), accepts: Type.String() })),
+});
+
+const denialSchema = closedObject({
+  time: optionalText,
+  requestId: optionalText,
+  user: optionalText,
+  by: optionalText,
+  address: optionalText,
+  action: optionalText,
+  code: optionalText,
+  repeated: Type.Optional(count()),
+});
+
+/** Without the password's hash and the tokens' digests. */
+const describeUser = (entry: UserEntry): Type.Static<typeof userSchema> => {
+  const { username, perms, password, tables, allow_from, tokens = [], signers = [] } = entry;
+  return {
+    user: username,
+    permissions: perms,
+    has_password: Boolean(password),
+    ...(tables && { tables: { read: [], write: [], ...tables } }),
+    ...(allow_from && { allow_from }),
+    tokens: tokens.map(({ sha256: _digest, ...token }) => token),
+    signers: signers
+      .map(signerFrom)
+      .filter((signer) => typeof signer !== 'string')
+      .map((signer) => ({ id: signer.id, accepts: describeSigner(signer) })),
+  };
+};
+
 export const userRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'GET',
@@ -23,15 +73,47 @@ export const userRoutes: FastifyPluginAsyncTypebox = async (app) => {
       querystring: querySchema('pretty'),
       response: {
         200: closedObject(
-          { user: Type.String(), permissions: names },
+          { user: Type.String(), permissions: names, tables: tableRules },
           { description: 'The user of this request.' },
         ),
       },
     },
     handler: async (request) => {
-      const { name, permissions } = principalOf(request);
-      return { user: name, permissions: [...permissions].sort() };
+      const { name, permissions, tables } = principalOf(request);
+      return {
+        user: name,
+        permissions: [...permissions].sort(),
+        ...(tables && { tables: tables.canonicalForm }),
+      };
     },
+  });
+
+  app.route({
+    method: 'GET',
+    url: '/auth/users',
+    config: { permissions: ['admin'] },
+    schema: {
+      summary: 'Lists the users, with their rules, tokens and signers, and no secrets.',
+      querystring: querySchema('pretty'),
+      response: {
+        200: closedObject({ users: Type.Array(userSchema) }, { description: 'The users.' }),
+      },
+    },
+    handler: async () => ({ users: (await app.services.backend.users()).map(describeUser) }),
+  });
+
+  app.route({
+    method: 'GET',
+    url: '/auth/denials',
+    config: { permissions: ['admin'] },
+    schema: {
+      summary: "Lists the latest denials in this node's audit log since it started, newest first.",
+      querystring: querySchema('pretty'),
+      response: {
+        200: closedObject({ denials: Type.Array(denialSchema) }, { description: 'The denials.' }),
+      },
+    },
+    handler: async () => ({ denials: [...(await app.services.backend.denials())] }),
   });
 
   app.route({

@@ -3,6 +3,7 @@
 
 import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
+import { fileURLToPath } from 'node:url';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
@@ -101,7 +102,11 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     backend,
     version,
     awaitsCluster: start.awaitsCluster ?? false,
-    readConsoleFile: (path) => readTextFile(path, consoleFileBytesMax),
+    readConsoleFile: (name) =>
+      readTextFile(
+        fileURLToPath(new URL(`../../console/${name}`, import.meta.url)),
+        consoleFileBytesMax,
+      ),
     advertisedAddress: start.advertise,
     peerAddress: start.peerAdvertise,
     hosts: knownHosts(

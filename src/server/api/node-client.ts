@@ -217,6 +217,8 @@ export class ApiServerBackend implements Backend {
     this.#node.consistency({ check, waitMs });
   removeMember: Backend['removeMember'] = (name) => this.#node.removeMember(name);
 
+  users: Backend['users'] = () => this.#node.users();
+  denials: Backend['denials'] = () => this.#node.denials();
   reap: Backend['reap'] = () => this.#node.reap();
   reloadUsers: Backend['reloadUsers'] = (requestId) => this.#node.reloadUsers(requestId);
 

@@ -2,6 +2,7 @@
 
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
+import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import type { BackendProposal, ReapReply, RunningQuery, SnapshotReply } from '#http/backend.ts';
@@ -121,6 +122,11 @@ export const createNodeService = (
   reloadUsers: (requestId: string) => users.reload('API', requestId),
 
   /** Resolves to whether the record is durable. */
+  /** The entries of the auth file that is in force. */
+  users: () => JSON.parse(users.text) as readonly UserEntry[],
+
+  denials: () => audit.recentDenials,
+
   recordAudit: (event: AuditEvent) => new Promise<boolean>((reply) => audit.record([event], reply)),
 });
 

@@ -334,6 +334,11 @@ export class Cluster {
     });
   }
 
+  /** Signals `stockade up` itself. While it is stopped, it restarts no node. */
+  signal(name: 'SIGSTOP' | 'SIGCONT'): void {
+    this.#up.kill(name);
+  }
+
   /** Stops the cluster as Ctrl-C does and returns the exit code. */
   async stop(): Promise<number | null> {
     this.#agent.destroy();

@@ -139,7 +139,7 @@ test('DOS-05 a connection of the anonymous user counts as unauthenticated', asyn
 test('DOS-50 unauthenticated requests choose neither the number nor the text of audit lines', async (t) => {
   const apiServer = await openTestApiServer(t, { apiServer: { nowMs: () => 0 } });
   for (let count = 0; count < 100; count++) {
-    assert.equal((await apiServer.send('GET', `/console/chosen${count}`)).status, 401);
+    assert.equal((await apiServer.send('DELETE', `/queries/chosen${count}`)).status, 401);
     assert.equal((await apiServer.send('GET', `/chosen${count}`)).status, 404);
     assert.equal((await apiServer.send('GET', `/%zzchosen${count}`)).status, 400);
   }

@@ -36,6 +36,8 @@ const requiredByPath: Readonly<Record<string, readonly Permission[]>> = {
   '/openapi.json': [],
   '/reap': ['snapshot'],
   '/auth/reload': ['admin'],
+  '/auth/users': ['admin'],
+  '/auth/denials': ['admin'],
   '/queries': ['status'],
   '/queries/:id': ['kill'],
   '/': [],
@@ -49,6 +51,8 @@ const openPaths = new Map([
   ['/readyz', 200],
   ['/', 302],
   ['/console', 301],
+  ['/console/', 200],
+  ['/console/:id', 404],
 ]);
 
 /** Permissions that depend on the method. */

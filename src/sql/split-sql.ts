@@ -1,6 +1,6 @@
 // Splits SQL text into statements like the sqlite3 shell. Syntax is not validated.
-import { endsStatement } from '#sql/statement-text.ts';
-import { tokensOf } from '#sql/tokenizer.ts';
+import { endsStatement } from './statement-text.ts';
+import { tokensOf } from './tokenizer.ts';
 
 /** A statement, without its semicolon and without comments before it. */
 export interface SqlStatement {

@@ -1,17 +1,14 @@
 // Serving the console: its files, headers and the permission `ui`.
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { consoleFileNames } from '#http/routes/console.ts';
-import { consoleFileBytesMax } from '#limits.ts';
+import { consoleDirectory } from '#test/programs.ts';
 import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
 
-const directory = join(import.meta.dirname, '..', '..', '..', 'src', 'http', 'console');
-const textOf = (name: string): string => readFileSync(join(directory, name), 'utf8');
+const consoleFileNames = ['index.html', 'console.js', 'console.css', 'icon.svg'];
+const textOf = (name: string): string => readFileSync(join(consoleDirectory, name), 'utf8');
 const pathOf = (name: string): string => `/console/${name === 'index.html' ? '' : name}`;
-const scripts = consoleFileNames.filter((name) => name.endsWith('.js'));
 
 const policy = [
   "default-src 'none'",
@@ -19,6 +16,9 @@ const policy = [
   "style-src 'self'",
   "connect-src 'self'",
   "img-src 'self'",
+  'font-src data:',
+  "require-trusted-types-for 'script'",
+  "trusted-types 'none'",
   "frame-ancestors 'none'",
   "base-uri 'none'",
   "form-action 'none'",
@@ -31,17 +31,11 @@ const types = new Map([
   ['svg', 'image/svg+xml; charset=utf-8'],
 ]);
 
-test('the file list matches the directory, and each file is small enough to keep in memory', () => {
-  const fileNames = readdirSync(directory).filter((name) => name !== 'tsconfig.json');
-  assert.deepEqual([...consoleFileNames].sort(), fileNames.sort());
-  for (const name of consoleFileNames) assert.ok(textOf(name).length < consoleFileBytesMax, name);
-});
-
-test('CON-01 every console file is served unchanged with its type, ETag and page headers', async (context) => {
+test('CON-03 every console file is served unchanged with its type, ETag and page headers', async (context) => {
   const { send } = await openTestApiServer(context);
   const tags = new Set<string>();
   for (const name of consoleFileNames) {
-    const response = await send('GET', pathOf(name), { user: 'only-ui' });
+    const response = await send('GET', pathOf(name));
     assert.equal(response.status, 200, name);
     assert.equal(response.text, textOf(name), name);
     const { headers } = response;
@@ -79,8 +73,8 @@ test('API responses keep their restrictive policy and are not cacheable', async 
 test('only a matching ETag yields 304', async (context) => {
   const { send } = await openTestApiServer(context);
   const request = (match: string, method = 'GET') =>
-    send(method, '/console/main.js', { user: 'only-ui', headers: { 'If-None-Match': match } });
-  const { headers } = await send('GET', '/console/main.js', { user: 'only-ui' });
+    send(method, '/console/console.js', { user: 'only-ui', headers: { 'If-None-Match': match } });
+  const { headers } = await send('GET', '/console/console.js', { user: 'only-ui' });
   const tag = headers.etag ?? '';
   for (const match of [tag, `W/${tag}`, `"other", ${tag}`, '*']) {
     const response = await request(match);
@@ -94,8 +88,6 @@ test('only a matching ETag yields 304', async (context) => {
   for (const match of ['"other"', tag.slice(1, -1), '']) {
     assert.equal((await request(match)).status, 200, match);
   }
-  const anonymous = await send('GET', '/console/main.js', { headers: { 'If-None-Match': tag } });
-  assert.equal(anonymous.status, 401);
 });
 
 test('HEAD has the headers of GET and no body, and the connection continues', async (context) => {
@@ -130,13 +122,9 @@ test('`/` and `/console` redirect any client without identifying the server', as
   }
 });
 
-test('the console refuses missing credentials, a missing `ui` and other methods', async (context) => {
+test('the console refuses wrong credentials, a missing `ui` and other methods', async (context) => {
   const { send } = await openTestApiServer(context);
-  for (const path of ['/console/', '/console/main.js', '/console/nothing.js']) {
-    const anonymous = await send('GET', path);
-    assert.equal(anonymous.status, 401, path);
-    assert.equal(anonymous.headers['www-authenticate'], 'Basic realm="rqlite"');
-    assert.equal((await send('HEAD', path)).status, 401);
+  for (const path of ['/console/', '/console/console.js', '/console/nothing.js']) {
     assert.equal((await send('GET', path, { user: 'admin', password: 'no' })).status, 401);
     assert.equal((await send('GET', path, { user: 'only-query' })).status, 403);
     for (const method of ['POST', 'PUT', 'DELETE', 'OPTIONS']) {
@@ -152,13 +140,14 @@ test('AZ-02 only listed files are served', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   for (const path of [
     '/console/index.html',
+    '/console/console.tsx',
     '/console/nothing.js',
-    '/console/main.js/',
-    '/console//main.js',
-    '/console/main.js%00',
-    '/console/main%2ejs',
-    '/console/%6dain.js',
-    '/console/MAIN.JS',
+    '/console/console.js/',
+    '/console//console.js',
+    '/console/console.js%00',
+    '/console/console%2ejs',
+    '/console/%63onsole.js',
+    '/console/CONSOLE.JS',
     '/console/.',
     '/console/..',
     '/console/../status',
@@ -168,8 +157,8 @@ test('AZ-02 only listed files are served', async (context) => {
     '/console/..%5c..%5cpackage.json',
     '/console/....//package.json',
     '/console/%252e%252e%252fpackage.json',
-    '/console/;main.js',
-    '/console/main.js;x',
+    '/console/;console.js',
+    '/console/console.js;x',
     '/console/constructor',
     '/console/__proto__',
     '/console/toString',
@@ -241,65 +230,10 @@ test('CORS-07 same-origin requests work at any address, and cross-site reads and
   assert.deepEqual({ ...backend.calls }, before);
 });
 
-test('CON-02 no file has inline scripts, styles or handlers, or loads external resources', () => {
-  const page = textOf('index.html');
-  assert.doesNotMatch(page, /<style|\sstyle\s*=|\son\w+\s*=|javascript:|<form|<iframe|<base/i);
-  assert.deepEqual(page.match(/<script[^>]*>(?!<\/script>)/g), null, 'an inline script');
-  const loaded = [...page.matchAll(/(?:src|href)="([^"#]+)"/g)].map(([, name]) => name);
-  const known = new Set<string | undefined>(consoleFileNames);
-  assert.deepEqual(
-    loaded.filter((name) => !known.has(name)),
-    [],
-  );
-  for (const name of consoleFileNames) {
-    const urls = textOf(name).match(/https?:\/\/[\w.-]+/g) ?? [];
-    assert.deepEqual(
-      urls.filter((url) => url !== 'http://www.w3.org'),
-      [],
-      name,
-    );
+test("a request of the console's script gets no challenge that opens a login box", async (context) => {
+  const { send } = await openTestApiServer(context);
+  for (const [site, scheme] of [['same-origin', 'Bearer'], ['none', 'Basic']] as const) {
+    const { headers } = await send('GET', '/whoami', { headers: { 'Sec-Fetch-Site': site } });
+    assert.equal(headers['www-authenticate'], `${scheme} realm="rqlite"`);
   }
-  assert.doesNotMatch(textOf('console.css'), /@import|url\(|expression/i);
-  assert.doesNotMatch(textOf('icon.svg'), /script|href|\bon\w+=/i);
-});
-
-test('CON-03 the scripts never turn text into HTML or code, and store only the history', () => {
-  const htmlPattern =
-    /innerHTML|outerHTML|insertAdjacent|document\.write|DOMParser|createContextualFragment|srcdoc|\bstyle\b\s*[.=]/;
-  const codePattern = /\beval\b|\bFunction\s*\(|setTimeout\(\s*['"`]|import\s*\(/;
-  const storagePattern = /localStorage|indexedDB|document\.cookie|\bcaches\b|serviceWorker/;
-  for (const name of scripts) {
-    const text = textOf(name).replaceAll(/import\('\.\//g, '');
-    assert.doesNotMatch(text, htmlPattern, name);
-    assert.doesNotMatch(text, codePattern, name);
-    assert.doesNotMatch(text, storagePattern, name);
-    if (name !== 'api.js') assert.doesNotMatch(text, /\bfetch\s*\(/, name);
-    if (!['query.js', 'history.js'].includes(name))
-      assert.doesNotMatch(text, /sessionStorage/, name);
-  }
-  assert.match('element.innerHTML = text', htmlPattern);
-});
-
-test('every script parses and imports only listed files', () => {
-  const known = new Set<string | undefined>(scripts);
-  for (const name of scripts) {
-    const { status, stderr } = spawnSync(process.execPath, ['--check', join(directory, name)]);
-    assert.equal(status, 0, stderr.toString());
-    for (const [, from] of textOf(name).matchAll(/from '([^']+)'/g)) {
-      assert.ok(known.has(from?.replace('./', '')), `${name} imports ${from}`);
-    }
-  }
-});
-
-test('every element that a script refers to exists', () => {
-  const page = textOf('index.html');
-  const ids = new Set([...page.matchAll(/ id="([\w-]+)"/g)].map(([, id]) => id));
-  const referencedIds = scripts.flatMap((name) =>
-    [...textOf(name).matchAll(/elementById\('([\w-]+)'/g)].map(([, id]) => id),
-  );
-  assert.ok(referencedIds.length > 15);
-  assert.deepEqual(
-    referencedIds.filter((id) => !ids.has(id)),
-    [],
-  );
 });

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { splitSql } from '#cli/shell/split-sql.ts';
+import { splitSql } from '#sql/split-sql.ts';
 
 const textsOf = (sql: string): readonly string[] => splitSql(sql).map(({ text }) => text);
 

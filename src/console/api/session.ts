@@ -1,0 +1,159 @@
+// The login, and requests to the public API on its behalf. The server keeps no session: every
+// request carries the credential, so a login ends as soon as that is revoked.
+import { signal } from '@preact/signals';
+
+/** The response of `/whoami`. */
+interface Identity {
+  readonly user: string;
+  readonly permissions: readonly string[];
+  readonly tables?: Readonly<Record<'read' | 'write', readonly string[]>>;
+}
+
+interface Login {
+  /** The Authorization header; empty for a client certificate. */
+  readonly authorization: string;
+  readonly expiresMs: number;
+}
+
+const loginMsMax = 8 * 3_600_000;
+/** An idle page notices a revocation or new permissions after this time. */
+const checkIntervalMs = 5000;
+
+let login: Login | undefined;
+export const identity = signal<Identity | undefined>(undefined);
+/** Why the last login ended, unless the user ended it. */
+export const logoutReason = signal('');
+
+export const may = (permission: string): boolean =>
+  identity.value?.permissions.some((name) => name === permission || name === 'all') === true;
+
+/** Only decides what is offered. The server enforces the rules. */
+export const mayAccess = (access: 'read' | 'write', table: string): boolean =>
+  identity.value?.tables?.[access].some(
+    (name) => name === '*' || name.toLowerCase() === table.toLowerCase(),
+  ) ?? true;
+
+/** A response with an error status, or with status 0, none at all. */
+export class ApiError extends Error {
+  readonly status: number;
+
+  constructor(status: number, message: string) {
+    super(message);
+    this.status = status;
+  }
+}
+
+const send = async (path: string, authorization: string, init: RequestInit): Promise<Response> => {
+  const headers = new Headers(
+    init.body === undefined ? {} : { 'content-type': 'application/json' },
+  );
+  if (authorization !== '') headers.set('authorization', authorization);
+  // The page's own URL may contain credentials, which fetch refuses.
+  const url = location.origin + path;
+  const response = await fetch(url, { ...init, headers, redirect: 'error' }).catch(() => {
+    throw new ApiError(0, 'This node is not responding.');
+  });
+  if (response.ok) return response;
+  const body: { error?: string } = await response.json().catch(() => ({}));
+  throw new ApiError(response.status, body.error ?? `The request failed with ${response.status}.`);
+};
+
+/** @throws ApiError */
+export const request = async (path: string, init: RequestInit = {}): Promise<Response> => {
+  if (login !== undefined && Date.now() >= login.expiresMs) logOut('Your login has expired.');
+  const current = login;
+  if (current === undefined) throw new ApiError(401, 'You are not logged in.');
+  try {
+    return await send(path, current.authorization, init);
+  } catch (error) {
+    if (error instanceof ApiError && error.status === 401 && login === current)
+      await checkLogin(current);
+    throw error;
+  }
+};
+
+export const getJson = async <Body>(path: string, signal: AbortSignal): Promise<Body> =>
+  (await request(path, { signal })).json();
+
+const whoami = async ({ authorization }: Login): Promise<Identity> => {
+  const user: Identity = await (await send('/whoami', authorization, {})).json();
+  if (user.permissions.some((name) => name === 'ui' || name === 'all')) return user;
+  throw new ApiError(403, `${user.user} lacks the permission ui, which the console needs.`);
+};
+
+/** @throws ApiError */
+export const logIn = async (authorization: string, expiresMs = Date.now() + loginMsMax) => {
+  const user = await whoami({ authorization, expiresMs });
+  login = { authorization, expiresMs };
+  if (sessionStorage.getItem('user') !== user.user) sessionStorage.clear();
+  sessionStorage.setItem('user', user.user);
+  identity.value = user;
+};
+
+/** After an involuntary logout, the same user gets the text of the editor back. */
+export const logOut = (reason = ''): void => {
+  login = undefined;
+  identity.value = undefined;
+  logoutReason.value = reason;
+  if (reason === '') sessionStorage.clear();
+};
+
+const checkLogin = async (current: Login): Promise<void> => {
+  if (Date.now() >= current.expiresMs) return logOut('Your login has expired.');
+  try {
+    const user = await whoami(current);
+    if (login === current && JSON.stringify(user) !== JSON.stringify(identity.value))
+      identity.value = user;
+  } catch (error) {
+    const isRefused = error instanceof ApiError && [401, 403].includes(error.status);
+    if (isRefused && login === current) logOut('Your credential has expired or was revoked.');
+  }
+};
+
+// The credential lives in memory. To survive a reload, it is split with a one-time pad into two
+// halves that are each useless: one in the tab's storage, and one in a cookie that expires within
+// seconds. Browsers write tab storage to disk, so that must never hold the credential itself.
+const padSeconds = 20;
+
+const xor = (left: string, right: string): string =>
+  Array.from(left, (byte, at) =>
+    String.fromCharCode(byte.charCodeAt(0) ^ right.charCodeAt(at)),
+  ).join('');
+
+const setPad = (name: string, pad: string, seconds: number): void => {
+  // biome-ignore lint/suspicious/noDocumentCookie: the asynchronous API may not finish on unload
+  document.cookie = `${name}=${btoa(pad)}; max-age=${seconds}; path=/console/; secure; samesite=strict`;
+};
+
+const suspendLogin = (): void => {
+  if (login === undefined) return;
+  const text = JSON.stringify(login);
+  const name = `pad-${crypto.randomUUID()}`;
+  const pad = String.fromCharCode(...crypto.getRandomValues(new Uint8Array(text.length)));
+  setPad(name, pad, padSeconds);
+  sessionStorage.setItem('login', `${name} ${btoa(xor(text, pad))}`);
+};
+
+const takeSuspendedLogin = (): Login | undefined => {
+  const [name, half = ''] = sessionStorage.getItem('login')?.split(' ') ?? [];
+  if (name === undefined) return undefined;
+  const cookie = document.cookie.split('; ').find((each) => each.startsWith(`${name}=`));
+  sessionStorage.removeItem('login');
+  setPad(name, '', 0);
+  return cookie === undefined
+    ? undefined
+    : JSON.parse(xor(atob(half), atob(cookie.slice(name.length + 1))));
+};
+
+/** Resumes the login from before a reload, and keeps checking whether a login is still valid. */
+export const startSession = async (): Promise<void> => {
+  addEventListener('pagehide', suspendLogin);
+  setInterval(() => login && void checkLogin(login), checkIntervalMs);
+  try {
+    const suspended = takeSuspendedLogin();
+    if (suspended !== undefined && Date.now() < suspended.expiresMs)
+      await logIn(suspended.authorization, suspended.expiresMs);
+  } catch {
+    // The login page follows.
+  }
+};

@@ -1,0 +1,30 @@
+// The parts of `/status` that the console shows.
+
+export interface Status {
+  readonly store: {
+    readonly node_id: string;
+    readonly leader: { readonly node_id: string };
+    readonly raft: { readonly term: number; readonly commit_index: number };
+    readonly sqlite3: { readonly version: string; readonly size?: number };
+  };
+  readonly disk: { readonly free_bytes: number };
+  readonly alarms: readonly { name: string; message: string; since: string }[];
+  readonly certificates?: readonly { name: string; not_after: string; state: string }[];
+  readonly backups?: {
+    readonly store: string;
+    readonly interval_seconds: number;
+    readonly newest: string | null;
+    readonly last_failure: { readonly error: string; readonly at: string } | null;
+  };
+  readonly archive?: {
+    readonly lag_entries: number;
+    readonly lag_seconds: number;
+    readonly ranges?: readonly {
+      readonly timeline: number;
+      readonly first_index: number;
+      readonly last_index: number;
+      readonly from: string;
+      readonly to: string;
+    }[];
+  };
+}

@@ -1,0 +1,185 @@
+// Shows, edits, inserts or deletes one row. The statement that it shows is the one that it runs.
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { runSql } from '#console/api/hrana.ts';
+import {
+  type Column,
+  deleteSql,
+  insertSql,
+  type Table,
+  updateSql,
+  usualClassOf,
+} from '#console/sql/table.ts';
+import {
+  literalOf,
+  type StorageClass,
+  storageClasses,
+  storageClassOf,
+  textOf,
+  type Value,
+  valueFrom,
+} from '#console/sql/values.ts';
+import { Button, Notice, Panel } from '#console/widgets/basics.tsx';
+import { messageOf } from '#console/widgets/load.ts';
+
+/** What a form holds for a column. `default` leaves it out of a new row. */
+interface Draft {
+  readonly kind: StorageClass | 'default';
+  readonly text: string;
+}
+
+interface RowPanelProps {
+  readonly table: Table;
+  /** As `selectSql` returns it; undefined for a new row. */
+  readonly row: readonly Value[] | undefined;
+  readonly focusedColumn: number;
+  readonly mayEdit: boolean;
+  readonly onChanged: () => void;
+  readonly onClose: () => void;
+}
+
+const draftOf = (value: Value | undefined): Draft =>
+  value === undefined
+    ? { kind: 'default', text: '' }
+    : { kind: storageClassOf(value), text: textOf(value) };
+
+/** The drafts that differ from the row, and the problems of those that are invalid. */
+const parseDrafts = ({ table, row }: RowPanelProps, drafts: ReadonlyMap<string, Draft>) => {
+  const changes = new Map<string, Value>();
+  const problems = new Map<string, string>();
+  for (const [at, { name }] of table.columns.entries()) {
+    const draft = drafts.get(name);
+    if (draft === undefined || draft.kind === 'default') continue;
+    try {
+      const value = valueFrom(draft.kind, draft.text);
+      if (row === undefined || literalOf(value) !== literalOf(row[at] ?? null))
+        changes.set(name, value);
+    } catch (error) {
+      problems.set(name, messageOf(error));
+    }
+  }
+  return { changes, problems };
+};
+
+export const RowPanel = (props: RowPanelProps) => {
+  const { table, row, mayEdit, onClose } = props;
+  const [drafts, setDrafts] = useState<ReadonlyMap<string, Draft>>(new Map());
+  const [isDeleting, setDeleting] = useState(false);
+  const [isBusy, setBusy] = useState(false);
+  const [failure, setFailure] = useState('');
+  const fields = useRef<HTMLDivElement>(null);
+  useEffect(() => fields.current?.querySelectorAll('textarea')[props.focusedColumn]?.focus(), []);
+
+  const { changes, problems } = parseDrafts(props, drafts);
+  const statement = (): string | undefined => {
+    if (row !== undefined && isDeleting) return deleteSql(table, row);
+    if (problems.size > 0) return undefined;
+    if (row === undefined) return insertSql(table, changes);
+    return changes.size > 0 ? updateSql(table, row, changes) : undefined;
+  };
+  const sql = statement();
+
+  const apply = async (): Promise<void> => {
+    if (sql === undefined || isBusy) return;
+    setBusy(true);
+    try {
+      if ((await runSql(sql)).changes > 0) onClose();
+      else
+        setFailure(
+          'Nothing was changed. The row may have been changed or deleted meanwhile; open it again.',
+        );
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+    setBusy(false);
+    props.onChanged();
+  };
+
+  const verb = row === undefined ? 'Insert' : 'Save';
+  return (
+    <Panel title={`${row === undefined ? 'New row' : 'Row'} of ${table.name}`} onClose={onClose}>
+      <div ref={fields} class="fields">
+        {table.columns.map((column, at) => (
+          <Field
+            key={column.name}
+            column={column}
+            draft={drafts.get(column.name) ?? draftOf(row?.[at])}
+            kinds={row === undefined ? ['default', ...storageClasses] : storageClasses}
+            problem={problems.get(column.name)}
+            isReadOnly={!mayEdit || column.isGenerated || isDeleting}
+            onChange={(draft) => setDrafts(new Map(drafts).set(column.name, draft))}
+          />
+        ))}
+      </div>
+      {mayEdit && (
+        <footer>
+          {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
+          <pre tabIndex={0}>{sql ?? <small>The statement appears here before it runs.</small>}</pre>
+          <Notice tone="warn">{isDeleting && 'Foreign key actions and triggers also run.'}</Notice>
+          <Notice>{failure}</Notice>
+          <div class="toolbar">
+            {row && (
+              <Button onClick={() => setDeleting(!isDeleting)}>
+                {isDeleting ? 'Keep row' : 'Delete…'}
+              </Button>
+            )}
+            <Button
+              class={`last ${isDeleting ? 'danger' : 'primary'}`}
+              aria-disabled={sql === undefined || isBusy}
+              onClick={() => void apply()}
+            >
+              {isDeleting ? 'Delete' : verb} row
+            </Button>
+          </div>
+        </footer>
+      )}
+    </Panel>
+  );
+};
+
+const Field = (props: {
+  readonly column: Column;
+  readonly draft: Draft;
+  readonly kinds: readonly Draft['kind'][];
+  readonly problem: string | undefined;
+  readonly isReadOnly: boolean;
+  readonly onChange: (draft: Draft) => void;
+}) => {
+  const { column, draft, kinds, problem, isReadOnly, onChange } = props;
+  const hasText = draft.kind !== 'null' && draft.kind !== 'default';
+  const kindForText = hasText ? draft.kind : usualClassOf(column);
+  const placeholders: Partial<Record<Draft['kind'], string>> = {
+    null: 'NULL',
+    default: column.defaultSql ?? 'DEFAULT',
+    blob: 'hexadecimal',
+  };
+  return (
+    <div class="field">
+      <span>
+        {column.name} <small>{column.type}</small>
+      </span>
+      <textarea
+        rows={1}
+        aria-label={column.name}
+        aria-invalid={problem !== undefined}
+        spellcheck={false}
+        readOnly={isReadOnly}
+        placeholder={placeholders[draft.kind] ?? ''}
+        value={hasText ? draft.text : ''}
+        onInput={({ currentTarget }) => onChange({ kind: kindForText, text: currentTarget.value })}
+      />
+      <select
+        aria-label={`Type of ${column.name}`}
+        disabled={isReadOnly}
+        value={draft.kind}
+        onChange={({ currentTarget }) =>
+          onChange({ ...draft, kind: kinds[currentTarget.selectedIndex] ?? 'null' })
+        }
+      >
+        {kinds.map((kind) => (
+          <option key={kind}>{kind}</option>
+        ))}
+      </select>
+      {problem && <p role="alert">{problem}</p>}
+    </div>
+  );
+};

@@ -1,0 +1,225 @@
+// A table's structure, and the statements that browse and edit its rows.
+import { literalOf, quoteName, type StorageClass, type Value } from './values.ts';
+
+export interface Column {
+  readonly name: string;
+  /** As declared. */
+  readonly type: string;
+  readonly isNotNull: boolean;
+  readonly defaultSql: string | null;
+  readonly isKey: boolean;
+  readonly isGenerated: boolean;
+}
+
+export interface Index {
+  readonly name: string;
+  readonly isUnique: boolean;
+  readonly isPrimaryKey: boolean;
+  /** The name is null for an expression. */
+  readonly columns: readonly { readonly name: string | null; readonly collation: string }[];
+}
+
+export interface ForeignKey {
+  readonly from: string;
+  readonly table: string;
+  readonly to: string;
+  readonly onUpdate: string;
+  readonly onDelete: string;
+}
+
+export interface Table {
+  readonly name: string;
+  readonly kind: 'table' | 'view' | 'virtual';
+  readonly hasRowid: boolean;
+  /** Its CREATE statement. */
+  readonly sql: string;
+  readonly columns: readonly Column[];
+  readonly indexes: readonly Index[];
+  readonly foreignKeys: readonly ForeignKey[];
+}
+
+/** Returns the rows of a query. */
+export type Query = (sql: string) => Promise<readonly (readonly Value[])[]>;
+
+/** The names of the tables and views, without those that SQLite and virtual tables maintain. */
+export const listTables = async (
+  query: Query,
+): Promise<readonly Pick<Table, 'name' | 'kind'>[]> => {
+  const rows = await query(`SELECT name, type FROM pragma_table_list
+    WHERE schema = 'main' AND type <> 'shadow' AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_stockade_*'
+    ORDER BY name COLLATE NOCASE`);
+  return rows.map(([name, kind]) => ({ name: String(name), kind: kind as Table['kind'] }));
+};
+
+/** @throws Error if there is no such table */
+export const readTable = async (query: Query, name: string): Promise<Table> => {
+  const table = literalOf(name);
+  const [[about], columns, indexes, foreignKeys] = await Promise.all([
+    query(`SELECT l.type, l.wr, s.sql FROM pragma_table_list(${table}) l, sqlite_schema s
+      WHERE s.name = l.name AND s.type <> 'trigger' AND l.schema = 'main'`),
+    query(`SELECT name, type, "notnull", dflt_value, pk, hidden FROM pragma_table_xinfo(${table})
+      WHERE hidden <> 1`),
+    query(`SELECT l.name, l."unique", l.origin,
+        json_group_array(json_object('name', x.name, 'collation', x.coll) ORDER BY x.seqno)
+      FROM pragma_index_list(${table}) l, pragma_index_xinfo(l.name) x WHERE x.key GROUP BY l.name`),
+    query(`SELECT group_concat("from", ', ' ORDER BY seq), "table",
+        group_concat("to", ', ' ORDER BY seq), on_update, on_delete
+      FROM pragma_foreign_key_list(${table}) GROUP BY id`),
+  ]);
+  if (about === undefined) throw new Error(`There is no table ${name}.`);
+  const [kind, isWithoutRowid, sql] = about;
+  return {
+    name,
+    kind: kind as Table['kind'],
+    hasRowid: kind === 'table' && !isWithoutRowid,
+    sql: String(sql),
+    columns: columns.map(([column, type, notNull, defaultSql, key, hidden]) => ({
+      name: String(column),
+      type: String(type),
+      isNotNull: Boolean(notNull),
+      defaultSql: defaultSql as string | null,
+      isKey: Boolean(key),
+      isGenerated: Boolean(hidden),
+    })),
+    indexes: indexes.map(([index, unique, origin, keys]) => ({
+      name: String(index),
+      isUnique: Boolean(unique),
+      isPrimaryKey: origin === 'pk',
+      columns: JSON.parse(String(keys)),
+    })),
+    foreignKeys: foreignKeys.map(([from, parent, to, onUpdate, onDelete]) => ({
+      from: String(from),
+      table: String(parent),
+      to: String(to ?? ''),
+      onUpdate: String(onUpdate),
+      onDelete: String(onDelete),
+    })),
+  };
+};
+
+/** What a form proposes for a column (https://sqlite.org/datatype3.html, section 3.1). */
+export const usualClassOf = ({ type }: Column): StorageClass => {
+  if (/INT|BOOL/i.test(type)) return 'integer';
+  if (/BLOB/i.test(type)) return 'blob';
+  return /REAL|FLOA|DOUB|NUM|DEC/i.test(type) ? 'real' : 'text';
+};
+
+/** A column may hide each of the rowid's names. */
+const rowidNameOf = ({ hasRowid, columns }: Table): string | undefined =>
+  ['rowid', '_rowid_', 'oid'].find(
+    (alias) => hasRowid && columns.every(({ name }) => name.toLowerCase() !== alias),
+  );
+
+/** Whether each row can be told from all others. */
+export const isEditable = (table: Table): boolean =>
+  table.kind === 'table' && (!table.hasRowid || rowidNameOf(table) !== undefined);
+
+export const operators = [
+  'contains',
+  '=',
+  '<>',
+  '<',
+  '<=',
+  '>',
+  '>=',
+  'IS NULL',
+  'IS NOT NULL',
+] as const;
+
+export interface Filter {
+  readonly column: string;
+  readonly operator: (typeof operators)[number];
+  readonly text: string;
+}
+
+export interface Sort {
+  readonly column: string;
+  readonly isDescending: boolean;
+}
+
+const conditionOf = ({ columns }: Table, { column, operator, text }: Filter): string => {
+  const name = quoteName(column);
+  if (operator === 'contains') return `instr(lower(${name}), lower(${literalOf(text)})) > 0`;
+  if (operator.startsWith('IS')) return `${name} ${operator}`;
+  // A column without a type does not convert text to a number, and a text column must keep 007.
+  const isText = columns.some((each) => each.name === column && /CHAR|CLOB|TEXT/i.test(each.type));
+  const isBare = !isText && /^(?:-?\d+(?:\.\d+)?|x'(?:[0-9a-f]{2})*')$/i.test(text);
+  return `${name} ${operator} ${isBare ? text : literalOf(text)}`;
+};
+
+/** Selects the columns in their order, and then the rowid if the table has one. */
+export const selectSql = (
+  table: Table,
+  filters: readonly Filter[],
+  sort: Sort | undefined,
+): string => {
+  const rowid = [rowidNameOf(table) ?? []].flat();
+  const columns = [...table.columns.map(({ name }) => quoteName(name)), ...rowid];
+  const conditions = filters.map((filter) => conditionOf(table, filter));
+  const keys = table.columns.filter(({ isKey }) => isKey).map(({ name }) => quoteName(name));
+  const order = [
+    ...(sort === undefined ? [] : [quoteName(sort.column) + (sort.isDescending ? ' DESC' : '')]),
+    // Pages must not overlap.
+    ...(table.hasRowid ? rowid : keys),
+  ];
+  return [
+    `SELECT ${columns.join(', ')} FROM ${quoteName(table.name)}`,
+    ...(conditions.length === 0 ? [] : [`WHERE ${conditions.join(' AND ')}`]),
+    ...(order.length === 0 ? [] : [`ORDER BY ${order.join(', ')}`]),
+  ].join(' ');
+};
+
+/** New values by column name. */
+export type Changes = ReadonlyMap<string, Value>;
+
+/** A large value would bury the statement, and invalid UTF-8 has not reached the browser intact. */
+const isComparable = (value: Value): boolean =>
+  (typeof value !== 'string' && !(value instanceof Uint8Array)) ||
+  (value.length <= 1000 && !(typeof value === 'string' && value.includes('\ufffd')));
+
+/**
+ * Matches the row of `selectSql` and no other, and only if the columns `unchanged` still have their
+ * values.
+ */
+const whereOf = (table: Table, row: readonly Value[], unchanged: readonly string[]): string => {
+  const names = table.columns.map(({ name }) => name);
+  const oldValue = (name: string): Value => row[names.indexOf(name)] ?? null;
+  const keys = table.columns.filter(({ isKey }) => isKey).map(({ name }) => name);
+  const index = table.indexes.find(({ isPrimaryKey }) => isPrimaryKey);
+  const equals = (name: string): string => {
+    // The key is unique by the collation of its index, which may not be that of the column.
+    const collation = index?.columns.find((column) => column.name === name)?.collation;
+    const mayDiffer = collation !== undefined && /\bCOLLATE\b/i.test(table.sql);
+    return `${quoteName(name)} = ${literalOf(oldValue(name))}${mayDiffer ? ` COLLATE ${quoteName(collation)}` : ''}`;
+  };
+  const is = (name: string): string => `${quoteName(name)} IS ${literalOf(oldValue(name))}`;
+  const guards = (columns: readonly string[]) =>
+    columns.filter((name) => isComparable(oldValue(name))).map(is);
+  // A primary key may be NULL. A rowid may be reused or renumbered, so the other values must fit.
+  const conditions =
+    keys.length > 0 && keys.every((name) => oldValue(name) !== null)
+      ? [...keys.map(equals), ...guards(unchanged.filter((name) => !keys.includes(name)))]
+      : [`${rowidNameOf(table)} = ${literalOf(row[names.length] ?? null)}`, ...guards(names)];
+  return `WHERE ${conditions.join('\n  AND ')}`;
+};
+
+/** `ON CONFLICT REPLACE` would delete another row. */
+const onConflictOf = ({ sql }: Table): string => (/\bREPLACE\b/i.test(sql) ? ' OR ABORT' : '');
+
+export const updateSql = (table: Table, row: readonly Value[], changes: Changes): string => {
+  const assignments = [...changes].map(
+    ([name, value]) => `${quoteName(name)} = ${literalOf(value)}`,
+  );
+  const where = whereOf(table, row, [...changes.keys()]);
+  return `UPDATE${onConflictOf(table)} ${quoteName(table.name)}\nSET ${assignments.join(',\n    ')}\n${where}`;
+};
+
+export const deleteSql = (table: Table, row: readonly Value[]): string =>
+  `DELETE FROM ${quoteName(table.name)}\n${whereOf(table, row, [])}`;
+
+export const insertSql = (table: Table, changes: Changes): string => {
+  const into = `INSERT${onConflictOf(table)} INTO ${quoteName(table.name)}`;
+  if (changes.size === 0) return `${into} DEFAULT VALUES`;
+  const names = [...changes.keys()].map(quoteName).join(', ');
+  return `${into} (${names})\nVALUES (${[...changes.values()].map(literalOf).join(', ')})`;
+};

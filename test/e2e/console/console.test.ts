@@ -1,0 +1,362 @@
+// The web console in Chromium, against three nodes with the Chinook database.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { after, before, type TestContext, test } from 'node:test';
+import { AxeBuilder } from '@axe-core/playwright';
+import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
+import { button, launchBrowser, loadChinook, newPage, openView, runSql, submitLogin, typeSql } from '#test/e2e/support/browser.ts';
+import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { endless, newUser, runningAt, setUsers, startPatientCluster } from '#test/e2e/support/token-users.ts';
+
+let cluster: Cluster;
+let browser: Browser;
+let leader: number;
+let follower: number;
+
+before(async () => {
+  browser = await launchBrowser();
+  cluster = await startPatientCluster(3);
+  await loadChinook(cluster);
+  leader = (await cluster.waitForLeader()).at;
+  follower = (leader + 1) % 3;
+});
+after(async () => {
+  await browser?.close();
+  await cluster?.remove();
+});
+
+const urlOf = (at: number): string => cluster.file.nodes[at]?.url ?? '';
+
+/** Opens the console. The test fails if its script throws, opens a box or violates the policy. */
+const openConsole = async (t: TestContext, at = follower, options: BrowserContextOptions = {}) => {
+  const page = await newPage(browser, options);
+  const faults: string[] = [];
+  page.on('pageerror', (error) => faults.push(error.message));
+  page.on('dialog', (dialog) => faults.push(dialog.message()));
+  await page.exposeFunction('reportFault', (text: string) => faults.push(text));
+  await page.addInitScript("addEventListener('securitypolicyviolation', (e) => reportFault(e.violatedDirective + e.sample))");
+  t.after(async () => {
+    await page.context().close();
+    assert.deepEqual(faults, []);
+  });
+  await page.goto(urlOf(at));
+  return page;
+};
+
+const openAsAdmin = async (t: TestContext, at = follower): Promise<Page> => {
+  const page = await openConsole(t, at);
+  await submitLogin(page, 'admin', cluster.password);
+  await button(page, 'Log out').waitFor();
+  return page;
+};
+
+const see = (scope: Page | Locator, text: string | RegExp) => scope.getByText(text).first().waitFor();
+const cell = (page: Page, name: string) => page.getByRole('gridcell', { name, exact: true }).first();
+const field = (page: Page, name: string) => page.getByRole('textbox', { name, exact: true });
+const viewsOf = (page: Page) => page.getByRole('navigation', { name: 'Pages' }).getByRole('link').allInnerTexts();
+
+/** Waits until the first row of the grid has these cells. */
+const seeFirstRow = (page: Page, ...cells: readonly string[]) =>
+  eventually(`the first row begins with ${cells.join()}`, async () => {
+    const texts = await page.getByRole('gridcell').allTextContents();
+    return cells.every((text, at) => texts[at] === text);
+  });
+
+const openTable = async (page: Page, name: string): Promise<void> => {
+  await openView(page, 'Tables');
+  await page.getByTitle(name, { exact: true }).and(page.getByRole('link')).click();
+  await page.getByRole('heading', { name, exact: true }).waitFor();
+};
+
+const applyEdit = async (page: Page, name: string): Promise<void> => {
+  await page.getByRole('dialog').getByRole('button', { name }).click();
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+};
+
+/** Colors are checked in both themes. */
+const assertAccessible = async (page: Page): Promise<void> => {
+  await page.locator('.spinner').waitFor({ state: 'detached' });
+  for (const colorScheme of ['dark', 'light'] as const) {
+    await page.emulateMedia({ colorScheme });
+    const axe = new AxeBuilder({ page }).setLegacyMode();
+    const { violations } = await (colorScheme === 'dark' ? axe.withRules('color-contrast') : axe).analyze();
+    const serious = violations.filter(({ impact }) => impact === 'serious' || impact === 'critical');
+    assert.deepEqual(serious.map(({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`), []);
+  }
+};
+
+test('a login survives a reload, is never stored, and ends with logout or after eight hours', async (t) => {
+  const page = await openConsole(t);
+  await submitLogin(page, 'admin', 'a wrong password');
+  await see(page.getByRole('alert'), 'The user or password is wrong');
+  await assertAccessible(page);
+  await submitLogin(page, 'admin', cluster.password);
+  await runSql(page, "SELECT 'private'");
+  await page.reload();
+  await see(field(page, 'SQL'), 'private');
+  assert.deepEqual(await viewsOf(page), ['Query', 'Tables', 'Cluster', 'Security', 'Backups']);
+  const storedKeys = () => page.evaluate('Object.keys({...sessionStorage, ...localStorage}).sort()');
+  assert.deepEqual(await storedKeys(), ['draft', 'history', 'user']);
+  assert.deepEqual(await page.context().cookies(), []);
+
+  await button(page, 'Log out').click();
+  await page.reload();
+  await button(page, 'Log in').waitFor();
+  assert.deepEqual(await storedKeys(), []);
+  assert.equal(await page.evaluate("fetch('/whoami').then(({ status }) => status)"), 401);
+
+  await submitLogin(page, 'admin', cluster.password);
+  await button(page, 'Log out').waitFor();
+  await page.clock.setSystemTime(Date.now() + 8 * 3_600_000);
+  await see(page, 'Your login has expired');
+});
+
+test('a client certificate logs in', async (t) => {
+  const { certificate, key } = cluster.file.admin;
+  const clientCertificates = [{ origin: urlOf(follower), certPath: certificate, keyPath: key }];
+  const page = await openConsole(t, follower, { clientCertificates });
+  await page.getByRole('radio', { name: 'Certificate' }).check();
+  await button(page, 'Log in').click();
+  await runSql(page, 'SELECT 42');
+  await seeFirstRow(page, '42');
+});
+
+test('a query is completed, run, explained and exported', async (t) => {
+  const page = await openAsAdmin(t);
+  await button(page, 'Insert an example').waitFor();
+  await typeSql(page, 'SELECT * FROM ');
+  await page.keyboard.type('InvoiceL');
+  await page.getByRole('option', { name: 'InvoiceLine' }).click();
+  await page.keyboard.type(' WHERE Quan');
+  await page.getByRole('option', { name: 'Quantity' }).click();
+  assert.equal(await field(page, 'SQL').innerText(), 'SELECT * FROM InvoiceLine WHERE Quantity');
+  await button(page, 'Plan').click();
+  await see(page.getByRole('region', { name: 'Query plan' }), 'SCAN InvoiceLine');
+
+  await runSql(page, "SELECT Name, 9007199254740993 AS big, NULL AS n, X'00ff' AS b FROM Artist WHERE ArtistId = 6");
+  await seeFirstRow(page, 'Antônio Carlos Jobim', '9007199254740993', 'NULL', "X'00ff'");
+  await assertAccessible(page);
+  for (const [format, expected] of [
+    ['CSV', 'Name,big,n,b\r\nAntônio Carlos Jobim,9007199254740993,,00ff\r\n'],
+    ['JSON', '[\n{"Name":"Antônio Carlos Jobim","big":9007199254740993,"n":null,"b":"00ff"}\n]\n'],
+  ]) {
+    const download = page.waitForEvent('download');
+    await button(page, `Export as ${format}`).click();
+    assert.equal(readFileSync(await (await download).path(), 'utf8'), expected);
+  }
+});
+
+test('a script stops at its first error, and an open transaction is rolled back', async (t) => {
+  const page = await openAsAdmin(t);
+  await runSql(page, 'CREATE TABLE script(v); BEGIN; INSERT INTO script VALUES (1); COMMIT; SELECT * FROM script');
+  await seeFirstRow(page, '1');
+  await runSql(page, 'BEGIN; INSERT INTO script VALUES (2); SELECT nothing_here; COMMIT');
+  await see(page.getByRole('alert'), 'no such column: nothing_here');
+  await see(page, '1 later statement did not run. The transaction was rolled back.');
+  assert.deepEqual(await cluster.query(0, 'SELECT v FROM script'), [[1]]);
+});
+
+test('100,000 rows need few elements, and the keyboard reaches the last one', async (t) => {
+  const page = await openAsAdmin(t);
+  await runSql(page, "WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 100000) SELECT x, 'row ' || x AS label FROM c");
+  await see(page, '100,000 rows');
+  await page.getByRole('grid').press('Control+End');
+  await cell(page, 'row 100000').waitFor();
+  assert.ok((await page.getByRole('row').count()) < 100);
+  await page.keyboard.press('Enter');
+  assert.equal(await page.getByRole('dialog').getByLabel('label').inputValue(), 'row 100000');
+  await page.keyboard.press('Escape');
+  await page.locator('[role=grid]:focus').waitFor();
+});
+
+test('a query is cancelled from its own page, or from the list of running requests', async (t) => {
+  const page = await openAsAdmin(t, leader);
+  const isRunning = async () => (await runningAt(cluster, leader)).some(({ state }) => state === 'reading');
+  await button(page, 'Insert an example').waitFor();
+  await typeSql(page, `${endless}; CREATE TABLE never(v)`);
+  await button(page, 'Run').click();
+  await eventually('the query runs', isRunning);
+  await button(page, 'Cancel').click();
+  await see(page, '1 later statement did not run');
+  await eventually('the query has ended', async () => !(await isRunning()));
+
+  const response = cluster.request(leader, '/db/query', { body: JSON.stringify([endless]) });
+  await openView(page, 'Cluster');
+  await page.getByRole('row', { name: 'WITH RECURSIVE' }).getByRole('button').click();
+  assert.match((await response).text, /"code":"killed"/);
+});
+
+test('a table is paged, sorted and filtered, and shows its structure', async (t) => {
+  const page = await openAsAdmin(t);
+  await openTable(page, 'Album');
+  await page.getByRole('link', { name: 'Album 347' }).waitFor();
+  await button(page, 'Next page').click();
+  await seeFirstRow(page, '101');
+  await page.getByRole('columnheader', { name: 'Title' }).click();
+  await seeFirstRow(page, '156', '...And Justice For All');
+  await page.getByRole('combobox', { name: 'Column' }).selectOption('Title');
+  await field(page, 'Value').fill('let there');
+  await page.keyboard.press('Enter');
+  await seeFirstRow(page, '4', 'Let There Be Rock');
+  await assertAccessible(page);
+  await page.getByRole('radio', { name: 'Structure' }).check();
+  await see(page.getByRole('region', { name: 'Indexes' }), 'IFK_AlbumArtistId');
+  await page.getByRole('region', { name: 'Foreign keys' }).getByRole('link', { name: 'Artist' }).click();
+  await seeFirstRow(page, '1', 'AC/DC');
+});
+
+test('edits show their SQL, keep integers, blobs and NULL, and change one row or none', async (t) => {
+  await cluster.execute(0, [
+    'CREATE TABLE twins(big, data, absent, note)',
+    "INSERT INTO twins VALUES (9223372036854775807, X'00ff', NULL, 'a'), (9223372036854775807, X'00ff', NULL, 'a')",
+  ]);
+  const stored = async () =>
+    (await cluster.query(0, "SELECT concat_ws(' ', quote(big), quote(data), quote(absent), quote(note)) FROM twins")).flat();
+  const page = await openAsAdmin(t);
+  await openTable(page, 'twins');
+  await cell(page, 'a').dblclick();
+  await field(page, 'big').fill('9223372036854775808');
+  await see(page, 'fits in 64 bits');
+  await field(page, 'big').fill('-9223372036854775808');
+  await field(page, 'data').fill('0100');
+  await page.getByRole('combobox', { name: 'Type of note' }).selectOption('null');
+  await see(page, `UPDATE "twins" SET "big" = -9223372036854775808, "data" = X'0100', "note" = NULL`);
+  await assertAccessible(page);
+  await applyEdit(page, 'Save row');
+  const edited = "-9223372036854775808 X'0100' NULL NULL";
+  assert.deepEqual(await stored(), [edited, "9223372036854775807 X'00FF' NULL 'a'"]);
+  await seeFirstRow(page, '-9223372036854775808', "X'0100'", 'NULL', 'NULL');
+
+  await cell(page, 'a').dblclick();
+  await field(page, 'note').fill('mine');
+  await cluster.execute(0, ["UPDATE twins SET note = 'theirs' WHERE note = 'a'"]);
+  await button(page, 'Save row').click();
+  await see(page, 'Nothing was changed');
+  await page.keyboard.press('Escape');
+  await cell(page, 'theirs').dblclick();
+  await button(page, 'Delete…').click();
+  await applyEdit(page, 'Delete row');
+  await button(page, 'Insert row').click();
+  await field(page, 'note').fill("X'00' and NULL");
+  await applyEdit(page, 'Insert row');
+  assert.deepEqual(await stored(), [edited, "NULL NULL NULL 'X''00'' and NULL'"]);
+});
+
+test('CON-01 markup in names, values and errors is shown as text', async (t) => {
+  const markup = '<img src=x onerror=alert(1)>';
+  await cluster.execute(0, [`CREATE TABLE "${markup}"("${markup}" DEFAULT '${markup}')`, `INSERT INTO "${markup}" DEFAULT VALUES`]);
+  const page = await openAsAdmin(t);
+  const assertInert = async () => assert.equal(await page.locator('img[src=x]').count(), 0);
+  await runSql(page, `SELECT * FROM "${markup}2"`);
+  await see(page.getByRole('alert'), `no such table: ${markup}2`);
+  await assertInert();
+  await openTable(page, markup);
+  await page.getByRole('columnheader', { name: markup }).waitFor();
+  await cell(page, markup).dblclick();
+  assert.equal(await field(page, markup).inputValue(), markup);
+  await assertInert();
+  await page.keyboard.press('Escape');
+  await page.getByRole('radio', { name: 'Structure' }).check();
+  await see(page, `CREATE TABLE "${markup}"`);
+  await assertInert();
+});
+
+test('a restricted user is offered only what it may use, until its token is revoked', async (t) => {
+  const clerk = newUser('clerk', { perms: ['ui', 'query', 'execute'], tables: { read: ['album', 'Genre'], write: ['Genre'] } });
+  const program = newUser('program', { perms: ['query'] });
+  await setUsers(cluster, [clerk.entry, program.entry]);
+  const page = await openConsole(t);
+  await submitLogin(page, 'program', program.entry.password);
+  await see(page, 'lacks the permission ui');
+  await submitLogin(page, clerk.bearer.slice('Bearer '.length));
+  await runSql(page, 'SELECT * FROM Customer');
+  await see(page.getByRole('alert'), /table rules/);
+  assert.deepEqual(await viewsOf(page), ['Query', 'Tables']);
+  await openTable(page, 'Album');
+  await seeFirstRow(page, '1');
+  await page.getByRole('link', { name: 'Genre 25' }).waitFor();
+  assert.equal(await page.getByRole('navigation', { name: 'Tables' }).getByRole('link').count(), 2);
+  assert.equal(await button(page, 'Insert row').count(), 0);
+  await openTable(page, 'Genre');
+  await button(page, 'Insert row').waitFor();
+
+  const admin = await openAsAdmin(t);
+  await openView(admin, 'Security');
+  await see(admin.getByRole('region', { name: 'Users' }), 'reads album, Genre; writes Genre');
+  await see(admin.getByRole('region', { name: 'Tokens' }), clerk.bearer.split('_')[1] ?? '');
+  await see(admin.getByRole('region', { name: 'Certificates' }), /in \d+ days/);
+  await see(admin.getByRole('region', { name: 'Recent denials' }), 'clerk');
+  await assertAccessible(admin);
+  await openView(admin, 'Backups');
+  await see(admin, 'No backups are scheduled');
+  await assertAccessible(admin);
+  const { text } = await cluster.request(follower, '/auth/users');
+  assert.doesNotMatch(text, /\$2[aby]\$|[0-9a-f]{64}|a password/);
+
+  await setUsers(cluster, [{ ...clerk.entry, tokens: [] }]);
+  await see(page, 'expired or was revoked');
+});
+
+test('CON-02 another site cannot frame the console, or act with its login or a certificate', async (t) => {
+  const site = createServer((_request, response) => response.end('<!doctype html><title>Evil</title>'));
+  await once(site.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => site.close());
+  const url = urlOf(follower);
+  const { certificate, key } = cluster.file.admin;
+  const page = await openConsole(t, follower, { clientCertificates: [{ origin: url, certPath: certificate, keyPath: key }] });
+  await submitLogin(page, 'admin', cluster.password);
+  await button(page, 'Log out').waitFor();
+  const evil = await page.context().newPage();
+  await evil.goto(`http://127.0.0.1:${(site.address() as AddressInfo).port}/`);
+
+  const sql = 'CREATE TABLE evil(v)';
+  const hrana = JSON.stringify({ batch: { steps: [{ stmt: { sql } }] } });
+  const attack = async (path: string, script: string): Promise<number> => {
+    const response = evil.waitForResponse(url + path);
+    await evil.evaluate(`{ const url = '${url}${path}'; ${script}; 0 }`);
+    return (await response).status();
+  };
+  const frame = "document.body.append(Object.assign(document.createElement('iframe'), { src: url }))";
+  const blocked = evil.waitForEvent('console', (message) => /frame-ancestors/.test(message.text()));
+  await attack('/console/', frame);
+  await blocked;
+  await evil.evaluate(`Promise.all([['/db/execute', '${sql}'], ['/v3/cursor', ${JSON.stringify(hrana)}]].map(([path, body]) =>
+    fetch('${url}' + path, { method: 'POST', mode: 'no-cors', credentials: 'include', body }).catch(() => 0)))`);
+  const form = `const form = Object.assign(document.createElement('form'), { action: url, method: 'POST', enctype: 'text/plain' });
+    form.append(Object.assign(document.createElement('input'), { name: '${sql} --' }));
+    document.body.append(form); form.submit()`;
+  assert.equal(await attack('/db/execute', form), 403);
+  assert.deepEqual(await cluster.query(0, "SELECT name FROM sqlite_schema WHERE name = 'evil'", 'strong'), []);
+});
+
+test('the cluster page follows the death of the leader, also if the leader served it', async (t) => {
+  leader = (await cluster.waitForLeader()).at;
+  const pages = [await openAsAdmin(t, (leader + 1) % 3), await openAsAdmin(t, leader)] as const;
+  const [atFollower, atLeader] = pages;
+  const { name, pid } = cluster.file.nodes[leader] ?? assert.fail();
+  const member = (page: Page, text: RegExp) => page.getByRole('region', { name: 'Members' }).getByRole('row', { name: text }).waitFor();
+  for (const page of pages) {
+    await openView(page, 'Cluster');
+    await see(page, 'Survives losing 1 voter');
+    await member(page, new RegExp(`^${name} leader up 0 `));
+  }
+  await cluster.query(leader, 'SELECT 1');
+  await see(atLeader.getByRole('region', { name: 'SQL requests' }), /requests \d/);
+  await assertAccessible(atFollower);
+
+  // The supervisor would restart the node before an election.
+  cluster.signal('SIGSTOP');
+  try {
+    process.kill(pid, 'SIGKILL');
+    await member(atFollower, new RegExp(`^${name} follower unreachable`));
+    await member(atFollower, /leader up/);
+    await see(atFollower, 'Degraded');
+    await see(atLeader.getByRole('alert'), /not responding.*Try another node/);
+  } finally {
+    cluster.signal('SIGCONT');
+  }
+  for (const page of pages) await member(page, new RegExp(`^${name} follower up`));
+});

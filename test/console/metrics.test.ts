@@ -7,9 +7,13 @@ import { families } from '#telemetry/families.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 
 test('rates and quantiles count only SQL requests between two readings', () => {
-  const routes = new Map(['/db/query', '/v3/cursor', '/status'].map((route) => [route, new Histogram()]));
+  const routes = new Map(
+    ['/db/query', '/v3/cursor', '/status'].map((route) => [route, new Histogram()]),
+  );
   const read = () => {
-    const samples = [...routes].flatMap(([route, each]) => each.samples('stockade_http_request_duration_seconds', { route }));
+    const samples = [...routes].flatMap(([route, each]) =>
+      each.samples('stockade_http_request_duration_seconds', { route }),
+    );
     return histogramFrom(formatMetrics(families, samples));
   };
   for (const each of routes.values()) each.observe(30);

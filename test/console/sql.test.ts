@@ -3,8 +3,25 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { deleteSql, type Filter, insertSql, isEditable, listTables, readTable, selectSql, updateSql } from '#console/sql/table.ts';
-import { literalOf, storageClassOf, textOf, toCsv, toJson, type Value, valueFrom } from '#console/sql/values.ts';
+import {
+  deleteSql,
+  type Filter,
+  insertSql,
+  isEditable,
+  listTables,
+  readTable,
+  selectSql,
+  updateSql,
+} from '#console/sql/table.ts';
+import {
+  literalOf,
+  storageClassOf,
+  textOf,
+  toCsv,
+  toJson,
+  type Value,
+  valueFrom,
+} from '#console/sql/values.ts';
 
 const open = (script = '') => {
   const database = new DatabaseSync(':memory:', { readBigInts: true, returnArrays: true });
@@ -50,12 +67,16 @@ test('a form refuses what would not be stored as entered', () => {
 });
 
 const awkwardTables = {
-  'an integer key': "CREATE TABLE t(a INTEGER PRIMARY KEY, v); INSERT INTO t VALUES (9223372036854775806, 'old'), (9223372036854775807, 'old')",
+  'an integer key':
+    "CREATE TABLE t(a INTEGER PRIMARY KEY, v); INSERT INTO t VALUES (9223372036854775806, 'old'), (9223372036854775807, 'old')",
   'equal rows': "CREATE TABLE t(a, v); INSERT INTO t VALUES (1, 'old'), (1, 'old')",
-  'NULL keys': "CREATE TABLE t(a TEXT PRIMARY KEY, v); INSERT INTO t VALUES (NULL, 'old'), (NULL, 'old')",
+  'NULL keys':
+    "CREATE TABLE t(a TEXT PRIMARY KEY, v); INSERT INTO t VALUES (NULL, 'old'), (NULL, 'old')",
   'a column named rowid': "CREATE TABLE t(RowId, v); INSERT INTO t VALUES (1, 'old'), (1, 'old')",
-  'a key of blobs and reals': "CREATE TABLE t(a, v, b, PRIMARY KEY (b, a)) WITHOUT ROWID; INSERT INTO t VALUES (X'00', 'old', 0.1), (X'00', 'old', 0.2)",
-  'a key with its own collation': "CREATE TABLE t(a COLLATE NOCASE, v, PRIMARY KEY (a COLLATE BINARY)) WITHOUT ROWID; INSERT INTO t VALUES ('x', 'old'), ('X', 'old')",
+  'a key of blobs and reals':
+    "CREATE TABLE t(a, v, b, PRIMARY KEY (b, a)) WITHOUT ROWID; INSERT INTO t VALUES (X'00', 'old', 0.1), (X'00', 'old', 0.2)",
+  'a key with its own collation':
+    "CREATE TABLE t(a COLLATE NOCASE, v, PRIMARY KEY (a COLLATE BINARY)) WITHOUT ROWID; INSERT INTO t VALUES ('x', 'old'), ('X', 'old')",
   'quotes and a generated column': `CREATE TABLE t("a""; --" PRIMARY KEY, v, g AS (v || 1)); INSERT INTO t VALUES ('''', 'old'), ('''''', 'old')`,
 };
 
@@ -67,7 +88,10 @@ for (const [name, script] of Object.entries(awkwardTables)) {
     const [first = [], second = []] = all(select);
     const update = updateSql(table, second, new Map([['v', 'new']]));
     assert.equal(changes(update), 1);
-    assert.deepEqual(all(select).map((row) => row[1]), ['old', 'new']);
+    assert.deepEqual(
+      all(select).map((row) => row[1]),
+      ['old', 'new'],
+    );
     assert.equal(changes(update), 0, 'the row has changed since it was read');
     assert.equal(changes(deleteSql(table, first)), 1);
     assert.equal(changes(deleteSql(table, first)), 0);
@@ -76,7 +100,9 @@ for (const [name, script] of Object.entries(awkwardTables)) {
 }
 
 test('an edit never replaces another row, and misses one that took over the rowid', async () => {
-  const { all, query, changes } = open("CREATE TABLE t(a UNIQUE ON CONFLICT REPLACE DEFAULT 3); INSERT INTO t VALUES (1), (2)");
+  const { all, query, changes } = open(
+    'CREATE TABLE t(a UNIQUE ON CONFLICT REPLACE DEFAULT 3); INSERT INTO t VALUES (1), (2)',
+  );
   const table = await readTable(query, 't');
   const [, second = []] = all(selectSql(table, [], undefined));
   assert.throws(() => changes(updateSql(table, second, new Map([['a', 1n]]))), /UNIQUE/);
@@ -84,13 +110,21 @@ test('an edit never replaces another row, and misses one that took over the rowi
   assert.equal(changes(deleteSql(table, second)), 1);
   assert.equal(changes(insertSql(table, new Map())), 1);
   assert.equal(changes(deleteSql(table, second)), 0);
-  assert.deepEqual(all('SELECT rowid, a FROM t'), [[1n, 1n], [2n, 3n]]);
+  assert.deepEqual(all('SELECT rowid, a FROM t'), [
+    [1n, 1n],
+    [2n, 3n],
+  ]);
 });
 
 test('views, virtual tables and tables without a usable key can only be read', async () => {
-  const { all, query } = open('CREATE TABLE t(rowid, _rowid_, oid); CREATE VIEW v AS SELECT 1; CREATE VIRTUAL TABLE f USING fts5(x)');
+  const { all, query } = open(
+    'CREATE TABLE t(rowid, _rowid_, oid); CREATE VIEW v AS SELECT 1; CREATE VIRTUAL TABLE f USING fts5(x)',
+  );
   const tables = await listTables(query);
-  assert.deepEqual(tables.map(({ name }) => name), ['f', 't', 'v']);
+  assert.deepEqual(
+    tables.map(({ name }) => name),
+    ['f', 't', 'v'],
+  );
   for (const { name } of tables) {
     const table = await readTable(query, name);
     assert.equal(isEditable(table), false, name);
@@ -99,10 +133,14 @@ test('views, virtual tables and tables without a usable key can only be read', a
 });
 
 test('filters compare numbers as numbers and text as text', async () => {
-  const { all, query } = open("CREATE TABLE t(n, s TEXT); INSERT INTO t VALUES (9, '007'), (10, '7'), (NULL, 'It''s 5%')");
+  const { all, query } = open(
+    "CREATE TABLE t(n, s TEXT); INSERT INTO t VALUES (9, '007'), (10, '7'), (NULL, 'It''s 5%')",
+  );
   const table = await readTable(query, 't');
   const find = (column: string, operator: Filter['operator'], text = '') =>
-    all(selectSql(table, [{ column, operator, text }], { column: 'n', isDescending: true })).map(([n]) => n);
+    all(selectSql(table, [{ column, operator, text }], { column: 'n', isDescending: true })).map(
+      ([n]) => n,
+    );
   assert.deepEqual(find('n', '>=', '9'), [10n, 9n]);
   assert.deepEqual(find('s', '=', '007'), [9n]);
   assert.deepEqual(find('s', 'contains', "IT'S 5%"), [null]);
@@ -113,6 +151,12 @@ test('filters compare numbers as numbers and text as text', async () => {
 test('exports keep all digits, tell NULL from empty text, and keep columns of one name', () => {
   const rows = [[2n ** 63n - 1n, 1, null, '', 'a,"b"\n', Uint8Array.of(0, 255)]];
   const columns = ['id', 'id', 'n', 'e', 'x,y', 'b'];
-  assert.equal(toCsv(columns, rows), 'id,id,n,e,"x,y",b\r\n9223372036854775807,1.0,,"","a,""b""\n",00ff\r\n');
-  assert.equal(toJson(columns, rows), '[\n{"id":9223372036854775807,"id:1":1.0,"n":null,"e":"","x,y":"a,\\"b\\"\\n","b":"00ff"}\n]\n');
+  assert.equal(
+    toCsv(columns, rows),
+    'id,id,n,e,"x,y",b\r\n9223372036854775807,1.0,,"","a,""b""\n",00ff\r\n',
+  );
+  assert.equal(
+    toJson(columns, rows),
+    '[\n{"id":9223372036854775807,"id:1":1.0,"n":null,"e":"","x,y":"a,\\"b\\"\\n","b":"00ff"}\n]\n',
+  );
 });

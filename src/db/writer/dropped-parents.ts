@@ -1,6 +1,6 @@
 // Notices a table rebuild that forgot to turn foreign keys off. Its DROP TABLE deletes or clears
 // the child rows, and the new table then takes the old name, so that nothing looks wrong.
-import { type Engine, type SqlError } from '#db/sqlite/connection.ts';
+import type { Engine, SqlError } from '#db/sqlite/connection.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';

@@ -106,7 +106,10 @@ const withoutTriggers = (engine: Engine, work: () => void): void => {
   const rows =
     engine.value(`SELECT group_concat(format('(%d, %Q, %Q, %Q, 0, %Q)', rowid, type, name, tbl_name, sql))
     FROM main.sqlite_schema WHERE ${userTriggers}`);
-  if (typeof rows !== 'string') return work();
+  if (typeof rows !== 'string') {
+    work();
+    return;
+  }
   writeSchema(
     engine,
     `PRAGMA writable_schema = ON; DELETE FROM main.sqlite_schema WHERE ${userTriggers}`,

@@ -1,8 +1,8 @@
 // libSQL's ALTER COLUMN, through the authorizer and on two replicas.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { batch, codesOf, HranaClient } from '#test/http/hrana/client.ts';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { petsSchema, Replicas } from './support.ts';
 
 const alter = (table: string, column: string, rest: string): string =>

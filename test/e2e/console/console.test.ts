@@ -7,9 +7,24 @@ import type { AddressInfo } from 'node:net';
 import { after, before, type TestContext, test } from 'node:test';
 import { AxeBuilder } from '@axe-core/playwright';
 import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
-import { button, launchBrowser, loadChinook, newPage, openView, runSql, submitLogin, typeSql } from '#test/e2e/support/browser.ts';
+import {
+  button,
+  launchBrowser,
+  loadChinook,
+  newPage,
+  openView,
+  runSql,
+  submitLogin,
+  typeSql,
+} from '#test/e2e/support/browser.ts';
 import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { endless, newUser, runningAt, setUsers, startPatientCluster } from '#test/e2e/support/token-users.ts';
+import {
+  endless,
+  newUser,
+  runningAt,
+  setUsers,
+  startPatientCluster,
+} from '#test/e2e/support/token-users.ts';
 
 let cluster: Cluster;
 let browser: Browser;
@@ -37,7 +52,9 @@ const openConsole = async (t: TestContext, at = follower, options: BrowserContex
   page.on('pageerror', (error) => faults.push(error.message));
   page.on('dialog', (dialog) => faults.push(dialog.message()));
   await page.exposeFunction('reportFault', (text: string) => faults.push(text));
-  await page.addInitScript("addEventListener('securitypolicyviolation', (e) => reportFault(e.violatedDirective + e.sample))");
+  await page.addInitScript(
+    "addEventListener('securitypolicyviolation', (e) => reportFault(e.violatedDirective + e.sample))",
+  );
   t.after(async () => {
     await page.context().close();
     assert.deepEqual(faults, []);
@@ -53,10 +70,13 @@ const openAsAdmin = async (t: TestContext, at = follower): Promise<Page> => {
   return page;
 };
 
-const see = (scope: Page | Locator, text: string | RegExp) => scope.getByText(text).first().waitFor();
-const cell = (page: Page, name: string) => page.getByRole('gridcell', { name, exact: true }).first();
+const see = (scope: Page | Locator, text: string | RegExp) =>
+  scope.getByText(text).first().waitFor();
+const cell = (page: Page, name: string) =>
+  page.getByRole('gridcell', { name, exact: true }).first();
 const field = (page: Page, name: string) => page.getByRole('textbox', { name, exact: true });
-const viewsOf = (page: Page) => page.getByRole('navigation', { name: 'Pages' }).getByRole('link').allInnerTexts();
+const viewsOf = (page: Page) =>
+  page.getByRole('navigation', { name: 'Pages' }).getByRole('link').allInnerTexts();
 
 /** Waits until the first row of the grid has these cells. */
 const seeFirstRow = (page: Page, ...cells: readonly string[]) =>
@@ -82,9 +102,17 @@ const assertAccessible = async (page: Page): Promise<void> => {
   for (const colorScheme of ['dark', 'light'] as const) {
     await page.emulateMedia({ colorScheme });
     const axe = new AxeBuilder({ page }).setLegacyMode();
-    const { violations } = await (colorScheme === 'dark' ? axe.withRules('color-contrast') : axe).analyze();
-    const serious = violations.filter(({ impact }) => impact === 'serious' || impact === 'critical');
-    assert.deepEqual(serious.map(({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`), []);
+    const { violations } = await (colorScheme === 'dark'
+      ? axe.withRules('color-contrast')
+      : axe
+    ).analyze();
+    const serious = violations.filter(
+      ({ impact }) => impact === 'serious' || impact === 'critical',
+    );
+    assert.deepEqual(
+      serious.map(({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`),
+      [],
+    );
   }
 };
 
@@ -98,7 +126,8 @@ test('a login survives a reload, is never stored, and ends with logout or after 
   await page.reload();
   await see(field(page, 'SQL'), 'private');
   assert.deepEqual(await viewsOf(page), ['Query', 'Tables', 'Cluster', 'Security', 'Backups']);
-  const storedKeys = () => page.evaluate('Object.keys({...sessionStorage, ...localStorage}).sort()');
+  const storedKeys = () =>
+    page.evaluate('Object.keys({...sessionStorage, ...localStorage}).sort()');
   assert.deepEqual(await storedKeys(), ['draft', 'history', 'user']);
   assert.deepEqual(await page.context().cookies(), []);
 
@@ -132,11 +161,14 @@ test('a query is completed, run, explained and exported', async (t) => {
   await page.getByRole('option', { name: 'InvoiceLine' }).click();
   await page.keyboard.type(' WHERE Quan');
   await page.getByRole('option', { name: 'Quantity' }).click();
-  assert.equal(await field(page, 'SQL').innerText(), 'SELECT * FROM InvoiceLine WHERE Quantity');
+  assert.equal(await field(page, 'SQL').textContent(), 'SELECT * FROM InvoiceLine WHERE Quantity');
   await button(page, 'Plan').click();
   await see(page.getByRole('region', { name: 'Query plan' }), 'SCAN InvoiceLine');
 
-  await runSql(page, "SELECT Name, 9007199254740993 AS big, NULL AS n, X'00ff' AS b FROM Artist WHERE ArtistId = 6");
+  await runSql(
+    page,
+    "SELECT Name, 9007199254740993 AS big, NULL AS n, X'00ff' AS b FROM Artist WHERE ArtistId = 6",
+  );
   await seeFirstRow(page, 'Antônio Carlos Jobim', '9007199254740993', 'NULL', "X'00ff'");
   await assertAccessible(page);
   for (const [format, expected] of [
@@ -151,7 +183,10 @@ test('a query is completed, run, explained and exported', async (t) => {
 
 test('a script stops at its first error, and an open transaction is rolled back', async (t) => {
   const page = await openAsAdmin(t);
-  await runSql(page, 'CREATE TABLE script(v); BEGIN; INSERT INTO script VALUES (1); COMMIT; SELECT * FROM script');
+  await runSql(
+    page,
+    'CREATE TABLE script(v); BEGIN; INSERT INTO script VALUES (1); COMMIT; SELECT * FROM script',
+  );
   await seeFirstRow(page, '1');
   await runSql(page, 'BEGIN; INSERT INTO script VALUES (2); SELECT nothing_here; COMMIT');
   await see(page.getByRole('alert'), 'no such column: nothing_here');
@@ -161,7 +196,10 @@ test('a script stops at its first error, and an open transaction is rolled back'
 
 test('100,000 rows need few elements, and the keyboard reaches the last one', async (t) => {
   const page = await openAsAdmin(t);
-  await runSql(page, "WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 100000) SELECT x, 'row ' || x AS label FROM c");
+  await runSql(
+    page,
+    "WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 100000) SELECT x, 'row ' || x AS label FROM c",
+  );
   await see(page, '100,000 rows');
   await page.getByRole('grid').press('Control+End');
   await cell(page, 'row 100000').waitFor();
@@ -174,7 +212,8 @@ test('100,000 rows need few elements, and the keyboard reaches the last one', as
 
 test('a query is cancelled from its own page, or from the list of running requests', async (t) => {
   const page = await openAsAdmin(t, leader);
-  const isRunning = async () => (await runningAt(cluster, leader)).some(({ state }) => state === 'reading');
+  const isRunning = async () =>
+    (await runningAt(cluster, leader)).some(({ state }) => state === 'reading');
   await button(page, 'Insert an example').waitFor();
   await typeSql(page, `${endless}; CREATE TABLE never(v)`);
   await button(page, 'Run').click();
@@ -204,7 +243,10 @@ test('a table is paged, sorted and filtered, and shows its structure', async (t)
   await assertAccessible(page);
   await page.getByRole('radio', { name: 'Structure' }).check();
   await see(page.getByRole('region', { name: 'Indexes' }), 'IFK_AlbumArtistId');
-  await page.getByRole('region', { name: 'Foreign keys' }).getByRole('link', { name: 'Artist' }).click();
+  await page
+    .getByRole('region', { name: 'Foreign keys' })
+    .getByRole('link', { name: 'Artist' })
+    .click();
   await seeFirstRow(page, '1', 'AC/DC');
 });
 
@@ -214,7 +256,12 @@ test('edits show their SQL, keep integers, blobs and NULL, and change one row or
     "INSERT INTO twins VALUES (9223372036854775807, X'00ff', NULL, 'a'), (9223372036854775807, X'00ff', NULL, 'a')",
   ]);
   const stored = async () =>
-    (await cluster.query(0, "SELECT concat_ws(' ', quote(big), quote(data), quote(absent), quote(note)) FROM twins")).flat();
+    (
+      await cluster.query(
+        0,
+        "SELECT concat_ws(' ', quote(big), quote(data), quote(absent), quote(note)) FROM twins",
+      )
+    ).flat();
   const page = await openAsAdmin(t);
   await openTable(page, 'twins');
   await cell(page, 'a').dblclick();
@@ -223,7 +270,10 @@ test('edits show their SQL, keep integers, blobs and NULL, and change one row or
   await field(page, 'big').fill('-9223372036854775808');
   await field(page, 'data').fill('0100');
   await page.getByRole('combobox', { name: 'Type of note' }).selectOption('null');
-  await see(page, `UPDATE "twins" SET "big" = -9223372036854775808, "data" = X'0100', "note" = NULL`);
+  await see(
+    page,
+    `UPDATE "twins" SET "big" = -9223372036854775808, "data" = X'0100', "note" = NULL`,
+  );
   await assertAccessible(page);
   await applyEdit(page, 'Save row');
   const edited = "-9223372036854775808 X'0100' NULL NULL";
@@ -247,7 +297,10 @@ test('edits show their SQL, keep integers, blobs and NULL, and change one row or
 
 test('CON-01 markup in names, values and errors is shown as text', async (t) => {
   const markup = '<img src=x onerror=alert(1)>';
-  await cluster.execute(0, [`CREATE TABLE "${markup}"("${markup}" DEFAULT '${markup}')`, `INSERT INTO "${markup}" DEFAULT VALUES`]);
+  await cluster.execute(0, [
+    `CREATE TABLE "${markup}"("${markup}" DEFAULT '${markup}')`,
+    `INSERT INTO "${markup}" DEFAULT VALUES`,
+  ]);
   const page = await openAsAdmin(t);
   const assertInert = async () => assert.equal(await page.locator('img[src=x]').count(), 0);
   await runSql(page, `SELECT * FROM "${markup}2"`);
@@ -265,7 +318,10 @@ test('CON-01 markup in names, values and errors is shown as text', async (t) => 
 });
 
 test('a restricted user is offered only what it may use, until its token is revoked', async (t) => {
-  const clerk = newUser('clerk', { perms: ['ui', 'query', 'execute'], tables: { read: ['album', 'Genre'], write: ['Genre'] } });
+  const clerk = newUser('clerk', {
+    perms: ['ui', 'query', 'execute'],
+    tables: { read: ['album', 'Genre'], write: ['Genre'] },
+  });
   const program = newUser('program', { perms: ['query'] });
   await setUsers(cluster, [clerk.entry, program.entry]);
   const page = await openConsole(t);
@@ -301,12 +357,16 @@ test('a restricted user is offered only what it may use, until its token is revo
 });
 
 test('CON-02 another site cannot frame the console, or act with its login or a certificate', async (t) => {
-  const site = createServer((_request, response) => response.end('<!doctype html><title>Evil</title>'));
+  const site = createServer((_request, response) =>
+    response.end('<!doctype html><title>Evil</title>'),
+  );
   await once(site.listen(0, '127.0.0.1'), 'listening');
   t.after(() => site.close());
   const url = urlOf(follower);
   const { certificate, key } = cluster.file.admin;
-  const page = await openConsole(t, follower, { clientCertificates: [{ origin: url, certPath: certificate, keyPath: key }] });
+  const page = await openConsole(t, follower, {
+    clientCertificates: [{ origin: url, certPath: certificate, keyPath: key }],
+  });
   await submitLogin(page, 'admin', cluster.password);
   await button(page, 'Log out').waitFor();
   const evil = await page.context().newPage();
@@ -319,7 +379,8 @@ test('CON-02 another site cannot frame the console, or act with its login or a c
     await evil.evaluate(`{ const url = '${url}${path}'; ${script}; 0 }`);
     return (await response).status();
   };
-  const frame = "document.body.append(Object.assign(document.createElement('iframe'), { src: url }))";
+  const frame =
+    "document.body.append(Object.assign(document.createElement('iframe'), { src: url }))";
   const blocked = evil.waitForEvent('console', (message) => /frame-ancestors/.test(message.text()));
   await attack('/console/', frame);
   await blocked;
@@ -329,7 +390,10 @@ test('CON-02 another site cannot frame the console, or act with its login or a c
     form.append(Object.assign(document.createElement('input'), { name: '${sql} --' }));
     document.body.append(form); form.submit()`;
   assert.equal(await attack('/db/execute', form), 403);
-  assert.deepEqual(await cluster.query(0, "SELECT name FROM sqlite_schema WHERE name = 'evil'", 'strong'), []);
+  assert.deepEqual(
+    await cluster.query(0, "SELECT name FROM sqlite_schema WHERE name = 'evil'", 'strong'),
+    [],
+  );
 });
 
 test('the cluster page follows the death of the leader, also if the leader served it', async (t) => {
@@ -337,7 +401,8 @@ test('the cluster page follows the death of the leader, also if the leader serve
   const pages = [await openAsAdmin(t, (leader + 1) % 3), await openAsAdmin(t, leader)] as const;
   const [atFollower, atLeader] = pages;
   const { name, pid } = cluster.file.nodes[leader] ?? assert.fail();
-  const member = (page: Page, text: RegExp) => page.getByRole('region', { name: 'Members' }).getByRole('row', { name: text }).waitFor();
+  const member = (page: Page, text: RegExp) =>
+    page.getByRole('region', { name: 'Members' }).getByRole('row', { name: text }).waitFor();
   for (const page of pages) {
     await openView(page, 'Cluster');
     await see(page, 'Survives losing 1 voter');

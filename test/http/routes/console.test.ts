@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { consoleDirectory } from '#test/programs.ts';
 import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
+import { consoleDirectory } from '#test/programs.ts';
 
 const consoleFileNames = ['index.html', 'console.js', 'console.css', 'icon.svg'];
 const textOf = (name: string): string => readFileSync(join(consoleDirectory, name), 'utf8');
@@ -232,7 +232,10 @@ test('CORS-07 same-origin requests work at any address, and cross-site reads and
 
 test("a request of the console's script gets no challenge that opens a login box", async (context) => {
   const { send } = await openTestApiServer(context);
-  for (const [site, scheme] of [['same-origin', 'Bearer'], ['none', 'Basic']] as const) {
+  for (const [site, scheme] of [
+    ['same-origin', 'Bearer'],
+    ['none', 'Basic'],
+  ] as const) {
     const { headers } = await send('GET', '/whoami', { headers: { 'Sec-Fetch-Site': site } });
     assert.equal(headers['www-authenticate'], `${scheme} realm="rqlite"`);
   }

@@ -21,8 +21,8 @@ import type { PermitKind, Permits } from './permits.ts';
 export interface NodeServiceParts {
   readonly node: RaftNode;
   readonly apiServers: ApiServers;
-  readonly users: Pick<NodeUsers, 'reload'>;
-  readonly audit: Pick<AuditLog, 'record' | 'state'>;
+  readonly users: Pick<NodeUsers, 'reload' | 'text'>;
+  readonly audit: Pick<AuditLog, 'record' | 'state' | 'recentDenials'>;
   readonly permits: Permits;
 }
 

@@ -95,7 +95,9 @@ const fetchBase = async (manifest: Manifest, path: string, options: ReplayOption
   effects.files.remove(path);
   await fetchChunks(download(), manifest, path, effects.files, identities);
   const invalid = (reason: string): CodedError =>
-    new CodedError('backup_invalid', `the backup ${manifest.name} is refused: ${reason}`);
+    new CodedError('backup_invalid', `the backup ${manifest.name} is refused: ${reason}`, {
+      hint: 'If the database uses extensions, name them with --config.',
+    });
   using engine = openEngine(path, { readonly: true });
   applySettings(engine, readerSettings);
   checkSchema(engine, invalid, true);

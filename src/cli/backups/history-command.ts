@@ -81,10 +81,11 @@ export const historyCommand = new Command('history')
 const contains = ({ sql, positional, named }: ArchivedStatement, text: string): boolean =>
   text === '' ||
   [sql, ...positional, ...named.map(([, value]) => value)].some((value) =>
-    (typeof value === 'string' ? value : literalOf(value))
-      .toLowerCase()
-      .includes(text.toLowerCase()),
+    searchable(typeof value === 'string' ? value : literalOf(value)).includes(searchable(text)),
   );
+
+/** A statement is found by the text that is printed, which has no line breaks. */
+const searchable = (text: string): string => text.replaceAll(/\s+/g, ' ').toLowerCase();
 
 const literalOf = (value: Value): string => {
   if (typeof value === 'string') return quoteString(value);

@@ -71,7 +71,7 @@ export const upCommand = new Command('up')
     try {
       progress(`starting ${nodes.length === 1 ? 'the node' : `${nodes.length} nodes`}`);
       if (await waitForAllReady(layout, nodes, stop)) {
-        if (!resumed && options.archive) await waitForFirstBackup(layout);
+        if (!resumed && options.archive) await waitForFirstBackup(layout, stop);
         writeClusterFile(layout, nodes);
         process.stdout.write(welcomeText(layout, resumed));
         await stop.requested;
@@ -169,15 +169,17 @@ const waitForAllReady = async (
   return ready.every(Boolean);
 };
 
-const firstBackupMsMax = 10_000;
+const firstBackupMsMax = 60_000;
 
 /** Writes that come before it could not be undone. */
-const waitForFirstBackup = ({ backups }: UpLayout): Promise<boolean> =>
-  pollUntil(
-    () => listDirectory(backups, systemFiles).some((name) => name.endsWith('.json')),
-    firstBackupMsMax,
-    systemClock,
-  );
+const waitForFirstBackup = async ({ backups }: UpLayout, stop: StopRequest): Promise<void> => {
+  progress('taking the first backup');
+  const isDone = (): boolean =>
+    stop.isRequested() ||
+    listDirectory(backups, systemFiles).some((name) => name.endsWith('.json'));
+  if (await pollUntil(isDone, firstBackupMsMax, systemClock)) return;
+  progress('continuing without it: writes cannot be undone until stockade backups shows a range');
+};
 
 /** Startup has failed after this many early exits. */
 const earlyExitsMax = 3;

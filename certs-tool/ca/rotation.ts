@@ -39,6 +39,11 @@ export const rotateAuthorities = async (
   options: RotationOptions,
 ): Promise<void> => {
   const unfinished = () => authority.kinds().filter((kind) => authority.state(kind).isRotating);
+  const [expired] = expiredAuthorities(authority);
+  if (expired !== undefined) {
+    const message = `the ${expired} CA has expired, if this machine's clock is right`;
+    throw new CodedError('safety_check', message, { hint: 'Run: stockade rotate-ca --expired' });
+  }
   // Checks the cluster and the clock before any CA is created.
   await renewal.survey();
   authority.withLock(() => {
@@ -46,6 +51,27 @@ export const rotateAuthorities = async (
   });
   for (const kind of unfinished()) await rotate(kind, authority, renewal, options);
 };
+
+/** The CAs that can no longer issue, by this machine's clock. */
+export const expiredAuthorities = (authority: AuthorityDirectory): readonly AuthorityKind[] =>
+  authority
+    .kinds()
+    .filter(
+      (kind) => parseCertificate(authority.certificate(kind)).validToDate.getTime() <= Date.now(),
+    );
+
+/**
+ * Lets new CAs issue in place of expired ones, without the cluster, which cannot connect. The
+ * operator does the first stage with `trust-ca`, and {@link rotateAuthorities} does the others.
+ */
+export const replaceExpiredAuthorities = (authority: AuthorityDirectory): void =>
+  authority.withLock(() => {
+    for (const kind of expiredAuthorities(authority)) {
+      if (!authority.state(kind).isRotating) authority.addGenerations([kind]);
+      const state = authority.state(kind);
+      authority.saveStates({ [kind]: { ...state, issuing: state.latest } });
+    }
+  });
 
 const rotate = async (
   kind: AuthorityKind,

@@ -3,7 +3,11 @@ import { join, resolve } from 'node:path';
 import { Command, Option } from '@commander-js/extra-typings';
 import { ClusterRenewal, namesIn, throwIfAny } from '#certs-tool/ca/cluster-renewal.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { rotateAuthorities } from '#certs-tool/ca/rotation.ts';
+import {
+  expiredAuthorities,
+  replaceExpiredAuthorities,
+  rotateAuthorities,
+} from '#certs-tool/ca/rotation.ts';
 import { kindOption, passphraseOption, readPassphrase } from '#certs-tool/commands/options.ts';
 import { parseCertificates } from '#certs-tool/pki/parse.ts';
 import { caPathOf } from '#cluster/renewal/own-certificates.ts';
@@ -63,6 +67,19 @@ const renew = authorityCommand('renew')
     throwIfAny(await renewal.renew(survey, { names, hosts }));
   });
 
+const replaceExpired = (authority: AuthorityDirectory): void => {
+  const files = expiredAuthorities(authority).map((kind) => authority.trustPath(kind));
+  if (files.length === 0) {
+    throw new CodedError('safety_check', `no CA in ${authority.path} has expired`, {
+      hint: 'Omit --expired. If it has been used, see "An expired CA" in docs/guides/certificates.md.',
+    });
+  }
+  replaceExpiredAuthorities(authority);
+  print(`The new CAs are in ${files.join(' and ')}. Next:`);
+  print('1. On each node, run "stockade trust-ca" with these files, and restart the node.');
+  print('2. When the nodes are ready, run "stockade rotate-ca" here. It drops the old CAs.');
+};
+
 const rotateCa = authorityCommand('rotate-ca')
   .description('replace the CAs without an outage, or continue an unfinished rotation')
   .addOption(kindOption)
@@ -73,8 +90,10 @@ const rotateCa = authorityCommand('rotate-ca')
       .default(300_000, '5m'),
   )
   .option('--force', 'continue even if members or user certificates will be locked out')
+  .option('--expired', 'replace CAs that have already expired; the nodes need not be running')
   .action(async (options) => {
     const { authority, renewal } = openRenewal(options);
+    if (options.expired) return replaceExpired(authority);
     await rotateAuthorities(authority, renewal, {
       kinds: options.kind === undefined ? authority.kinds() : [options.kind],
       areClientsReady: options.clientsReady === true,
@@ -86,8 +105,8 @@ const rotateCa = authorityCommand('rotate-ca')
   });
 
 const trustCa = new Command('trust-ca')
-  .description('make this node trust a new CA, after the keys of the old one were lost')
-  .argument('<FILE...>', 'peer-ca.crt and client-ca.crt from `stockade-certs ca new`')
+  .description('make this node trust a new CA, after the old one has expired or its keys were lost')
+  .argument('<FILE...>', 'peer-ca.crt and client-ca.crt from the authority directory')
   .option('--config <FILE>', 'the configuration file', join(defaultDirectory, 'node.yaml'))
   .action((files, options) => {
     const config = readNodeConfig(options.config);

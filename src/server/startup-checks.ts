@@ -107,7 +107,7 @@ export const waitForValidityPeriod = async (
           new Date(ms).toISOString(),
         );
         log.warn(
-          `waiting for the clock: ${path} is not valid before ${validFrom}, and the time here is ${now}. Check time synchronization on this machine and on the one that issued the certificate.`,
+          `waiting for the clock: ${path} is not valid before ${validFrom}, and the time here is ${now}. Check time synchronization on this machine and on the one that issued the certificate. If the issuer's clock was ahead, see "A wrong clock" in docs/guides/certificates.md.`,
         );
       }
       await setTimeout(clockPollMs);

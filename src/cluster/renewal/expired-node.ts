@@ -16,7 +16,12 @@ import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { isStillTrusted, keyPinOf, notAfterMsOf } from '#tls/certificate.ts';
+import {
+  isStillTrusted,
+  keyPinOf,
+  notAfterMsOf,
+  parseCertificateBlocks,
+} from '#tls/certificate.ts';
 import { certificateIdOf } from '#tls/deny-list.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import { introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
@@ -111,8 +116,15 @@ export const waitForRenewal = async (
   const expired = findExpired();
   if (expired === undefined) return;
   await using _listener = await acceptRenewal(config, identity, effects, log);
+  const hasExpired = (ca: X509Certificate) => notAfterMsOf(ca) < effects.clock.wallMs();
+  const isCaExpired = [config.peer.ca, config.http.clientCa].some(
+    (path) => path && parseCertificateBlocks(readPublicText(path, effects.files)).every(hasExpired),
+  );
+  const remedy = isCaExpired
+    ? 'So has a CA: run "stockade rotate-ca --expired"'
+    : 'Unless renewal is automatic, run "stockade renew"';
   log.error(
-    `waiting for a new certificate: ${expired} has expired, if this machine's clock is right. Unless renewal is automatic, run "stockade renew" on a voter that has the CA keys (docs/guides/certificates.md).`,
+    `waiting for a new certificate: ${expired} has expired, if this machine's clock is right. ${remedy} on a voter that has the CA keys (docs/guides/certificates.md).`,
   );
   while (findExpired() !== undefined) await setTimeout(pollMs);
 };

@@ -87,8 +87,9 @@ export const dueCertificates = (report: Report, lifetimeMs: number): readonly Le
     const validMs = validToDate.getTime() - validFromDate.getTime() - backdateMs;
     if (validFromDate.getTime() > report.wallMs || validMs > 1.5 * lifetimeMs) return true;
     // A certificate cannot outlive its CA, so renewing it would gain nothing.
-    const [newestCa] = parseCertificateBlocks(report.trust[authorityOfLeaf[leaf]]);
-    if (newestCa?.validToDate.getTime() === validToDate.getTime()) return false;
+    const cas = parseCertificateBlocks(report.trust[authorityOfLeaf[leaf]]);
+    const lastMs = Math.max(...cas.map((ca) => ca.validToDate.getTime()));
+    if (lastMs === validToDate.getTime()) return false;
     return validToDate.getTime() - report.wallMs <= validMs / 3;
   });
 

@@ -1,7 +1,7 @@
 // A node whose wall clock is wrong at startup, and jumps in both directions while it runs.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
-import { renameSync, writeFileSync } from 'node:fs';
+import { chmodSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { Cluster, eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
@@ -27,13 +27,13 @@ const waitForOutput = (pattern: RegExp): Promise<boolean> =>
     return Promise.resolve(pattern.test(output));
   });
 
-const startNode = (): void => {
+const startNode = (...settings: readonly string[]): void => {
   const preload = new URL('../support/shifted-clock.ts', import.meta.url).href;
   const config = join(cluster.directory, 'n1', 'node.yaml');
   output = '';
   node = spawn(
     process.execPath,
-    ['--import', preload, stockadeProgram, 'run', '--config', config],
+    ['--import', preload, stockadeProgram, 'run', '--config', config, ...settings],
     {
       env: { PATH: '/usr/bin:/bin', CLOCK_SHIFT_FILE: shiftFile() },
     },
@@ -113,4 +113,28 @@ test('a node whose certificate is not valid yet says so, and serves once the clo
     node: { uptime: string };
   };
   assert.doesNotMatch(status.uptime, /h/, 'the jump does not count as uptime');
+});
+
+test('a node that starts with its clock past every expiry waits, and serves once it is set', async () => {
+  await restartNode(20 * 365 * dayMs);
+  await waitForOutput(/waiting for a new certificate.*if this machine's clock is right/);
+  shiftClock(0);
+  await waitForOutput(/"msg":"serving"/);
+});
+
+test('EXP-02 a renewal that fails raises an alarm with the reason, until a retry succeeds', async () => {
+  const key = join(cluster.directory, 'authority', 'peer-ca.g1.key');
+  const alarm = async () =>
+    /"renewal_failed","message":"(.*?)","since"/.exec(
+      (await cluster.request(0, '/status')).text,
+    )?.[1];
+  await killAndWait(node, 'SIGTERM');
+  chmodSync(key, 0o644);
+  // The shorter lifetime makes the certificates due, and the retries frequent.
+  startNode('--ca.lifetime', '90s');
+  await waitForOutput(/"msg":"serving"/);
+  assert.match(await eventually('the alarm is raised', alarm), /n1: .*g1\.key.*chmod go=/);
+  chmodSync(key, 0o600);
+  await waitForOutput(/n1: new peer certificate/);
+  await eventually('the alarm is cleared', async () => (await alarm()) === undefined);
 });

@@ -2,7 +2,7 @@
 // told must stay true. The steps build on each other.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { cpSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
@@ -192,6 +192,31 @@ test('an upgrade between SQLite versions', { timeout: 600_000 }, async (t) => {
       for (const at of everyNode) {
         assert.deepEqual(await rowsOn(at, 'SELECT x, sqrt(6.25) FROM root'), [2.5, 7]);
       }
+    },
+  );
+
+  await t.test(
+    'across other floats, a write that no node has applied needs the old version',
+    async () => {
+      const restartAll = async (program: string, whileStopped?: (db: string) => void) => {
+        await Promise.all(everyNode.map((at) => stop(at, 'SIGTERM')));
+        for (const { data } of nodes) whileStopped?.(join(data, 'db'));
+        for (const at of everyNode) await restart(at, program);
+      };
+      await restartAll(otherFloats, (db) => cpSync(db, `${db}.before`, { recursive: true }));
+      await Promise.all(everyNode.map(waitUntilReady));
+      await cluster.execute(0, ['INSERT INTO root VALUES (sqrt(6.25))']);
+      // As after a power failure, only the logs have the write.
+      await restartAll(newer, (db) => {
+        rmSync(db, { recursive: true });
+        renameSync(`${db}.before`, db);
+      });
+      for (const at of everyNode) assert.match(await waitUntilBlocked(at), /floating-point/);
+      await restartAll(otherFloats);
+      await Promise.all(everyNode.map(waitUntilReady));
+      await restartAll(newer);
+      for (const at of everyNode)
+        assert.deepEqual(await rowsOn(at, 'SELECT x FROM root'), [2.5, 7]);
     },
   );
 });

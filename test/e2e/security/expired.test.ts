@@ -1,11 +1,13 @@
 // When all certificates expire while the CA is offline, existing peer connections continue and
 // nodes raise alarms. Nodes that start with expired certificates wait until they are renewed.
 import assert from 'node:assert/strict';
+import { createPrivateKey, createPublicKey } from 'node:crypto';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
@@ -18,7 +20,8 @@ import {
   namesOf,
   uriOf,
 } from '#test/tls/hostile-certificates.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
+import { buildCertificate, newPrivateKey } from '#tls/build-certificate.ts';
+import { authorityKinds } from '#tls/certificate.ts';
 
 /** The initial lifetime of the expiring certificates. */
 const firstLifetimeMs = 4000;
@@ -199,6 +202,7 @@ test('a node that was off until it expired comes back with one command, but only
   renameSync(`${historyPath}.own`, historyPath);
 
   const node = await startExpired(ownKey);
+  nodes[2] = node;
   const { code, stderr } = await renew();
   assert.equal(code, 0, stderr);
   await node.waitForOutput(/"serving"/);
@@ -229,4 +233,59 @@ test('a token raises an alarm only if it is in use and expires soon, until it is
   assert.deepEqual(others, []);
   await user('token', 'revoke', used.id);
   await eventually('the alarm is cleared', async () => (await alarm()) === undefined);
+});
+
+/** Gives both CAs this expiry time, with the same names and keys, wherever they are stored. */
+const expireAuthorities = (notAfter: Date): void => {
+  const authority = AuthorityDirectory.open(offlineAuthority());
+  for (const kind of authorityKinds) {
+    const key = createPrivateKey(authority.key(kind));
+    const name = { O: 'Stockade', OU: authority.cluster, CN: `${authority.cluster} ${kind} CA g1` };
+    const fields = {
+      subject: name,
+      issuer: name,
+      notBeforeMs: daysFromNow(-1000).getTime(),
+      notAfterMs: notAfter.getTime(),
+      publicKey: createPublicKey(key),
+      extensions: [{ name: 'basicConstraints', critical: true, cA: true }],
+    };
+    const pem = buildCertificate(fields, key);
+    writeFileSync(authority.generationPath(kind, 1, 'crt'), pem);
+    writeFileSync(authority.trustPath(kind), pem);
+    for (const at of allNodes)
+      writeFileSync(join(cluster.data(at), 'certs', `${kind}-ca.crt`), pem);
+  }
+};
+
+test('EXP-03 a cluster whose CAs have expired comes back as the guide says', async () => {
+  const authority = join(cluster.data(0), 'authority');
+  const rotate = (...args: readonly string[]) =>
+    stockade(['rotate-ca', ...args, '--data', cluster.data(0)]);
+  await Promise.all(nodes.map((node) => node.stop()));
+  const expiry = new Date(Date.now() - 60_000);
+  expireAuthorities(expiry);
+  reissueCertificates(expiry);
+  renameSync(offlineAuthority(), authority);
+  const waiting = run(1);
+  await waiting.waitForOutput(/waiting for a new certificate.*rotate-ca --expired/);
+  await waiting.stop();
+  assert.match((await rotate()).stderr, /the peer CA has expired.*\n.*rotate-ca --expired/);
+
+  assert.equal((await rotate('--expired')).code, 0);
+  const files = authorityKinds.map((kind) => join(authority, `${kind}-ca.crt`));
+  for (const at of allNodes) {
+    const config = join(cluster.data(at), 'node.yaml');
+    assert.equal((await stockade(['trust-ca', ...files, '--config', config])).code, 0);
+  }
+  nodes = allNodes.map(run);
+  for (const node of nodes) await node.waitForOutput(/"serving"/);
+  const { code, stderr } = await rotate();
+  assert.equal(code, 0, stderr);
+  for (const at of allNodes) {
+    assert.equal(
+      readFileSync(join(cluster.data(at), 'certs', 'peer-ca.crt'), 'utf8'),
+      AuthorityDirectory.open(authority).certificate('peer', 2),
+    );
+    assert.match(await cluster.query(at, 'SELECT count(*) FROM t'), /\[\[7\]\]/);
+  }
 });

@@ -46,7 +46,7 @@ test('a table named trigger is not treated as a trigger', () => {
 });
 
 test('Chinook gives the same database whether it is split or run as one text', () => {
-  const path = join(import.meta.dirname, '..', '..', 'data', 'chinook', 'Chinook_Sqlite.sql');
+  const path = join(import.meta.dirname, '..', 'data', 'chinook', 'Chinook_Sqlite.sql');
   const sql = readFileSync(path, 'utf8');
   const unsplitDb = new Database(':memory:');
   const splitDb = new Database(':memory:');

@@ -4,7 +4,7 @@
 export type Histogram = ReadonlyMap<number, number>;
 
 const sqlBucket =
-  /^stockade_http_request_duration_seconds_bucket\{route="\/(?:db\/(?:query|execute|request|transaction)|v\d\/)[^"]*",le="([^"]+)"\} (\S+)$/gm;
+  /^stockade_http_request_duration_seconds_bucket\{le="([^"]+)",route="\/(?:db\/(?:query|execute|request|transaction)|v\d\/)[^"]*"\} (\S+)$/gm;
 
 export const histogramFrom = (metrics: string): Histogram => {
   const histogram = new Map<number, number>();

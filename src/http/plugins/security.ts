@@ -107,9 +107,12 @@ const matchesPattern = (pattern: string, path: string): boolean => {
 };
 
 const respondWithoutRoute = (reply: FastifyReply, preflight: boolean): FastifyReply => {
-  const methods = reply.server.routeList
-    .filter(({ url }) => matchesPattern(url, reply.request.state.path))
-    .flatMap((route) => route.method)
+  const { path } = reply.request.state;
+  const routes = reply.server.routeList.filter(({ url }) => matchesPattern(url, path));
+  // As in the router, a literal path takes precedence over a pattern.
+  const literal = routes.filter(({ url }) => url === path);
+  const methods = (literal.length > 0 ? literal : routes)
+    .flatMap(({ method }) => method)
     .join(', ');
   if (methods === '') throw new CodedError('not_found', 'There is no such path');
   if (!preflight) {

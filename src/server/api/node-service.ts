@@ -121,12 +121,12 @@ export const createNodeService = (
   /** Reads the auth file again, for all API servers. */
   reloadUsers: (requestId: string) => users.reload('API', requestId),
 
-  /** Resolves to whether the record is durable. */
   /** The entries of the auth file that is in force. */
   users: () => JSON.parse(users.text) as readonly UserEntry[],
 
   denials: () => audit.recentDenials,
 
+  /** Resolves to whether the record is durable. */
   recordAudit: (event: AuditEvent) => new Promise<boolean>((reply) => audit.record([event], reply)),
 });
 

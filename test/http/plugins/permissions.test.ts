@@ -17,6 +17,7 @@ const requiredByPath: Readonly<Record<string, readonly Permission[]>> = {
   '/db/request': ['query', 'execute'],
   '/db/sql': ['query'],
   '/db/transaction': ['transaction', 'query', 'execute'],
+  '/db/transaction/read-only': ['query'],
   '/db/transaction/:id': ['transaction', 'query', 'execute'],
   '/db/transaction/:id/commit': ['transaction', 'query', 'execute'],
   '/db/backup': ['backup'],

@@ -1,5 +1,5 @@
 // Photographs every page of the web console, in both themes and in a narrow window, on a cluster
-// with the Chinook database under load. The README's picture is updated, and the rest is for review.
+// with the Chinook database under load. Updates the picture in the README; the rest is for review.
 //
 //   node tools/run.mjs tools/pictures/console.ts     writes build/pictures/*.png
 import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';

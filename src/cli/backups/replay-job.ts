@@ -53,11 +53,14 @@ export const withReplay = <Result>(
         process.stderr.write(`${reason}\n`);
       },
     });
-    const result = await replay(job.calls, path).finally(() => {
+    let result: Result;
+    try {
+      result = await replay(job.calls, path);
+    } finally {
       bar.clear();
       job.release();
-      return job.exited;
-    });
+      await job.exited;
+    }
     await use(result, path);
   });
 

@@ -58,9 +58,12 @@ const startTransfers = (cluster: Cluster) => {
       return true;
     }
     const path = `/db/transaction/${(await post('/db/transaction')).id}`;
-    await post(path, transfer)
-      .then(() => post(path, transfer))
-      .finally(() => post(`${path}/commit`));
+    try {
+      await post(path, transfer);
+      await post(path, transfer);
+    } finally {
+      await post(`${path}/commit`);
+    }
     counts.interactive += 1;
     return true;
   };

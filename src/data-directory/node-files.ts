@@ -132,3 +132,10 @@ export const removeBootstrap = (directory: string, files: FileSystem): void => {
 /** Declared apart from peers-file.ts so that a normal start does not load SQLite. */
 export const peersFilePath = (dataDirectory: string): string =>
   join(dataDirectory, 'raft', 'peers.json');
+
+/** The last entry that was neutralized in a data directory that still has its old log; else 0. */
+export const lastNeutralizedIndex = (directory: string, files: FileSystem): number =>
+  Math.max(
+    0,
+    ...files.list(directory).map((name) => Number(/-neutralize-(\d+)$/.exec(name)?.[1] ?? 0)),
+  );

@@ -90,6 +90,7 @@ const replicaMaySend = [
   'requestReport',
   'requestDigests',
   'usersDigest',
+  'archiveStatus',
   'engine',
   'address',
 ];

@@ -108,13 +108,6 @@ export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promi
   }
 };
 
-/** The last entry that was neutralized in a data directory that still has its old log; else 0. */
-export const lastNeutralizedIndex = (directory: string, files: FileSystem): number =>
-  Math.max(
-    0,
-    ...files.list(directory).map((name) => Number(/-neutralize-(\d+)$/.exec(name)?.[1] ?? 0)),
-  );
-
 const neutralizedError = recordedError(
   'an operator neutralized this entry: nothing of it was applied',
 );

@@ -369,7 +369,9 @@ test('a script that ends its stream runs on one connection, without the transact
 });
 
 test('last_insert_rowid(), changes() and total_changes() follow a stream as they follow a SQLite connection', async (context) => {
-  const { db, connect } = await open(context);
+  const { connect } = await open(context, '');
+  const db = connect();
+  await db.run(...schema.split(';'));
   const local = new Database(':memory:').exec(schema);
   context.after(() => local.close());
   const counters =
@@ -397,7 +399,7 @@ test('last_insert_rowid(), changes() and total_changes() follow a stream as they
   local.exec(`${record};`.repeat(4));
   const log = "SELECT group_concat(seen) || sql FROM log, sqlite_schema WHERE name = 'log'";
   assert.equal(await db.value(log), local.prepare(log).pluck().get());
-  assert.equal(await connect().value(counters), '0 changes() 0');
+  assert.equal(await connect().value(counters), '0 changes() 0 0');
 });
 
 test("describe sees a transaction's tables and runs nothing", async (context) => {

@@ -91,12 +91,14 @@ test('AZ-01 every route requires exactly its declared permissions', async (conte
     for (const method of route.methods) {
       const label = `${method} ${route.path}`;
       const options = bodyFor(route, method);
-      const none = await send(method, route.path, options);
+      // The ID of a transaction that can write decides which permissions its steps need.
+      const path = route.path.replace('transaction/:id', `transaction/1-${'0'.repeat(32)}`);
+      const none = await send(method, path, options);
       assert.equal(none.status, openPaths.get(route.path) ?? 401, `${label} without credentials`);
-      const all = await send(method, route.path, { ...options, user: 'admin' });
+      const all = await send(method, path, { ...options, user: 'admin' });
       assert.equal(isDenied(all.status), false, `${label} by admin: ${all.text}`);
       for (const name of permissionNames.filter((permission) => permission !== 'all')) {
-        const response = await send(method, route.path, { ...options, user: `only-${name}` });
+        const response = await send(method, path, { ...options, user: `only-${name}` });
         const isSufficient = permissions.every((permission) => permission === name);
         assert.equal(
           response.status === 403,
@@ -105,7 +107,7 @@ test('AZ-01 every route requires exactly its declared permissions', async (conte
         );
         assert.equal(isDenied(response.status), !isSufficient, `${label} by only-${name}`);
       }
-      const nothing = await send(method, route.path, { ...options, user: 'nothing' });
+      const nothing = await send(method, path, { ...options, user: 'nothing' });
       assert.equal(nothing.status === 403, permissions.length > 0, `${label} without permissions`);
     }
   }
@@ -156,6 +158,8 @@ test('AZ-02 look-alike paths and unsupported methods are refused', async (contex
     for (const method of ['HEAD', 'OPTIONS', 'PUT', 'DELETE', 'PATCH', 'TRACE', 'POST', 'GET']) {
       const methods = methodsByPath.get(route.path) ?? '';
       if (methods.split(', ').includes(method)) continue;
+      // To the router, this is the rollback of a transaction with the ID `read-only`.
+      if (method === 'DELETE' && route.path === '/db/transaction/read-only') continue;
       const response = await send(method, route.path, { user: 'admin' });
       assert.ok(
         [404, 405].includes(response.status),

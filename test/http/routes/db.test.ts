@@ -48,6 +48,7 @@ test('requests without valid credentials reach neither database nor route', asyn
     transact: 0,
     authorize: 0,
     read: 0,
+    readMore: 0,
     forward: 0,
     readIndex: 0,
   });

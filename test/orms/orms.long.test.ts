@@ -77,13 +77,16 @@ test("the guide's application runs, and drizzle-kit rebuilds a table without los
 
   const schema = join(copy, 'schema.js');
   writeFileSync(schema, readFileSync(schema, 'utf8').replace('text().notNull()', 'text()'));
+  await kit('generate', '--name', 'nullable');
+  assert.match(readFileSync(join(copy, 'migrations/0001_nullable.sql'), 'utf8'), /ALTER COLUMN/);
+  writeFileSync(schema, readFileSync(schema, 'utf8').replace('balance >= 0', 'balance >= -10'));
   await kit('generate', '--name', 'rebuild');
   assert.match(
-    readFileSync(join(copy, 'migrations/0001_rebuild.sql'), 'utf8'),
+    readFileSync(join(copy, 'migrations/0002_rebuild.sql'), 'utf8'),
     /DROP TABLE `accounts`/,
   );
   await kit('migrate');
-  await cluster.execute(0, ['INSERT INTO accounts VALUES (3, NULL, 0)']);
+  await cluster.execute(0, ['INSERT INTO accounts VALUES (3, NULL, -5)']);
   assert.deepEqual(await cluster.query(0, 'SELECT * FROM transfers'), [[1, 1, 2, 30]]);
 });
 

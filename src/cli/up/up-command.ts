@@ -120,8 +120,11 @@ const foreignDirectoryError = (root: string, reason: string): CodedError =>
 /** Copies the first node's CA files for clients. A rotation may have changed them. */
 const copyTrustFiles = ({ nodes, peerCa, httpsCa }: UpLayout): void => {
   for (const [name, path] of Object.entries({ 'peer-ca.crt': peerCa, 'client-ca.crt': httpsCa })) {
-    const content = Buffer.from(readPublicText(join(nodes[0]?.certs ?? '', name), systemFiles));
-    replaceFiles([{ path, content, mode: publicFileMode }], systemFiles);
+    const text = readPublicText(join(nodes[0]?.certs ?? '', name), systemFiles);
+    // A cluster must start on a full disk, so nothing is written without need.
+    if (systemFiles.status(path) !== undefined && readPublicText(path, systemFiles) === text)
+      continue;
+    replaceFiles([{ path, content: Buffer.from(text), mode: publicFileMode }], systemFiles);
   }
 };
 

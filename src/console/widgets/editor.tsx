@@ -7,7 +7,7 @@ import {
   closeBracketsKeymap,
 } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap } from '@codemirror/commands';
-import { SQLite, sql } from '@codemirror/lang-sql';
+import { SQLDialect, SQLite, sql } from '@codemirror/lang-sql';
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from '@codemirror/language';
 import { Compartment } from '@codemirror/state';
 import { EditorView, keymap, lineNumbers, placeholder } from '@codemirror/view';
@@ -49,10 +49,17 @@ const theme = EditorView.theme({
   '.cm-completionDetail': { color: 'var(--muted)', fontStyle: 'normal' },
 });
 
+/** CodeMirror's dialect would put backticks around every name that has a capital letter. */
+const dialect = SQLDialect.define({
+  ...SQLite.spec,
+  caseInsensitiveIdentifiers: true,
+  identifierQuotes: '"`',
+});
+
 /** CodeMirror completes columns only after `table.`. This adds those of the tables in the text. */
 const languageOf = (schema: Schema) => [
-  sql({ dialect: SQLite, schema, upperCaseKeywords: true }),
-  SQLite.language.data.of({
+  sql({ dialect, schema, upperCaseKeywords: true }),
+  dialect.language.data.of({
     autocomplete: (context: CompletionContext) => {
       const word = context.matchBefore(/[.'"]?\w+/);
       if (word === null || /^\W/.test(word.text)) return null;

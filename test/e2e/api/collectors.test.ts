@@ -50,7 +50,7 @@ const connectWithoutTls = (port: number): Promise<unknown> =>
     socket.on('close', resolve);
   });
 
-// Backups, maintenance and change capture are not configured, so they have no samples.
+// Backups, the archive, maintenance and change capture are not configured, so they have no samples.
 test('a node reports every metric family, except those for events that have not occurred', async () => {
   const { at: leader } = await cluster.waitForLeader();
   await cluster.request(leader, '/nowhere');
@@ -75,7 +75,7 @@ test('a node reports every metric family, except those for events that have not 
   assert.deepEqual(
     withoutSamples
       .map(([name]) => name)
-      .filter((name) => !/^stockade_(backup|maintenance_last|changes|cdc)_/.test(name)),
+      .filter((name) => !/^stockade_(archive|backup|maintenance_last|changes|cdc)_/.test(name)),
     ['stockade_alarm'],
   );
   assert.ok(metricValue(text, 'stockade_log_sync_duration_seconds_count') > 0);

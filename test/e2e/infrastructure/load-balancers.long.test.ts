@@ -25,6 +25,11 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (key TEXT)']);
   const { nodes, ca } = cluster.file;
+  // Its address rule shows that a WebSocket gets the client's address, not the proxy's.
+  const application = newUser('application', { perms: ['all'], allow_from: ['127.0.0.1'] });
+  await setUsers(cluster, [
+    { ...application.entry, password: hashPassword(application.entry.password, 10) },
+  ]);
   await cluster.stop();
   for (const { config } of nodes) {
     const setting = `http:\n  proxyProtocolFrom: ${proxyAddress}\n`;
@@ -37,12 +42,6 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       return response?.status === 200;
     });
   for (const at of nodes.keys()) await waitUntilReady(at);
-
-  // Its address rule shows that a WebSocket gets the client's address, not the proxy's.
-  const application = newUser('application', { perms: ['all'], allow_from: ['127.0.0.1'] });
-  await setUsers(cluster, [
-    { ...application.entry, password: hashPassword(application.entry.password, 10) },
-  ]);
 
   const port = cluster.portBase + 50;
   const localCopy = (name: string, prefix = ''): string => {

@@ -1,5 +1,5 @@
 // SQL that applications and migration tools send, on three nodes that enforce foreign keys, as a
-// user with only `query` and `execute`. The last test compares the resulting replicas.
+// user with only `query`, `execute` and `vacuum`. The last test compares the resulting replicas.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -60,7 +60,7 @@ before(async () => {
     const user = {
       username: 'app',
       password: hashPassword(password, 10),
-      perms: ['query', 'execute'],
+      perms: ['query', 'execute', 'vacuum'],
     };
     for (const at of [0, 1, 2]) {
       const path = join(cluster.data(at), 'auth.json');

@@ -33,6 +33,10 @@ export const mayAccess = (access: 'read' | 'write', table: string): boolean =>
     (name) => name === '*' || name.toLowerCase() === table.toLowerCase(),
   ) ?? true;
 
+/** The tables in the user's rules, if these hide the schema. It has no other way to list them. */
+export const listedTables = (): readonly string[] | undefined =>
+  mayAccess('read', '*') ? undefined : identity.value?.tables?.read;
+
 /** A response with an error status, or with status 0, none at all. */
 export class ApiError extends Error {
   readonly status: number;

@@ -2,7 +2,7 @@
 import type { EditorView } from '@codemirror/view';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { type Outcome, runSql, Stream } from '#console/api/hrana.ts';
-import { may, mayAccess } from '#console/api/session.ts';
+import { listedTables, may } from '#console/api/session.ts';
 import { quoteName, storageClassOf, textOf } from '#console/sql/values.ts';
 import { Badge, Button, Empty, Notice, Panel, Spinner } from '#console/widgets/basics.tsx';
 import { Editor, type Schema } from '#console/widgets/editor.tsx';
@@ -27,6 +27,8 @@ const historyEntriesMax = 50;
 const planPrefix = 'EXPLAIN QUERY PLAN ';
 
 const readSchema = async (signal: AbortSignal): Promise<Schema> => {
+  const listed = listedTables();
+  if (listed !== undefined) return Object.fromEntries(listed.map((name) => [name, []]));
   // The columns of a view or a virtual table may be unreadable, which would fail the whole query.
   const { rows } = await runSql(
     `SELECT l.name, (SELECT json_group_array(name) FROM pragma_table_info(iif(l.type = 'table', l.name, '')))
@@ -34,8 +36,7 @@ const readSchema = async (signal: AbortSignal): Promise<Schema> => {
       AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_stockade_*' ORDER BY 1`,
     signal,
   );
-  const readable = rows.filter(([name]) => mayAccess('read', String(name)));
-  return Object.fromEntries(readable.map(([name, columns]) => [name, JSON.parse(String(columns))]));
+  return Object.fromEntries(rows.map(([name, columns]) => [name, JSON.parse(String(columns))]));
 };
 
 /** Runs the statements in order, until one fails. */

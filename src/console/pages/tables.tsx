@@ -2,9 +2,10 @@
 import type { TargetedSubmitEvent } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { runSql } from '#console/api/hrana.ts';
-import { may, mayAccess } from '#console/api/session.ts';
+import { listedTables, may, mayAccess } from '#console/api/session.ts';
 import {
   type Filter,
+  guessTable,
   isEditable,
   listTables,
   operators,
@@ -62,7 +63,7 @@ export const TablesPage = ({ argument }: { readonly argument: string }) => {
   const [revision, setRevision] = useState(0);
   const listed = useLoad(
     async (signal) =>
-      (await listTables(queryWith(signal))).filter(({ name }) => mayAccess('read', name)),
+      listedTables()?.map((name) => ({ name, kind: 'table' })) ?? listTables(queryWith(signal)),
     [revision],
   );
   const tables = listed.value;
@@ -136,8 +137,12 @@ interface Revised {
 
 const TableView = ({ name, ...revised }: Revised & { readonly name: string }) => {
   const [view, setView] = useState<'Rows' | 'Structure'>('Rows');
+  const seesSchema = listedTables() === undefined;
   const { value: table, error } = useLoad(
-    (signal) => readTable(queryWith(signal), name),
+    (signal) =>
+      seesSchema
+        ? readTable(queryWith(signal), name)
+        : guessTable(async (sql) => (await runSql(sql, signal)).columns, name),
     [revised.revision],
   );
   return (
@@ -145,7 +150,9 @@ const TableView = ({ name, ...revised }: Revised & { readonly name: string }) =>
       <header class="toolbar">
         <h1>{name}</h1>
         <Button class="quiet" icon="refresh" label="Refresh" onClick={revised.onChanged} />
-        <Segments label="View" choices={['Rows', 'Structure']} value={view} onChange={setView} />
+        {seesSchema && (
+          <Segments label="View" choices={['Rows', 'Structure']} value={view} onChange={setView} />
+        )}
       </header>
       <Notice>{error}</Notice>
       {table === undefined && error === undefined && <Spinner />}

@@ -97,6 +97,25 @@ export const readTable = async (query: Query, name: string): Promise<Table> => {
   };
 };
 
+/** What queries of the table itself show. Without a rowid its rows cannot be edited, as in a view. */
+export const guessTable = async (
+  columnsOf: (sql: string) => Promise<readonly string[]>,
+  name: string,
+): Promise<Table> => {
+  const select = (what: string) => columnsOf(`SELECT ${what} FROM ${quoteName(name)} LIMIT 0`);
+  const hasRowid = await select('_rowid_').then(Boolean, () => false);
+  const unknown = {
+    type: '',
+    isNotNull: false,
+    defaultSql: null,
+    isKey: false,
+    isGenerated: false,
+  };
+  const columns = (await select('*')).map((column) => ({ name: column, ...unknown }));
+  const kind = hasRowid ? 'table' : 'view';
+  return { name, kind, hasRowid, sql: '', columns, indexes: [], foreignKeys: [] };
+};
+
 /** What a form proposes for a column (https://sqlite.org/datatype3.html, section 3.1). */
 export const usualClassOf = ({ type }: Column): StorageClass => {
   if (/INT|BOOL/i.test(type)) return 'integer';

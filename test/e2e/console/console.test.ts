@@ -331,12 +331,12 @@ test('a restricted user is offered only what it may use, until its token is revo
   await runSql(page, 'SELECT * FROM Customer');
   await see(page.getByRole('alert'), /table rules/);
   assert.deepEqual(await viewsOf(page), ['Query', 'Tables']);
-  await openTable(page, 'Album');
+  await openTable(page, 'album');
   await seeFirstRow(page, '1');
-  await page.getByRole('link', { name: 'Genre 25' }).waitFor();
+  await page.getByRole('link', { name: 'genre 25' }).waitFor();
   assert.equal(await page.getByRole('navigation', { name: 'Tables' }).getByRole('link').count(), 2);
   assert.equal(await button(page, 'Insert row').count(), 0);
-  await openTable(page, 'Genre');
+  await openTable(page, 'genre');
   await button(page, 'Insert row').waitFor();
 
   const admin = await openAsAdmin(t);

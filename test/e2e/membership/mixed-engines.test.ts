@@ -2,7 +2,7 @@
 // told must stay true. The steps build on each other.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { cpSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { chmodSync, cpSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
@@ -210,6 +210,7 @@ test('an upgrade between SQLite versions', { timeout: 600_000 }, async (t) => {
       await restartAll(newer, (db) => {
         rmSync(db, { recursive: true });
         renameSync(`${db}.before`, db);
+        chmodSync(db, 0o700);
       });
       for (const at of everyNode) assert.match(await waitUntilBlocked(at), /floating-point/);
       await restartAll(otherFloats);

@@ -49,6 +49,8 @@ export const openView = (page: Page, name: string): Promise<void> =>
 export const typeSql = async (page: Page, sql: string): Promise<void> => {
   await page.getByRole('textbox', { name: 'SQL' }).focus();
   await page.keyboard.press('ControlOrMeta+a');
+  // Typing over coloured text makes Chromium try to keep the colour, which the policy reports.
+  await page.keyboard.press('Backspace');
   await page.keyboard.insertText(sql);
 };
 

@@ -1,6 +1,7 @@
 // Preloaded into a node with --import: shifts its wall clock by the milliseconds in a file.
 import { readFileSync } from 'node:fs';
 
-const path = process.env['CLOCK_SHIFT_FILE'] ?? '';
+const path = process.env['CLOCK_SHIFT_FILE'];
 const systemNow = Date.now;
-Date.now = () => systemNow() + Number(readFileSync(path, 'utf8'));
+// Worker threads have no environment, and keep the real time.
+if (path !== undefined) Date.now = () => systemNow() + Number(readFileSync(path, 'utf8'));

@@ -59,6 +59,8 @@ const openPaths = new Map([
 /** Permissions that depend on the method. */
 const requiredByMethod: Readonly<Record<string, readonly Permission[]>> = {
   'POST /consistency': ['admin'],
+  // A rollback frees the writer, so a user who has just lost a permission may still send it.
+  'DELETE /db/transaction/:id': ['query'],
 };
 
 const bodyFor = (route: RouteInfo, method: string): SendOptions =>

@@ -239,7 +239,9 @@ export const killReasonOf = (
   // A job that was cancelled or moved before it started occupies this reader needlessly.
   const isAbandoned = head.isDone || inFlight[0]?.moved === true;
   const isLate = now - head.sinceMs > head.deadlineMs || ranMs > head.runMs;
-  const graceMs = owner === undefined ? abandonedMsMax : abandonedWithSnapshotsMsMax;
+  const sqlGraceMs = owner === undefined ? abandonedMsMax : abandonedWithSnapshotsMsMax;
+  // Beginning a transaction runs no SQL. If it is slow, so is the machine, and a kill cannot help.
+  const graceMs = head.beginsTransaction === true ? head.runMs : sqlGraceMs;
   if (isAbandoned ? ranMs > graceMs : isLate) return timeLimitExceeded;
   return residentBytes(process.pid) > residentBytesMax ? memoryLimitExceeded : undefined;
 };

@@ -18,7 +18,7 @@ interface ReadOptions {
   readonly signal?: AbortSignal;
 }
 
-const setUp = (t: TestContext, readersMax: number) => {
+const setUp = (t: TestContext, readersMax: number, now = () => performance.now()) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executeJson(writer, ['CREATE TABLE t(a)']);
@@ -27,7 +27,7 @@ const setUp = (t: TestContext, readersMax: number) => {
     readersMax,
     snapshots: { perUserMax: 3, usersMax: 2 },
     cores: 1,
-    now: () => performance.now(),
+    now,
     residentBytes: () => 0,
     log: createLogger('error', 'json', { node: 'test', part: 'api' }),
   });
@@ -47,7 +47,8 @@ const setUp = (t: TestContext, readersMax: number) => {
     pool,
     insert: () => executeJson(writer, ['INSERT INTO t VALUES (1)']),
     /** These two return the snapshot, or an error code. */
-    begin: (user: string) => snapshotOf(read(user, [], { beginsTransaction: true })),
+    begin: (user: string, options?: ReadOptions) =>
+      snapshotOf(read(user, [], { ...options, beginsTransaction: true })),
     stream: (user: string) => snapshotOf(read(user, [rowsSql(-1)])),
     more: (user: string, snapshot: string) =>
       snapshotOf(pool.readMore({ user, requestId: 'r', snapshot }, timeoutMs)),
@@ -106,6 +107,26 @@ test('a cancelled read leaves no snapshot of its own, and the others of its read
   pool.closeSnapshot(snapshot);
   assert.equal(await value('bob', counting), '0');
   assert.deepEqual([pool.snapshots, pool.killed, pool.pids().length], [0, 0, 1]);
+});
+
+test('a reader that is slow to begin an abandoned transaction keeps its snapshots', async (t) => {
+  let skippedMs = 0;
+  const { pool, begin, value } = setUp(t, 2, () => performance.now() + skippedMs);
+  const snapshot = await begin('ada');
+  const pid = pool.pids()[0] ?? assert.fail();
+  // As on an overloaded machine.
+  process.kill(pid, 'SIGSTOP');
+  const abort = new AbortController();
+  const abandoned = begin('ada', { signal: abort.signal });
+  abort.abort();
+  assert.equal(await abandoned, 'killed');
+  skippedMs = 10_000;
+  // This waits for a new reader, while the pool checks the deadlines.
+  assert.equal(await value('bob', counting), '0');
+  assert.equal(pool.killed, 0);
+  process.kill(pid, 'SIGCONT');
+  assert.equal(await value('ada', counting, { snapshot }), '0');
+  assert.equal(pool.snapshots, 1);
 });
 
 test('READ-04 snapshots are limited per user and by the number of their users', async (t) => {

@@ -97,7 +97,7 @@ export const readTable = async (query: Query, name: string): Promise<Table> => {
   };
 };
 
-/** What queries of the table itself show. Without a rowid its rows cannot be edited, as in a view. */
+/** What queries of the table itself show. Without a rowid its rows are read-only, as in a view. */
 export const guessTable = async (
   columnsOf: (sql: string) => Promise<readonly string[]>,
   name: string,

@@ -6,9 +6,10 @@ import { spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Load } from '../soak/load.ts';
-import { Nodes, pause } from '../soak/nodes.ts';
+import { Nodes } from '../soak/nodes.ts';
 import { renderScreen, Screen } from './screen.ts';
 
 const chromiumFile = '/usr/bin/chromium';
@@ -102,9 +103,7 @@ const statusPicture = async (nodes: Nodes): Promise<void> => {
   takePicture('status-watch', renderScreen(screen));
 };
 
-const nodes = new Nodes(directory, Number(values['port-base']), {
-  stockade: program,
-});
+const nodes = new Nodes({ directory, portBase: Number(values['port-base']), program });
 try {
   mkdirSync(target, { recursive: true });
   const numbers = values['shell-only'] ? [1] : [1, 2, 3];

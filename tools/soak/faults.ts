@@ -1,26 +1,30 @@
 // The faults of the soak test. Each restores the cluster or throws. The caller checks readiness
 // afterwards.
 import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { type Nodes, newDirectory, pause } from './nodes.ts';
+import { setTimeout as pause } from 'node:timers/promises';
+import type { Namespaces } from './network.ts';
+import type { Nodes } from './nodes.ts';
 import type { RandomInteger } from './seeded-random.ts';
 
 /** Writing that many zeros would block the clients, which run in this process. */
 const fallocateFile = '/usr/bin/fallocate';
+const straceFile = '/usr/bin/strace';
 
 const mib = 1024 * 1024;
 const voters = [0, 1, 2] as const;
 
 export interface FaultContext {
   readonly nodes: Nodes;
+  readonly network: Namespaces;
   readonly randomInteger: RandomInteger;
-  /** The small file system that the third node is on; undefined when none could be mounted. */
-  readonly disk: string | undefined;
-  /** The parent of new node directories. */
-  readonly directory: string;
-  readonly straceFile: string | undefined;
+  /** The small file system that the third node is on. */
+  readonly disk: string;
+  /** No process of the first node may end, because a restart would hide a leak. */
+  readonly sparesFirst: boolean;
 }
 
 /** A kind of fault. `weight` is its relative frequency. */
@@ -32,27 +36,49 @@ export interface Fault {
 
 const randomNode = ({ randomInteger }: FaultContext): number => randomInteger(3);
 
+const randomVictim = ({ randomInteger, sparesFirst }: FaultContext): number =>
+  sparesFirst ? 1 + randomInteger(2) : randomInteger(3);
+
 const randomDurationMs = ({ randomInteger }: FaultContext, from: number, to: number): number =>
   (from + randomInteger(to - from + 1)) * 1000;
 
 const nodeName = (index: number): string => `n${index + 1}`;
 
 const killNode = async (context: FaultContext): Promise<string> => {
-  const index = randomNode(context);
+  const index = randomVictim(context);
   await context.nodes.kill(index, 'SIGKILL');
   await pause(randomDurationMs(context, 0, 6));
   context.nodes.start(index);
   return nodeName(index);
 };
 
-const killAll = async ({ nodes }: FaultContext): Promise<string> => {
-  await Promise.all(voters.map((index) => nodes.kill(index, 'SIGKILL')));
-  for (const index of voters) nodes.start(index);
-  return 'all three';
+const killMajority = async ({ nodes, sparesFirst }: FaultContext): Promise<string> => {
+  const victims = voters.slice(sparesFirst ? 1 : 0);
+  await Promise.all(victims.map((index) => nodes.kill(index, 'SIGKILL')));
+  for (const index of victims) nodes.start(index);
+  return victims.map(nodeName).join(', ');
+};
+
+/** Cuts the leader or any node off from one or both others. Clients still reach every node. */
+const cutLinks = async (context: FaultContext): Promise<string> => {
+  const { nodes, network, randomInteger } = context;
+  const leader = Number((await nodes.status(0)).store.leader.node_id.slice(1)) - 1;
+  const index = randomInteger(2) === 0 && leader >= 0 ? leader : randomNode(context);
+  const others = voters.filter((other) => other !== index).slice(randomInteger(2));
+  const isOneWay = randomInteger(3) === 0;
+  using cuts = new DisposableStack();
+  for (const other of others) {
+    cuts.use(network.cut(index, other));
+    if (!isOneWay) cuts.use(network.cut(other, index));
+  }
+  const ms = randomDurationMs(context, 2, 20);
+  await pause(ms);
+  const ends = `${nodeName(index)} ${isOneWay ? '->' : '<->'} ${others.map(nodeName).join(', ')}`;
+  return `${ends} for ${ms / 1000} s, with ${nodeName(leader)} as the leader`;
 };
 
 const killChildProcess = async (context: FaultContext): Promise<string> => {
-  const index = randomNode(context);
+  const index = randomVictim(context);
   const { processes } = await context.nodes.status(index);
   const [role, pid] =
     context.randomInteger(2) === 0
@@ -85,7 +111,7 @@ const pauseWriter = async (context: FaultContext): Promise<string> => {
 };
 
 const restart = async (context: FaultContext): Promise<string> => {
-  const index = randomNode(context);
+  const index = randomVictim(context);
   const code = await context.nodes.kill(index, 'SIGTERM');
   if (code !== 0)
     throw new Error(`${nodeName(index)} exited with ${code} when it was asked to stop`);
@@ -96,7 +122,6 @@ const restart = async (context: FaultContext): Promise<string> => {
 /** Leaves a random amount of free space, between none and the level at which writes are refused. */
 const fillDisk = async (context: FaultContext): Promise<string> => {
   const { disk } = context;
-  if (disk === undefined) return 'no small disk could be mounted';
   const ballast = join(disk, 'ballast');
   const freeBytes = [0, 5 * mib, 30 * mib][context.randomInteger(3)] ?? 0;
   const { bavail, bsize } = statfsSync(disk);
@@ -111,8 +136,6 @@ const fillDisk = async (context: FaultContext): Promise<string> => {
 
 /** Delays every fsync of a node with strace. */
 const slowDisk = async (context: FaultContext): Promise<string> => {
-  const { straceFile } = context;
-  if (straceFile === undefined) return 'no strace here';
   const index = randomNode(context);
   const delayMs = 50 + context.randomInteger(400);
   const syncs = 'fsync,fdatasync';
@@ -121,7 +144,7 @@ const slowDisk = async (context: FaultContext): Promise<string> => {
   const child = spawn(straceFile, [...args, '-p', String(context.nodes.pidOf(index))], {
     stdio: 'ignore',
   });
-  const exit = new Promise((resolve) => child.once('exit', resolve));
+  const exit = once(child, 'exit');
   const ms = randomDurationMs(context, 5, 15);
   await pause(ms);
   child.kill('SIGINT');
@@ -151,7 +174,7 @@ const backup = async (context: FaultContext): Promise<string> => {
   const index = randomNode(context);
   const { status, body } = await context.nodes.request(index, '/db/backup', { timeoutMs: 60_000 });
   if (status !== 200) throw new Error(`backup: ${status} ${body.toString().slice(0, 200)}`);
-  const file = join(context.directory, 'backup.sqlite');
+  const file = join(context.nodes.directory, 'backup.sqlite');
   writeFileSync(file, body, { mode: 0o600 });
   const database = new DatabaseSync(file, { readOnly: true });
   try {
@@ -182,20 +205,19 @@ const snapshot = async (context: FaultContext): Promise<string> => {
 const replace = async (context: FaultContext): Promise<string> => {
   const { nodes } = context;
   const index = 1 + context.randomInteger(2);
-  const old = nodes.directoryOf(index);
+  const directory = nodes.directoryOf(index);
   await nodes.kill(index, 'SIGKILL');
   await nodes.stockade('remove', nodeName(index), '--data', nodes.directoryOf(0));
-  const parent = index === 2 && context.disk !== undefined ? context.disk : context.directory;
-  rmSync(old, { recursive: true, force: true });
-  await nodes.admit(index, nodeName(index), newDirectory(parent, nodeName(index)));
+  rmSync(directory, { recursive: true, force: true });
+  await nodes.admit(index, directory);
   return nodeName(index);
 };
 
 /** Adds, promotes and removes a read replica. */
 const grow = async (context: FaultContext): Promise<string> => {
   const { nodes } = context;
-  const directory = newDirectory(context.directory, 'n4');
-  await nodes.admit(3, 'n4', directory, ['--read-replica']);
+  const directory = join(nodes.directory, 'n4');
+  await nodes.admit(3, directory, ['--read-replica']);
   await nodes.stockade('promote', 'n4', '--data', nodes.directoryOf(0));
   await pause(randomDurationMs(context, 2, 8));
   await nodes.stockade('remove', 'n4', '--data', nodes.directoryOf(0));
@@ -207,7 +229,8 @@ const grow = async (context: FaultContext): Promise<string> => {
 
 export const faults: readonly Fault[] = [
   { name: 'kill a node', weight: 4, run: killNode },
-  { name: 'kill all nodes', weight: 1, run: killAll },
+  { name: 'kill a majority', weight: 2, run: killMajority },
+  { name: 'cut links', weight: 8, run: cutLinks },
   { name: 'kill a writer or API server', weight: 3, run: killChildProcess },
   { name: 'pause a node', weight: 4, run: pauseNode },
   { name: 'pause a writer', weight: 2, run: pauseWriter },
@@ -215,7 +238,7 @@ export const faults: readonly Fault[] = [
   { name: 'full disk', weight: 3, run: fillDisk },
   { name: 'slow disk', weight: 3, run: slowDisk },
   { name: 'transfer', weight: 2, run: transfer },
-  { name: 'renew certificates', weight: 2, run: renew },
+  { name: 'renew certificates', weight: 1, run: renew },
   { name: 'replace the peer CA', weight: 1, run: rotate },
   { name: 'backup', weight: 3, run: backup },
   { name: 'compact the log', weight: 2, run: snapshot },
@@ -224,11 +247,11 @@ export const faults: readonly Fault[] = [
 ];
 
 /**
- * Picks a fault by weight among those whose name contains `role`.
+ * Picks a fault by weight among those whose name contains `filter`.
  *
  * @throws Error if none matches
  */
-export const pickFault = (randomInteger: RandomInteger, filter: string): Fault => {
+export const pickFault = ({ randomInteger }: FaultContext, filter: string): Fault => {
   const candidates = faults
     .filter(({ name }) => name.includes(filter))
     .flatMap((fault) => Array.from({ length: fault.weight }, () => fault));

@@ -1,57 +1,31 @@
 // Clients that write numbered rows, retrying with an Idempotency-Key until acknowledged. Each write
 // also increments a counter, which gives a second check for lost or duplicate writes.
 
-import type { Nodes } from './nodes.ts';
-import { pause } from './nodes.ts';
+import { randomBytes } from 'node:crypto';
+import { setTimeout as pause } from 'node:timers/promises';
+import { type Nodes, waitUntil } from './nodes.ts';
 
 /** The pause between writes keeps the cluster below saturation. */
 const writeIntervalMs = 40;
-/** How clients behave. */
-export interface ClientBehavior {
-  /** The delay before a write is retried. */
-  readonly retryMs: number;
-  /** Stay with a node until a write fails, instead of rotating on every write. */
-  readonly isSticky: boolean;
-}
-
-const defaultBehavior: ClientBehavior = { retryMs: 250, isSticky: false };
+const retryMs = 250;
 /** A write that takes longer is reported as a failure. */
 const timeoutMs = 180_000;
 /** After this many writes, a client does a linearizable read of its counter on any node. */
 const readEvery = 25;
-const payload = 'x'.repeat(150);
-
-/** Client-side statistics. */
-export interface LoadStatistics {
-  acknowledged: number;
-  /** The number of retried writes, and the most attempts that one needed. */
-  retriedWrites: number;
-  triesMax: number;
-  reads: number;
-  readsFailed: number;
-  readonly latenciesMs: number[];
-  /** Failure counts by error message. */
-  readonly refusals: Map<string, number>;
-}
+/** Each write replaces a value of this size, which fills the logs but not the database. */
+const payloadBytes = 500;
 
 /** A running load. */
 export class Load {
-  readonly statistics: LoadStatistics = {
-    acknowledged: 0,
-    retriedWrites: 0,
-    triesMax: 0,
-    reads: 0,
-    readsFailed: 0,
-    latenciesMs: [],
-    refusals: new Map(),
-  };
+  /** Of each acknowledged write, from its first attempt. */
+  readonly #latenciesMs: number[] = [];
+  /** Failure counts by error message. */
+  readonly #refusals = new Map<string, number>();
+  #reads = 0;
   /** Acknowledged writes of each client. */
-  readonly counts: number[];
+  readonly #counts: number[];
   readonly #nodes: Nodes;
   readonly #reportFinding: (message: string) => void;
-  readonly #behavior: ClientBehavior;
-  /** How often each client switched nodes. */
-  readonly #nodeSwitches: number[] = [];
   readonly #clientLoops: Promise<void>[];
   #stopped = false;
 
@@ -59,13 +33,11 @@ export class Load {
     nodes: Nodes,
     clients: number,
     reportFinding: (message: string) => void,
-    behavior: ClientBehavior,
   ) {
     this.#nodes = nodes;
-    this.#behavior = behavior;
     this.#reportFinding = reportFinding;
-    this.counts = Array.from({ length: clients }, () => 0);
-    this.#clientLoops = this.counts.map((_, client) => this.#runClient(client));
+    this.#counts = Array.from({ length: clients }, () => 0);
+    this.#clientLoops = this.#counts.map((_, client) => this.#runClient(client));
   }
 
   /** Creates the tables and starts the clients. */
@@ -73,30 +45,26 @@ export class Load {
     nodes: Nodes,
     clients: number,
     reportFinding: (message: string) => void,
-    behavior = defaultBehavior,
   ): Promise<Load> {
     const body = JSON.stringify([
-      'CREATE TABLE rows (client INTEGER, n INTEGER, payload TEXT)',
-      'CREATE TABLE counters (client INTEGER PRIMARY KEY, n INTEGER)',
+      'CREATE TABLE rows (client INTEGER, n INTEGER)',
+      'CREATE TABLE counters (client INTEGER PRIMARY KEY, n INTEGER, payload TEXT)',
       ...Array.from({ length: clients }, (_, index) => [
-        'INSERT INTO counters VALUES (?, 0)',
+        'INSERT INTO counters VALUES (?, 0, NULL)',
         index,
       ]),
     ]);
     const { status, body: output } = await nodes.request(0, '/db/execute?transaction', { body });
     if (status !== 200 || output.includes('"error"')) throw new Error(output.toString());
-    return new Load(nodes, clients, reportFinding, behavior);
+    return new Load(nodes, clients, reportFinding);
   }
 
   /** Waits until every client has completed this many more writes. */
-  async waitForWrites(writes: number): Promise<boolean> {
-    const targets = this.counts.map((count) => count + writes);
-    const deadline = performance.now() + timeoutMs;
-    while (this.counts.some((count, client) => count < (targets[client] ?? 0))) {
-      if (performance.now() > deadline) return false;
-      await pause(100);
-    }
-    return true;
+  waitForWrites(writes: number): Promise<void> {
+    const targets = this.#counts.map((count) => count + writes);
+    return waitUntil('every client writes', () =>
+      Promise.resolve(this.#counts.every((count, client) => count >= (targets[client] ?? 0))),
+    );
   }
 
   /** Starts no further writes and waits for those in flight. */
@@ -105,10 +73,36 @@ export class Load {
     await Promise.all(this.#clientLoops);
   }
 
+  /** What is wrong with the database of node `index`. Call this after `stop`. */
+  async verify(index: number): Promise<readonly string[]> {
+    const rows = await this.#nodes.query(
+      index,
+      `SELECT c.n, count(r.n), count(DISTINCT r.n), max(r.n) FROM counters AS c
+        LEFT JOIN rows AS r USING (client) GROUP BY client ORDER BY client`,
+    );
+    return this.#counts.flatMap((count, client) =>
+      rows[client]?.every((found) => found === count)
+        ? []
+        : `client ${client} has ${count} acknowledged writes, found ${String(rows[client])}`,
+    );
+  }
+
+  describe(): string {
+    const sorted = this.#latenciesMs.toSorted((a, b) => a - b);
+    const [median, p99, longest] = [0.5, 0.99, 1].map((share) =>
+      sorted[Math.floor((sorted.length - 1) * share)]?.toFixed(0),
+    );
+    const refusals = [...this.#refusals].map(([message, count]) => `${message} (${count})`);
+    return (
+      `${sorted.length} writes acknowledged; ms with retries: p50 ${median}, p99 ${p99}, longest ${longest}\n` +
+      `retried after: ${refusals.join(', ')}\n${this.#reads} linearizable reads checked\n`
+    );
+  }
+
   async #runClient(client: number): Promise<void> {
     for (let n = 1; !this.#stopped; n++) {
       if (!(await this.#writeWithRetries(client, n))) return;
-      this.counts[client] = n;
+      this.#counts[client] = n;
       if (n % readEvery === 0) await this.#read(client, n);
       await pause(writeIntervalMs);
     }
@@ -116,28 +110,27 @@ export class Load {
 
   /** Resolves to false if the write was abandoned, which stops its client. */
   async #writeWithRetries(client: number, n: number): Promise<boolean> {
-    const { statistics } = this;
     const key = `soak-${client}-${n}`;
+    const payload = randomBytes(payloadBytes / 2).toString('hex');
+    const body = JSON.stringify([
+      ['INSERT INTO rows VALUES (?, ?)', client, n],
+      ['UPDATE counters SET n = n + 1, payload = ? WHERE client = ?', payload, client],
+    ]);
     const startMs = performance.now();
     for (let tries = 1; ; tries++) {
-      const offset = this.#behavior.isSticky ? (this.#nodeSwitches[client] ?? 0) : n + tries;
-      const refusal = await this.#write((client + offset) % this.#voterCount(), client, n, key);
+      const refusal = await this.#write((client + n + tries) % this.#voterCount(), body, key);
       if (refusal === '') {
-        statistics.acknowledged += 1;
-        statistics.latenciesMs.push(performance.now() - startMs);
-        if (tries > 1) statistics.retriedWrites += 1;
-        statistics.triesMax = Math.max(statistics.triesMax, tries);
+        this.#latenciesMs.push(performance.now() - startMs);
         return true;
       }
-      this.#nodeSwitches[client] = (this.#nodeSwitches[client] ?? 0) + 1;
-      statistics.refusals.set(refusal, (statistics.refusals.get(refusal) ?? 0) + 1);
+      this.#refusals.set(refusal, (this.#refusals.get(refusal) ?? 0) + 1);
       if (performance.now() - startMs > timeoutMs) {
         this.#reportFinding(
           `a write was not acknowledged for ${timeoutMs / 1000} s; last: ${refusal}`,
         );
         return false;
       }
-      await pause(this.#behavior.retryMs);
+      await pause(retryMs);
     }
   }
 
@@ -146,11 +139,7 @@ export class Load {
   }
 
   /** Resolves to '' if acknowledged, or to the error without its variable parts. */
-  async #write(index: number, client: number, n: number, key: string): Promise<string> {
-    const body = JSON.stringify([
-      ['INSERT INTO rows VALUES (?, ?, ?)', client, n, payload],
-      ['UPDATE counters SET n = n + 1 WHERE client = ?', client],
-    ]);
+  async #write(index: number, body: string, key: string): Promise<string> {
     const headers = { 'idempotency-key': key };
     try {
       const response = await this.#nodes.request(index, '/db/execute?transaction', {
@@ -174,11 +163,8 @@ export class Load {
     const path = '/db/query?level=linearizable';
     const response = await this.#nodes.request(index, path, { body }).catch(() => undefined);
     const counter = /\[\[(\d+)\]\]/.exec(response?.body.toString() ?? '')?.[1];
-    if (response?.status !== 200 || counter === undefined) {
-      this.statistics.readsFailed += 1;
-      return;
-    }
-    this.statistics.reads += 1;
+    if (response?.status !== 200 || counter === undefined) return;
+    this.#reads += 1;
     if (Number(counter) === n) return;
     this.#reportFinding(
       `client ${client} has ${n} acknowledged writes, n${index + 1} read ${counter}`,

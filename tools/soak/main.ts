@@ -1,52 +1,74 @@
-// The soak test: injects seeded random faults into three nodes under load. It checks for lost or
-// duplicate writes and diverged replicas, and reports resource growth. Run it manually:
+// The soak test: seeded random faults in three nodes under load, each in its own network namespace,
+// with short-lived certificates, change capture and an encrypted archive. It needs root:
 //
-//   node tools/run.mjs tools/soak/main.ts --minutes 30 --seed 1 --clients 6
-import { spawnSync } from 'node:child_process';
-import { appendFileSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+//   npm run soak -- --minutes 30 --seed 1
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { generateIdentity, identityToRecipient } from 'age-encryption';
+import { messageOf } from '#errors.ts';
+import { formatTable } from '#text/table.ts';
+import { currentPrograms } from '../bundle.mjs';
 import { type FaultContext, pickFault } from './faults.ts';
 import { Load } from './load.ts';
-import { Nodes, pause, waitUntil } from './nodes.ts';
+import { Namespaces } from './network.ts';
+import { Nodes, waitUntil } from './nodes.ts';
 import { ResourceSampler } from './resource-samples.ts';
 import { seededRandom } from './seeded-random.ts';
-import { verify } from './verify.ts';
+import { startTransfers } from './transfers.ts';
+import { requireSameContent, waitUntilSettled } from './verify.ts';
 
-const straceFile = '/usr/bin/strace';
-const mountFile = '/bin/mount';
-const unmountFile = '/bin/umount';
 const diskBytes = 900 * 1024 * 1024;
 /** The progress required between two faults. */
 const writesBetween = 5;
 const sampleIntervalMs = 5000;
+/** In a shorter run, the retention periods are still filling up. */
+const flatMinutesMin = 20;
 /** Further findings would most likely be repetitions. */
 const findingsMax = 20;
 
-const fileAt = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
-
 const { values } = parseArgs({
   options: {
-    minutes: { type: 'string', default: '10' },
+    minutes: { type: 'string', default: '30' },
     seed: { type: 'string', default: '1' },
-    clients: { type: 'string', default: '6' },
-    'port-base': { type: 'string', default: '34001' },
+    clients: { type: 'string', default: '2' },
     fault: { type: 'string', default: '' },
     keep: { type: 'boolean', default: false },
   },
 });
+const minutes = Number(values.minutes);
 const randomInteger = seededRandom(Number(values.seed));
+const network = new Namespaces(4);
 const directory = mkdtempSync(join(tmpdir(), 'stockade-soak-'));
-const build = { stockade: fileAt('../../src/cli/main.ts') };
+const archive = join(directory, 'archive');
+const storeFile = join(directory, 'store.json');
+const disk = join(directory, 'disk');
+
+/** Everything that is retained reaches its limit within minutes. */
+const settings = {
+  'ca.lifetime': '3m',
+  'backup.auto.store': storeFile,
+  'backup.auto.interval': '1m',
+  'backup.auto.keepFor': '3m',
+  'raft.segmentBytes': 1024 * 1024,
+  'raft.trailingEntries': 500,
+  'cdc.enabled': true,
+  'cdc.retentionBytes': 16 * 1024 * 1024,
+  'audit.fileBytes': 65_536,
+};
+
 const startMs = performance.now();
 const findings: string[] = [];
+/** By fault, the seconds until the cluster was healthy again. */
+const recoveries = new Map<string, number[]>();
+
+const secondsSince = (ms: number): number => Math.round((performance.now() - ms) / 100) / 10;
 
 const log = (line: string): void => {
-  const text = `${((performance.now() - startMs) / 1000).toFixed(1).padStart(7)} s  ${line}\n`;
-  process.stdout.write(text);
-  appendFileSync(join(directory, 'soak.log'), text);
+  process.stdout.write(`${secondsSince(startMs).toFixed(1).padStart(7)} s  ${line}\n`);
 };
 
 const reportFinding = (message: string): void => {
@@ -54,15 +76,18 @@ const reportFinding = (message: string): void => {
   log(`FINDING: ${message}`);
 };
 
-const mountDisk = (): string | undefined => {
-  const disk = join(directory, 'disk');
-  mkdirSync(disk);
-  const options = `size=${diskBytes},mode=0700`;
-  const { status } = spawnSync(mountFile, ['-t', 'tmpfs', '-o', options, 'none', disk]);
-  return status === 0 ? disk : undefined;
+const prepareStorage = async (): Promise<void> => {
+  for (const path of [archive, disk]) mkdirSync(path, { mode: 0o700 });
+  execFileSync('/bin/mount', ['-t', 'tmpfs', '-o', `size=${diskBytes},mode=0700`, 'none', disk]);
+  const identity = await generateIdentity();
+  const identityFile = join(directory, 'archive.key');
+  const recipients = [await identityToRecipient(identity)];
+  const store = { type: 'directory', path: archive, recipients, identityFile };
+  writeFileSync(identityFile, identity, { mode: 0o600 });
+  writeFileSync(storeFile, JSON.stringify(store), { mode: 0o600 });
 };
 
-/** Whether all nodes are ready, know each other and have no alarms. */
+/** Whether all nodes are ready and reach each other. */
 const isHealthy = async (nodes: Nodes): Promise<boolean> => {
   for (const index of nodes.all) {
     if (nodes.pidOf(index) === 0) {
@@ -77,119 +102,83 @@ const isHealthy = async (nodes: Nodes): Promise<boolean> => {
   return response?.status === 200 && !text.includes('"reachable":false') && text.includes('n3');
 };
 
-const fetchAlarms = async (nodes: Nodes): Promise<readonly string[]> => {
-  const all = await Promise.all(nodes.all.map((index) => nodes.status(index)));
-  return all.flatMap(({ alarms }, index) => alarms.map(({ name }) => `n${index + 1} ${name}`));
-};
-
-interface Recovery {
-  readonly name: string;
-  readonly ms: number;
-}
-
-const injectFault = async (context: FaultContext, load: Load): Promise<Recovery> => {
-  const fault = pickFault(randomInteger, values.fault);
-  const injectedMs = performance.now();
-  let detail = '';
-  try {
-    detail = await fault.run(context);
-  } catch (error) {
-    reportFinding(`${fault.name}: ${error instanceof Error ? error.message : String(error)}`);
-  }
+const injectFault = async (context: FaultContext, waitForWrites: () => Promise<unknown>) => {
+  const { name, run } = pickFault(context, values.fault);
+  const detail = await run(context).catch((error: unknown) => {
+    reportFinding(`${name}: ${messageOf(error)}`);
+    return 'failed';
+  });
   const restoredMs = performance.now();
-  await waitUntil(`the cluster is healthy after "${fault.name}" (${detail})`, () =>
+  await waitUntil(`the cluster is healthy after "${name}" (${detail})`, () =>
     isHealthy(context.nodes),
   );
-  if (!(await load.waitForWrites(writesBetween)))
-    reportFinding(`no writes after "${fault.name}" (${detail})`);
-  const ms = performance.now() - restoredMs;
-  const duration = `${((restoredMs - injectedMs) / 1000).toFixed(1)} s`;
-  log(`${fault.name}: ${detail} (${duration}), healthy after ${(ms / 1000).toFixed(1)} s`);
-  return { name: fault.name, ms };
+  await waitForWrites();
+  const seconds = secondsSince(restoredMs);
+  recoveries.set(name, [...(recoveries.get(name) ?? []), seconds]);
+  log(`${name}: ${detail}; healthy after ${seconds} s`);
 };
 
-const percentile = (sorted: readonly number[], fraction: number): string =>
-  (sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * fraction))] ?? 0).toFixed(1);
-
-const report = (load: Load, recoveries: readonly Recovery[], sampler: ResourceSampler): void => {
-  const { acknowledged, retriedWrites, triesMax, reads, readsFailed, latenciesMs, refusals } =
-    load.statistics;
-  const sorted = [...latenciesMs].sort((a, b) => a - b);
-  const byName = Map.groupBy(recoveries, ({ name }) => name);
-  const rows = [...byName]
-    .sort((a, b) => (a[0] < b[0] ? -1 : 1))
-    .map(([name, times]) => {
-      const ms = times.map((time) => time.ms).sort((a, b) => a - b);
-      return `| ${name} | ${ms.length} | ${(Number(percentile(ms, 0.5)) / 1000).toFixed(1)} | ${((ms.at(-1) ?? 0) / 1000).toFixed(1)} |\n`;
-    });
-  const output = [...refusals].sort((a, b) => b[1] - a[1]);
-  process.stdout.write(
-    `\n${((performance.now() - startMs) / 60_000).toFixed(1)} minutes, seed ${values.seed}, ${values.clients} clients\n` +
-      `${acknowledged} writes acknowledged, ${retriedWrites} of them sent again, one at most ${triesMax} times; ` +
-      `ms from first try to success: p50 ${percentile(sorted, 0.5)}, p99 ${percentile(sorted, 0.99)}, p99.9 ${percentile(sorted, 0.999)}, longest ${percentile(sorted, 1)}\n` +
-      `${reads} linearizable reads checked, ${readsFailed} refused\n` +
-      `refusals: ${output.map(([message, count]) => `${message} ${count}`).join(', ')}\n\n` +
-      `| fault | times | median recovery time (s) | longest |\n|---|---|---|---|\n${rows.join('')}\n` +
-      `${sampler.table()}\nfindings: ${findings.length}\n${findings.map((message) => `- ${message}\n`).join('')}`,
-  );
-};
-
-const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
-  const third = join(disk ?? directory, 'n3');
-  await nodes.form([join(directory, 'n1'), join(directory, 'n2'), third]);
-  log(
-    `three nodes are ready; the third is on ${disk === undefined ? 'the same disk' : 'a small disk'}`,
-  );
+const soak = async (nodes: Nodes): Promise<void> => {
+  await prepareStorage();
+  await nodes.form([join(directory, 'n1'), join(directory, 'n2'), join(disk, 'n3')]);
+  log('three nodes are ready; the third is on a small disk');
+  await using cleanUp = new AsyncDisposableStack();
   const load = await Load.start(nodes, Number(values.clients), reportFinding);
-  const sampler = new ResourceSampler();
+  cleanUp.defer(() => load.stop());
+  const transfers = await startTransfers(nodes);
+  cleanUp.defer(transfers.stop);
+  await transfers.waitForCommit();
+
+  const sampler = new ResourceSampler(nodes, archive);
+  const certificates = new Set<string>();
+  const sampling = setInterval(() => {
+    certificates.add(readFileSync(join(nodes.directoryOf(0), 'certs', 'peer.crt'), 'utf8'));
+    void sampler.poll();
+  }, sampleIntervalMs);
+  cleanUp.use(sampling);
   const loadStartMs = performance.now();
-  const timer = setInterval(
-    () =>
-      sampler.poll(
-        nodes.all.map((index) => nodes.pidOf(index)),
-        performance.now() - loadStartMs,
-      ),
-    sampleIntervalMs,
-  );
-  const context: FaultContext = {
-    nodes,
-    randomInteger,
-    disk,
-    directory,
-    straceFile: existsSync(straceFile) ? straceFile : undefined,
-  };
-  const recoveries: Recovery[] = [];
-  const deadline = loadStartMs + Number(values.minutes) * 60_000;
-  try {
-    while (performance.now() < deadline) {
-      await pause(1000 + randomInteger(6000));
-      recoveries.push(await injectFault(context, load));
-    }
-    await load.stop();
-    for (const alarm of await fetchAlarms(nodes))
-      reportFinding(`an alarm is active at the end: ${alarm}`);
-    const { rows, digest, faults } = await verify(nodes, load.counts);
-    for (const fault of faults) reportFinding(fault);
-    log(`${rows} rows, content hash ${digest} on every node`);
-  } finally {
-    clearInterval(timer);
-    report(load, recoveries, sampler);
+  const progress = (): number => secondsSince(loadStartMs) / 60 / minutes;
+  while (progress() < 1) {
+    await pause(2000 + randomInteger(10_000));
+    const context = { nodes, network, randomInteger, disk, sparesFirst: progress() > 0.2 };
+    await injectFault(context, () =>
+      Promise.all([load.waitForWrites(writesBetween), transfers.waitForCommit()]),
+    );
   }
+  await cleanUp.disposeAsync();
+
+  const faultRows = [...recoveries].map(([name, seconds]) =>
+    [name, seconds.length, Math.max(...seconds)].map(String),
+  );
+  const outcomes = Object.entries(transfers.ids).map(([name, ids]) => `${ids.length} ${name}`);
+  process.stdout.write(
+    `\n${formatTable([['FAULT', 'TIMES', 'LONGEST RECOVERY, S'], ...faultRows])}\n` +
+      `${sampler.table()}\n${load.describe()}transfers: ${outcomes.join(', ')}\n` +
+      `n1 had ${certificates.size} peer certificates\n\n`,
+  );
+  if (minutes < flatMinutesMin) log(`growth is checked only from ${flatMinutesMin} minutes on`);
+  else for (const name of sampler.leaks()) reportFinding(`not flat: ${name}`);
+
+  await waitUntilSettled(nodes);
+  for (const index of nodes.all) {
+    const alarms = (await nodes.status(index)).alarms.map(({ message }) => message);
+    for (const fault of [...alarms, ...(await load.verify(index)), ...(await transfers.verify(index))])
+      reportFinding(`n${index + 1}: ${fault}`);
+  }
+  await nodes.stop();
+  const hash = await requireSameContent(nodes, storeFile);
+  log(`every node and a restore from the archive have the content hash ${hash}`);
 };
 
-const nodes = new Nodes(directory, Number(values['port-base']), build);
-const disk = mountDisk();
-log(`directory ${directory}`);
-try {
-  await soak(nodes, disk);
-} catch (error) {
-  reportFinding(error instanceof Error ? error.message : String(error));
-  process.exitCode = 1;
-} finally {
-  await nodes.stop();
-  const keep = values.keep || findings.length > 0;
-  if (disk !== undefined && !keep) spawnSync(unmountFile, ['-l', disk]);
-  if (keep) log(`keeping the directory ${directory}`);
-  else rmSync(directory, { recursive: true, force: true });
-}
+const program = join(await currentPrograms(), 'src/cli/main.js');
+const runOptions = Object.entries(settings).map(([name, value]) => `--${name}=${value}`);
+const nodes = new Nodes({ directory, portBase: 4001, program, network, runOptions });
+log(`directory ${directory}, seed ${values.seed}`);
+await soak(nodes).catch((error: unknown) => reportFinding(messageOf(error)));
+await nodes.stop();
+const keep = values.keep || findings.length > 0;
+if (keep) cpSync(disk, `${disk}-copy`, { recursive: true, filter: (to) => !to.endsWith('.sock') });
+execFileSync('/bin/umount', ['-l', disk]);
+if (!keep) rmSync(directory, { recursive: true, force: true });
+log(`${findings.length} findings${keep ? `; the logs and data are in ${directory}` : ''}`);
 if (findings.length > 0) process.exitCode = 1;

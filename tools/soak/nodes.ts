@@ -1,22 +1,26 @@
 // The soak test's cluster, formed with `init`, `admit` and `join`. Node i (from 0) uses three
 // consecutive ports from base + 10 i: HTTPS, peer and join.
-import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdirSync, openSync, readFileSync } from 'node:fs';
+import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { runtimeOptions } from '../run-program.mjs';
+import { loopback, type Network } from './network.ts';
 
 const waitMsMax = 120_000;
 const pollIntervalMs = 100;
 
-/** The program paths of a build. */
-export interface Build {
+export interface NodesOptions {
+  /** An existing directory for the logs. */
+  readonly directory: string;
+  readonly portBase: number;
   /** The entry point of `stockade`. */
-  readonly stockade: string;
-}
-
-export interface ProgramResult {
-  readonly code: number | null;
-  readonly text: string;
+  readonly program: string;
+  readonly network?: Network;
+  /** Further options of `stockade run`. */
+  readonly runOptions?: readonly string[];
 }
 
 export interface HttpResponse {
@@ -35,10 +39,9 @@ export interface RequestOptions {
 export interface Status {
   readonly store: {
     readonly leader: { readonly node_id: string };
-    readonly db_applied_index: number;
     readonly outcome_chain: { readonly index: number; readonly chain: string };
-    readonly raft: { readonly term: number };
   };
+  readonly archive: { readonly archived_index: number };
   readonly processes: {
     readonly node: number;
     readonly writer: { readonly pid: number };
@@ -47,75 +50,48 @@ export interface Status {
   readonly alarms: readonly { readonly name: string; readonly message: string }[];
 }
 
-export const pause = (ms: number): Promise<void> =>
-  new Promise((resolve) => setTimeout(resolve, ms));
-
 /** Waits until `condition` holds. @throws Error naming `description` on timeout */
 export const waitUntil = async (
   description: string,
   condition: () => Promise<boolean>,
-  waitMs = waitMsMax,
 ): Promise<void> => {
-  const deadline = performance.now() + waitMs;
+  const deadline = performance.now() + waitMsMax;
   while (!(await condition())) {
     if (performance.now() > deadline)
-      throw new Error(`timed out after ${waitMs / 1000} s: ${description}`);
+      throw new Error(`timed out after ${waitMsMax / 1000} s: ${description}`);
     await pause(pollIntervalMs);
   }
 };
 
-/** Runs a program to completion with the current Node.js. */
-export const run = (args: readonly string[]): Promise<ProgramResult> =>
-  new Promise((resolve) => {
-    const child = spawn(process.execPath, [...nodeOptions, ...args], {
-      stdio: ['ignore', 'pipe', 'pipe'],
-      timeout: waitMsMax,
-      env: { PATH: '/usr/bin:/bin' },
-    });
-    const chunks: Buffer[] = [];
-    child.stdout.on('data', (chunk: Buffer) => chunks.push(chunk));
-    child.stderr.on('data', (chunk: Buffer) => chunks.push(chunk));
-    child.on('close', (code) => resolve({ code, text: Buffer.concat(chunks).toString() }));
-  });
-
-const nodeOptions = ['--disable-warning=ExperimentalWarning'];
-
 interface Node {
-  readonly name: string;
-  /** A replaced node keeps its name but gets a new directory. */
-  directory: string;
+  readonly directory: string;
   child: ChildProcess | undefined;
 }
 
 export class Nodes {
   readonly directory: string;
-  readonly portBase: number;
-  readonly #build: Build;
+  readonly #options: Required<NodesOptions>;
   readonly #nodes: Node[] = [];
   #agent: Agent | undefined;
   #auth = '';
 
-  /** @param directory an existing parent directory for the nodes */
-  constructor(directory: string, portBase: number, build: Build) {
-    this.directory = directory;
-    this.portBase = portBase;
-    this.#build = build;
+  constructor(options: NodesOptions) {
+    this.directory = options.directory;
+    this.#options = { network: loopback, runOptions: [], ...options };
   }
 
   /** Forms a cluster with one node per directory. The first directory holds the CAs. */
   async form(directories: readonly string[]): Promise<void> {
     const [first = ''] = directories;
-    const names = directories.map((_, index) => `n${index + 1}`);
-    const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
-    await this.stockade(...args, '--data', first, ...this.#ports(0));
-    this.#nodes.push({ name: 'n1', directory: first, child: undefined });
+    await this.stockade('init', '--name', 'n1', '--data', first, ...this.#addressOptions(0));
+    this.#nodes.push({ directory: first, child: undefined });
     this.start(0);
     const ca = readFileSync(join(first, 'certs', 'client-ca.crt'));
     this.#agent = new Agent({ ca, keepAlive: true, maxSockets: 256 });
     this.#auth = `admin:${readFileSync(join(first, 'admin.password'), 'utf8').trim()}`;
     await this.waitForReady(0);
     for (const [index, directory] of directories.entries()) {
-      if (index > 0) await this.admit(index, names[index] ?? '', directory);
+      if (index > 0) await this.admit(index, directory);
     }
   }
 
@@ -129,6 +105,10 @@ export class Nodes {
     return this.#node(index).directory;
   }
 
+  urlOf(index: number): string {
+    return `https://${this.#options.network.hostOf(index)}:${this.#portOf(index)}`;
+  }
+
   /** The process id of node `index`, or 0 if it is not running. */
   pidOf(index: number): number {
     const { child } = this.#node(index);
@@ -137,15 +117,12 @@ export class Nodes {
       : (child.pid ?? 0);
   }
 
-  /** Starts node `index`, with its output in a file next to its data. */
   start(index: number): void {
     const node = this.#node(index);
-    const log = openSync(join(node.directory, 'soak.log'), 'a');
+    const log = openSync(join(this.directory, `n${index + 1}.log`), 'a');
     const args = ['run', '--config', join(node.directory, 'node.yaml')];
-    node.child = spawn(process.execPath, [...nodeOptions, this.#build.stockade, ...args], {
-      stdio: ['ignore', log, log],
-      env: { PATH: '/usr/bin:/bin' },
-    });
+    node.child = this.#spawn(index, [...args, ...this.#options.runOptions], ['ignore', log, log]);
+    closeSync(log);
   }
 
   /** Signals node `index`, waits for it to exit and returns its exit code. */
@@ -173,44 +150,20 @@ export class Nodes {
   }
 
   /** Joins node `index` from an empty directory and starts it. */
-  async admit(
-    index: number,
-    name: string,
-    directory: string,
-    extraArgs: readonly string[] = [],
-  ): Promise<void> {
-    const authority = join(this.directoryOf(0), 'authority');
-    const pathArgs = ['--data', this.directoryOf(0), '--authority', authority];
-    const child = spawn(
-      process.execPath,
-      [...nodeOptions, this.#build.stockade, 'admit', name, ...pathArgs, ...extraArgs],
-      { stdio: ['ignore', 'pipe', 'pipe'], env: { PATH: '/usr/bin:/bin' } },
-    );
-    let output = '';
-    for (const stream of [child.stdout, child.stderr]) {
-      stream.on('data', (chunk: Buffer) => {
-        output += chunk.toString();
-      });
-    }
-    const exit = new Promise<number | null>((resolve) => child.once('exit', resolve));
-    try {
-      let token = '';
-      await waitUntil(`a join line for ${name}`, async () => {
-        if (child.exitCode !== null) throw new Error(`admit ${name} exited: ${output}`);
-        token = /^stockade join (STK1-\S+)/m.exec(output)?.[1] ?? '';
-        return token !== '';
-      });
+  async admit(index: number, directory: string, extraArgs: readonly string[] = []): Promise<void> {
+    const name = `n${index + 1}`;
+    const admit = this.#command(0, ['admit', name, '--data', this.directoryOf(0), ...extraArgs]);
+    const token = (): string => /^stockade join (STK1-\S+)/m.exec(admit.output())?.[1] ?? '';
+    const joinAndStart = async (): Promise<void> => {
+      await waitUntil(`a join line for ${name}`, () => Promise.resolve(token() !== ''));
       // The node must be a member before it starts, and `admit` exits once it has joined.
-      const args = ['join', token, '--no-start', '--data', directory, ...this.#ports(index)];
-      await this.stockade(...args, '--advertise', '127.0.0.1');
-      this.#nodes[index] = { name, directory, child: undefined };
+      const args = ['join', token(), '--no-start', '--data', directory];
+      await this.#command(index, [...args, ...this.#addressOptions(index)]).done;
+      this.#nodes[index] = { directory, child: undefined };
       this.start(index);
       await this.waitForReady(index);
-      const code = await exit;
-      if (code !== 0) throw new Error(`admit ${name} exited with ${code}: ${output}`);
-    } finally {
-      child.kill();
-    }
+    };
+    await Promise.all([admit.done, joinAndStart()]).finally(() => admit.child.kill());
   }
 
   /** Forgets node `index`, which must be the last one and already stopped. */
@@ -218,9 +171,9 @@ export class Nodes {
     this.#nodes.splice(index, 1);
   }
 
-  /** Runs a `stockade` command. @throws Error on a nonzero exit code */
+  /** Runs a `stockade` command on the first host. @throws Error on a nonzero exit code */
   stockade(...args: readonly string[]): Promise<string> {
-    return requireSuccess(args, run([this.#build.stockade, ...args]));
+    return this.#command(0, args).done;
   }
 
   /** Sends a request to node `index` as the administrator. Rejects on timeout. */
@@ -229,8 +182,8 @@ export class Nodes {
     return new Promise((resolve, reject) => {
       const outgoing = request(
         {
-          host: '127.0.0.1',
-          port: this.portBase + 10 * index,
+          host: this.#options.network.hostOf(index),
+          port: this.#portOf(index),
           agent: this.#agent,
           path,
           method: options.method ?? (body === undefined ? 'GET' : 'POST'),
@@ -264,14 +217,12 @@ export class Nodes {
     return JSON.parse(body.toString()) as Status;
   }
 
-  /** The leader's number, according to any node. */
-  async leader(): Promise<number> {
-    for (const index of this.all) {
-      const status = await this.status(index).catch(() => undefined);
-      const found = this.#nodes.findIndex(({ name }) => name === status?.store.leader.node_id);
-      if (found >= 0) return found;
-    }
-    throw new Error('no node knows a leader');
+  /** The rows of a query in the own database of node `index`. */
+  async query(index: number, sql: string): Promise<readonly (readonly number[])[]> {
+    const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
+    const text = (await this.request(index, path)).body.toString();
+    if (text.includes('"error"')) throw new Error(text);
+    return (JSON.parse(text) as { results: [{ values?: number[][] }] }).results[0].values ?? [];
   }
 
   /** Stops all nodes. */
@@ -290,23 +241,38 @@ export class Nodes {
     return node;
   }
 
-  #ports(index: number): readonly string[] {
-    const port = this.portBase + 10 * index;
-    return ['--http-port', String(port), '--peer-port', String(port + 1)];
+  #portOf(index: number): number {
+    return this.#options.portBase + 10 * index;
+  }
+
+  #addressOptions(index: number): readonly string[] {
+    const [host, port] = [this.#options.network.hostOf(index), this.#portOf(index)];
+    return ['--advertise', host, '--http-port', String(port), '--peer-port', String(port + 1)];
+  }
+
+  /** Runs `stockade` on the host of node `index`, with the options that its launcher sets. */
+  #spawn(index: number, args: readonly string[], stdio: StdioOptions): ChildProcess {
+    const { network, program } = this.#options;
+    const command = [process.execPath, ...runtimeOptions, '--max-semi-space-size=4', program];
+    const [file = '', ...rest] = network.commandOn(index, [...command, ...args]);
+    return spawn(file, rest, { stdio, env: { PATH: '/usr/bin:/bin', MALLOC_ARENA_MAX: '1' } });
+  }
+
+  /** `done` resolves to the output, and rejects if the command fails or takes too long. */
+  #command(index: number, args: readonly string[]) {
+    const child = this.#spawn(index, args, ['ignore', 'pipe', 'pipe']);
+    const timer = setTimeout(() => child.kill('SIGKILL'), waitMsMax);
+    let output = '';
+    for (const stream of [child.stdout, child.stderr]) {
+      stream?.on('data', (chunk: Buffer) => {
+        output += chunk.toString();
+      });
+    }
+    const done = once(child, 'close').then(([code]) => {
+      clearTimeout(timer);
+      if (code !== 0) throw new Error(`${args[0]} exited with ${code}: ${output}`);
+      return output;
+    });
+    return { child, done, output: () => output };
   }
 }
-
-const requireSuccess = async (
-  args: readonly string[],
-  result: Promise<ProgramResult>,
-): Promise<string> => {
-  const { code, text } = await result;
-  if (code !== 0) throw new Error(`${args.slice(0, 2).join(' ')} exited with ${code}: ${text}`);
-  return text;
-};
-
-/** A new directory for a replaced node. */
-export const newDirectory = (parent: string, name: string): string => {
-  mkdirSync(parent, { recursive: true });
-  return join(parent, `${name}-${Date.now().toString(36)}`);
-};

@@ -1,73 +1,104 @@
-// Samples memory and file descriptors of all node processes. A leak shows as growth from one
-// quarter of the run to the next.
-import { readdirSync, readFileSync } from 'node:fs';
-import { treeOf } from '../bench/process-tree.ts';
+// Samples memory, file descriptors and disk use. A leak shows as growth from the second quarter of
+// the run to the last; in the first, caches and retention periods fill up.
+import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { formatTable } from '#text/table.ts';
+import { memoryMiBOf, treeOf } from '../bench/process-tree.ts';
+import type { Nodes } from './nodes.ts';
 
-const pageBytes = 4096;
 const mib = 1024 * 1024;
+/** A series is flat if its median grows by at most this share, plus a few MiB or descriptors. */
+const growthMax = 0.15;
+const noise = 5;
+/** The databases keep every row and, for an hour, every idempotency key. */
+const growingSeries = 'largest database file, MiB';
 
-/** The role of a process within a node. */
-export type ProcessKind = 'node' | 'writer' | 'api' | 'reader';
-
-interface Sample {
-  readonly atMs: number;
-  readonly kind: ProcessKind;
-  readonly residentMib: number;
-  readonly descriptors: number;
-}
-
-const kindOf = (command: string): ProcessKind | undefined => {
-  if (command.includes('writer-main')) return 'writer';
-  if (command.includes('api-main')) return 'api';
-  if (command.includes('reader-main')) return 'reader';
-  return command.includes('main') && command.includes('run') ? 'node' : undefined;
+/** Files and processes may disappear while they are sampled. */
+const orZero = (read: () => number): number => {
+  try {
+    return read();
+  } catch {
+    return 0;
+  }
 };
 
-/** Collects samples. */
-export class ResourceSampler {
-  readonly #samples: Sample[] = [];
+const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0);
 
-  /** Samples these processes and their descendants. */
-  poll(roots: readonly number[], atMs: number): void {
-    for (const pid of treeOf(roots.filter((root) => root !== 0))) {
-      try {
-        const command = readFileSync(`/proc/${pid}/cmdline`, 'latin1').replaceAll('\0', ' ');
-        const kind = kindOf(command);
-        if (kind === undefined) continue;
-        const pages = Number(readFileSync(`/proc/${pid}/statm`, 'latin1').split(' ')[1]);
-        const descriptors = readdirSync(`/proc/${pid}/fd`).length;
-        this.#samples.push({ atMs, kind, residentMib: (pages * pageBytes) / mib, descriptors });
-      } catch {
-        // The process exited during sampling.
+const descriptorsOf = (pid: number): number => orZero(() => readdirSync(`/proc/${pid}/fd`).length);
+
+/** The `Rss` of a process depends less on the other processes than its `Pss`. */
+const residentMibOf = (pid: number): number =>
+  orZero(() => Number(/^VmRSS:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1])) /
+  1024;
+
+const diskMibOf = (directory: string, isCounted: (name: string) => boolean): number =>
+  orZero(() => {
+    const paths = readdirSync(directory, { recursive: true, encoding: 'utf8' });
+    const counted = paths.filter((path) => isCounted(basename(path)));
+    return sum(counted.map((path) => orZero(() => statSync(join(directory, path)).blocks * 512)));
+  }) / mib;
+
+const medianOf = (values: readonly number[]): number =>
+  values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? 0;
+
+export class ResourceSampler {
+  readonly #nodes: Nodes;
+  readonly #archive: string;
+  readonly #series = new Map<string, number[]>();
+
+  constructor(nodes: Nodes, archive: string) {
+    this.#nodes = nodes;
+    this.#archive = archive;
+  }
+
+  async poll(): Promise<void> {
+    const nodes = this.#nodes;
+    // The faults spare these processes, so they have the time to leak.
+    const status = await nodes.status(0).catch(() => undefined);
+    if (status !== undefined) {
+      const { node, writer, api_servers } = status.processes;
+      const pids = { node, writer: writer.pid, 'API server': api_servers.pids[0] ?? 0 };
+      for (const [role, pid] of Object.entries(pids)) {
+        this.#add(`${role} of n1, MiB`, residentMibOf(pid));
+        this.#add(`${role} of n1, descriptors`, descriptorsOf(pid));
       }
     }
+    const roots = nodes.all.map((index) => nodes.pidOf(index)).filter((pid) => pid !== 0);
+    this.#add('all processes, MiB', memoryMiBOf(roots));
+    this.#add('all processes, descriptors', sum(treeOf(roots).map(descriptorsOf)));
+    const largest = (isCounted: (name: string) => boolean): number =>
+      Math.max(...nodes.all.map((index) => diskMibOf(nodes.directoryOf(index), isCounted)));
+    this.#add(growingSeries, largest((name) => name === 'state.sqlite'));
+    this.#add('other files of a node, MiB', largest((name) => name !== 'state.sqlite'));
+    const archive = this.#archive;
+    this.#add('archived log, MiB', diskMibOf(archive, (name) => name.startsWith('stockade-log-')));
+    this.#add('backups', readdirSync(archive).filter((name) => name.endsWith('.json')).length);
   }
 
-  /** A Markdown table of the median and maximum, by kind and quarter of the run. */
+  /** The median of each series in each quarter of the run. */
   table(): string {
-    const last = Math.max(...this.#samples.map(({ atMs }) => atMs));
-    const rows = (['node', 'writer', 'api', 'reader'] as const).map((kind) => {
-      const kindSamples = this.#samples.filter((sample) => sample.kind === kind);
-      const quarters = [0, 1, 2, 3].map((quarter) =>
-        kindSamples.filter(({ atMs }) => Math.min(3, Math.floor((atMs / last) * 4)) === quarter),
-      );
-      const memory = quarters.map((samples) =>
-        summarize(samples.map(({ residentMib }) => residentMib)),
-      );
-      const files = quarters.map((samples) =>
-        summarize(samples.map((sample) => sample.descriptors)),
-      );
-      return `| ${kind} | ${memory.join(' | ')} | ${files.join(' | ')} |\n`;
+    return formatTable([
+      ['MEDIAN BY QUARTER', '1', '2', '3', '4'],
+      ...this.#quarters().map(([name, medians]) => [name, ...medians.map((one) => one.toFixed(1))]),
+    ]);
+  }
+
+  /** The names of the series that are not flat. */
+  leaks(): readonly string[] {
+    return this.#quarters()
+      .filter(([, [, second = 0, , last = 0]]) => last > second * (1 + growthMax) + noise)
+      .map(([name]) => name)
+      .filter((name) => name !== growingSeries);
+  }
+
+  #add(name: string, value: number): void {
+    this.#series.set(name, [...(this.#series.get(name) ?? []), value]);
+  }
+
+  #quarters(): readonly (readonly [name: string, medians: readonly number[]])[] {
+    return [...this.#series].map(([name, values]) => {
+      const size = values.length / 4;
+      return [name, [0, 1, 2, 3].map((at) => medianOf(values.slice(at * size, (at + 1) * size)))];
     });
-    const head = ['process', ...[1, 2, 3, 4].map((q) => `MiB ${q}/4`)];
-    const headings = [...head, ...[1, 2, 3, 4].map((q) => `fds ${q}/4`)];
-    return `| ${headings.join(' | ')} |\n|${'---|'.repeat(headings.length)}\n${rows.join('')}`;
   }
 }
-
-/** The rounded median and maximum, or a dash without samples. */
-const summarize = (values: readonly number[]): string => {
-  const sorted = [...values].sort((a, b) => a - b);
-  const median = sorted[Math.floor(sorted.length / 2)];
-  return median === undefined ? '-' : `${Math.round(median)}, ${Math.round(sorted.at(-1) ?? 0)}`;
-};

@@ -52,6 +52,7 @@ const work = async () => {
   while (!process.stdin.readableEnded) {
     const id = nextId++;
     console.log(`${id} ${await transfer(id)}`);
+    if (process.env.PAUSE_MS) await setTimeout(Number(process.env.PAUSE_MS));
   }
 };
 await Promise.all(Array.from({ length: 4 }, work));

@@ -1,0 +1,60 @@
+// The ORM traffic of the soak test: interactive bank transfers through Drizzle, in another process.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { type Nodes, waitUntil } from './nodes.ts';
+
+const clients = join(import.meta.dirname, '../../test/orms/clients');
+
+/** The total, and the number of wallets that disagree with the payments. */
+const auditSql = `SELECT sum(balance), sum(balance != 1000
+  + (SELECT total(amount) FROM payment WHERE receiver = wallet.id)
+  - (SELECT total(amount) FROM payment WHERE sender = wallet.id)) FROM wallet`;
+
+export const startTransfers = async (nodes: Nodes) => {
+  const first = nodes.directoryOf(0);
+  const output = await nodes.stockade('user', 'token', 'add', 'admin', '--data', first);
+  const urls = nodes.all.map((index) => nodes.urlOf(index));
+  const child = spawn(process.execPath, [join(clients, 'bank.mjs')], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+    env: {
+      NODE_EXTRA_CA_CERTS: join(first, 'certs', 'client-ca.crt'),
+      DATABASE_URL: urls[0],
+      DATABASE_NODES: urls.join(' '),
+      DATABASE_TOKEN: /^stk_\S+/m.exec(output)?.[0],
+      PAUSE_MS: '1000',
+    },
+  });
+  const closed = once(child, 'close');
+  const ids = { committed: [] as number[], failed: [] as number[], unknown: [] as number[] };
+  createInterface(child.stdout).on('line', (line) => {
+    const [id, outcome] = line.split(' ');
+    ids[outcome as keyof typeof ids].push(Number(id));
+  });
+  return {
+    ids,
+    waitForCommit: (): Promise<void> => {
+      const { length } = ids.committed;
+      return waitUntil('a transfer commits', () => Promise.resolve(ids.committed.length > length));
+    },
+    stop: async (): Promise<void> => {
+      child.stdin.end();
+      await closed;
+    },
+    /** What is wrong with the database of node `index`. */
+    verify: async (index: number): Promise<readonly string[]> => {
+      const rows = await nodes.query(index, 'SELECT id FROM payment');
+      const stored = new Set(rows.flat());
+      const audit = String(await nodes.query(index, auditSql));
+      return [
+        ...ids.committed.filter((id) => !stored.has(id)).map((id) => `transfer ${id} is lost`),
+        ...ids.failed.filter((id) => stored.has(id)).map((id) => `failed transfer ${id} is stored`),
+        ...(stored.size === rows.length ? [] : ['a transfer is stored twice']),
+        ...(audit === '5000,0' ? [] : [`the total and the wrong wallets are ${audit}`]),
+      ];
+    },
+  };
+};
+
+export type Transfers = Awaited<ReturnType<typeof startTransfers>>;

@@ -29,11 +29,7 @@ export class Load {
   readonly #clientLoops: Promise<void>[];
   #stopped = false;
 
-  private constructor(
-    nodes: Nodes,
-    clients: number,
-    reportFinding: (message: string) => void,
-  ) {
+  private constructor(nodes: Nodes, clients: number, reportFinding: (message: string) => void) {
     this.#nodes = nodes;
     this.#reportFinding = reportFinding;
     this.#counts = Array.from({ length: clients }, () => 0);

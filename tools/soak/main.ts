@@ -162,7 +162,11 @@ const soak = async (nodes: Nodes): Promise<void> => {
   await waitUntilSettled(nodes);
   for (const index of nodes.all) {
     const alarms = (await nodes.status(index)).alarms.map(({ message }) => message);
-    for (const fault of [...alarms, ...(await load.verify(index)), ...(await transfers.verify(index))])
+    for (const fault of [
+      ...alarms,
+      ...(await load.verify(index)),
+      ...(await transfers.verify(index)),
+    ])
       reportFinding(`n${index + 1}: ${fault}`);
   }
   await nodes.stop();

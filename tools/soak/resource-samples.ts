@@ -28,8 +28,9 @@ const descriptorsOf = (pid: number): number => orZero(() => readdirSync(`/proc/$
 
 /** The `Rss` of a process depends less on the other processes than its `Pss`. */
 const residentMibOf = (pid: number): number =>
-  orZero(() => Number(/^VmRSS:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1])) /
-  1024;
+  orZero(() =>
+    Number(/^VmRSS:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]),
+  ) / 1024;
 
 const diskMibOf = (directory: string, isCounted: (name: string) => boolean): number =>
   orZero(() => {
@@ -68,10 +69,19 @@ export class ResourceSampler {
     this.#add('all processes, descriptors', sum(treeOf(roots).map(descriptorsOf)));
     const largest = (isCounted: (name: string) => boolean): number =>
       Math.max(...nodes.all.map((index) => diskMibOf(nodes.directoryOf(index), isCounted)));
-    this.#add(growingSeries, largest((name) => name === 'state.sqlite'));
-    this.#add('other files of a node, MiB', largest((name) => name !== 'state.sqlite'));
+    this.#add(
+      growingSeries,
+      largest((name) => name === 'state.sqlite'),
+    );
+    this.#add(
+      'other files of a node, MiB',
+      largest((name) => name !== 'state.sqlite'),
+    );
     const archive = this.#archive;
-    this.#add('archived log, MiB', diskMibOf(archive, (name) => name.startsWith('stockade-log-')));
+    this.#add(
+      'archived log, MiB',
+      diskMibOf(archive, (name) => name.startsWith('stockade-log-')),
+    );
     this.#add('backups', readdirSync(archive).filter((name) => name.endsWith('.json')).length);
   }
 

@@ -1,4 +1,19 @@
-// The program version. A test checks that it matches package.json.
+// The program version, and the check of stored formats (docs/reference/compatibility.md).
+import { CodedError } from '#errors.ts';
 
-/** Semantic version, as in package.json. */
-export const version = '0.1.0';
+/** Semantic version. A test checks that it matches package.json. */
+export const version = '1.0.0';
+
+/**
+ * Call this before parsing anything else of `subject`, so that newer data is not taken for damage.
+ *
+ * @throws CodedError `format_too_new`
+ */
+export const refuseNewerFormat = (subject: string, found: unknown, supported: number): void => {
+  if (typeof found !== 'number' || found <= supported) return;
+  throw new CodedError(
+    'format_too_new',
+    `${subject} has format version ${found}, but Stockade ${version} supports only version ${supported}`,
+    { hint: 'Use the release of Stockade that wrote it, or a later one.' },
+  );
+};

@@ -33,6 +33,7 @@ export const exitCodeOf = (code: ErrorCode): number => {
     case 'already_exists':
     case 'last_administrator':
     case 'data_directory_foreign':
+    case 'format_too_new':
     case 'data_directory_in_use':
       return exitCodes.safetyCheck;
     case 'config_invalid':

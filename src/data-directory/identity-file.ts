@@ -14,10 +14,11 @@ import {
 } from '#identity/names.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import type { MemberRecord } from '#protocol/member.ts';
+import { refuseNewerFormat } from '#version.ts';
 
 /**
  * Version of the data directory as a whole. It is checked before any other file there is opened,
- * so increase it whenever the meaning of log entries or of the database changes.
+ * so increase it before anything in the directory changes its format or meaning.
  */
 const formatVersion = 2;
 
@@ -67,6 +68,7 @@ const parseVersioned = <Schema extends Type.TSchema>(
       hint: 'Point node.data to the directory that `stockade init`, `join` or `up` made for this node.',
     });
   const { version } = parseJsonFile(versionedFile, text, invalidFile).value;
+  refuseNewerFormat(path, version, formatVersion);
   if (version === formatVersion) return parseJsonFile(schema, text, invalidFile).value;
   throw new CodedError(
     'data_directory_foreign',
@@ -81,7 +83,7 @@ const parseVersioned = <Schema extends Type.TSchema>(
 export const formatIdentity = (identity: DirectoryIdentity): string =>
   `${JSON.stringify({ version: formatVersion, ...identity }, null, 2)}\n`;
 
-/** @throws CodedError `data_directory_foreign` if the file is invalid */
+/** @throws CodedError `format_too_new`, or `data_directory_foreign` if the file is invalid */
 export const parseIdentity = (path: string, text: string): DirectoryIdentity => {
   const { name, cluster, store, hasLog } = parseVersioned(identityFile, path, text);
   return {
@@ -96,7 +98,7 @@ export const parseIdentity = (path: string, text: string): DirectoryIdentity => 
 export const formatMemberList = (members: readonly MemberRecord[]): string =>
   `${JSON.stringify({ version: formatVersion, members }, null, 2)}\n`;
 
-/** @throws CodedError `data_directory_foreign` if the file is invalid */
+/** @throws CodedError `format_too_new`, or `data_directory_foreign` if the file is invalid */
 export const parseMemberList = (path: string, text: string): readonly MemberRecord[] =>
   parseVersioned(memberListFile, path, text).members.map((member) => ({
     ...member,

@@ -79,6 +79,7 @@ export const statusOf = (code: ErrorCode): number => {
     case 'file_permissions':
     case 'data_directory_in_use':
     case 'data_directory_foreign':
+    case 'format_too_new':
     case 'store_failed':
     case 'backup_invalid':
     case 'log_damaged':

@@ -8,7 +8,7 @@ import { deserializeError, type FromLogThread } from './thread-message.ts';
 /**
  * Opens or creates a log in a dedicated thread.
  *
- * @throws CodedError `log_damaged`, `data_directory_foreign`, `file_permissions`, `disk_full` or
+ * @throws CodedError `log_damaged`, `format_too_new`, `file_permissions`, `disk_full` or
  *   `storage_failed`
  */
 export const openDurableLog = (

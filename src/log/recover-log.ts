@@ -49,7 +49,7 @@ export const logDamagedError = (location: string, reason: string): CodedError =>
  * Reads all segments. Returns undefined if there are none.
  *
  * @throws CodedError `log_damaged` if acknowledged data is missing or corrupt, or
- *   `data_directory_foreign` for another format version
+ *   `format_too_new`
  */
 export const recoverSegments = (
   files: FileSystem,

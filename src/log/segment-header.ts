@@ -7,6 +7,7 @@ import { invariant } from '#invariant.ts';
 import { SegmentHeaderSchema } from '#protocol/generated/log_pb.js';
 import { decodeProto, encodeProto, uint64 } from '#protocol/protobuf.ts';
 import { type HardState, type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
+import { refuseNewerFormat } from '#version.ts';
 import { hardStateFields, hardStateFrom } from './log-record.ts';
 
 /** Size of the header page. Frames follow it. */
@@ -62,18 +63,13 @@ export const encodeSegmentHeader = (header: SegmentHeader): Buffer => {
 /**
  * Decodes a header page. Returns undefined if it is damaged.
  *
- * @throws CodedError `data_directory_foreign` for another format version
+ * @throws CodedError `format_too_new`
  */
 export const decodeSegmentHeader = (page: Buffer, path: string): SegmentHeader | undefined => {
   if (page.length < segmentHeaderBytes || !page.subarray(0, 8).equals(magic)) return undefined;
   const version = page.readUInt32LE(8);
-  if (version !== formatVersion) {
-    throw new CodedError(
-      'data_directory_foreign',
-      `${path} has version ${version} of the log format; this build supports version ${formatVersion}.`,
-      { hint: 'Start the version of Stockade that wrote this directory.' },
-    );
-  }
+  refuseNewerFormat(path, version, formatVersion);
+  if (version !== formatVersion) return undefined;
   const length = page.readUInt32LE(12);
   if (length > segmentHeaderBytes - fixedBytes) return undefined;
   const message = page.subarray(fixedBytes, fixedBytes + length);

@@ -1,6 +1,6 @@
 // The log entries that replicate a database file; see docs/internals/formats/load.md.
 import { LoadStepSchema } from './generated/load_pb.js';
-import { decodeProto, encodeProto, hasFormat, malformedMessage } from './protobuf.ts';
+import { decodeProto, encodeProto, formatOf, malformedMessage } from './protobuf.ts';
 
 /** After this much cluster time without a step, a load loses its lock and may be displaced. */
 export const loadExpiryMs = 30_000;
@@ -52,7 +52,7 @@ const digestBytes = 32;
 const kinds: readonly LoadStep['kind'][] = ['chunk', 'database', 'lock', 'abandon'];
 
 /** Whether the command of a proposal is a step of a load. */
-export const isLoadStep = (input: Uint8Array): boolean => hasFormat(input, loadFormat);
+export const isLoadStep = (input: Uint8Array): boolean => formatOf(input) === loadFormat;
 
 export const encodeLoadStep = (step: LoadStep): Buffer =>
   encodeProto(LoadStepSchema, {

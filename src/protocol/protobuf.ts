@@ -141,9 +141,9 @@ const bitsOf: Partial<Record<ScalarType, number>> = {
   [ScalarType.SINT64]: 64,
 };
 
-/** Whether an encoded message starts with this format number, which is its field 1. */
-export const hasFormat = (input: Uint8Array, format: number): boolean =>
-  input[0] === 0x08 && input[1] === format;
+/** The format number that an encoded message starts with, as its field 1. */
+export const formatOf = (input: Uint8Array): number | undefined =>
+  input[0] === 0x08 ? input[1] : undefined;
 
 /** @throws CodedError `bad_request` when `format` is not {@link formatVersion} */
 export const checkFormat = (what: string, format: number): void => {

@@ -66,7 +66,7 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
     const { version } = decodeProto(HelloVersionSchema, payload);
     if (version !== protocolVersion) {
       throw decodeError(
-        `the peer uses protocol version ${version}, but this node uses ${protocolVersion}`,
+        `the peer uses protocol version ${version}, but this node uses ${protocolVersion}; upgrade the older one`,
       );
     }
     const hello = decodeProto(HelloSchema, payload);

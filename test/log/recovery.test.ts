@@ -132,11 +132,7 @@ test('a flipped bit in the segment header prevents startup', () => {
 test('another format version is refused with a clear error', () => {
   const { disk } = threeAppends();
   disk.bytesOf(pathOf(1)).writeUInt32LE(2, 8);
-  assertOpenFails(
-    disk,
-    'data_directory_foreign',
-    /version 2 of the log format; this build supports version 1/,
-  );
+  assertOpenFails(disk, 'format_too_new', /has format version 2, .* only version 1/);
 });
 
 /** Appends until the log has this many segments. */

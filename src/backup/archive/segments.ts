@@ -14,8 +14,9 @@ import type { Clock } from '#io/clock.ts';
 import { entryDigest } from '#log/entry-digest.ts';
 import { decodeBatch, encodeBatch } from '#log/log-record.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
-import { noBytes } from '#protocol/protobuf.ts';
+import { formatOf, formatVersion, noBytes } from '#protocol/protobuf.ts';
 import type { Entry } from '#raft/types.ts';
+import { refuseNewerFormat } from '#version.ts';
 
 /** Small segments are merged at either limit, or a store would gain an object every second. */
 const mergeBytes = 4 * 1024 * 1024;
@@ -131,7 +132,7 @@ export interface ArchiveSource {
  * Yields the entries after `afterIndex` and up to `lastIndex`, one segment at a time.
  *
  * @param segments those of one run, or some of them
- * @throws CodedError `backup_invalid`, `store_failed`, `config_invalid`
+ * @throws CodedError `backup_invalid`, `format_too_new`, `store_failed`, `config_invalid`
  */
 export async function* readEntries(
   source: ArchiveSource,
@@ -188,6 +189,8 @@ const readSegment = async (
   } catch (error) {
     throw damaged(`cannot be decoded (${messageOf(error)})`);
   }
+  for (const { index, data } of entries)
+    refuseNewerFormat(`entry ${index} of the archive`, formatOf(data), formatVersion);
   const isInOrder = entries.every(({ index }, at) => index === firstIndex + at);
   if (isInOrder && entries.at(-1)?.index === lastIndex) return entries;
   throw damaged('are not those that their object holds');

@@ -4,6 +4,7 @@ import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import { count, hexDigits } from '#json/shapes.ts';
+import { refuseNewerFormat } from '#version.ts';
 import { type BackupStore, readObject } from './backup-store.ts';
 
 /** The history that an object belongs to. */
@@ -129,13 +130,15 @@ const manifestSchema = Type.Object({
 /** The origin and checksums of a backup. */
 export type Manifest = Readonly<Type.Static<typeof manifestSchema>>;
 
-/** Downloads and validates a manifest. @throws CodedError `store_failed`, `backup_invalid` */
+/** Downloads a manifest. @throws CodedError `store_failed`, `backup_invalid`, `format_too_new` */
 export const readManifest = async (store: BackupStore, name: string): Promise<Manifest> => {
   const invalid = (reason: string): CodedError =>
     new CodedError('backup_invalid', `the manifest of ${name} is invalid: ${reason}`, {
       hint: 'Choose another backup with --name.',
     });
   const text = (await readObject(store, manifestNameOf(name), manifestBytesMax)).toString();
+  const { format } = parseJsonFile(Type.Object({ format: count() }), text, invalid).value;
+  refuseNewerFormat(`the backup ${name}`, format, manifestFormat);
   const manifest = parseJsonFile(manifestSchema, text, invalid).value;
   if (manifest.name !== name) throw invalid('it describes another backup');
   return manifest;

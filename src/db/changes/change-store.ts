@@ -12,6 +12,7 @@ import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { resyncWal } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { refuseNewerFormat } from '#version.ts';
 import { type ChangeEvent, eventBytes } from './change-event.ts';
 import { eventOverheadBytes, evictedFraction } from './limits.ts';
 
@@ -94,7 +95,7 @@ export class ChangeStore {
   /**
    * Opens or creates the store. A new stream starts after entry `appliedIndex`.
    *
-   * @throws CodedError `data_directory_foreign` for another format version
+   * @throws CodedError `format_too_new`
    */
   static open(
     dataDirectory: string,
@@ -114,12 +115,7 @@ export class ChangeStore {
         .prepare("INSERT OR IGNORE INTO position VALUES (0, ?, '', '', 0, ?, ?, 0, 0)")
         .run({ anonymous: [formatVersion, appliedIndex, appliedIndex] });
       engine.execute('COMMIT');
-      const format = engine.value('SELECT format FROM position');
-      if (format !== formatVersion) {
-        throw new CodedError('data_directory_foreign', `${path} has format ${String(format)}`, {
-          hint: 'start the version that wrote it, or move the directory changes/ away',
-        });
-      }
+      refuseNewerFormat(path, engine.value('SELECT format FROM position'), formatVersion);
       return new ChangeStore(engine, path, bytesMax, files);
     } catch (thrown) {
       engine.close();

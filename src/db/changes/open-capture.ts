@@ -46,7 +46,7 @@ const disabledCapture = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'sync
  * Starts capture. If the database's pages cannot be parsed, it reports the problem and captures
  * nothing, so that the database stays available.
  *
- * @throws CodedError `data_directory_foreign` for a store of another version; file system errors
+ * @throws CodedError `format_too_new`; file system errors
  */
 export const openCapture = (
   { retainedBytes, onProblem }: CaptureSettings,

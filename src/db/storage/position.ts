@@ -9,6 +9,7 @@ import {
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { type MaintenanceKind, maintenanceKinds } from '#protocol/maintenance-codec.ts';
+import { refuseNewerFormat } from '#version.ts';
 
 /** Version of the tables below and of the data directory's layout. */
 const formatVersion = 3;
@@ -106,6 +107,7 @@ const checkFormatVersion = (engine: Engine): void => {
     });
   }
   const version = engine.value(formatVersionSql);
+  refuseNewerFormat('the database', version, formatVersion);
   if (version === formatVersion) return;
   throw new CodedError(
     'data_directory_foreign',
@@ -124,7 +126,7 @@ export class PositionStore {
   readonly #replaceValue: EngineStatement;
   readonly #selectFence: EngineStatement;
 
-  /** Opens the tables. @throws CodedError `data_directory_foreign` for another format or none */
+  /** Opens the tables. @throws CodedError `format_too_new`, `data_directory_foreign` */
   constructor(engine: Engine) {
     checkFormatVersion(engine);
     this.#engine = engine;

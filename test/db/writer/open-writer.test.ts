@@ -61,7 +61,7 @@ test('a CURRENT that names no generation and a database of another format are re
   const database = new Database(databaseIn(directory));
   database.exec("UPDATE _stockade_values SET value = value + 1 WHERE name = 'format'");
   database.close();
-  assert.throws(() => writerIn(t, directory), hasCode('data_directory_foreign'));
+  assert.throws(() => writerIn(t, directory), hasCode('format_too_new'));
   writeFileSync(join(directory, 'db', 'CURRENT'), '../elsewhere\n');
   assert.throws(() => writerIn(t, directory), hasCode('data_directory_foreign'));
 });

@@ -1,96 +1,81 @@
-// The npm package as installed in node_modules, where Node.js does not run TypeScript.
+// The npm package as installed in node_modules, where Node.js does not run TypeScript. Its
+// dependencies are links to the repository's; `npm run test:package` gets them from the registry.
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { execFile, execFileSync } from 'node:child_process';
+import { mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually, freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
+import { promisify } from 'node:util';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { version } from '#version.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
+const packager = join(root, 'tools', 'package.mjs');
 
-/** An application's directory with the package, and its dependencies as npm lays them out. */
+/** Installs the package in an empty directory, and returns its path. */
 const installPackage = (directory: string): string => {
   const modules = join(directory, 'node_modules');
-  mkdirSync(modules, { recursive: true });
+  const target = join(modules, 'stockadedb');
+  if (process.env['STOCKADE_TEST_FULL'] === '1') {
+    execFileSync(process.execPath, [packager], { stdio: 'pipe' });
+    const file = join(root, 'build', `stockadedb-${version}.tgz`);
+    // Without the settings that npm has passed on from the repository's .npmrc.
+    execFileSync('npm', ['install', '--ignore-scripts=false', '--prefix', directory, file]);
+    return target;
+  }
+  mkdirSync(modules);
   for (const name of readdirSync(join(root, 'node_modules'))) {
     if (!name.startsWith('.')) symlinkSync(join(root, 'node_modules', name), join(modules, name));
   }
-  const target = join(modules, 'stockadedb');
-  const build = spawnSync(
-    process.execPath,
-    [join(root, 'tools', 'package.mjs'), '--directory', target],
-    {
-      encoding: 'utf8',
-    },
-  );
-  assert.equal(build.status, 0, build.stderr);
+  execFileSync(process.execPath, [packager, '--directory', target]);
   return target;
 };
 
-test('the npm package runs a cluster from node_modules, with its own command', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'stockade-package-'));
-  t.after(() => removeDirectory(directory));
+test('the npm package runs a cluster, a vector query, the console and a restore', async (t) => {
+  const directory = temporaryDirectory(t);
   const target = installPackage(directory);
   const manifest = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8')) as {
     readonly scripts?: unknown;
     readonly dependencies: object;
     readonly devDependencies?: unknown;
     readonly bin: Readonly<Record<string, string>>;
-    readonly version: string;
   };
   assert.equal(manifest.scripts, undefined, 'the package has no install scripts');
   assert.equal(manifest.devDependencies, undefined);
   assert.ok('sqlite-vec' in manifest.dependencies, "it brings the binary for the user's platform");
-  const command = (name: string): string => join(target, manifest.bin[name] ?? '');
-  const certs = spawnSync(process.execPath, [command('stockade-certs'), '--version'], {
-    encoding: 'utf8',
-  });
-  assert.match(certs.stdout, new RegExp(manifest.version.replaceAll('.', String.raw`\.`)));
+  const programOf = (name: string): string => join(target, manifest.bin[name] ?? '');
+  const run = async (name: string, ...args: readonly string[]): Promise<string> => {
+    const options = { cwd: directory, timeout: timeoutMs };
+    return (await promisify(execFile)(process.execPath, [programOf(name), ...args], options))
+      .stdout;
+  };
+  assert.ok((await run('stockade-certs', '--version')).includes(version));
 
-  const portBase = await freePortBase(1);
-  const args = [
-    'up',
-    '--nodes',
-    '1',
-    '--data',
-    join(directory, 'data'),
-    '--port-base',
-    `${portBase}`,
-  ];
-  const up = spawn(process.execPath, [command('stockade'), ...args], { cwd: directory });
-  const exited = new Promise<number | null>((resolve) => up.once('exit', resolve));
-  t.after(() => up.kill('SIGKILL'));
-  let output = '';
-  for (const stream of [up.stdout, up.stderr]) {
-    stream.on('data', (chunk: Buffer) => {
-      output += chunk.toString();
-    });
-  }
-  await eventually(`the cluster is serving: ${output}`, () => {
-    assert.equal(up.exitCode, null, output);
-    return Promise.resolve(output.includes('Ctrl-C stops everything'));
-  });
-  const statements = [
-    'CREATE TABLE t(a);',
-    "INSERT INTO t VALUES('from the package');",
+  const cluster = await Cluster.startFromNothing(3, [], programOf('stockade'));
+  t.after(() => cluster.remove());
+  const server = ['--server', cluster.directory];
+  const sql = (...statements: readonly string[]) =>
+    run('stockade', 'shell', ...server, '--mode', 'csv', ...statements);
+  const nearest = "SELECT rowid FROM v WHERE e MATCH '[0, 1]' AND k = 1 AND 'text' REGEXP '^t';";
+  await sql(
     'CREATE VIRTUAL TABLE v USING vec0(e float[2]);',
-    "SELECT a FROM t WHERE a REGEXP '^from' AND NOT EXISTS (SELECT 1 FROM v);",
-  ];
-  const result = spawnSync(
-    process.execPath,
-    [
-      command('stockade'),
-      'shell',
-      '--server',
-      join(directory, 'data'),
-      '--mode',
-      'csv',
-      ...statements,
-    ],
-    { encoding: 'utf8' },
+    "INSERT INTO v (e) VALUES ('[1, 0]'), ('[0, 1]');",
   );
-  assert.equal(result.stdout, 'a\r\nfrom the package\r\n', result.stderr);
-  up.kill('SIGTERM');
-  assert.equal(await exited, 0);
+  assert.equal(await sql(nearest), 'rowid\r\n2\r\n');
+
+  for (const file of ['', 'console.js', 'console.css', 'icon.svg']) {
+    const { status, text } = await cluster.request(1, `/console/${file}`);
+    assert.ok(status === 200 && text.length > 100, `/console/${file}: ${status}`);
+  }
+
+  await sql('DROP TABLE v;');
+  const store = ['--store', join(cluster.directory, 'backups.json')];
+  const drop = await eventually('the mistake is archived', async () => {
+    return /^\d+/.exec(await run('stockade', 'history', ...store, '--text', 'drop table'))?.[0];
+  });
+  await run('stockade', 'restore', ...server, ...store, '--before', drop, '--force');
+  assert.equal(await sql(nearest), 'rowid\r\n2\r\n');
+  // The command passes this signal on to the cluster.
+  assert.equal(await cluster.stop('SIGTERM'), 0);
 });

@@ -215,10 +215,14 @@ export class Cluster {
   }
 
   /** Lets `stockade up` create the directory itself, as a new user would. */
-  static async startFromNothing(nodes: number): Promise<Cluster> {
+  static async startFromNothing(
+    nodes: number,
+    extra: readonly string[] = [],
+    program = stockadeProgram,
+  ): Promise<Cluster> {
     const portBase = await freePortBase(nodes);
-    const options = ['--nodes', String(nodes), '--port-base', String(portBase)];
-    return Cluster.resume(newDirectory(), portBase, nodes, options);
+    const options = ['--nodes', String(nodes), '--port-base', String(portBase), ...extra];
+    return Cluster.resume(newDirectory(), portBase, nodes, options, program);
   }
 
   /** Starts a cluster with `settings` (YAML) appended to the configuration of each node. */
@@ -245,8 +249,9 @@ export class Cluster {
     portBase: number,
     nodes: number,
     options: readonly string[] = [],
+    program = stockadeProgram,
   ): Promise<Cluster> {
-    const up = spawn(process.execPath, [stockadeProgram, 'up', '--data', directory, ...options], {
+    const up = spawn(process.execPath, [program, 'up', '--data', directory, ...options], {
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     let stdout = '';
@@ -339,13 +344,13 @@ export class Cluster {
     this.#up.kill(name);
   }
 
-  /** Stops the cluster as Ctrl-C does and returns the exit code. */
-  async stop(): Promise<number | null> {
+  /** Stops the cluster, by default as Ctrl-C does, and returns the exit code. */
+  async stop(signal: NodeJS.Signals = 'SIGINT'): Promise<number | null> {
     this.#agent.destroy();
     const { exitCode, signalCode } = this.#up;
     if (exitCode !== null || signalCode !== null) return exitCode;
     const exited = new Promise<number | null>((resolve) => this.#up.once('exit', resolve));
-    this.#up.kill('SIGINT');
+    this.#up.kill(signal);
     return exited;
   }
 

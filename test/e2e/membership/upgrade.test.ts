@@ -1,0 +1,63 @@
+// A rolling upgrade under load. STOCKADE_UPGRADE_FROM names the commit or tag of the old build.
+// Without it, the old build is a copy of this one with another SQLite, which needs no history.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { programWithEngine } from '#test/e2e/support/other-engine.ts';
+import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
+import { killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+
+const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
+
+/** Builds a commit in an empty directory, with its own dependencies, and returns its program. */
+const programOfCommit = (commit: string, directory: string): string => {
+  const archive = join(directory, 'source.tar');
+  const repository = join(import.meta.dirname, '../../..');
+  execFileSync('git', ['archive', '--output', archive, commit], { cwd: repository });
+  const options = { cwd: directory, stdio: 'inherit' } as const;
+  execFileSync('tar', ['-xf', archive], options);
+  execFileSync(process.execPath, ['tools/run.mjs', 'tools/bundle.mjs', 'old'], options);
+  return join(directory, 'old/src/cli/main.js');
+};
+
+test('a cluster under load is upgraded node by node, and loses no acknowledged write', async (t) => {
+  const directory = temporaryDirectory(t);
+  const old =
+    oldCommit === undefined
+      ? programWithEngine(directory, { concat_ws: 'concat_xx' })
+      : programOfCommit(oldCommit, directory);
+  const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
+  t.after(() => cluster.remove());
+  const load = await RecordedLoad.start(cluster, 1);
+  t.after(() => load.stop());
+
+  const { nodes } = cluster.file;
+  for (const [at, { name, pid, config, data }] of nodes.entries()) {
+    await load.waitForProgress(`${name} is old`, 20);
+    await killPid(pid, 'SIGTERM');
+    await load.waitForProgress(`${name} is down`, 20);
+    startNode(t, config);
+    await eventually(`${name} is ready`, async () => {
+      return (await cluster.request(at, '/readyz').catch(() => undefined))?.status === 200;
+    });
+    // The new node follows and leads. The next one then leads too, and stops as the leader.
+    for (const leader of nodes.slice(at, at + 2)) {
+      await load.waitForProgress(`${name} is new`, 20);
+      await eventually(`${leader.name} leads`, async () => {
+        return (await stockade(['transfer', leader.name, '--data', data])).code === 0;
+      });
+    }
+  }
+  await load.waitForProgress('all nodes are new', 20);
+  await load.verify();
+  t.diagnostic(JSON.stringify(load.counts));
+  await assertReplicasMatch(cluster);
+
+  const store = join(cluster.directory, 'backups.json');
+  const verified = await stockade(['backups', 'verify', '--store', store]);
+  assert.equal(verified.code, 0, verified.stderr);
+});

@@ -1,0 +1,83 @@
+// This version opens the data directory and the archive of every release (release-data-main.ts).
+// If this test fails, the change has broken a format: see docs/reference/compatibility.md.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { Agent } from 'node:https';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { writeNodeCertificates } from '#cli/admission/prepare-first-node.ts';
+import { readDirectoryIdentity } from '#data-directory/node-files.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { contentHashOf } from '#test/backup/support.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { freePortBase, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
+import { sendRequest } from '#test/e2e/support/request.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { version } from '#version.ts';
+import type { ReleaseData } from './release-data-main.ts';
+
+process.umask(0o077);
+
+const releases = join(import.meta.dirname, '../../data/releases');
+
+/** Gives the node certificates from new CAs, and returns the one for clients. */
+const issueCertificates = (root: string): string => {
+  const { name, cluster } = readDirectoryIdentity(join(root, 'n1', 'data'), systemFiles);
+  const authority = AuthorityDirectory.create(join(root, 'authority'), { cluster });
+  const hosts = { host: '127.0.0.1', peerHosts: ['127.0.0.1'], httpsHosts: ['127.0.0.1'] };
+  const certs = join(root, 'n1', 'certs');
+  mkdirSync(certs);
+  writeNodeCertificates(certs, name, hosts, authority, (path, text) => writeFileSync(path, text));
+  return authority.trust('client');
+};
+
+const succeed = async (...args: readonly string[]): Promise<string> => {
+  const { code, stdout, stderr } = await stockade(args);
+  assert.equal(code, 0, stderr);
+  return stdout;
+};
+
+test('this minor version has its data', () => {
+  assert.ok(readdirSync(releases).includes(`${version.replace(/\d+$/, '0')}.tar.gz`));
+});
+
+for (const name of readdirSync(releases)) {
+  test(`the data in ${name}`, async (t) => {
+    const root = temporaryDirectory(t);
+    execFileSync('tar', ['-xzf', join(releases, name), '--no-same-owner', '-C', root]);
+    const expected = JSON.parse(readFileSync(join(root, 'expected.json'), 'utf8')) as ReleaseData;
+    if (expected.arch !== process.arch) return t.skip('entries replay only on their architecture');
+
+    await t.test('its archive is listed, verified and restored', async () => {
+      const store = ['--store', join(root, 'backups.json')];
+      assert.match(await succeed('history', ...store), /admin {2}CREATE TABLE logged/);
+      await succeed('backups', 'verify', ...store);
+      await succeed('restore', ...store, '--output', join(root, 'restored.sqlite'));
+      assert.equal(contentHashOf(join(root, 'restored.sqlite')), expected.content);
+    });
+
+    await t.test('its node replays the log, and has its rows, keys and users', async (t) => {
+      const agent = new Agent({ ca: issueCertificates(root) });
+      const port = await freePortBase(1);
+      const node = new RunningCommand([
+        ...['run', '--config', join(root, 'n1', 'node.yaml')],
+        ...['--http.listen', `127.0.0.1:${port}`, '--peer.listen', `127.0.0.1:${port + 1}`],
+      ]);
+      t.after(() => node.stop());
+      await node.waitForOutput(/"msg":"serving"/);
+      const post = async (name: string, path: string, body: string, headers = {}) => {
+        const options = { user: { name, password: expected.passwords[name] ?? '' }, body, headers };
+        return retryUntilReady(() => sendRequest(agent, port, path, options));
+      };
+      for (const { path, body, headers, response } of expected.requests) {
+        const user = path === '/db/query' ? 'reader' : 'admin';
+        assert.deepEqual((await post(user, path, body, headers)).json, response, body);
+      }
+      const written = await post('admin', '/db/execute', '["INSERT INTO logged VALUES (3)"]');
+      assert.match(written.text, /"last_insert_id":3/);
+      await succeed('audit', 'verify', '--data', join(root, 'n1'));
+    });
+  });
+}

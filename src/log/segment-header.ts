@@ -2,7 +2,6 @@
 // It fills a page, so that later writes never touch its sectors.
 
 import { crc32 } from 'node:zlib';
-import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { SegmentHeaderSchema } from '#protocol/generated/log_pb.js';
 import { decodeProto, encodeProto, uint64 } from '#protocol/protobuf.ts';

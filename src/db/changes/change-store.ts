@@ -10,7 +10,6 @@ import {
 import { ensureDirectory, fileBytes, syncFile } from '#db/storage/database-files.ts';
 import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { resyncWal } from '#db/storage/write-ahead-log.ts';
-import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { refuseNewerFormat } from '#version.ts';
 import { type ChangeEvent, eventBytes } from './change-event.ts';

@@ -70,6 +70,20 @@ export const recoverSegments = (
   return recovery.result();
 };
 
+/**
+ * Reads only the newest header, and leaves all other problems to the recovery.
+ *
+ * @throws CodedError `format_too_new`
+ */
+export const refuseNewerLog = (files: FileSystem, directory: string): void => {
+  try {
+    const path = join(directory, segmentNameOf(listSegmentNumbers(files, directory).at(-1) ?? 1));
+    withOpenFile(files, path, (file) => decodeSegmentHeader(readFirstPage(file), path));
+  } catch (error) {
+    if (error instanceof CodedError && error.code === 'format_too_new') throw error;
+  }
+};
+
 /** The numbers of the segments in the directory, ascending. */
 const listSegmentNumbers = (files: FileSystem, directory: string): number[] => {
   const numbers: number[] = [];

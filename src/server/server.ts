@@ -2,6 +2,7 @@
 // `stop` closes them. This process never blocks: disk writes, SQL, request parsing and password
 // hashing run in other threads and processes.
 
+import { join } from 'node:path';
 import { AuditLog } from '#audit/audit-log.ts';
 import { authFileRulesOf, parseAuthFile } from '#auth/auth-file.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
@@ -25,6 +26,7 @@ import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { useExtensions } from '#io/extension-list.ts';
+import { refuseNewerLog } from '#log/recover-log.ts';
 import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import { createAuditedRunner } from '#server/admin/admin-socket.ts';
@@ -220,6 +222,8 @@ const startRaftNode = async (
   onFailure: AsyncDisposableStack,
 ): Promise<RaftNode> => {
   const { config, effects, log } = options;
+  // The writer changes the database as it opens it, which is before the log is opened.
+  refuseNewerLog(effects.files, join(config.node.data, 'raft'));
   const { supervisor, writer } = await WriterSupervisor.open(
     {
       directory: config.node.data,

@@ -61,7 +61,7 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
   clusterTimeMs: bigint;
 
   /**
-   * The ID of the leader's engine, such as "0.1.0/5d41402a/bc4b2a76".
+   * The ID of the leader's engine, such as "1.0.0/5d41402a/bc4b2a76".
    *
    * @generated from field: optional string engine = 7;
    */

@@ -13,6 +13,7 @@ import type { NodeEffects } from '#io/effects.ts';
 import { closeOnFailure } from '#io/file-system.ts';
 import type { DurableLog, LogAppend } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
+import { refuseNewerLog } from '#log/recover-log.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
@@ -140,6 +141,7 @@ const openLocked = async (
   effects: NodeEffects,
 ): Promise<StoppedNode> => {
   requireLog(directory, identity, effects.files);
+  refuseNewerLog(effects.files, logDirectory(directory));
   const writer = openWriter({ dataDirectory: directory, cluster: identity.cluster, ...effects });
   try {
     const stopped = await openStoppedLog(logDirectory(directory));

@@ -27,6 +27,8 @@ export interface ReleaseData {
   }[];
 }
 
+process.umask(0o077);
+
 const target = join(import.meta.dirname, '../../data/releases', `${version}.tar.gz`);
 assert.ok(!existsSync(target), `${target} exists`);
 

@@ -1,5 +1,5 @@
 // Writes test/data/releases/VERSION.tar.gz, which every later version must open (releases.test.ts):
-// the directory of one node with its archive. Run it once for a release, and never change the result.
+// the directory of one node with its archive. Run it once for a release.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -60,10 +60,7 @@ const schema = `CREATE TABLE item (id INTEGER PRIMARY KEY, value, at DEFAULT CUR
   CREATE VIRTUAL TABLE words USING fts5(text);
   CREATE TRIGGER copy AFTER INSERT ON item WHEN typeof(new.value) = 'text'
     BEGIN INSERT INTO words VALUES (new.value); END`;
-const file = fileOf(
-  { after: (remove) => cleanUp.defer(async () => void (await remove())) },
-  schema,
-);
+const file = fileOf({ after: (remove) => cleanUp.defer(() => Promise.resolve(remove())) }, schema);
 await post('/db/load', readFileSync(file));
 await cluster.execute(0, ['CREATE VIRTUAL TABLE points USING vec0(e float[2])']);
 const store = openDirectoryStore(join(directory, 'backups'), systemFiles);

@@ -60,7 +60,7 @@ const schema = `CREATE TABLE item (id INTEGER PRIMARY KEY, value, at DEFAULT CUR
   CREATE VIRTUAL TABLE words USING fts5(text);
   CREATE TRIGGER copy AFTER INSERT ON item WHEN typeof(new.value) = 'text'
     BEGIN INSERT INTO words VALUES (new.value); END`;
-const file = fileOf({ after: (remove) => cleanUp.defer(() => Promise.resolve(remove())) }, schema);
+const file = fileOf({ after: (remove) => cleanUp.defer(remove) }, schema);
 await post('/db/load', readFileSync(file));
 await cluster.execute(0, ['CREATE VIRTUAL TABLE points USING vec0(e float[2])']);
 const store = openDirectoryStore(join(directory, 'backups'), systemFiles);

@@ -11,9 +11,12 @@ import { setupStatements } from './workloads.ts';
 export interface BenchCluster {
   /** The API port of the leader. */
   readonly port: number;
+  readonly followerPort: number;
   /** The password of the user `admin`. */
   readonly password: string;
   readonly pids: readonly number[];
+  /** Sends a request to the leader, and returns the response. @throws AssertionError */
+  readonly post: (path: string, body?: string | Buffer, contentType?: string) => Promise<string>;
   /** @throws AssertionError if a statement fails */
   readonly execute: (statements: readonly unknown[], path?: string) => Promise<void>;
 }
@@ -34,19 +37,29 @@ const prepare = async (
   password: string,
   pids: readonly number[],
 ): Promise<BenchCluster> => {
-  const agent = new Agent({ ca: readFileSync(ca) });
+  const agent = new Agent({ ca: readFileSync(ca), keepAlive: true, timeout: 4000 });
   const user = { name: 'admin', password };
   const port = await eventually('a leader is elected', async () => {
     const response = await sendRequest(agent, portBase, '/leader', { user }).catch(() => undefined);
     return Number(/"api_addr":\s*"[^"]*:(\d+)"/.exec(response?.text ?? '')?.[1]) || undefined;
   });
-  const execute = async (statements: readonly unknown[], path = '/db/execute'): Promise<void> => {
-    const body = JSON.stringify(statements);
-    const { status, text } = await sendRequest(agent, port, path, { user, body });
+  const post: BenchCluster['post'] = async (path, body = '', type = 'application/json') => {
+    const headers = { 'content-type': type };
+    const { status, text } = await sendRequest(agent, port, path, {
+      user,
+      body,
+      headers,
+      timeoutMs: 600_000,
+    });
     assert.ok(status === 200 && !text.includes('"error"'), text);
+    return text;
+  };
+  const execute = async (statements: readonly unknown[], path = '/db/execute'): Promise<void> => {
+    await post(path, JSON.stringify(statements));
   };
   await execute(setupStatements);
-  return { port, password, pids, execute };
+  const followerPort = port === portBase ? portBase + 10 : portBase;
+  return { port, followerPort, password, pids, post, execute };
 };
 
 /**

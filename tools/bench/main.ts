@@ -13,6 +13,7 @@ import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
 import { memoryMiBOf } from './process-tree.ts';
 import { measureVectors } from './vectors.ts';
+import { loads, schemaChanges, transactions } from './waits.ts';
 import { distinctTexts, documents, variants, workloads } from './workloads.ts';
 import { alternate, runWrk } from './wrk.ts';
 
@@ -105,6 +106,22 @@ const throughput = async (options: Options): Promise<void> => {
   }
 };
 
+const waits = async ({ only }: { readonly only: string }): Promise<void> => {
+  const stockade = await start(3);
+  const groups = {
+    transactions: transactions(stockade),
+    schema: schemaChanges(stockade, [20, 200, 2000]),
+    loads: loads(stockade, directory),
+  };
+  printHeadings('Operation', 'Time (ms)', 'Compared with', 'Time (ms)', 'Ratio');
+  const time = (ms: number) => (ms < 100 ? ms.toPrecision(2) : ms);
+  for (const [, group] of Object.entries(groups).filter(([name]) => name.match(only))) {
+    for await (const { name, ms, baseline, baselineMs } of group) {
+      printRow(name, time(ms), baseline, time(baselineMs), (ms / baselineMs).toFixed(1));
+    }
+  }
+};
+
 const soak = async ({ minutes }: { readonly minutes: number }): Promise<void> => {
   const stockade = await start(3);
   printHeadings('Minute', 'Requests/s', 'Memory per node (MiB)');
@@ -144,6 +161,11 @@ program
   .option('--idle <seconds>', 'pause before idle memory is measured', Number, 0)
   .option('--only <regex>', 'run the workloads whose names match', '')
   .action(throughput);
+program
+  .command('waits')
+  .description('interactive transactions, schema changes and loads, on three nodes')
+  .option('--only <regex>', 'of transactions, schema and loads, run those that match', '')
+  .action(waits);
 program
   .command('soak')
   .description('memory of three nodes while every SQL text is different')

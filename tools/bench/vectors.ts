@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import Database from 'better-sqlite3';
 import { load } from 'sqlite-vec';
 import type { BenchCluster } from './clusters.ts';
+import { elapsedMs, median } from './timing.ts';
 
 const [rows, dimensions, rowsPerBatch, searches] = [50_000, 384, 200, 15];
 
@@ -40,12 +41,6 @@ const libsqlIndex: Dialect = {
 
 const randomVector = (): Buffer =>
   Buffer.from(Float32Array.from({ length: dimensions }, () => Math.random() - 0.5).buffer);
-
-const elapsedMs = async (work: () => unknown): Promise<number> => {
-  const startMs = performance.now();
-  await work();
-  return performance.now() - startMs;
-};
 
 /** Returns the seconds that the inserts took. */
 const fill = async (run: Run, { schema, table }: Dialect, count: number): Promise<number> => {
@@ -135,8 +130,5 @@ export const measureVectors = async (
   for (let round = 0; round < searches; round++) {
     for (const { search, times } of loaded) times.push(await search());
   }
-  return loaded.map(({ times, ...result }) => ({
-    ...result,
-    medianMs: times.sort((left, right) => left - right)[Math.floor(searches / 2)] ?? 0,
-  }));
+  return loaded.map(({ times, ...result }) => ({ ...result, medianMs: median(times) }));
 };

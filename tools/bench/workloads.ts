@@ -20,6 +20,7 @@ export interface Workload {
   /** Sent in rotation. */
   readonly requests: readonly Request[];
   readonly newConnections?: boolean;
+  readonly throughFollower?: boolean;
 }
 
 const insertSql = "INSERT INTO event (item, note) VALUES (?, 'note')";
@@ -76,6 +77,9 @@ export const workloads: readonly Workload[] = [
   ...[1, 64].map((clients) => workload('read by key', clients, read)),
   ...[1, 64].map((clients) => workload('insert', clients, insert)),
   ...[1, 64].map((clients) => workload('half reads, half updates', clients, read, update)),
+  workload('linearizable read', 16, ['/db/query?level=linearizable', read[1]]),
+  workload('queued insert, with `wait`', 64, ['/db/execute?queue&wait', insert[1]]),
+  { ...workload('insert through a follower', 16, insert), throughFollower: true },
   workload('update with a join', 16, ['/db/execute', `[["${join}", @]]`]),
   { ...workload('read, a new connection each time', 16, read), newConnections: true },
   workload('100 inserts in a transaction', 4, bulkInsert),

@@ -16,7 +16,7 @@ export interface Measurement {
 
 /** Draws keys from 1 to `keys`. Failed requests are reported and set the exit status. */
 export const runWrk = (
-  { port, password, pids }: BenchCluster,
+  { port, followerPort, password, pids }: BenchCluster,
   workload: Workload,
   duration: number,
   keys = rows,
@@ -33,7 +33,7 @@ export const runWrk = (
     `--duration=${duration}s`,
     `--script=${join(import.meta.dirname, 'request.lua')}`,
     ...headers.map((header) => `--header=${header}`),
-    `https://127.0.0.1:${port}`,
+    `https://127.0.0.1:${workload.throughFollower ? followerPort : port}`,
     `${keys}`,
     ...workload.requests.flat(),
   ];

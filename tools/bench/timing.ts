@@ -1,0 +1,10 @@
+// Times work that the benchmark's own process does.
+
+export const elapsedMs = async (work: () => unknown): Promise<number> => {
+  const startMs = performance.now();
+  await work();
+  return performance.now() - startMs;
+};
+
+export const median = (values: readonly number[]): number =>
+  values.toSorted((left, right) => left - right)[Math.floor(values.length / 2)] ?? 0;

@@ -1,0 +1,118 @@
+// What applications and operators wait for: schema changes, interactive transactions and loads.
+// Each is compared with something simpler, in the same run.
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { BenchCluster } from './clusters.ts';
+import { elapsedMs, median } from './timing.ts';
+import { rows } from './workloads.ts';
+
+export interface Comparison {
+  readonly name: string;
+  readonly ms: number;
+  readonly baseline: string;
+  readonly baselineMs: number;
+}
+
+const rounds = 40;
+const clients = 16;
+
+const randomKey = (): number => 1 + Math.floor(Math.random() * rows);
+const update = (key: number) => ['UPDATE item SET amount = amount + 1 WHERE id = ?', key];
+
+const createTable = (number: number): string =>
+  `CREATE TABLE IF NOT EXISTS table${number} (id INTEGER PRIMARY KEY, name TEXT NOT NULL UNIQUE,
+    parent INTEGER REFERENCES table0, created TEXT DEFAULT CURRENT_TIMESTAMP)`;
+
+/** The median time of DDL, as the schema grows to each of these numbers of tables. */
+export async function* schemaChanges(
+  { execute }: BenchCluster,
+  sizes: readonly number[],
+): AsyncGenerator<Comparison> {
+  let tables = 0;
+  /** Alternates with writes, so that the first write after a change is paid for too. */
+  const compare = async (name: string, sql: () => string): Promise<Comparison> => {
+    const [changes, writes]: [number[], number[]] = [[], []];
+    const write = () => elapsedMs(() => execute([update(randomKey())]));
+    for (let round = 0; round < rounds; round++) writes.push(await write());
+    for (let round = 0; round < rounds; round++) {
+      changes.push((await elapsedMs(() => execute([sql()]))) + (await write()));
+    }
+    const baselineMs = median(writes);
+    return { name, ms: median(changes) - baselineMs, baseline: 'one write', baselineMs };
+  };
+  for (let round = 0; round < 2000; round++) await execute([update(randomKey())]);
+  for (const size of sizes) {
+    const missing = Math.max(0, size - tables);
+    await execute(Array.from({ length: missing }, () => createTable(tables++)));
+    const among = `among ${size.toLocaleString('en')} tables`;
+    yield await compare(`\`CREATE TABLE IF NOT EXISTS\` of an existing one, ${among}`, () =>
+      createTable(0),
+    );
+    yield await compare(`\`CREATE TABLE\`, ${among}`, () => createTable(tables++));
+  }
+}
+
+/** The time between two completions, while all clients repeat `work`. */
+const intervalMs = async (work: () => Promise<unknown>, seconds: number): Promise<number> => {
+  const endMs = performance.now() + seconds * 1000;
+  let count = 0;
+  const repeat = async (): Promise<void> => {
+    for (; performance.now() < endMs; count++) await work();
+  };
+  return (await elapsedMs(() => Promise.all(Array.from({ length: clients }, repeat)))) / count;
+};
+
+export async function* transactions({ execute, post }: BenchCluster): AsyncGenerator<Comparison> {
+  const transact = async (): Promise<void> => {
+    const key = randomKey();
+    const path = `/db/transaction/${JSON.parse(await post('/db/transaction')).id}`;
+    await execute([['SELECT amount FROM item WHERE id = ?', key]], path);
+    await execute([update(key)], path);
+    await post(`${path}/commit`);
+  };
+  const [interactive, single]: [number[], number[]] = [[], []];
+  for (let round = 0; round < 5; round++) {
+    interactive.push(await intervalMs(transact, 3));
+    single.push(await intervalMs(() => execute([update(randomKey())]), 3));
+  }
+  yield {
+    name: `Interactive transactions (read, update, commit), ${clients} clients`,
+    ms: median(interactive),
+    baseline: 'single writes',
+    baselineMs: median(single),
+  };
+}
+
+const fillSql = `CREATE TABLE message (id INTEGER PRIMARY KEY, sender INTEGER, sent REAL, body TEXT);
+  CREATE INDEX message_sender ON message (sender);
+  INSERT INTO message SELECT value, abs(random() % 10000), value / 8.0, hex(randomblob(80))
+    FROM generate_series(1, 550000)`;
+
+/** Replaces the cluster's database. Needs `sqlite3`. */
+export async function* loads(
+  { post }: BenchCluster,
+  directory: string,
+): AsyncGenerator<Comparison> {
+  const sqlite3 = (...args: readonly string[]) => execFileSync('sqlite3', args, { cwd: directory });
+  const load = (file: string, type: string): Promise<number> => {
+    const body = readFileSync(join(directory, file));
+    return elapsedMs(() => post('/db/load?replace', body, type));
+  };
+  sqlite3('source.sqlite', fillSql, '.output source.sql', '.dump');
+  yield {
+    name: 'Loading a dump of 110 MB',
+    ms: await load('source.sql', 'text/plain'),
+    baseline: '`sqlite3`',
+    baselineMs: await elapsedMs(() => sqlite3('dumped.sqlite', '.read source.sql')),
+  };
+  yield {
+    name: 'Loading a database file of 110 MB',
+    ms: await load('source.sqlite', 'application/octet-stream'),
+    baseline: 'copying and checking it with `sqlite3`',
+    baselineMs: await elapsedMs(() => {
+      sqlite3('source.sqlite', '.backup copy.sqlite');
+      sqlite3('copy.sqlite', 'PRAGMA integrity_check');
+    }),
+  };
+}

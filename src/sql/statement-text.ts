@@ -26,6 +26,10 @@ export interface ParsedStatement extends StatementClass {
 export const touchesSchema = ({ access, explained }: ParsedStatement): boolean =>
   !explained && (access === 'schema' || access === 'maintenance');
 
+/** `IF NOT EXISTS` and `IF EXISTS` can make these do nothing. */
+export const mayChangeNothing = ({ verb }: ParsedStatement): boolean =>
+  verb === 'CREATE' || verb === 'DROP';
+
 /**
  * Whether later statements were authorized on the assumption that this one succeeds: DDL,
  * transaction control and request-scoped pragmas. A held transaction passes those that did

@@ -38,10 +38,10 @@ export interface AuthorizerOptions {
   readonly foreignKeys?: boolean;
 }
 
-/** Authorizes requests against one version of the schema. */
+/** Authorizes requests against one version of the schema at a time. */
 export class Authorizer {
   /** The distinct literals in the definitions of indexes; see `parameterize`. */
-  readonly indexLiterals: readonly string[];
+  indexLiterals: readonly string[];
   readonly #schemaDb: SchemaDb;
   readonly #origin: Origin;
   readonly #foreignKeys: boolean;
@@ -53,10 +53,14 @@ export class Authorizer {
   constructor(schema: readonly SchemaObject[], options: AuthorizerOptions = {}) {
     this.#origin = options.origin ?? 'request';
     this.#foreignKeys = options.foreignKeys ?? false;
-    const indexes = schema.filter(({ type }) => type === 'index');
-    this.indexLiterals = [...new Set(indexes.flatMap(({ sql }) => literalsOf(sql)))];
+    this.indexLiterals = indexLiteralsOf(schema);
     // In a file, an object may be older than the virtual table that reserves its name.
     this.#schemaDb = new SchemaDb(schema, { defensive: this.#origin === 'request' });
+  }
+
+  setSchema(schema: readonly SchemaObject[]): void {
+    this.indexLiterals = indexLiteralsOf(schema);
+    this.#schemaDb.setSchema(schema);
   }
 
   /** One result for each text. A text is authorized in the state that the earlier ones leave. */
@@ -297,6 +301,11 @@ export class Authorizer {
     return [...new Set([...reads, ...tables, ...contents])];
   }
 }
+
+const indexLiteralsOf = (schema: readonly SchemaObject[]): readonly string[] => {
+  const indexes = schema.filter(({ type }) => type === 'index');
+  return [...new Set(indexes.flatMap(({ sql }) => literalsOf(sql)))];
+};
 
 const allowedDefaults: Allowed = {
   kind: 'allowed',

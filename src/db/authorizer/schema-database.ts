@@ -4,7 +4,7 @@
 // process would break each other's locks.
 //
 // No transaction is kept open, because SQLite ignores `PRAGMA foreign_keys` inside one. DDL is
-// undone by building the database again.
+// undone by creating what it dropped or, if that is not enough, by building the database again.
 import { constants, DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { currentFunctionNames } from '#db/determinism/time-functions.ts';
@@ -69,11 +69,13 @@ export const schemaDbErrorFrom = (thrown: unknown): string | undefined =>
 export class SchemaDb {
   /** The first object of the schema that could not be created. */
   broken: BrokenObject | undefined;
-  readonly #schema: readonly SchemaObject[];
+  #schema: readonly SchemaObject[];
   readonly #options: SchemaDbOptions;
   #database: DatabaseSync;
   #loadModulesFor: (text: string) => void = () => undefined;
   #changes: SchemaChange[] = [];
+  /** The version at which the database had exactly `#schema`. */
+  #loadedVersion: string | undefined;
   #settings: Settings = {};
   #authorizer: AuthorizerCallback | undefined;
   #refusal: Refusal | undefined;
@@ -86,7 +88,14 @@ export class SchemaDb {
     this.#schema = schema;
     this.#options = options;
     this.#database = this.#open();
-    this.#load();
+    this.#load(schema);
+  }
+
+  /** Replaces the original schema, and discards all changes. Cheap if objects were only added. */
+  setSchema(schema: readonly SchemaObject[]): void {
+    this.#schema = schema;
+    this.#loadedVersion = undefined;
+    this.#discardChanges();
   }
 
   /**
@@ -96,9 +105,7 @@ export class SchemaDb {
    */
   moveTo(changes: readonly SchemaChange[]): string | undefined {
     if (!this.#changes.every((change, at) => isDeepStrictEqual(change, changes[at]))) {
-      this.#database.close();
-      this.#database = this.#open();
-      this.#load();
+      this.#discardChanges();
     }
     for (const change of changes.slice(this.#changes.length)) {
       const error = this.apply(change);
@@ -314,14 +321,36 @@ export class SchemaDb {
     return database;
   }
 
-  #load(): void {
+  #version(): string {
+    return ['main', 'temp']
+      .map((name) => this.#queryColumn(`PRAGMA ${name}.schema_version`))
+      .join();
+  }
+
+  #discardChanges(): void {
     this.#changes = [];
-    this.#settings = {};
+    this.configure({});
+    if (this.#version() === this.#loadedVersion) return;
+    const missing = new Map(this.#schema.map((object) => [object.sql, object]));
+    const isPartOfSchema =
+      this.broken === undefined &&
+      this.temporaryObjects().length === 0 &&
+      this.objects().every(({ name, sql }) => missing.delete(sql) || name.startsWith('sqlite_'));
+    if (!isPartOfSchema) {
+      this.#database.close();
+      this.#database = this.#open();
+    }
+    this.#load(isPartOfSchema ? [...missing.values()] : this.#schema);
+  }
+
+  /** Creates the objects of the schema that the database lacks. */
+  #load(missing: readonly SchemaObject[]): void {
+    this.broken = undefined;
     this.#clearCaches();
     const shadows = tablesAmong(this.#schema).filter(({ kind }) => kind === 'shadow');
     const shadowNames = new Set(shadows.map(({ name }) => name));
     this.#database.enableDefensive(false);
-    for (const { type, name, sql } of inLoadOrder(this.#schema)) {
+    for (const { type, name, sql } of inLoadOrder(missing)) {
       if (name.startsWith('sqlite_')) continue;
       if (type === 'table' && shadowNames.has(name) && this.has(name)) continue;
       const error = this.execute(sql);
@@ -335,10 +364,13 @@ export class SchemaDb {
       this.#refusal ??= refusal;
       return constants.SQLITE_DENY;
     });
+    this.#loadedVersion = this.#version();
   }
 
   #alterColumn(change: ColumnChange): void {
     const table = alteredTable(this.#objectsIn('main.sqlite_schema'), change);
+    // Editing sqlite_schema does not change its version.
+    this.#loadedVersion = undefined;
     this.#database.enableDefensive(false);
     try {
       this.#database.exec(`${storeTableSql(table)}; PRAGMA writable_schema = RESET`);
@@ -381,8 +413,8 @@ const bothSchemas = '(SELECT * FROM main.sqlite_schema UNION ALL SELECT * FROM t
 /** Always present here. If the real database lacks one, it reports that itself. */
 const sqliteTables = `PRAGMA writable_schema = ON;
   CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
-  CREATE TABLE sqlite_stat1(tbl,idx,stat);
-  CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample);
+  CREATE TABLE IF NOT EXISTS sqlite_stat1(tbl,idx,stat);
+  CREATE TABLE IF NOT EXISTS sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample);
   PRAGMA writable_schema = OFF`;
 
 const parentsQuery = `SELECT lower(f."table")

@@ -164,6 +164,8 @@ class SqliteReader implements Reader {
   #unfinishedRead: Generator<Buffer, Buffer | undefined> | undefined;
   #authorizer: Authorizer | undefined;
   #schemaIndex = -1;
+  /** The authorizer follows the schema only when it is needed. */
+  #authorizerSchemaIndex = -1;
 
   constructor(connection: QueryConnection, options: ReaderOptions) {
     const { engine } = connection;
@@ -443,17 +445,16 @@ class SqliteReader implements Reader {
   }
 
   #currentAuthorizer(): Authorizer {
-    const { engine } = this.#connection;
-    this.#authorizer ??= new Authorizer(
-      objectsOf(engine).filter(({ name }) => !isInternalName(name)),
-      { foreignKeys: this.enforcesForeignKeys() },
-    );
+    this.#authorizer ??= new Authorizer([], { foreignKeys: this.enforcesForeignKeys() });
+    if (this.#authorizerSchemaIndex !== this.#schemaIndex) {
+      const objects = objectsOf(this.#connection.engine);
+      this.#authorizer.setSchema(objects.filter(({ name }) => !isInternalName(name)));
+      this.#authorizerSchemaIndex = this.#schemaIndex;
+    }
     return this.#authorizer;
   }
 
   #invalidateSchema(): void {
-    this.#authorizer?.close();
-    this.#authorizer = undefined;
     this.#texts.invalidatePrepared();
     // SQLite detects schema changes by itself, but not new statistics.
     this.#connection.engine.reloadSchema();

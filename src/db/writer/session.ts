@@ -8,7 +8,12 @@ import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Command } from '#protocol/command.ts';
 import type { RecordedFailure } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
-import { affectsAuthorization, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
+import {
+  affectsAuthorization,
+  mayChangeNothing,
+  type ParsedStatement,
+  touchesSchema,
+} from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { type DroppedParents, noDroppedParents } from './dropped-parents.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
@@ -351,8 +356,7 @@ export class Session {
     const dropped = watchesDrops ? runner.droppedParentsAfter(this.#dropped, parsed) : undefined;
     this.#schemaTouched ||= touchesSchema(parsed);
     // TEMP objects and a needless IF NOT EXISTS leave other requests' authorizations valid.
-    const mayChangeNothing = parsed.verb === 'CREATE' || parsed.verb === 'DROP';
-    const version = mayChangeNothing ? runner.schemaVersion() : undefined;
+    const version = mayChangeNothing(parsed) ? runner.schemaVersion() : undefined;
     let outcome = runner.run(single, render);
     if (!this.#transactions.open) return outcome;
     if (dropped !== undefined && outcome.code === '') {
@@ -377,7 +381,7 @@ export class Session {
       outcome = runner.report(render, foreignKeyError);
     } else if (outcome.code !== '') runner.afterRollback(this.#schemaTouched);
     else if (touchesSchema(parsed)) {
-      this.#schemaChanged ||= !mayChangeNothing || runner.schemaVersion() !== version;
+      this.#schemaChanged ||= runner.schemaVersion() !== version;
       if (affectsAuthorization(parsed)) this.#prefix.push(parsed);
     }
     if (level !== undefined) this.#releaseUnused();

@@ -51,7 +51,7 @@ import { operatorExtensions } from '#io/extension-list.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createdKind, isPlainCreate } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
-import { type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
+import { mayChangeNothing, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { type DroppedParents, droppedParentsAfter, findRebuildError } from './dropped-parents.ts';
 import { ForeignKeys } from './foreign-keys.ts';
@@ -181,9 +181,9 @@ export class StatementRunner {
     this.texts.invalidatePrepared();
   }
 
-  /** Changes with the main schema. Its value differs between replicas. */
-  schemaVersion(): SqlValue {
-    return runInternal(() => this.#engine.value('PRAGMA main.schema_version'));
+  /** Changes with the schema. Its value differs between replicas. */
+  schemaVersion(database: 'main' | 'temp' = 'main'): SqlValue {
+    return runInternal(() => this.#engine.value(`PRAGMA ${database}.schema_version`));
   }
 
   dependsOnKeys(parsed: ParsedStatement): boolean {
@@ -263,6 +263,7 @@ export class StatementRunner {
       const text = asRead ? formatEmptyResult(render, 0) : formatWriteResult(render, 0n, 0, 0);
       return { code: '', ...noEffect, text };
     }
+    const neededReset = this.#needsReset;
     this.#needsReset ||= touchesSchema(parsed);
     const buildsIndex =
       touchesSchema(parsed) && (parsed.verb === 'REINDEX' || createdKind(parsed) === 'INDEX');
@@ -301,12 +302,19 @@ export class StatementRunner {
       return this.#runReadOnly(parsed, prepared, bound.bindings, render);
     }
     const mark = isPlainCreate(parsed) ? this.#addedObjects.mark() : undefined;
+    const versions = mayChangeNothing(parsed) ? this.#schemaVersions() : undefined;
     const mayCascade = parsed.verb === 'DROP' && this.#hasVirtualTables;
     const outcome = mayCascade
       ? this.#runInSavepoint(parsed, prepared, bound.bindings, render)
       : this.#runPrepared(parsed, prepared, bound.bindings, render);
-    if (outcome.code === '' && touchesSchema(parsed)) this.#afterSchemaChange(parsed, mark);
+    if (outcome.code !== '' || !touchesSchema(parsed)) return outcome;
+    if (versions === this.#schemaVersions()) this.#needsReset = neededReset;
+    else this.#afterSchemaChange(parsed, mark);
     return outcome;
+  }
+
+  #schemaVersions(): string {
+    return [this.schemaVersion('main'), this.schemaVersion('temp')].join();
   }
 
   /**

@@ -46,6 +46,7 @@ export const clearChanges = (dataDirectory: string, files: FileSystem): void => 
         bytes = 0; COMMIT`);
 };
 
+/** `events` has a rowid: without one, an event of 1 KiB would take an overflow page of 4 KiB. */
 const createTablesSql = `
   CREATE TABLE IF NOT EXISTS position (
     key INTEGER PRIMARY KEY CHECK (key = 0),
@@ -66,7 +67,7 @@ const createTablesSql = `
     head TEXT NOT NULL,
     images TEXT NOT NULL,
     PRIMARY KEY (entry, number)
-  ) STRICT, WITHOUT ROWID;`;
+  ) STRICT;`;
 
 /** The events of one node. */
 export class ChangeStore {

@@ -374,7 +374,7 @@ export const sections = {
     retentionBytes: integer(
       retentionBytesDefault,
       [retentionBytesMin, TiB],
-      'Bytes of captured changes that this node keeps; the oldest are dropped first.',
+      'Bytes of captured changes that this node keeps; the oldest are dropped first. Their file can be about twice as large.',
     ),
     endpoint: optional(
       'The https:// URL to which the leader posts changes. If empty, the webhook is disabled.',

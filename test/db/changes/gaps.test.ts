@@ -1,8 +1,9 @@
 // A gap is reported exactly when changes are missing from the stream.
 import assert from 'node:assert/strict';
-import { cpSync, mkdirSync, readFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
+import { changeStorePath } from '#db/changes/change-store.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { writeQuarantine } from '#db/storage/quarantine-mark.ts';
@@ -111,6 +112,21 @@ test('a full store drops its oldest events and reports the last dropped index', 
     Array.from({ length: 31 - page.droppedIndex }, (_, at) => (page.droppedIndex ?? 0) + 1 + at),
   );
 });
+
+for (const valueBytes of [100, 1100, 2100, 4200]) {
+  test(`events of ${valueBytes} bytes take little more than twice the retention at most`, (t) => {
+    const directory = temporaryDirectory(t);
+    const retainedBytes = 1_000_000;
+    const writer = writerIn(t, directory, { changes: { ...captureSettings, retainedBytes } });
+    executeJson(writer, [table]);
+    const insert = `INSERT INTO t SELECT NULL, printf('%.${valueBytes}c', 'x')
+      FROM json_each('[${Array.from({ length: Math.ceil(40_000 / valueBytes) }, () => 0).join()}]')`;
+    for (let count = 0; count < 75; count++) executeJson(writer, [insert]);
+    writer.close();
+    const { size } = statSync(changeStorePath(directory));
+    assert.ok(size > 0.5 * retainedBytes && size < 2.2 * retainedBytes, String(size));
+  });
+}
 
 test('a database file that is loaded is a gap, and writes to it are captured', (t) => {
   const directory = temporaryDirectory(t);

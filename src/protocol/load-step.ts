@@ -6,7 +6,7 @@ import { decodeProto, encodeProto, formatOf, malformedMessage } from './protobuf
 export const loadExpiryMs = 30_000;
 
 /** Small enough that a chunk does not delay other traffic for long. */
-export const loadChunkBytesMax = 256 * 1024;
+export const loadChunkBytesMax = 1024 * 1024;
 
 /** Bytes of a load's id. */
 export const loadIdBytes = 16;

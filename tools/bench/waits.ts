@@ -34,7 +34,8 @@ export async function* schemaChanges(
   const compare = async (name: string, sql: () => string): Promise<Comparison> => {
     const [changes, writes]: [number[], number[]] = [[], []];
     const write = () => elapsedMs(() => execute([update(randomKey())]));
-    for (let round = 0; round < rounds; round++) writes.push(await write());
+    // Enough that the median is not affected by the changes before them.
+    for (let round = 0; round < 10 * rounds; round++) writes.push(await write());
     for (let round = 0; round < rounds; round++) {
       changes.push((await elapsedMs(() => execute([sql()]))) + (await write()));
     }

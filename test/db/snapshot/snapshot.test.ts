@@ -250,7 +250,7 @@ const corruptions: Readonly<Record<string, Corruption>> = {
   },
   'another format': {
     sql: "UPDATE _stockade_values SET value = 99 WHERE name = 'format'",
-    reason: /format 99/,
+    reason: /^format_too_new: .*format version 99/,
   },
   'no configuration': {
     sql: "DELETE FROM _stockade_values WHERE name = 'configuration'",

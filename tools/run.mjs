@@ -4,7 +4,7 @@
 //   node tools/run.mjs FILE [ARGUMENT ...]        run a source file of the project
 //   node tools/run.mjs --bin NAME [ARGUMENT ...]  run a command of an installed package
 import { spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from './find-node.mjs';
 import { requireNode, runInPlace, runProgram, runtimeOptions } from './run-program.mjs';
@@ -35,6 +35,15 @@ const install = () => {
   }
 };
 
+/** Waits for another terminal's `npm ci`, whose files a second one would delete. */
+const installOnce = () => {
+  const lock = openSync(join(root, 'package-lock.json'));
+  // The lock outlives flock(1): it belongs to the open file, which this process shares.
+  spawnSync('flock', ['3'], { stdio: ['ignore', 2, 2, lock] });
+  if (!isInstalled()) install();
+  closeSync(lock);
+};
+
 const binOf = (name) => {
   const path = join(root, 'node_modules', '.bin', name);
   if (existsSync(path)) return path;
@@ -47,7 +56,7 @@ if (first === undefined) {
   process.stderr.write('usage: node tools/run.mjs FILE | --bin NAME [ARGUMENT ...]\n');
   process.exit(2);
 }
-if (!isInstalled()) install();
+if (!isInstalled()) installOnce();
 const node = requireNode();
 if (first === '--bin') {
   const [name = '', ...parameters] = rest;

@@ -10,7 +10,7 @@ const report = (text: string): void => {
 
 const backup = clientCommand('backup')
   .description('save the database of a running cluster as a SQLite file')
-  .argument('<FILE>', 'the file to write, or - for standard output')
+  .argument('<FILE>', 'the file to write or replace, or - for standard output')
   .option('--gzip', 'compress the file')
   .option('--vacuum', 'omit free pages')
   .addHelpText('after', '\nExample: stockade backup before-upgrade.sqlite')
@@ -30,7 +30,7 @@ const backup = clientCommand('backup')
 
 const dump = clientCommand('dump')
   .description('save the database of a running cluster as SQL text')
-  .argument('<FILE>', 'the file to write, or - for standard output')
+  .argument('<FILE>', 'the file to write or replace, or - for standard output')
   .option('--tables <A,B>', 'only these tables')
   .addHelpText('after', '\nExample: stockade dump - > everything.sql')
   .action((file, { tables, ...connection }) => {

@@ -19,6 +19,8 @@ export interface BenchCluster {
   readonly post: (path: string, body?: string | Buffer, contentType?: string) => Promise<string>;
   /** @throws AssertionError if a statement fails */
   readonly execute: (statements: readonly unknown[], path?: string) => Promise<void>;
+  /** Waits for the followers, whose work would slow the next measurement. Not for rqlite. */
+  readonly settle: () => Promise<unknown>;
 }
 
 /** All started servers, for the caller to stop. */
@@ -57,9 +59,14 @@ const prepare = async (
   const execute = async (statements: readonly unknown[], path = '/db/execute'): Promise<void> => {
     await post(path, JSON.stringify(statements));
   };
+  const settle = () =>
+    eventually('all nodes have applied every entry', async () => {
+      const { text } = await sendRequest(agent, port, '/nodes?lag', { user });
+      return text.match(/"lag_entries":0\b/g)?.length === pids.length;
+    });
   await execute(setupStatements);
   const followerPort = port === portBase ? portBase + 10 : portBase;
-  return { port, followerPort, password, pids, post, execute };
+  return { port, followerPort, password, pids, post, execute, settle };
 };
 
 /**

@@ -26,7 +26,7 @@ const createTable = (number: number): string =>
 
 /** The median time of DDL, as the schema grows to each of these numbers of tables. */
 export async function* schemaChanges(
-  { execute }: BenchCluster,
+  { execute, settle }: BenchCluster,
   sizes: readonly number[],
 ): AsyncGenerator<Comparison> {
   let tables = 0;
@@ -34,6 +34,7 @@ export async function* schemaChanges(
   const compare = async (name: string, sql: () => string): Promise<Comparison> => {
     const [changes, writes]: [number[], number[]] = [[], []];
     const write = () => elapsedMs(() => execute([update(randomKey())]));
+    await settle();
     // Enough that the median is not affected by the changes before them.
     for (let round = 0; round < 10 * rounds; round++) writes.push(await write());
     for (let round = 0; round < rounds; round++) {
@@ -92,13 +93,16 @@ const fillSql = `CREATE TABLE message (id INTEGER PRIMARY KEY, sender INTEGER, s
 
 /** Replaces the cluster's database. Needs `sqlite3`. */
 export async function* loads(
-  { post }: BenchCluster,
+  { post, settle }: BenchCluster,
   directory: string,
 ): AsyncGenerator<Comparison> {
   const sqlite3 = (...args: readonly string[]) => execFileSync('sqlite3', args, { cwd: directory });
-  const load = (file: string, type: string): Promise<number> => {
+  const load = async (file: string, type: string): Promise<number> => {
     const body = readFileSync(join(directory, file));
-    return elapsedMs(() => post('/db/load?replace', body, type));
+    await settle();
+    const ms = await elapsedMs(() => post('/db/load?replace', body, type));
+    await settle();
+    return ms;
   };
   sqlite3('source.sqlite', fillSql, '.output source.sql', '.dump');
   yield {

@@ -66,7 +66,10 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       const since = performance.now();
       await waitForAlarm(at);
       const tookMs = performance.now() - since;
-      assert.equal((await cluster.request(at, '/readyz')).status, 503);
+      // /status asks the node, while /readyz uses the state that the node last published.
+      await eventually(`node ${at} is not ready`, async () => {
+        return (await cluster.request(at, '/readyz')).status === 503;
+      });
       return tookMs.toFixed(0);
     };
     const times = await Promise.all([0, 1, 2].map(alarmMs));

@@ -5,7 +5,10 @@ import { decodeProto, encodeProto, formatOf, malformedMessage } from './protobuf
 /** After this much cluster time without a step, a load loses its lock and may be displaced. */
 export const loadExpiryMs = 30_000;
 
-/** Small enough that a chunk does not delay other traffic for long. */
+/**
+ * Small enough that a chunk does not delay other traffic for long. Every node refuses a larger one,
+ * so raising this changes the log format.
+ */
 export const loadChunkBytesMax = 1024 * 1024;
 
 /** Bytes of a load's id. */

@@ -130,10 +130,11 @@ const timeoutMsMax = 110_000;
  */
 const dbTimeoutMsMax = 3_600_000;
 /**
- * The leader enforces the limits of a write, and the connection to a silent leader is closed within
- * seconds. Giving up earlier would only make the outcome of a long migration unknown.
+ * The leader enforces the time limits, and the connection to a silent leader is closed within
+ * seconds. Giving up earlier would fail a read that is within its limit, or make the outcome of a
+ * long migration unknown.
  */
-const forwardedWriteMsMax = 2 * dbTimeoutMsMax;
+const forwardedMsMax = 2 * dbTimeoutMsMax;
 
 export type Query = Readonly<Partial<Record<ParameterName, string>>>;
 
@@ -158,8 +159,8 @@ export const parametersFrom = (query: Query) => ({
     durationMs(query.linearizable_timeout, timeoutMsMax) ?? linearizableTimeoutMsDefault,
   /** The timeout of waits and of calls to other nodes. */
   timeoutMs: durationMs(query.timeout, timeoutMsMax) ?? timeoutMsDefault,
-  /** How long a follower waits for the leader's response to a write. */
-  forwardedWriteMs: durationMs(query.timeout, forwardedWriteMsMax) ?? forwardedWriteMsMax,
+  /** How long a follower waits for the leader's response. */
+  forwardedMs: durationMs(query.timeout, forwardedMsMax) ?? forwardedMsMax,
   /** The time limit of the statements; undefined for the server's default. */
   dbTimeoutMs: durationMs(query.db_timeout, dbTimeoutMsMax) || undefined,
   queue: query.queue !== undefined,

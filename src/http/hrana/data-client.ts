@@ -141,7 +141,7 @@ export class DataClient {
     ...call
   }: Call): Promise<CallReply> {
     const { state, server } = this.#request;
-    const { timeoutMs, forwardedWriteMs } = state.parameters;
+    const { timeoutMs, forwardedMs } = state.parameters;
     const texts = new Map<string, number>();
     const statements = (call.statements ?? []).map(({ text, args }) => {
       const textIndex = texts.get(text) ?? texts.size;
@@ -157,7 +157,7 @@ export class DataClient {
         transactionId,
         render,
         timeoutMs,
-        forwardedWriteMs,
+        forwardedMs,
         foreignKeys,
         doubleQuotedStrings: false,
         ...(hasUserLevel ? this.#userLevel() : {}),

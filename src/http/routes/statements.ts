@@ -73,7 +73,7 @@ export const runStatements = async (
       freshnessStrict: parameters.freshnessStrict,
       linearizableTimeoutMs: parameters.linearizableTimeoutMs,
       timeoutMs: parameters.timeoutMs,
-      forwardedWriteMs: parameters.forwardedWriteMs,
+      forwardedMs: parameters.forwardedMs,
       dbTimeoutMs: parameters.dbTimeoutMs,
       redirect: parameters.redirect,
     });

@@ -32,8 +32,8 @@ export interface DataRequest extends Readonly<SqlOverrides> {
   readonly linearizableTimeoutMs: number;
   /** The time limit for finding the leader and forwarding to it. */
   readonly timeoutMs: number;
-  /** Replaces `timeoutMs` while the leader has a request that may write. */
-  readonly forwardedWriteMs?: number;
+  /** Replaces `timeoutMs` while another node has the request. */
+  readonly forwardedMs?: number;
   /** `db_timeout`: lowers the deadline of a read, or the CPU time limit of a write. */
   readonly dbTimeoutMs?: number | undefined;
   /** On a follower, throw {@link Redirect} instead of forwarding. */

@@ -17,7 +17,6 @@ import {
   type ForwardRequest,
   type Holder,
   holderOf,
-  isReadOnly,
   type Level,
   newHeldId,
 } from '#protocol/forward.ts';
@@ -53,7 +52,7 @@ export const forward = async (
     if (request.redirect) throw new Redirect(leader.apiUrl);
   }
   running.enter('forwarded');
-  const waitMs = (isReadOnly(request) ? undefined : request.forwardedWriteMs) ?? request.timeoutMs;
+  const waitMs = request.forwardedMs ?? request.timeoutMs;
   const message: ForwardRequest = {
     ...request,
     level,
@@ -71,7 +70,7 @@ export const forward = async (
     if (request.kind === 'query') running.enter('forwarded');
     return first;
   }
-  const timeoutMs = Math.ceil(request.timeoutMs);
+  const timeoutMs = Math.ceil(waitMs);
   const further = {
     ...message,
     texts: [],

@@ -188,7 +188,11 @@ export class ApiServerBackend implements Backend {
     const call = this.#node.forward({ deadlineMs: timeoutMs, request: encoded, holder });
     // Only the leader determines whether a `request` is read-only.
     const applied = isReadOnly(request) ? 'no' : 'unknown';
-    const reply = await withTimeout(call.catch(nodeLost), timeoutMs, timedOut(applied));
+    const reply = await withTimeout(
+      this.#whileNodeResponds(call, applied),
+      timeoutMs,
+      timedOut(applied),
+    );
     return reply.kind === 'refused' ? reply : decodeLeaderReply(reply.bytes);
   };
 

@@ -437,12 +437,14 @@ test('concurrent schema changes all succeed', async (context) => {
   for (const { text } of responses) assert.equal(text, '{"results":[{}]}');
 });
 
-test('a follower waits for a write as long as the leader may take, unless timeout is set', async (context) => {
+test('a follower waits as long as the leader may take, unless timeout is set', async (context) => {
   const { follower } = await openFollowerAndLeader(context);
   const forward = context.mock.method(follower.backend, 'forward');
-  for (const path of ['/db/execute', '/db/request', '/db/execute?timeout=5m', '/db/query']) {
-    await follower.send('POST', path, { user, body: '["SELECT 1"]' });
+  for (const path of ['/db/execute', '/db/request', '/db/query']) {
+    for (const query of ['', '?timeout=5m'])
+      await follower.send('POST', path + query, { user, body: '["SELECT 1"]' });
   }
+  await follower.send('POST', '/v1/execute', { user, body: '{"stmt":{"sql":"SELECT 1"}}' });
   const minutes = forward.mock.calls.map((call) => Math.ceil(call.arguments[0].timeoutMs / 60_000));
-  assert.deepEqual(minutes, [120, 120, 5, 1]);
+  assert.deepEqual(minutes, [120, 5, 120, 5, 120, 5, 120]);
 });

@@ -67,26 +67,37 @@ test('the time since leader contact keeps growing while the node is silent', (co
   assert.equal(leaderSilentMs(backend), 9000, 'the view was delayed in the pipe');
 });
 
+const request = {
+  user: 'admin',
+  tokenId: '',
+  requestId: 'r',
+  clientAddress: '127.0.0.1',
+  render: 0,
+  transaction: false,
+  texts: [],
+  statements: [],
+  idempotencyKey: '',
+  transactionId: '',
+  timeoutMs: 1,
+  linearizableTimeoutMs: 0,
+  dbTimeoutMs: 0,
+} as const;
+const timeout = { kind: 'refused', code: 'timeout', message: 'the request timed out' };
+
+test('a forwarded request does not wait for hours while its own node is silent', async (context) => {
+  context.mock.timers.enable({ apis: ['setTimeout'] });
+  let now = 0;
+  const backend = createBackend(context, () => now);
+  const reply = backend.forward({ ...request, kind: 'query', level: 'weak', timeoutMs: 7_200_000 });
+  now += 30_000;
+  context.mock.timers.tick(now);
+  assert.deepEqual(await reply, { ...timeout, applied: 'no' });
+});
+
 test('on timeout, a forwarded read is reported as not applied and a write as unknown', async (context) => {
   const backend = createBackend(context, () => performance.now());
-  const request = {
-    user: 'admin',
-    tokenId: '',
-    requestId: 'r',
-    clientAddress: '127.0.0.1',
-    render: 0,
-    transaction: false,
-    texts: [],
-    statements: [],
-    idempotencyKey: '',
-    transactionId: '',
-    timeoutMs: 1,
-    linearizableTimeoutMs: 0,
-    dbTimeoutMs: 0,
-  } as const;
   const forward = (kind: ForwardKind): Promise<ForwardedReply> =>
     backend.forward({ ...request, kind, level: 'weak' });
-  const timeout = { kind: 'refused', code: 'timeout', message: 'the request timed out' };
   assert.deepEqual(await forward('query'), { ...timeout, applied: 'no' });
   const message = `${timeout.message}; whether it is applied is not known`;
   for (const kind of ['execute', 'request'] as const) {

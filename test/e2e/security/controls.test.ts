@@ -325,6 +325,13 @@ const sendOnSocket = async (at: number, user: TestUser, requests: readonly objec
   return (await hello) + JSON.stringify(responses);
 };
 
+/** The cells whose statement is with a reader or the writer. */
+const startedOf = async (cells: readonly Cell[]): Promise<readonly Cell[]> => {
+  const running = [...(await runningAt(cluster, 0)), ...(await runningAt(cluster, 1))];
+  const started = running.filter(({ state }) => /reading|proposed|executing/.test(state));
+  return cells.filter(({ user }) => started.some((query) => query.user === user.entry.username));
+};
+
 /** Returns the pending responses, once each statement is with a reader or the writer. */
 const startEndlessWork = async (cells: readonly Cell[], credential?: 'basic') => {
   const pending = new Map<Cell, Promise<string>>();
@@ -337,12 +344,29 @@ const startEndlessWork = async (cells: readonly Cell[], credential?: 'basic') =>
         response.finally(() => pending.delete(cell)),
       );
     }
-    const running = [...(await runningAt(cluster, 0)), ...(await runningAt(cluster, 1))];
-    const started = running.filter(({ state }) => /reading|proposed|executing/.test(state));
-    const users = new Set(started.map(({ user }) => user));
-    return cells.every((cell) => pending.has(cell) && users.has(cell.user.entry.username));
+    const started = await startedOf(cells);
+    return cells.every((cell) => pending.has(cell) && started.includes(cell));
   });
   return cells.map((cell) => pending.get(cell) ?? assert.fail());
+};
+
+/** Returns the responses of the cells whose statement was seen to start. */
+const runEndlessWorkUntilStopped = async (cells: readonly Cell[]) => {
+  const pending = new Map<Cell, Promise<string>>();
+  for (const cell of cells) {
+    const response = run(cell, [statementOf(cell.way, `(${endless})`)]);
+    pending.set(
+      cell,
+      response.finally(() => pending.delete(cell)),
+    );
+  }
+  const responses = [...pending];
+  const started = new Set<Cell>();
+  await eventually('all work has been stopped', async () => {
+    for (const cell of await startedOf(cells)) started.add(cell);
+    return pending.size === 0;
+  });
+  return new Map(responses.filter(([cell]) => started.has(cell)));
 };
 
 const withdraw = (cells: readonly Cell[], { change }: Withdrawal): Promise<void> =>
@@ -419,13 +443,23 @@ for (const withdrawal of withdrawals) {
 }
 
 test('AZ-08 AUD-10 the expiry of a JSON Web Token stops running work on every way in', async () => {
-  // Lifetimes grow until one suffices to start all the work.
-  const startedMs = Date.now();
-  const claims = () => ({ exp: (2 * Date.now() - startedMs + 3000) / 1000 });
-  const cells = await createCells({}, undefined, claims);
-  await assertAll(cells, await startEndlessWork(cells), unauthenticated);
-  await assertNothingWritten();
-  await waitForDenials(cells, ',"by":"jwt [0-9a-f]{16} subject:');
+  const untested = new Set(ways.flatMap(({ name }) => [`${name} 0`, `${name} 1`]));
+  let lifetimeMs = 0;
+  const claims = () => ({ exp: (Date.now() + lifetimeMs) / 1000 });
+  // Work that did not start before its token expired shows nothing, and is sent again. That takes
+  // new users, because a user's denials share lines in the audit log.
+  await eventually('a token has expired during work on every way in', async () => {
+    lifetimeMs += 5000;
+    const all = await createCells({}, undefined, claims);
+    const cells = all.filter(({ way, at }) => untested.has(`${way.name} ${at}`));
+    const responses = await runEndlessWorkUntilStopped(cells);
+    const started = [...responses.keys()];
+    await assertAll(started, [...responses.values()], unauthenticated);
+    await assertNothingWritten();
+    await waitForDenials(started, ',"by":"jwt [0-9a-f]{16} subject:');
+    for (const { way, at } of started) untested.delete(`${way.name} ${at}`);
+    return untested.size === 0;
+  });
 });
 
 test('JWT-03 a read-only JSON Web Token reads, and writes on no way in', async () => {

@@ -332,18 +332,27 @@ const startedOf = async (cells: readonly Cell[]): Promise<readonly Cell[]> => {
   return cells.filter(({ user }) => started.some((query) => query.user === user.entry.username));
 };
 
+/** Sends an endless statement for each cell not in `pending`, where it stays until it ends. */
+const sendEndlessWork = (
+  cells: readonly Cell[],
+  pending: Map<Cell, Promise<string>>,
+  credential?: 'basic',
+): void => {
+  for (const cell of cells.filter((one) => !pending.has(one))) {
+    const response = run(cell, [statementOf(cell.way, `(${endless})`)], credential);
+    pending.set(
+      cell,
+      response.finally(() => pending.delete(cell)),
+    );
+  }
+};
+
 /** Returns the pending responses, once each statement is with a reader or the writer. */
 const startEndlessWork = async (cells: readonly Cell[], credential?: 'basic') => {
   const pending = new Map<Cell, Promise<string>>();
   await eventually('all requests have been authorized', async () => {
     // On a busy machine, one may time out while readers start. It is then sent again.
-    for (const cell of cells.filter((one) => !pending.has(one))) {
-      const response = run(cell, [statementOf(cell.way, `(${endless})`)], credential);
-      pending.set(
-        cell,
-        response.finally(() => pending.delete(cell)),
-      );
-    }
+    sendEndlessWork(cells, pending, credential);
     const started = await startedOf(cells);
     return cells.every((cell) => pending.has(cell) && started.includes(cell));
   });
@@ -353,13 +362,7 @@ const startEndlessWork = async (cells: readonly Cell[], credential?: 'basic') =>
 /** Returns the responses of the cells whose statement was seen to start. */
 const runEndlessWorkUntilStopped = async (cells: readonly Cell[]) => {
   const pending = new Map<Cell, Promise<string>>();
-  for (const cell of cells) {
-    const response = run(cell, [statementOf(cell.way, `(${endless})`)]);
-    pending.set(
-      cell,
-      response.finally(() => pending.delete(cell)),
-    );
-  }
+  sendEndlessWork(cells, pending);
   const responses = [...pending];
   const started = new Set<Cell>();
   await eventually('all work has been stopped', async () => {

@@ -90,6 +90,8 @@ export interface OutcomeNote {
   readonly appliedIndex: number;
   readonly marks: readonly ChainMark[];
   readonly quarantined: boolean;
+  /** False if it has replayed writes of another SQLite build unchecked. Absent from 1.0. */
+  readonly verified?: boolean;
 }
 
 export const encodeNote = (note: OutcomeNote): Buffer =>
@@ -101,12 +103,14 @@ export const encodeNote = (note: OutcomeNote): Buffer =>
       chain: Buffer.from(chain, 'hex'),
     })),
     quarantined: note.quarantined,
+    verified: note.verified,
   });
 
 /** Returns undefined if the note is malformed or has another version. */
 export const decodeNote = (bytes: Uint8Array): OutcomeNote | undefined => {
   try {
-    const { version, appliedIndex, marks, quarantined } = decodeProto(OutcomeNoteSchema, bytes);
+    const note = decodeProto(OutcomeNoteSchema, bytes);
+    const { version, appliedIndex, marks, quarantined, verified } = note;
     if (version !== noteVersion || marks.length > noteMarksMax) return undefined;
     if (marks.some(({ chain }) => chain.length !== chainBytes)) return undefined;
     return {
@@ -116,6 +120,7 @@ export const decodeNote = (bytes: Uint8Array): OutcomeNote | undefined => {
         chain: bufferOf(chain).toString('hex'),
       })),
       quarantined,
+      ...(verified !== undefined && { verified }),
     };
   } catch (error) {
     if (error instanceof CodedError) return undefined;

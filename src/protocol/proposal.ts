@@ -21,6 +21,8 @@ export interface Proposal {
   readonly seed: Uint8Array;
   /** The ID of the leader's engine (engine-fingerprint.ts). Absent if any engine will do. */
   readonly engine?: string;
+  /** Every node executes it with the triggers of db/writer/row-digest.ts. */
+  readonly digestsRows?: true;
   /** Absent if the leader did not execute it first: maintenance, and the steps of a load. */
   readonly execution?: Execution;
   /** An encoded Command. */
@@ -38,6 +40,8 @@ export interface Execution {
   readonly failures: readonly RecordedFailure[];
   /** What to store under the idempotency key, if followers cannot compute it: they skip reads. */
   readonly stored: StoredOutcome | undefined;
+  /** With `digestsRows`: 16 bytes, of the rows that it changed, if all could be covered. */
+  readonly rowsDigest?: Uint8Array | undefined;
 }
 
 /**
@@ -68,7 +72,7 @@ const limits = { failures: Number.POSITIVE_INFINITY };
 
 /** Encodes a proposal. */
 export const encodeProposal = (proposal: Proposal): Buffer => {
-  const { timeMs, clusterTimeMs, seed, engine, execution, command } = proposal;
+  const { timeMs, clusterTimeMs, seed, engine, digestsRows, execution, command } = proposal;
   invariant(seed.length === seedBytes, 'a seed has 16 bytes');
   return encodeProto(ProposalSchema, {
     format: formatVersion,
@@ -76,6 +80,7 @@ export const encodeProposal = (proposal: Proposal): Buffer => {
     clusterTimeMs: uint64(clusterTimeMs),
     seed,
     engine,
+    digestsRows,
     execution: execution && {
       ...execution,
       cpuMs: uint64(execution.cpuMs),
@@ -90,11 +95,8 @@ export const encodeProposal = (proposal: Proposal): Buffer => {
  * @throws CodedError `bad_request` for malformed input
  */
 export const decodeProposal = (input: Uint8Array): Proposal => {
-  const { format, timeMs, clusterTimeMs, seed, engine, execution, command } = decodeProto(
-    ProposalSchema,
-    input,
-    limits,
-  );
+  const { format, timeMs, clusterTimeMs, seed, engine, digestsRows, execution, command } =
+    decodeProto(ProposalSchema, input, limits);
   checkFormat('proposal', format);
   if (seed.length !== seedBytes) throw malformedMessage(`a seed of ${seed.length} bytes`);
   return {
@@ -103,6 +105,7 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
     seed,
     command,
     ...(engine !== undefined && { engine }),
+    ...(digestsRows === true && { digestsRows }),
     ...(execution && { execution: executionFrom(execution) }),
   };
 };
@@ -113,4 +116,5 @@ const executionFrom = (message: ExecutionMessage): Execution => ({
   foreignKeys: message.foreignKeys,
   failures: message.failures.map(({ $typeName: _type, ...failure }) => failure),
   stored: message.stored && { error: message.stored.error, results: message.stored.results },
+  ...(message.rowsDigest !== undefined && { rowsDigest: message.rowsDigest }),
 });

@@ -665,6 +665,13 @@ export declare type OutcomeNote = Message<"stockade.peer.v1.OutcomeNote"> & {
    * @generated from field: bool quarantined = 4;
    */
   quarantined: boolean;
+
+  /**
+   * False if the sender has replayed writes of another SQLite build unchecked. 1.0 omits it.
+   *
+   * @generated from field: optional bool verified = 5;
+   */
+  verified?: boolean | undefined;
 };
 
 /**

@@ -66,6 +66,13 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
    * @generated from field: optional string engine = 7;
    */
   engine?: string | undefined;
+
+  /**
+   * Every node executes it with the triggers that digest changed rows, which can affect query plans.
+   *
+   * @generated from field: optional bool digests_rows = 8;
+   */
+  digestsRows?: boolean | undefined;
 };
 
 /**
@@ -110,6 +117,13 @@ export declare type Execution = Message<"stockade.v1.Execution"> & {
    * @generated from field: stockade.v1.StoredOutcome stored = 5;
    */
   stored?: StoredOutcome | undefined;
+
+  /**
+   * With `digests_rows`: 16 bytes, of the rows that it changed. Absent if some could not be covered.
+   *
+   * @generated from field: optional bytes rows_digest = 6;
+   */
+  rowsDigest?: Uint8Array | undefined;
 };
 
 /**

@@ -7,3 +7,9 @@ export const extraCaEnvironment = (): Readonly<Record<string, string>> => {
   const { NODE_EXTRA_CA_CERTS } = process.env;
   return NODE_EXTRA_CA_CERTS === undefined ? {} : { NODE_EXTRA_CA_CERTS };
 };
+
+/** HTTPS_PROXY and NO_PROXY, in either case, for a node that reaches its backup store by proxy. */
+export const proxyEnvironment = (): Readonly<Record<string, string | undefined>> =>
+  Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => /^(https|no)_proxy$/i.test(name)),
+  );

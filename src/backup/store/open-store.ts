@@ -2,6 +2,7 @@
 // be private because it can contain credentials.
 import { dirname, resolve } from 'node:path';
 import * as Type from 'typebox';
+import { processEnvironment } from '#config/process-environment.ts';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -14,6 +15,9 @@ import { openDirectoryStore } from './directory-store.ts';
 const storeFileBytesMax = 64 * 1024;
 /** Large enough for a system CA bundle. */
 const caFileBytesMax = 1024 * 1024;
+
+const storeVariables =
+  /^(AWS_\w+|HOME|PATH|NODE_EXTRA_CA_CERTS|HTTPS_PROXY|https_proxy|NO_PROXY|no_proxy)$/;
 
 const optionalText = Type.String({ default: '' });
 
@@ -69,21 +73,19 @@ export const openStore = async (
 ): Promise<BackupStore> => {
   if (settings.kind === 'directory') return openDirectoryStore(settings.path, files);
   const { S3Store } = await import('./s3-store.ts');
-  return new S3Store(settings, signal);
+  return new S3Store(settings, signal, processEnvironment());
 };
 
 /**
  * The variables that a child process needs to reach a store: `AWS_*`, `HOME` for profiles, `PATH`
- * for `credential_process`, and `NODE_EXTRA_CA_CERTS` for a private CA.
+ * for `credential_process`, `NODE_EXTRA_CA_CERTS` for a private CA, and those of a proxy.
  */
 export const credentialEnvironment = (
   environment: Readonly<Record<string, string | undefined>>,
 ): Record<string, string> =>
   Object.fromEntries(
     Object.entries(environment).flatMap(([name, value]) =>
-      value !== undefined && /^(AWS_\w+|HOME|PATH|NODE_EXTRA_CA_CERTS)$/.test(name)
-        ? [[name, value]]
-        : [],
+      value !== undefined && storeVariables.test(name) ? [[name, value]] : [],
     ),
   );
 
@@ -123,22 +125,35 @@ export const readIdentities = (path: string | undefined, files: FileSystem): rea
 const invalidFile = (path: string, reason: string): CodedError =>
   new CodedError('config_invalid', `${path}: ${reason}`, { hint: 'See docs/guides/backups.md.' });
 
+const endpointFrom = (file: Type.Static<typeof s3File>, path: string): string => {
+  const url = URL.parse(file.endpoint);
+  if (url === null || url.search !== '' || url.username !== '' || url.password !== '') {
+    throw invalidFile(
+      path,
+      '"endpoint" must be a URL without a query or credentials, for example https://s3.eu-central-1.amazonaws.com',
+    );
+  }
+  const isTestStore = url.protocol === 'http:' && file.insecure && isLoopback(url.hostname);
+  if (url.protocol !== 'https:' && !isTestStore) {
+    const reason = '"endpoint" must use https, or http on loopback with "insecure": true';
+    throw new CodedError('config_invalid', `${path}: ${reason}`, {
+      hint: 'Without TLS, an attacker on the network could forge a restore. Give the store a certificate, which may be self-signed, and set "ca" to its PEM file or that of its CA. See docs/guides/backups.md.',
+    });
+  }
+  const basePath = url.pathname.replace(/\/+$/, '');
+  // Some providers show the URL of the bucket. Objects would be stored where no listing finds them.
+  if (basePath === `/${file.bucket}`) {
+    throw invalidFile(path, `"endpoint" ends with the bucket: use ${url.origin}`);
+  }
+  return url.origin + basePath;
+};
+
 const s3SettingsFrom = (
   file: Type.Static<typeof s3File>,
   path: string,
   files: FileSystem,
 ): S3Settings => {
-  const url = URL.parse(file.endpoint);
-  if (url === null || url.pathname !== '/' || url.search !== '' || url.username !== '') {
-    throw invalidFile(
-      path,
-      '"endpoint" must be a URL without a path, query or credentials, for example https://s3.eu-central-1.amazonaws.com',
-    );
-  }
-  const isTestStore = url.protocol === 'http:' && file.insecure && isLoopback(url.hostname);
-  if (url.protocol !== 'https:' && !isTestStore) {
-    throw invalidFile(path, '"endpoint" must use https, or http on loopback with "insecure": true');
-  }
+  const endpoint = endpointFrom(file, path);
   // Incomplete credentials are an error, so a mistake cannot silently select another identity.
   const { accessKeyId, secretAccessKey, sessionToken } = file;
   const hasCredentials = accessKeyId !== '' || secretAccessKey !== '' || sessionToken !== '';
@@ -148,7 +163,7 @@ const s3SettingsFrom = (
   const prefix = file.prefix.replace(/^\/+|\/+$/g, '');
   return {
     kind: 's3',
-    endpoint: url.origin,
+    endpoint,
     region: file.region || 'us-east-1',
     bucket: file.bucket,
     prefix: prefix === '' ? '' : `${prefix}/`,

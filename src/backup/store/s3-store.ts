@@ -1,5 +1,6 @@
 // A backup store in an S3-compatible bucket. The AWS SDK signs and retries requests and finds
 // credentials. It takes about 25 MiB, so only `openStore` imports this module, on demand.
+import type { ProxyEnv } from 'node:http';
 import { Agent } from 'node:https';
 import { Readable } from 'node:stream';
 import { type CompletedPart, S3, S3ServiceException } from '@aws-sdk/client-s3';
@@ -12,6 +13,8 @@ import {
   type UploadSource,
 } from './backup-store.ts';
 
+type Environment = Readonly<Record<string, string | undefined>>;
+
 const mib = 1024 * 1024;
 /** Larger files use a multipart upload. One part is in memory at a time. */
 const partBytesMin = 8 * mib;
@@ -20,8 +23,6 @@ const partBytesMax = 64 * mib;
 const partsMax = 10_000;
 /** Limit on XML responses, which the SDK buffers. */
 const responseBytesMax = 2 * mib;
-/** A page holds up to 1,000 names. */
-const listPagesMax = 1000;
 const idleTimeoutMs = 30_000;
 /** Enough for the largest part at 1 Mbit/s. */
 const requestTimeoutMs = 10 * 60_000;
@@ -37,30 +38,38 @@ export class S3Store implements BackupStore {
   readonly #signal: AbortSignal;
   readonly #s3: S3;
 
-  /** Sends no request. `signal` cancels current and future requests. */
-  constructor(settings: S3Settings, signal: AbortSignal) {
+  /**
+   * Sends no request. `signal` cancels current and future requests.
+   *
+   * @throws CodedError `config_invalid` if the proxy in `environment` is invalid
+   */
+  constructor(settings: S3Settings, signal: AbortSignal, environment: Environment = {}) {
     this.description = describeStore(settings);
     this.#settings = settings;
     this.#signal = signal;
-    this.#s3 = createClient(settings);
+    this.#s3 = createClient(settings, environment);
   }
 
   async list(): Promise<readonly StoredObject[]> {
     const { bucket, prefix } = this.#settings;
     const objects: StoredObject[] = [];
+    const usedTokens = new Set<string | undefined>();
     let token: string | undefined;
-    for (let pages = 0; pages < listPagesMax; pages++) {
+    while (!usedTokens.has(token)) {
+      usedTokens.add(token);
       const input = { Bucket: bucket, Prefix: prefix, ContinuationToken: token };
       const page = await this.#call((options) => this.#s3.listObjectsV2(input, options));
       for (const { Key: key, Size: bytes } of page.Contents ?? []) {
         if (key?.startsWith(prefix) && bytes !== undefined)
           objects.push({ name: key.slice(prefix.length), bytes });
       }
+      // The SDK parses any other page, such as that of a web server, as a listing without fields.
+      const isListing = (page.IsTruncated ?? page.Name ?? page.Contents) !== undefined;
+      if (isListing && page.IsTruncated !== true) return objects;
       token = page.NextContinuationToken;
-      if (page.IsTruncated !== true || token === undefined) return objects;
     }
-    throw new CodedError('store_failed', `${this.description} contains too many objects to list`, {
-      hint: 'Use a dedicated prefix for backups.',
+    throw new CodedError('store_failed', `the listing of ${this.description} is incomplete`, {
+      hint: 'Check that "endpoint" is the S3 API of the store, and that it has ListObjectsV2.',
     });
   }
 
@@ -146,7 +155,24 @@ export class S3Store implements BackupStore {
   }
 }
 
-const createClient = ({ endpoint, region, pathStyle, ca, credentials }: S3Settings): S3 => {
+/** Gives Node's proxy support two conventions of curl: a default scheme, and whole domains. */
+const proxyEnvOf = (environment: Environment): ProxyEnv => {
+  const proxy = environment['https_proxy'] || environment['HTTPS_PROXY'];
+  if (!proxy) return {};
+  const url = URL.parse(proxy.includes('://') ? proxy : `http://${proxy}`);
+  if (url === null || !/^https?:$/.test(url.protocol)) {
+    // The value may contain a password.
+    throw new CodedError('config_invalid', 'HTTPS_PROXY is not an http or https URL', {
+      hint: 'Use the form http://USER:PASSWORD@HOST:PORT, and percent-encode the password.',
+    });
+  }
+  const hosts = (environment['no_proxy'] || environment['NO_PROXY'] || '').match(/[^\s,]+/g) ?? [];
+  return { HTTPS_PROXY: url.href, NO_PROXY: hosts.flatMap((host) => [host, `.${host}`]).join() };
+};
+
+const createClient = (settings: S3Settings, environment: Environment): S3 => {
+  const { endpoint, region, pathStyle, ca, credentials } = settings;
+  const proxyEnv = proxyEnvOf(environment);
   const client = new S3({
     endpoint,
     region,
@@ -162,7 +188,7 @@ const createClient = ({ endpoint, region, pathStyle, ca, credentials }: S3Settin
     responseChecksumValidation: 'WHEN_REQUIRED',
     expectContinueHeader: false,
     requestHandler: {
-      httpsAgent: new Agent({ keepAlive: true, minVersion: 'TLSv1.2', ca }),
+      httpsAgent: new Agent({ keepAlive: true, minVersion: 'TLSv1.2', ca, proxyEnv }),
       connectionTimeout: idleTimeoutMs,
       socketTimeout: idleTimeoutMs,
       requestTimeout: requestTimeoutMs,
@@ -211,6 +237,7 @@ const hints: readonly (readonly [errorCode: RegExp, hint: string])[] = [
   [/AccessDenied/, 'Allow the credentials to list, read, write and delete under the prefix.'],
   [/NoSuchBucket/, 'Create the bucket first.'],
   [/Redirect|AuthorizationHeader/, 'Set the endpoint and region to those of the bucket.'],
+  [/ERR_PROXY/, 'Check HTTPS_PROXY, or add the host of the store to NO_PROXY.'],
   [/CERT|SELF_SIGNED|UNABLE_TO_/, 'Set "ca" in the store file to the CA of the endpoint.'],
 ];
 

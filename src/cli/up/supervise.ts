@@ -3,7 +3,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { extraCaEnvironment } from '#config/process-environment.ts';
+import { extraCaEnvironment, proxyEnvironment } from '#config/process-environment.ts';
 import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/child.ts';
 
 const program = fileURLToPath(new URL('../main.ts', import.meta.url));
@@ -66,7 +66,12 @@ export const superviseNode = <Layout extends NodeFiles>(
       ],
       {
         stdio: ['pipe', log, log],
-        env: { PATH: '/usr/bin:/bin', ...runtimeEnvironment, ...extraCaEnvironment() },
+        env: {
+          PATH: '/usr/bin:/bin',
+          ...runtimeEnvironment,
+          ...extraCaEnvironment(),
+          ...proxyEnvironment(),
+        },
         // Ctrl-C must reach only the supervisor, which then stops the nodes cleanly.
         detached: true,
       },

@@ -25,6 +25,8 @@ export interface S3ServerOptions {
   readonly pageNames?: number;
   /** Expect virtual-hosted-style requests. */
   readonly virtualHost?: boolean;
+  /** The path of the endpoint, such as `/storage/v1/s3`. */
+  readonly path?: string;
 }
 
 /** S3's minimum size for every part except the last. */
@@ -81,6 +83,8 @@ export class S3Server {
   endpoint = '';
   /** Selects the fault to inject into a request, if any. */
   fault: (request: RecordedRequest) => Fault | undefined = () => undefined;
+  /** Replaces the response to every listing. */
+  listing: string | undefined;
   /** Offset of the server's clock. */
   aheadMs = 0;
   /** The largest request body received. */
@@ -97,6 +101,7 @@ export class S3Server {
       region: 'eu-central-1',
       pageNames: 1000,
       virtualHost: false,
+      path: '',
       ...options,
     };
     const certificate = testCertificate();
@@ -117,7 +122,7 @@ export class S3Server {
     const { port } = store.#server.address() as AddressInfo;
     // A host name may have a second address, which is tried if the first is slow to respond.
     const host = options.virtualHost === true ? 'localhost' : '127.0.0.1';
-    store.endpoint = `${options.plain === true ? 'http' : 'https'}://${host}:${port}`;
+    store.endpoint = `${options.plain === true ? 'http' : 'https'}://${host}:${port}${store.#options.path}`;
     t.after(() => {
       store.#server.closeAllConnections();
       store.#server.close();
@@ -224,7 +229,7 @@ export class S3Server {
   ): unknown {
     const { pathname, searchParams } = new URL(url, this.endpoint);
     const path = decodeURIComponent(pathname);
-    const root = this.#options.virtualHost ? '/' : `/${this.bucket}/`;
+    const root = this.#options.path + (this.#options.virtualHost ? '/' : `/${this.bucket}/`);
     const host = String(headers.host).split('.')[0];
     if (!path.startsWith(root) || (this.#options.virtualHost && host !== this.bucket)) {
       throw new S3Error(404, 'NoSuchBucket');
@@ -240,7 +245,7 @@ export class S3Server {
     const operation = `${method} ${upload === undefined ? '' : 'upload'}`.trim();
     switch (operation) {
       case 'GET': {
-        if (key === '') return xml(this.#list(searchParams));
+        if (key === '') return xml(this.listing ?? this.#list(searchParams));
         const object = this.objects.get(key);
         if (object === undefined) throw new S3Error(404, 'NoSuchKey');
         response.writeHead(200, { 'content-length': object.length });

@@ -11,11 +11,12 @@ import type {
   UploadSource,
 } from '#backup/store/backup-store.ts';
 import { openDirectoryStore } from '#backup/store/directory-store.ts';
-import { readStoreSettings } from '#backup/store/open-store.ts';
+import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
 import { choosePartBytes, S3Store } from '#backup/store/s3-store.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
+import { startProxy } from './connect-proxy.ts';
 import { S3Server, type S3ServerOptions } from './s3-server.ts';
 
 const mib = 1024 * 1024;
@@ -35,6 +36,7 @@ const openS3 = async (
   t: TestContext,
   options: S3ServerOptions = {},
   overrides: Partial<S3Settings> = {},
+  environment: Record<string, string> = {},
 ) => {
   const server = await S3Server.start(t, options);
   const settings = server.settings() as unknown as S3Settings & S3Credentials;
@@ -44,6 +46,7 @@ const openS3 = async (
   const store = new S3Store(
     { ...settings, kind: 's3', prefix: 'own/', ca: server.ca, credentials, ...overrides },
     controller.signal,
+    environment,
   );
   t.after(() => store.close());
   return { store, server, abort: () => controller.abort() };
@@ -96,10 +99,73 @@ test('a large file is uploaded in parts of bounded size', async (t) => {
   assert.equal(choosePartBytes(100e9), Math.ceil(100e9 / 10_000));
 });
 
-test('listings follow continuation tokens', async (t) => {
-  const { store, server } = await openS3(t, { pageNames: 2 });
-  for (let at = 0; at < 7; at++) server.objects.set(`own/${at}`, Buffer.from('x'));
-  assert.equal((await store.list()).length, 7);
+test('a listing has as many pages as the store needs', async (t) => {
+  const { store, server } = await openS3(t, { pageNames: 1 });
+  for (let at = 0; at < 1002; at++) server.objects.set(`own/${at}`, Buffer.from('x'));
+  assert.equal((await store.list()).length, 1002);
+});
+
+for (const [what, token] of [
+  ['cannot be continued', ''],
+  ['goes in a circle', '<NextContinuationToken>again</NextContinuationToken>'],
+]) {
+  test(`a listing that ${what} is an error, not a store with fewer objects`, async (t) => {
+    const { store, server } = await openS3(t);
+    server.listing = `<ListBucketResult><IsTruncated>true</IsTruncated>${token}</ListBucketResult>`;
+    await assert.rejects(store.list(), codedError('store_failed', /incomplete/));
+  });
+}
+
+test('a web page is not an empty store', async (t) => {
+  const { store, server } = await openS3(t);
+  server.listing = '<html><body>Welcome</body></html>';
+  await assert.rejects(store.list(), codedError('store_failed', /incomplete.*"endpoint"/));
+});
+
+test('an endpoint may have a path', async (t) => {
+  const server = await S3Server.start(t, { path: '/storage/v1/s3' });
+  const directory = temporaryDirectory(t);
+  writeFileSync(join(directory, 'ca.pem'), server.ca);
+  for (const endpoint of [server.endpoint, `${server.endpoint}/`]) {
+    const path = join(directory, 'store.json');
+    const file = server.settings({ endpoint, ca: 'ca.pem' });
+    writeFileSync(path, JSON.stringify(file), { mode: 0o600 });
+    const store = await openStore(readStoreSettings(path, systemFiles), systemFiles, t.signal);
+    t.after(() => store.close());
+    await store.put('x', fileOf(Buffer.from('content')));
+    assert.deepEqual(await store.list(), [{ name: 'x', bytes: 7 }]);
+    assert.equal(String(await download(store, 'x')), 'content');
+    await store.remove('x');
+    assert.equal(server.objects.size, 0);
+  }
+});
+
+test('HTTPS_PROXY is used unless NO_PROXY names the host or its domain', async (t) => {
+  const proxy = await startProxy(t);
+  const withProxy = (environment: Record<string, string>, overrides: Partial<S3Settings> = {}) =>
+    openS3(t, {}, overrides, { HTTPS_PROXY: proxy.url, ...environment });
+  for (const HTTPS_PROXY of [proxy.url, proxy.url.replace('http://', '')]) {
+    const { store, server } = await withProxy({ HTTPS_PROXY });
+    await store.put('x', fileOf(Buffer.from('x')));
+    assert.equal(String(await download(store, 'x')), 'x');
+    assert.deepEqual(proxy.targets.splice(0), [new URL(server.endpoint).host]);
+  }
+
+  await (await withProxy({ NO_PROXY: 'example.com, 127.0.0.1' })).store.list();
+  const inDomain = await withProxy(
+    { no_proxy: 'localhost' },
+    { endpoint: 'https://s3.localhost:1' },
+  );
+  await assert.rejects(inDomain.store.list(), CodedError);
+  assert.deepEqual(proxy.targets, []);
+
+  const untrusted = await withProxy({}, { ca: undefined });
+  await assert.rejects(untrusted.store.list(), codedError('store_failed', /certificate.*"ca"/));
+  const refused = await withProxy({ HTTPS_PROXY: proxy.url.replace('open', 'test%2Fsecret') });
+  await assert.rejects(refused.store.list(), codedError('store_failed', /407.*HTTPS_PROXY/));
+  for (const HTTPS_PROXY of ['http://user:test/secret@proxy', 'socks5://proxy']) {
+    await assert.rejects(withProxy({ HTTPS_PROXY }), codedError('config_invalid', /HTTPS_PROXY/));
+  }
 });
 
 test('without pathStyle the bucket is part of the host name', async (t) => {
@@ -282,7 +348,8 @@ test('a store file must be private and valid, and use TLS except on loopback', (
     [{ ...s3, endpoint: 'http://s3.example' }, /must use https/],
     [{ ...s3, endpoint: 'http://127.0.0.1:9000' }, /must use https/],
     [{ ...s3, endpoint: 'http://s3.example', insecure: true }, /must use https/],
-    [{ ...s3, endpoint: 'https://s3.example/path' }, /must be a URL/],
+    [{ ...s3, endpoint: 'https://s3.example/?a=b' }, /must be a URL/],
+    [{ ...s3, endpoint: 'https://s3.example/own-backups' }, /ends with the bucket/],
     [{ ...s3, endpoint: 'https://u:p@s3.example' }, /must be a URL/],
     [{ ...s3, bucket: '../x' }, /"bucket" must be/],
     [{ ...s3, prefix: 'a/../b' }, /prefix/],
@@ -291,6 +358,10 @@ test('a store file must be private and valid, and use TLS except on loopback', (
     [{ ...s3, ca: 'none.pem' }, /cannot be read/],
   ];
   for (const [content, pattern] of invalid) assert.throws(() => read(content), pattern);
+  assert.throws(
+    () => read({ ...s3, endpoint: 'http://minio:9000' }),
+    codedError('config_invalid', /could forge a restore.*set "ca"/),
+  );
   const plainHttp = read({ ...s3, endpoint: 'http://127.0.0.1:9000', insecure: true });
   assert.equal(plainHttp.kind === 's3' && plainHttp.endpoint, 'http://127.0.0.1:9000');
   const { accessKeyId: _id, secretAccessKey: _key, ...keyless } = s3;

@@ -8,6 +8,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { startProxy } from '#test/backup/store/connect-proxy.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
@@ -15,14 +16,14 @@ import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { stockadeProgram } from '#test/programs.ts';
 
 test('backup processes inherit only the variables of the credential chain', () => {
-  const inherited = { AWS_PROFILE: 'backup', HOME: '/home/stockade', PATH: '/bin' };
+  const inherited = { AWS_PROFILE: 'backup', HOME: '/home/stockade', PATH: '/bin', no_proxy: 'a' };
   assert.deepEqual(
     credentialEnvironment({ ...inherited, NODE_OPTIONS: '--inspect', API_KEY: 'x' }),
     inherited,
   );
 });
 
-test('a node uploads a backup with a container role and NODE_EXTRA_CA_CERTS', async (t) => {
+test('a node uploads a backup with a container role, NODE_EXTRA_CA_CERTS and a proxy', async (t) => {
   const s3 = await S3Server.start(t, { sessionToken: 'temporary' });
   const { accessKeyId, secretAccessKey, ...keyless } = s3.settings({ ca: undefined });
   const credentials = JSON.stringify({
@@ -36,6 +37,7 @@ test('a node uploads a backup with a container role and NODE_EXTRA_CA_CERTS', as
   t.after(() => provider.close());
   const { port } = provider.address() as AddressInfo;
 
+  const proxy = await startProxy(t);
   const directory = temporaryDirectory(t);
   const storeFile = join(directory, 'store.json');
   writeFileSync(join(directory, 'ca.pem'), s3.ca);
@@ -50,6 +52,7 @@ test('a node uploads a backup with a container role and NODE_EXTRA_CA_CERTS', as
     stdio: 'ignore',
     env: {
       HOME: directory,
+      HTTPS_PROXY: proxy.url,
       NODE_EXTRA_CA_CERTS: join(directory, 'ca.pem'),
       AWS_CONTAINER_CREDENTIALS_FULL_URI: `http://127.0.0.1:${port}/`,
       AWS_EC2_METADATA_DISABLED: 'true',
@@ -61,6 +64,7 @@ test('a node uploads a backup with a container role and NODE_EXTRA_CA_CERTS', as
     await eventually('a manifest is uploaded', async () =>
       [...s3.objects.keys()].some((name) => name.endsWith('.json')),
     );
+    assert.ok(proxy.targets.length >= 2, 'the archive and the backup use the proxy');
   } finally {
     await killAndWait(node, 'SIGTERM');
   }

@@ -144,41 +144,54 @@ export async function* readEntries(
   for (const segment of segments) {
     if (readIndex >= lastIndex) return;
     if (segment.lastIndex <= readIndex) continue;
-    const entries = await readSegment(source, segment).catch(async (error: unknown) => {
-      const merged = await findMerged(source.store, segment);
-      if (merged === undefined) throw error;
-      return readSegment(source, merged);
-    });
+    const entries = await readOrMerged(source.store, segment, (one) => readSegment(source, one));
     const fromIndex = Math.max(readIndex + 1, segment.firstIndex);
     yield entries.filter(({ index }) => index >= fromIndex && index <= lastIndex);
     readIndex = entries.at(-1)?.index ?? readIndex;
   }
 }
 
+/** Checks a segment's checksum, which needs no key. @throws CodedError as {@link readEntries} */
+export const checkSegment = async (store: BackupStore, segment: Segment): Promise<void> => {
+  await readOrMerged(store, segment, (one) => download(store, one));
+};
+
 /** The leader may have merged a segment since the store was listed. */
-const findMerged = async (store: BackupStore, part: Segment): Promise<Segment | undefined> =>
-  (await readCatalog(store, part.cluster)).segments.find(
-    ({ name, timeline, firstIndex, lastIndex }) =>
-      name !== part.name &&
-      timeline === part.timeline &&
-      firstIndex <= part.firstIndex &&
-      lastIndex >= part.lastIndex,
-  );
+const readOrMerged = <Value>(
+  store: BackupStore,
+  part: Segment,
+  read: (segment: Segment) => Promise<Value>,
+): Promise<Value> =>
+  read(part).catch(async (error: unknown) => {
+    const merged = (await readCatalog(store, part.cluster)).segments.find(
+      ({ name, timeline, firstIndex, lastIndex }) =>
+        name !== part.name &&
+        timeline === part.timeline &&
+        firstIndex <= part.firstIndex &&
+        lastIndex >= part.lastIndex,
+    );
+    if (merged === undefined) throw error;
+    return read(merged);
+  });
+
+const damaged = ({ name, firstIndex, lastIndex }: Segment, reason: string): CodedError =>
+  new CodedError('backup_invalid', `entries ${firstIndex} to ${lastIndex} ${reason}: ${name}`, {
+    hint: `Restore with --before ${firstIndex}, or from a later backup.`,
+  });
+
+const download = async (store: BackupStore, segment: Segment): Promise<Buffer> => {
+  const content = await readObject(store, segment.name, segmentBytesMax);
+  const stem = formatSegmentStem(segment);
+  if (segment.name.startsWith(stem + checksumOf(stem, content))) return content;
+  throw damaged(segment, 'are in an object that was truncated, altered or renamed');
+};
 
 const readSegment = async (
   { store, identities }: ArchiveSource,
   segment: Segment,
 ): Promise<readonly Entry[]> => {
   const { name, firstIndex, lastIndex } = segment;
-  const damaged = (reason: string): CodedError =>
-    new CodedError('backup_invalid', `entries ${firstIndex} to ${lastIndex} ${reason}: ${name}`, {
-      hint: `Restore with --before ${firstIndex}, or from a later backup.`,
-    });
-  const content = await readObject(store, name, segmentBytesMax);
-  const stem = formatSegmentStem(segment);
-  if (!name.startsWith(stem + checksumOf(stem, content))) {
-    throw damaged('are in an object that was truncated, altered or renamed');
-  }
+  const content = await download(store, segment);
   const compressed = name.endsWith('.age')
     ? await buffer(decrypt(Readable.from([content]), identities))
     : content;
@@ -187,11 +200,11 @@ const readSegment = async (
     const records = decodeBatch(gunzipSync(compressed, { maxOutputLength: segmentBytesMax }));
     entries = records.flatMap((record) => (record.kind === 'entry' ? record.entry : []));
   } catch (error) {
-    throw damaged(`cannot be decoded (${messageOf(error)})`);
+    throw damaged(segment, `cannot be decoded (${messageOf(error)})`);
   }
   for (const { index, data } of entries)
     refuseNewerFormat(`entry ${index} of the archive`, formatOf(data), formatVersion);
   const isInOrder = entries.every(({ index }, at) => index === firstIndex + at);
   if (isInOrder && entries.at(-1)?.index === lastIndex) return entries;
-  throw damaged('are not those that their object holds');
+  throw damaged(segment, 'are not those that their object holds');
 };

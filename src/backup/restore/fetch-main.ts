@@ -19,10 +19,10 @@ import {
   type ReplayOptions,
   type RestoredDatabase,
   type RestoreProgress,
-  restoreDatabase,
-  verifyStore,
+  restoreTarget,
 } from './replay.ts';
-import { describeRanges, planRestore, type RestoreTarget, selectRuns } from './target.ts';
+import { describeRanges, type RestoreTarget } from './target.ts';
+import { verifyStore } from './verify.ts';
 
 /** Store settings can contain credentials, so they are never command-line arguments. */
 export interface StoreOrigin {
@@ -91,15 +91,12 @@ const withStore = async <Value>(
 };
 
 const restoreTo = (path: string, origin: StoreOrigin): Promise<RestoredDatabase> =>
-  withStore(origin, path, async (catalog, options) =>
-    restoreDatabase(await planRestore(options, catalog, origin.target), options),
-  );
+  withStore(origin, path, (catalog, options) => restoreTarget(catalog, origin.target, options));
 
 const verify = (path: string, origin: StoreOrigin): Promise<void> =>
   withStore(origin, path, async (catalog, options) => {
     let faults = 0;
-    const runs = selectRuns(catalog, origin.target);
-    for await (const result of verifyStore({ ...catalog, runs }, options)) {
+    for await (const result of verifyStore(catalog, origin.target, options)) {
       if (result instanceof CodedError) {
         faults += 1;
         parent.failed(`${result.message}. ${result.details.hint ?? ''}`.trim());

@@ -2,7 +2,7 @@
 // server's own writer, whose rules keep SQL away from other files.
 import { type ArchiveSource, readEntries } from '#backup/archive/segments.ts';
 import { fetchChunks } from '#backup/fetch-backup.ts';
-import { type Catalog, findMissingEntries } from '#backup/store/catalog.ts';
+import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { type Manifest, readManifest } from '#backup/store/object-names.ts';
 import { type FileContent, positionIn, verifyBackupFile } from '#db/backup/backup-state.ts';
 import { dropInternalTables } from '#db/load/convert-file.ts';
@@ -13,10 +13,10 @@ import { currentDatabaseFiles, prepareDatabaseFiles } from '#db/storage/database
 import type { Position } from '#db/storage/position.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
-import { CodedError, toCodedError } from '#errors.ts';
+import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
-import type { RestorePlan } from './target.ts';
+import { isListed, planRestore, type RestorePlan, type RestoreTarget } from './target.ts';
 
 /** Bounds the memory of a transaction, and the time between reports of progress. */
 const batchEntriesMax = 4096;
@@ -44,6 +44,35 @@ export interface RestoredDatabase extends FileContent {
   /** The time of its last write, in milliseconds since the Unix epoch; 0 if there was none. */
   readonly timeMs: number;
 }
+
+/**
+ * Plans a restore and runs it. If its objects are deleted meanwhile, as by retention, it starts
+ * again with those that are left.
+ *
+ * @throws CodedError as {@link planRestore} and {@link restoreDatabase}
+ */
+export const restoreTarget = async (
+  catalog: Catalog,
+  target: RestoreTarget,
+  options: ReplayOptions,
+): Promise<RestoredDatabase> => {
+  const plan = await planRestore(options, catalog, target);
+  try {
+    return await restoreDatabase(plan, options);
+  } catch (error) {
+    const left = await readCatalog(options.store, target.cluster).catch(() => catalog);
+    if (isListed(plan, left)) throw error;
+    const other = await planRestore(options, left, target).catch(() => undefined);
+    // An earlier state is not what was asked for.
+    if (other?.run.timeline === plan.run.timeline && other.lastIndex >= plan.lastIndex) {
+      return restoreDatabase(other, options);
+    }
+    const message = `${plan.backup.name} or entries after it were deleted during the restore`;
+    throw new CodedError('not_found', message, {
+      hint: 'They may have expired. Choose a later moment, or raise backup.auto.keepFor.',
+    });
+  }
+};
 
 /**
  * Writes an ordinary SQLite file, without internal tables.
@@ -136,37 +165,4 @@ const requireSameOutcomes = ({ mismatches: [index], blocked }: AppliedBatch): vo
   throw new CodedError('backup_invalid', `entry ${blocked.index} ${blocked.reason}`, {
     hint: `Restore with that version, on the cluster's kind of machine and with its extensions (--config), or with --before ${blocked.index}.`,
   });
-};
-
-/**
- * Replays each backup up to the next one, whose content it must then have, or to the end of its
- * range. Yields each database that it reached, and each fault.
- */
-export async function* verifyStore(
-  catalog: Catalog,
-  options: ReplayOptions,
-): AsyncGenerator<RestoredDatabase | CodedError> {
-  yield* findMissingEntries(catalog);
-  if (catalog.runs.at(-1)?.backups.length === 0) {
-    yield new CodedError('backup_invalid', 'no backup leads to the newest entries');
-  }
-  for (const run of catalog.runs) {
-    for (const [at, backup] of run.backups.entries()) {
-      const next = run.backups[at + 1];
-      const plan = { run, backup, lastIndex: next?.index ?? run.lastIndex };
-      yield await verifyPlan(plan, next?.name, options).catch((thrown: unknown) => {
-        const { code, message, details } = toCodedError(thrown);
-        return new CodedError(code, `from ${backup.name}: ${message}`, details);
-      });
-    }
-  }
-}
-
-const verifyPlan = async (plan: RestorePlan, next: string | undefined, options: ReplayOptions) => {
-  const restored = await restoreDatabase(plan, options);
-  options.effects.files.remove(options.path);
-  if (next === undefined || (await readManifest(options.store, next)).content === restored.digest) {
-    return restored;
-  }
-  throw new CodedError('backup_invalid', `the replay does not have the content of ${next}`);
 };

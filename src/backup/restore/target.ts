@@ -25,6 +25,12 @@ export interface RestorePlan {
   readonly lastIndex: number;
 }
 
+/** Whether a store still lists all that a plan needs. */
+export const isListed = ({ backup, lastIndex }: RestorePlan, { runs }: Catalog): boolean =>
+  runs.some(
+    (run) => run.lastIndex >= lastIndex && run.backups.some(({ name }) => name === backup.name),
+  );
+
 /** An error message names at most this many ranges. */
 const rangesShownMax = 10;
 

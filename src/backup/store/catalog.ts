@@ -1,6 +1,5 @@
 // What a store holds, as far as the names of its objects tell: the ranges of the log that can be
 // restored, and the objects that have expired. Names include the cluster, so clusters can share it.
-import { CodedError } from '#errors.ts';
 import type { BackupStore } from './backup-store.ts';
 import {
   type Backup,
@@ -18,6 +17,8 @@ export interface Catalog {
   /** Those that have a manifest. */
   readonly backups: readonly Backup[];
   readonly unfinished: readonly Backup[];
+  /** Those of which only the manifest is left. */
+  readonly lost: readonly Backup[];
   /** They may overlap, because two leaders can store the same entries. */
   readonly segments: readonly Segment[];
   readonly runs: readonly Run[];
@@ -46,12 +47,21 @@ export const readCatalog = async (store: BackupStore, cluster?: string): Promise
       .flatMap((name) => from(name) ?? [])
       .filter((item) => cluster === undefined || item.cluster === shortClusterId(cluster))
       .sort(inLogOrder);
-  const backups = parse((name) =>
+  const described = parse((name) =>
     name.endsWith('.json') ? backupFrom(name.slice(0, -'.json'.length)) : undefined,
   );
+  const backups = described.filter(({ name }) => names.has(name));
+  const lost = described.filter(({ name }) => !names.has(name));
   const unfinished = parse(backupFrom).filter(({ name }) => !names.has(manifestNameOf(name)));
   const segments = parse(segmentFrom);
-  return { backups, unfinished, segments, runs: runsOf([...backups, ...segments]) };
+  return { backups, unfinished, lost, segments, runs: runsOf([...backups, ...segments]) };
+};
+
+/** What is left if these objects cannot be used. */
+export const withoutObjects = (catalog: Catalog, names: ReadonlySet<string>): Catalog => {
+  const backups = catalog.backups.filter(({ name }) => !names.has(name));
+  const segments = catalog.segments.filter(({ name }) => !names.has(name));
+  return { ...catalog, backups, segments, runs: runsOf([...backups, ...segments]) };
 };
 
 /** A backup is like a segment without entries. */
@@ -111,17 +121,6 @@ export const rangeOf = (run: Run): Range | undefined => {
 export const rangesOf = ({ runs }: Catalog): readonly Range[] =>
   runs.flatMap((run) => rangeOf(run) ?? []);
 
-/** An error for each hole between two segments of one timeline, which no leader leaves. */
-export const findMissingEntries = ({ runs }: Catalog): readonly CodedError[] =>
-  runs
-    .filter(({ segments }) => segments.length > 0)
-    .flatMap(({ cluster, timeline, startIndex }, at, withSegments) => {
-      const previous = withSegments[at - 1];
-      if (previous?.cluster !== cluster || previous.timeline !== timeline) return [];
-      const entries = `entries ${previous.lastIndex + 1} to ${startIndex} of timeline ${timeline}`;
-      return new CodedError('backup_invalid', `${entries} are missing from the store`);
-    });
-
 export interface Retention {
   /** Every moment of this period can be restored. Undefined: forever. */
   readonly periodMs: number | undefined;
@@ -139,7 +138,7 @@ const unfinishedMsMax = 24 * 3_600_000;
  */
 export const expiredObjects = async (
   store: BackupStore,
-  { backups, segments, unfinished }: Catalog,
+  { backups, segments, unfinished, lost }: Catalog,
   { count, periodMs = Number.POSITIVE_INFINITY }: Retention,
   nowMs: number,
 ): Promise<readonly string[]> => {
@@ -153,8 +152,9 @@ export const expiredObjects = async (
   const olderSegments = segments.filter(({ timeline, lastIndex }) =>
     timeline === base.timeline ? lastIndex < base.index : timeline < base.timeline,
   );
+  const olderLost = lost.filter((backup) => inLogOrder(backup, base) < 0);
   return [
-    ...older.flatMap(({ name }) => [manifestNameOf(name), name]),
+    ...[...olderLost, ...older].flatMap(({ name }) => [manifestNameOf(name), name]),
     ...[...olderSegments, ...abandoned].map(({ name }) => name),
   ];
 };

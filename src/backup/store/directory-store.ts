@@ -8,13 +8,14 @@ import type { BackupStore, UploadSource } from './backup-store.ts';
 const chunkBytes = 1024 * 1024;
 const partSuffix = '.part';
 
-const storeError = (path: string, cause: unknown): CodedError => {
+const directoryHint = 'Create the directory, owned by the user that the server runs as.';
+const objectHint = 'Check that the file was not deleted, and that this user may read it.';
+
+const storeError = (path: string, cause: unknown, hint = directoryHint): CodedError => {
   const full = isDiskFull(cause);
   const reason = cause instanceof Error ? cause.message : String(cause);
   return new CodedError(full ? 'disk_full' : 'store_failed', `${path} cannot be used: ${reason}`, {
-    hint: full
-      ? 'Free some disk space.'
-      : 'Create the directory, owned by the user that the server runs as.',
+    hint: full ? 'Free some disk space.' : hint,
     cause,
   });
 };
@@ -94,7 +95,7 @@ export const openDirectoryStore = (directory: string, files: FileSystem): Backup
       try {
         yield* readChunks(join(directory, name), files);
       } catch (error) {
-        throw storeError(join(directory, name), error);
+        throw storeError(join(directory, name), error, objectHint);
       }
     },
     remove: async (name) =>

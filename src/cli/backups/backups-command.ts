@@ -3,9 +3,12 @@
 import { Argument, Command } from '@commander-js/extra-typings';
 import type { StoreOrigin } from '#backup/restore/fetch-main.ts';
 import type { RestoredDatabase } from '#backup/restore/replay.ts';
-import { findMissingEntries, rangesOf, readCatalog } from '#backup/store/catalog.ts';
+import { describeStore } from '#backup/store/backup-store.ts';
+import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
+import { findLosses } from '#backup/store/damage.ts';
 import { jsonOption } from '#cli/options.ts';
 import { report } from '#command-line/process-io.ts';
+import { CodedError } from '#errors.ts';
 import { formatTime } from '#io/time-text.ts';
 import { formatTable } from '#text/table.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
@@ -42,13 +45,20 @@ const list = async ({ store, target }: StoreOrigin, json: boolean): Promise<void
   const all = await withStore(store, (open) => readCatalog(open, target.cluster));
   const runs = all.runs.filter(({ timeline }) => timeline === (target.timeline ?? timeline));
   const catalog = { ...all, runs };
-  for (const { message } of findMissingEntries(catalog)) report(message);
+  for (const { message } of findLosses(catalog)) report(message);
   const ranges = rangesOf(catalog);
   const backups = runs.flatMap((run) => run.backups);
-  if (json) {
-    process.stdout.write(`${JSON.stringify({ ranges, backups }, undefined, 2)}\n`);
-    return;
+  if (json) process.stdout.write(`${JSON.stringify({ ranges, backups }, undefined, 2)}\n`);
+  if (ranges.length === 0) {
+    throw new CodedError(
+      'not_found',
+      `${describeStore(store)} holds nothing that can be restored`,
+      {
+        hint: 'Check the store file and the options. A new cluster stores a backup within seconds.',
+      },
+    );
   }
+  if (json) return;
   const rangeRows = ranges.map(({ cluster, timeline, firstIndex, lastIndex, fromMs, toMs }) => [
     cluster,
     String(timeline),

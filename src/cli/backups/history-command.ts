@@ -4,7 +4,8 @@ import { Command } from '@commander-js/extra-typings';
 import { type ArchivedStatement, type ArchivedWrite, writeIn } from '#backup/archive/history.ts';
 import { readEntries } from '#backup/archive/segments.ts';
 import { selectRuns } from '#backup/restore/target.ts';
-import { findMissingEntries, readCatalog } from '#backup/store/catalog.ts';
+import { readCatalog } from '#backup/store/catalog.ts';
+import { findLosses } from '#backup/store/damage.ts';
 import { readIdentities } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
 import { escapeForTerminal } from '#cli/shell/render.ts';
@@ -57,7 +58,7 @@ export const historyCommand = new Command('history')
     return withStore(settings, async (store) => {
       const catalog = await readCatalog(store, options.cluster);
       const runs = selectRuns(catalog, options);
-      for (const { message } of findMissingEntries({ ...catalog, runs })) report(message);
+      for (const { message } of findLosses({ ...catalog, runs })) report(message);
       // The reader needs the timeline to restore, unless there is only one.
       let shownTimeline = runs[0]?.timeline === runs.at(-1)?.timeline ? runs[0]?.timeline : 0;
       for (const { timeline, segments } of runs) {

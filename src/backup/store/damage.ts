@@ -1,0 +1,85 @@
+// Finds objects that are missing from a store or corrupt. This needs no private key.
+import { checkSegment } from '#backup/archive/segments.ts';
+import { verifyChunks } from '#backup/fetch-backup.ts';
+import { CodedError } from '#errors.ts';
+import type { BackupStore } from './backup-store.ts';
+import { type Catalog, readCatalog } from './catalog.ts';
+import { type Backup, readManifest, type Segment } from './object-names.ts';
+
+/** Something that the store should have and does not. */
+export interface Damage {
+  readonly kind: 'missing' | 'corrupt';
+  /** The object, or a description of the missing entries. */
+  readonly name: string;
+  readonly message: string;
+  readonly timeline: number;
+  /** The last entry that it held. */
+  readonly index: number;
+}
+
+export const missingBackup = ({ name, timeline, index }: Backup): Damage => ({
+  kind: 'missing',
+  name,
+  message: `the backup ${name} is missing from the store`,
+  timeline,
+  index,
+});
+
+/**
+ * The holes between the runs of one timeline.
+ *
+ * @param isAfterBackup include those that follow a backup without segments. Retention leaves them
+ *   after the backups that it keeps beyond its period.
+ */
+export const findHoles = ({ runs }: Catalog, isAfterBackup = false): readonly Damage[] =>
+  runs
+    .filter(({ segments }) => isAfterBackup || segments.length > 0)
+    .flatMap(({ cluster, timeline, startIndex, segments }, at, selected) => {
+      const previous = selected[at - 1];
+      if (previous?.cluster !== cluster || previous.timeline !== timeline) return [];
+      // A backup can be ahead of the archive.
+      if (segments.length === 0) return [];
+      const name = `entries ${previous.lastIndex + 1} to ${startIndex} of timeline ${timeline}`;
+      const message = `${name} are missing from the store`;
+      return { kind: 'missing', name, message, timeline, index: startIndex };
+    });
+
+/** What one listing shows to be missing. Neither a leader nor retention leaves such a state. */
+export const findLosses = (catalog: Catalog): readonly Damage[] => [
+  ...findHoles(catalog),
+  ...catalog.lost.map(missingBackup),
+];
+
+/** `error` is from reading `object`. @throws it, unless it says that the object is corrupt */
+export const corruptionFrom = (object: Backup | Segment, error: unknown): Damage => {
+  if (!(error instanceof CodedError) || error.code !== 'backup_invalid') throw error;
+  const { name, timeline } = object;
+  const message = error.message.includes(name) ? error.message : `${error.message}: ${name}`;
+  const index = 'index' in object ? object.index : object.lastIndex;
+  return { kind: 'corrupt', name, message, timeline, index };
+};
+
+/**
+ * Downloads an object and compares its checksum. One that was deleted meanwhile is not corrupt.
+ *
+ * @throws CodedError `store_failed`, `format_too_new`
+ */
+export const findCorruption = async (
+  store: BackupStore,
+  object: Backup | Segment,
+): Promise<Damage | undefined> => {
+  try {
+    if ('index' in object) await checkBackup(store, object);
+    else await checkSegment(store, object);
+    return undefined;
+  } catch (error) {
+    const { backups, segments } = await readCatalog(store, object.cluster);
+    const isListed = [...backups, ...segments].some(({ name }) => name === object.name);
+    return isListed ? corruptionFrom(object, error) : undefined;
+  }
+};
+
+const checkBackup = async (store: BackupStore, { name }: Backup): Promise<void> => {
+  const manifest = await readManifest(store, name);
+  for await (const _chunk of verifyChunks(store.get(name), manifest));
+};

@@ -1,7 +1,6 @@
 // Makes one log entry behave like a short-lived SQLite connection, inside the writer's transaction.
 // The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred
 // foreign keys, and pragmas are reset at the end. Leader and followers run the same code.
-import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
@@ -15,10 +14,12 @@ import {
   touchesSchema,
 } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
-import { type DroppedParents, noDroppedParents } from './dropped-parents.ts';
+import { noDroppedParents } from './dropped-parents.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
 import type { RequestStatus } from './idempotency.ts';
+import { foreignKeyError, KeyChecker, keysConflict } from './key-checker.ts';
 import { isRead, type ParsedCommand, type SingleStatement } from './parsed-command.ts';
+import { type Level, SavepointStack } from './savepoint-stack.ts';
 import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
 import type { Transactions } from './transactions.ts';
 
@@ -61,29 +62,6 @@ export interface SessionEnd {
   readonly error: string;
   readonly status: RequestStatus;
 }
-
-const keysConflict = 'keys-conflict';
-
-/** A point to roll back to. */
-interface Level {
-  /** The user's name for it; undefined for BEGIN and for the session's own. */
-  readonly name: string | undefined;
-  readonly depth: number;
-  readonly schemaChanged: boolean;
-  readonly dropped: DroppedParents;
-}
-
-/** What to restore when an atomic request or step fails. */
-interface RestorePoint {
-  readonly level: Level;
-  readonly levels: readonly Level[];
-  readonly prefixLength: number;
-}
-
-const foreignKeyError: SqlError = {
-  code: 'SQLITE_CONSTRAINT_FOREIGNKEY',
-  message: 'FOREIGN KEY constraint failed',
-};
 
 const sqlError = (message: string): SqlError => ({ code: 'SQLITE_ERROR', message });
 
@@ -131,22 +109,14 @@ export class Session {
   readonly #transactions: Transactions;
   readonly #options: SessionOptions;
   readonly #isInteractive: boolean;
-  /** Surrounds an atomic request or an interactive transaction. */
-  readonly #outer: Level | undefined;
-  /** The user's transaction and savepoints, outermost first. */
-  #levels: Level[] = [];
-  #restorePoint: RestorePoint | undefined;
-  /** How many savepoints SQLite has open for this session. */
-  #depth = 0;
+  readonly #savepoints: SavepointStack;
+  readonly #keyChecker: KeyChecker;
   #prefix: ParsedStatement[] = [];
-  /** PRAGMA foreign_keys as the user sees it. */
-  #foreignKeys: boolean;
+  /** The length of the prefix when the current atomic request or step began. */
+  #atomicPrefixLength = 0;
   #returnsRows = false;
   #schemaChanged = false;
   #schemaTouched = false;
-  #hasDeferredAll = false;
-  /** Of the user's open transaction. */
-  #dropped = noDroppedParents;
 
   /** Starts within the writer's open transaction. */
   constructor(runner: StatementRunner, transactions: Transactions, options: SessionOptions) {
@@ -156,8 +126,16 @@ export class Session {
     runner.totalChanges = 0;
     const { interactive, transaction, foreignKeys } = options.command;
     this.#isInteractive = interactive !== undefined;
-    this.#foreignKeys = foreignKeys ?? runner.keys.enforcedByDefault;
-    this.#outer = this.#isInteractive || transaction ? this.#openLevel() : undefined;
+    this.#keyChecker = new KeyChecker(runner, {
+      isOn: foreignKeys,
+      enforcement: options.keys,
+      isReplay: options.isReplay,
+      isSchemaTouched: () => this.#schemaTouched,
+    });
+    this.#savepoints = new SavepointStack(transactions, {
+      hasOuter: this.#isInteractive || transaction,
+      saveState: () => this.#saveState(),
+    });
   }
 
   get keys(): KeyEnforcement {
@@ -199,7 +177,7 @@ export class Session {
   run(command: ParsedCommand, render: number): SessionResult {
     const { statements } = command;
     this.#runner.startCommand(command, this.#isInteractive);
-    if (command.transaction) this.#markRestore(this.#isInteractive ? undefined : this.#outer);
+    if (command.transaction) this.#startAtomic(this.#isInteractive ? 'step' : 'request');
     const texts: string[] = [];
     let failure: string | undefined;
     let counters = noCounters;
@@ -207,7 +185,7 @@ export class Session {
     let nextText = 0;
     for (const [at, single] of statements.entries()) {
       if (at < nextText) continue;
-      const hadLevels = this.#levels.length > 0;
+      const hadLevels = this.#savepoints.hasUserLevels;
       const outcome = this.#runStatement(single, render);
       if (outcome === keysConflict) return { ending: keysConflict, texts, failure };
       this.#returnsRows ||= isRead(single) || single.parsed?.returning === true;
@@ -221,12 +199,9 @@ export class Session {
       failure = truncateMessage(outcome.message ?? '', 1);
       this.#maybeRecord(single, outcome, failure);
       if (!this.#transactions.open) return { ending: 'rolled-back', texts, failure };
-      if (this.#restorePoint !== undefined) {
-        this.#restore(this.#restorePoint);
-        break;
-      }
+      if (this.#undoAtomic()) break;
       nextText = at - single.at + Math.max(1, single.cached.statements.length);
-      const rolledBack = hadLevels && this.#levels.length === 0;
+      const rolledBack = hadLevels && !this.#savepoints.hasUserLevels;
       if (this.#mustStop(command, statements.slice(at, nextText), rolledBack)) {
         const text = formatErrorResult(render, notRunMessage, false);
         for (const { last } of statements.slice(nextText))
@@ -234,8 +209,7 @@ export class Session {
         break;
       }
     }
-    this.#restorePoint = undefined;
-    this.#releaseUnused();
+    this.#savepoints.endCommand();
     return { ending: 'finished', texts, failure };
   }
 
@@ -284,16 +258,16 @@ export class Session {
 
   /** Returns the error for which the transaction was rolled back, if it was. */
   #endTransaction(): SqlError | undefined {
-    const level = this.#outer ?? this.#levels[0];
+    const level = this.#savepoints.outermost;
     if (level === undefined) return undefined;
     let error: SqlError | undefined;
-    if (this.#levels.length > 0 && !this.#isInteractive) error = unfinishedTransactionError;
-    else if (this.#violatesKeys()) error = foreignKeyError;
+    if (this.#savepoints.hasUserLevels && !this.#isInteractive) error = unfinishedTransactionError;
+    else if (this.#keyChecker.isViolated()) error = foreignKeyError;
     if (error !== undefined) {
-      this.#rollBackTo(level);
+      this.#savepoints.rollBackTo(level);
       this.chain.record(error.code, 0, 0n);
     }
-    this.#transactions.nested(1).end(true);
+    this.#savepoints.close();
     return error;
   }
 
@@ -312,15 +286,15 @@ export class Session {
     } else if (recorded?.unprepared === true) {
       this.#schemaTouched ||= touchesSchema(parsed);
       outcome = this.#runner.report(render, recorded);
-    } else if (recorded !== undefined && !this.#isOrphanFailure(recorded)) {
-      this.#rollBackTransaction();
-      this.#runner.counters.set({ ...this.#runner.counters.read(), changes: 0n });
-      outcome = this.#runner.report(render, recorded);
+    } else if (recorded !== undefined && !this.#keyChecker.isOrphanFailure(recorded)) {
+      if (!this.#isInteractive) this.#savepoints.rollBackUserLevels();
+      outcome = this.#reportUndone(render, recorded);
     } else if (parsed.access === 'connection') {
       outcome = this.#runner.report(render, this.#runControl(single, parsed));
     } else outcome = this.#runWrite(single, parsed, render);
     // SQLite resets this pragma when a transaction ends, including an implicit one.
-    if (this.#hasDeferredAll && this.#isAutocommit && parsed.pragma === undefined) {
+    const hasEnded = this.#savepoints.isAutocommit && parsed.pragma === undefined;
+    if (hasEnded && this.#keyChecker.hasDeferredAll) {
       this.#runner.setPragma('defer_foreign_keys', false);
     }
     return outcome;
@@ -333,7 +307,7 @@ export class Session {
       return runner.counters.preserve(() => runner.run(single, render));
     }
     if (single.parsed?.pragma?.name !== 'foreign_keys') return runner.run(single, render);
-    const cached = runner.texts.get(`SELECT ${Number(this.#foreignKeys)} AS foreign_keys`);
+    const cached = runner.texts.get(`SELECT ${Number(this.#keyChecker.isOn)} AS foreign_keys`);
     return runner.run({ ...single, cached, parsed: cached.statements[0], at: 0 }, render);
   }
 
@@ -344,81 +318,58 @@ export class Session {
   ): StatementOutcome | typeof keysConflict {
     const runner = this.#runner;
     const { failures } = this.#options;
-    const toCheck = this.#tablesToCheck(parsed);
-    if (toCheck === keysConflict) return keysConflict;
-    const changesRows = parsed.access === 'write' || parsed.verb === 'DROP';
-    const mayFailLate = this.#keysUnenforced || (this.#isAutocommit && this.#mayDeferKeys);
-    // ALTER COLUMN may add a deferred key, and then rewrite the rows.
-    const altersColumn = this.#isAutocommit && columnChangeOf(parsed) !== undefined;
-    const level = (changesRows && mayFailLate) || altersColumn ? this.#openLevel() : undefined;
-    const watchesDrops =
-      parsed.access === 'schema' && !this.#isAutocommit && !this.#options.isReplay;
-    const dropped = watchesDrops ? runner.droppedParentsAfter(this.#dropped, parsed) : undefined;
+    const checks = this.#keyChecker.plan(parsed, this.#savepoints.isAutocommit);
+    if (checks === keysConflict) return keysConflict;
+    const level = checks.mayFailLate ? this.#savepoints.open() : undefined;
     this.#schemaTouched ||= touchesSchema(parsed);
     // TEMP objects and a needless IF NOT EXISTS leave other requests' authorizations valid.
     const version = mayChangeNothing(parsed) ? runner.schemaVersion() : undefined;
     let outcome = runner.run(single, render);
     if (!this.#transactions.open) return outcome;
-    if (dropped !== undefined && outcome.code === '') {
-      this.#dropped = dropped;
-      const error = runner.findRebuildError(dropped);
+    const error = outcome.code === '' ? this.#keyChecker.findRebuildError(checks) : undefined;
+    if (error !== undefined) {
       // As after RAISE(ROLLBACK), the entry records the failure for the other nodes.
-      if (error !== undefined) {
-        this.#transactions.rollback();
-        return runner.report(render, error);
-      }
+      this.#transactions.rollback();
+      return runner.report(render, error);
     }
-    if (level !== undefined && runner.keys.haveOrphans(toCheck)) {
-      // A deferred key might still be satisfied before COMMIT.
-      const mayBeDeferred = this.#hasDeferredAll || runner.keys.hasDeferred;
-      if (!this.#isAutocommit && mayBeDeferred) return keysConflict;
-      // Only the leader looks for orphans, so it records the failure for the other nodes.
-      failures.set(single.number, foreignKeyError);
-    }
-    if (level !== undefined && (this.#violatesKeys() || failures.has(single.number))) {
-      this.#rollBackTo(level);
-      runner.counters.set({ ...runner.counters.read(), changes: 0n });
-      outcome = runner.report(render, foreignKeyError);
+    const hasOrphans = level !== undefined && this.#keyChecker.hasOrphans(checks);
+    if (hasOrphans === keysConflict) return keysConflict;
+    // Only the leader looks for orphans, so it records the failure for the other nodes.
+    if (hasOrphans) failures.set(single.number, foreignKeyError);
+    if (level !== undefined && (this.#keyChecker.isViolated() || failures.has(single.number))) {
+      this.#savepoints.rollBackTo(level);
+      outcome = this.#reportUndone(render, foreignKeyError);
     } else if (outcome.code !== '') runner.afterRollback(this.#schemaTouched);
     else if (touchesSchema(parsed)) {
       this.#schemaChanged ||= runner.schemaVersion() !== version;
       if (affectsAuthorization(parsed)) this.#prefix.push(parsed);
     }
-    if (level !== undefined) this.#releaseUnused();
+    if (level !== undefined) this.#savepoints.releaseUnused();
     return outcome;
   }
 
-  /** The tables to search for orphans after a write, if the user has switched foreign keys. */
-  #tablesToCheck(parsed: ParsedStatement): readonly string[] | typeof keysConflict {
-    const { isReplay, keys } = this.#options;
-    const isSwitched = this.#foreignKeys !== this.#runner.keys.enforced;
-    if (!isSwitched || isReplay || !this.#runner.dependsOnKeys(parsed)) return [];
-    if (keys !== 'checked') return keysConflict;
-    return this.#runner.keys.tablesToCheck(parsed) ?? keysConflict;
-  }
-
-  /** Such a write runs and is undone on every node, because it can set `last_insert_rowid()`. */
-  #isOrphanFailure({ code }: SqlError): boolean {
-    return this.#keysUnenforced && code === foreignKeyError.code;
+  /** The outcome of a write that was undone here, instead of by SQLite. */
+  #reportUndone(render: number, error: SqlError): StatementOutcome {
+    const { counters } = this.#runner;
+    counters.set({ ...counters.read(), changes: 0n });
+    return this.#runner.report(render, error);
   }
 
   /** Emulates transaction control or a request-scoped pragma, and returns its error. */
   #runControl(single: SingleStatement, parsed: ParsedStatement): SqlError | undefined {
     const { pragma } = parsed;
-    const restore = this.#restorePoint;
     if (pragma === undefined) {
       const error = this.#runner.syntaxErrorOf(single) ?? this.#controlTransaction(parsed);
       if (error !== undefined) return error;
     } else {
       const isOn = isPragmaOn(pragma.argument ?? '');
-      if (pragma.name === 'foreign_keys') this.#foreignKeys = isOn;
+      if (pragma.name === 'foreign_keys') this.#keyChecker.isOn = isOn;
       else this.#runner.setPragma(pragma.name, isOn);
-      this.#hasDeferredAll ||= pragma.name === 'defer_foreign_keys';
+      this.#keyChecker.hasDeferredAll ||= pragma.name === 'defer_foreign_keys';
     }
     this.#prefix.push(parsed);
-    // A step has rolled back past its own start, and that cannot be undone.
-    if (restore !== undefined && restore.level.depth > this.#depth) this.#markRestore(undefined);
-    this.#releaseUnused();
+    if (this.#savepoints.hasLostAtomicStart) this.#startAtomic('step');
+    this.#savepoints.releaseUnused();
     return undefined;
   }
 
@@ -426,109 +377,69 @@ export class Session {
     const last = tokens.at(-1);
     const name = nameOf(text, last);
     if (verb === 'SAVEPOINT') {
-      this.#levels.push(this.#openLevel(name));
+      this.#savepoints.push(name);
       return undefined;
     }
     if (verb === 'RELEASE' || tokens.some((token) => keywordOf(text, token) === 'TO')) {
-      const at = this.#levels.findLastIndex((level) => level.name === name);
-      const level = this.#levels[at];
+      const level = this.#savepoints.find(name);
       if (level === undefined) {
         return sqlError(
           `no such savepoint: ${last?.kind === 'word' ? text.slice(last.start) : name}`,
         );
       }
-      if (verb === 'RELEASE') return this.#release(at);
-      this.#rollBackTo(level);
-      this.#levels.length = at + 1;
+      if (verb === 'RELEASE') return this.#release(level);
+      this.#savepoints.rollBackTo(level);
       return undefined;
     }
-    const isActive = this.#isInteractive || this.#levels.length > 0;
+    const isActive = this.#isInteractive || this.#savepoints.hasUserLevels;
     if (verb === 'BEGIN') {
       if (isActive) return sqlError('cannot start a transaction within a transaction');
-      this.#levels.push(this.#openLevel());
+      this.#savepoints.push();
       return undefined;
     }
     const action = verb === 'ROLLBACK' ? 'rollback' : 'commit';
     if (this.#isInteractive)
       return sqlError(`use the ${action} request to end an interactive transaction`);
-    if (!isActive) return sqlError(`cannot ${action} - no transaction is active`);
-    if (action === 'commit') return this.#release(0);
-    this.#rollBackTransaction();
+    const first = this.#savepoints.firstUserLevel;
+    if (first === undefined) return sqlError(`cannot ${action} - no transaction is active`);
+    if (action === 'commit') return this.#release(first);
+    this.#savepoints.rollBackUserLevels();
     return undefined;
   }
 
   /** Releasing the outermost level commits. If that fails, the transaction stays open. */
-  #release(at: number): SqlError | undefined {
-    if (at === 0 && this.#outer === undefined && this.#violatesKeys()) return foreignKeyError;
-    this.#levels.length = at;
-    if (this.#isAutocommit) this.#dropped = noDroppedParents;
+  #release(level: Level): SqlError | undefined {
+    const commits = level === this.#savepoints.outermost;
+    if (commits && this.#keyChecker.isViolated()) return foreignKeyError;
+    this.#savepoints.release(level);
+    if (commits) this.#keyChecker.dropped = noDroppedParents;
     return undefined;
   }
 
-  #rollBackTransaction(): void {
-    const [outermost] = this.#levels;
-    if (outermost === undefined || this.#isInteractive) return;
-    this.#rollBackTo(outermost);
-    this.#levels = [];
-    this.#releaseUnused();
+  #startAtomic(kind: 'request' | 'step'): void {
+    this.#atomicPrefixLength = this.#prefix.length;
+    this.#savepoints.startAtomic(kind);
   }
 
-  #markRestore(level: Level | undefined): void {
-    const prefixLength = this.#prefix.length;
-    this.#restorePoint = {
-      level: level ?? this.#openLevel(),
-      levels: [...this.#levels],
-      prefixLength,
-    };
-  }
-
-  #restore({ level, levels, prefixLength }: RestorePoint): void {
-    this.#rollBackTo(level);
-    this.#levels = [...levels];
+  /** Undoes the current request or step if it is atomic, and returns whether it was. */
+  #undoAtomic(): boolean {
+    if (!this.#savepoints.undoAtomic()) return false;
     // Pragmas are not transactional.
     this.#prefix = this.#prefix.filter(
-      (parsed, at) => at < prefixLength || isRequestPragma(parsed),
+      (parsed, at) => at < this.#atomicPrefixLength || isRequestPragma(parsed),
     );
+    return true;
   }
 
-  #openLevel(name?: string): Level {
-    this.#depth += 1;
-    this.#transactions.nested(this.#depth).begin();
-    return { name, depth: this.#depth, schemaChanged: this.#schemaChanged, dropped: this.#dropped };
-  }
-
-  #rollBackTo({ depth, schemaChanged, dropped }: Level): void {
-    this.#transactions.nested(depth).rollBack();
-    this.#depth = depth;
-    this.#schemaChanged = schemaChanged;
-    this.#dropped = dropped;
-    this.#runner.afterRollback(this.#schemaTouched);
-  }
-
-  /** Releases SQLite's savepoints above the innermost one that can still be rolled back to. */
-  #releaseUnused(): void {
-    const innermost = this.#levels.at(-1) ?? this.#outer;
-    const needed = Math.max(innermost?.depth ?? 0, this.#restorePoint?.level.depth ?? 0);
-    if (this.#depth > needed) this.#transactions.nested(needed + 1).end(true);
-    this.#depth = needed;
-  }
-
-  get #isAutocommit(): boolean {
-    return this.#outer === undefined && this.#levels.length === 0;
-  }
-
-  /** The user has turned foreign keys on, but the connection does not enforce them. */
-  get #keysUnenforced(): boolean {
-    return this.#foreignKeys && !this.#runner.keys.enforced;
-  }
-
-  get #mayDeferKeys(): boolean {
-    const { keys } = this.#runner;
-    return keys.enforced && (this.#hasDeferredAll || this.#schemaTouched || keys.hasDeferred);
-  }
-
-  #violatesKeys(): boolean {
-    return this.#mayDeferKeys && this.#runner.keys.isViolated();
+  /** Returns a function that restores what a rollback to this point undoes outside SQLite. */
+  #saveState(): () => void {
+    const schemaChanged = this.#schemaChanged;
+    const { dropped } = this.#keyChecker;
+    return () => {
+      this.#schemaChanged = schemaChanged;
+      this.#keyChecker.dropped = dropped;
+      this.#runner.afterRollback(this.#schemaTouched);
+    };
   }
 
   /**

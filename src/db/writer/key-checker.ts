@@ -1,0 +1,117 @@
+// Decides when the foreign keys of one session are checked. The connection cannot switch them or
+// commit within an entry, so the checks that SQLite would make then are made here.
+import { columnChangeOf } from '#db/sqlite/alter-column.ts';
+import type { SqlError } from '#db/sqlite/connection.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
+import { type DroppedParents, noDroppedParents } from './dropped-parents.ts';
+import type { KeyEnforcement } from './foreign-keys.ts';
+import type { StatementRunner } from './statement-runner.ts';
+
+/** A write needs another `KeyEnforcement`, which takes a new transaction. */
+export const keysConflict = 'keys-conflict';
+
+export const foreignKeyError: SqlError = {
+  code: 'SQLITE_CONSTRAINT_FOREIGNKEY',
+  message: 'FOREIGN KEY constraint failed',
+};
+
+export interface KeyCheckerOptions {
+  /** PRAGMA foreign_keys at the start; undefined for the cluster's setting. */
+  readonly isOn: boolean | undefined;
+  readonly enforcement: KeyEnforcement;
+  /** The leader has executed the entry, so checks that only it makes are skipped. */
+  readonly isReplay: boolean;
+  /** Whether the session has tried to change the schema, which may have added a deferred key. */
+  readonly isSchemaTouched: () => boolean;
+}
+
+/** What to check after one write. */
+export interface KeyChecks {
+  /** A key may fail the write after SQLite has completed it, so it needs a savepoint. */
+  readonly mayFailLate: boolean;
+  /** The tables to search for orphans. */
+  readonly tables: readonly string[];
+  /** Orphans might still get a parent before COMMIT, if their key is deferred. */
+  readonly isInTransaction: boolean;
+  /** The value of `dropped` if the write succeeds; undefined if it cannot complete a rebuild. */
+  readonly dropped: DroppedParents | undefined;
+}
+
+/** The foreign keys of one session. Every method may throw MachineError. */
+export class KeyChecker {
+  /** PRAGMA foreign_keys as the user sees it. */
+  isOn: boolean;
+  /** Of the user's open transaction. The session resets it at a rollback or commit. */
+  dropped = noDroppedParents;
+  /** The user has set PRAGMA defer_foreign_keys at some time. */
+  hasDeferredAll = false;
+  readonly #runner: StatementRunner;
+  readonly #options: KeyCheckerOptions;
+
+  constructor(runner: StatementRunner, options: KeyCheckerOptions) {
+    this.#runner = runner;
+    this.#options = options;
+    this.isOn = options.isOn ?? runner.keys.enforcedByDefault;
+  }
+
+  /** Call it before a write or a schema change runs. */
+  plan(parsed: ParsedStatement, isAutocommit: boolean): KeyChecks | typeof keysConflict {
+    const tables = this.#tablesToCheck(parsed);
+    if (tables === undefined) return keysConflict;
+    const changesRows = parsed.access === 'write' || parsed.verb === 'DROP';
+    const isCheckedLate = this.#isUnenforced || (isAutocommit && this.#mayDefer);
+    // ALTER COLUMN may add a deferred key, and then rewrite the rows.
+    const altersColumn = isAutocommit && columnChangeOf(parsed) !== undefined;
+    const watchesDrops = parsed.access === 'schema' && !isAutocommit && !this.#options.isReplay;
+    return {
+      mayFailLate: (changesRows && isCheckedLate) || altersColumn,
+      tables,
+      isInTransaction: !isAutocommit,
+      dropped: watchesDrops ? this.#runner.droppedParentsAfter(this.dropped, parsed) : undefined,
+    };
+  }
+
+  /** Call it after the statement has succeeded. Returns why its transaction must be rolled back. */
+  findRebuildError({ dropped }: KeyChecks): SqlError | undefined {
+    if (dropped === undefined) return undefined;
+    this.dropped = dropped;
+    return this.#runner.findRebuildError(dropped);
+  }
+
+  /** Whether a write that ran without enforcement has left a row without its parent. */
+  hasOrphans({ tables, isInTransaction }: KeyChecks): boolean | typeof keysConflict {
+    const { keys } = this.#runner;
+    if (!keys.haveOrphans(tables)) return false;
+    const mayBeDeferred = this.hasDeferredAll || keys.hasDeferred;
+    return isInTransaction && mayBeDeferred ? keysConflict : true;
+  }
+
+  /** Whether a deferred key would fail COMMIT now. */
+  isViolated(): boolean {
+    return this.#mayDefer && this.#runner.keys.isViolated();
+  }
+
+  /** Such a write runs and is undone on every node, because it can set `last_insert_rowid()`. */
+  isOrphanFailure({ code }: SqlError): boolean {
+    return this.#isUnenforced && code === foreignKeyError.code;
+  }
+
+  /** None unless the user has switched foreign keys. Undefined if a search cannot replace that. */
+  #tablesToCheck(parsed: ParsedStatement): readonly string[] | undefined {
+    const { isReplay, enforcement } = this.#options;
+    const isSwitched = this.isOn !== this.#runner.keys.enforced;
+    if (!isSwitched || isReplay || !this.#runner.dependsOnKeys(parsed)) return [];
+    return enforcement === 'checked' ? this.#runner.keys.tablesToCheck(parsed) : undefined;
+  }
+
+  /** The user has turned foreign keys on, but the connection does not enforce them. */
+  get #isUnenforced(): boolean {
+    return this.isOn && !this.#runner.keys.enforced;
+  }
+
+  get #mayDefer(): boolean {
+    const { keys } = this.#runner;
+    if (!keys.enforced) return false;
+    return this.hasDeferredAll || this.#options.isSchemaTouched() || keys.hasDeferred;
+  }
+}

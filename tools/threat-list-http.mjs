@@ -261,7 +261,11 @@ export const httpThreats = [
     'a missing, altered, reordered or foreign object in the archive',
     'an error that names what can be restored',
   ),
-  t('BAK-02', 'a forged entry or backup reaches for files', 'replay obeys the rules for SQL'),
+  t(
+    'BAK-02',
+    'a forged entry or backup reaches for files',
+    'replay obeys the rules for SQL and the list of extensions',
+  ),
   t('BAK-03', 'password hashes in the archive', 'configuration entries become placeholders'),
   t('BAK-04', 'SQL that forges lines of `stockade history`', 'control characters are escaped'),
   t('CFG-01', 'an accidentally unprotected node', 'no start'),

@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import type { Manifest } from '#backup/store/object-names.ts';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
-import { type FileContent, verifyBackupFile } from '#db/backup/backup-state.ts';
+import { type BackupAuthor, type FileContent, verifyBackupFile } from '#db/backup/backup-state.ts';
 import { gunzipChunks, isGzip } from '#db/backup/compression.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
@@ -105,6 +105,7 @@ export const fetchChunks = async (
   path: string,
   files: FileSystem,
   identities: readonly string[] = [],
+  author: BackupAuthor = 'unknown',
 ): Promise<FetchedContent> => {
   const file = files.create(path);
   try {
@@ -118,7 +119,7 @@ export const fetchChunks = async (
       manifest?.databaseBytes,
       files,
     );
-    const content = verifyBackupFile(path, true);
+    const content = verifyBackupFile(path, true, author);
     if (manifest !== undefined && content.digest !== manifest.content) {
       throw invalidBackupError('does not match its source database: its content hash differs');
     }

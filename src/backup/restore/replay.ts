@@ -16,6 +16,7 @@ import type { AppliedBatch } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
+import { checkEntry } from './check-entry.ts';
 import { isListed, planRestore, type RestorePlan, type RestoreTarget } from './target.ts';
 
 /** Bounds the memory of a transaction, and the time between reports of progress. */
@@ -142,6 +143,7 @@ const replay = async (
   using cleanUp = new DisposableStack();
   cleanUp.defer(() => writer.close());
   for await (const entries of readEntries(options, run.segments, backup.index, lastIndex)) {
+    for (const entry of entries) checkEntry(entry);
     for (let at = 0; at < entries.length; at += batchEntriesMax) {
       const batch = writer.apply(
         entries.slice(at, at + batchEntriesMax).map((entry) => ({ ...entry, render: 0 })),

@@ -263,7 +263,7 @@ class BackupTaker {
     }
     const path = newBackupPath(this.#source);
     const { files } = this.#effects;
-    await fetchChunks(chunks, manifest, path, files);
+    await fetchChunks(chunks, manifest, path, files, [], 'own');
     files.remove(path);
   }
 }

@@ -1,8 +1,10 @@
 // Computes the position and content hash that describe a backup, and verifies backup files.
 
+import { refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { findPageDamage, findPageDamageInCopy } from '#db/snapshot/find-damage.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 
@@ -21,6 +23,20 @@ const invalidBackupError = (reason: string, cause?: unknown): CodedError =>
     hint: 'Use another backup, and keep this one for diagnosis.',
     ...(cause === undefined ? {} : { cause }),
   });
+
+/** `own`: this process has just made the backup, from the cluster's database. */
+export type BackupAuthor = 'own' | 'unknown';
+
+/** Reading a table can call what its definition names, so this comes before any other check. */
+const requireListedNames = (engine: Engine): void => {
+  for (const { name, sql } of objectsOf(engine)) {
+    const refusal = refuseUnlistedNames(sql);
+    if (refusal === undefined) continue;
+    throw new CodedError('backup_invalid', `the backup's ${name} is refused: ${refusal.reason}`, {
+      hint: 'It may be forged: use another backup. If the cluster did have this object, list the name for this restore.',
+    });
+  }
+};
 
 const checkContent = (engine: Engine, copyPath: string | undefined): FileContent => {
   engine.execute('PRAGMA query_only = ON');
@@ -41,9 +57,14 @@ const checkContent = (engine: Engine, copyPath: string | undefined): FileContent
  * @param isPrivateCopy it may be opened for writing, so that no virtual column need be computed
  * @throws CodedError `backup_invalid`
  */
-export const verifyBackupFile = (path: string, isPrivateCopy = false): FileContent => {
+export const verifyBackupFile = (
+  path: string,
+  isPrivateCopy = false,
+  author: BackupAuthor = 'unknown',
+): FileContent => {
   try {
     using engine = openEngine(path, { readonly: true });
+    if (author === 'unknown') requireListedNames(engine);
     return checkContent(engine, isPrivateCopy ? path : undefined);
   } catch (thrown) {
     if (thrown instanceof CodedError && thrown.code === 'backup_invalid') throw thrown;

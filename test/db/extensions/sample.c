@@ -1,5 +1,6 @@
 /* An extension with what real ones have: pure, impure, aggregate, writing and crashing functions,
 ** a replacement of a built-in function, and modules with and without storage. */
+#include <fcntl.h>
 #include <signal.h>
 #include <string.h>
 #include <unistd.h>
@@ -16,6 +17,11 @@ FUNCTION(processId) { sqlite3_result_int(context, getpid()); }
 FUNCTION(crashBelow) {
   if (getppid() == sqlite3_value_int(values[0])) raise(SIGSEGV);
   sqlite3_result_int(context, 1);
+}
+
+FUNCTION(touchFile) {
+  close(creat((const char *)sqlite3_value_text(values[0]), 0600));
+  sqlite3_result_value(context, values[0]);
 }
 
 FUNCTION(runSql) {
@@ -79,6 +85,7 @@ int sqlite3_sample_init(sqlite3 *db, char **error, const sqlite3_api_routines *a
   sqlite3_create_function(db, "process_id", 0, pure, 0, processId, 0, 0);
   sqlite3_create_function(db, "crash_below", 1, SQLITE_UTF8, 0, crashBelow, 0, 0);
   sqlite3_create_function(db, "run_sql", 1, SQLITE_UTF8, 0, runSql, 0, 0);
+  sqlite3_create_function(db, "touch_file", 1, pure, 0, touchFile, 0, 0);
   sqlite3_create_function(db, "tally", 1, pure, 0, 0, countStep, countFinal);
   sqlite3_create_module(db, "three", &threeRows, 0);
   sqlite3_create_module(db, "local_three", &threeRows, 0);

@@ -1,0 +1,32 @@
+// The writer trusts that an entry's SQL was authorized, but anyone who can write to the store can
+// add one. A connection has every function of an extension, listed or not.
+import { refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
+import { isSql } from '#db/writer/state-machine.ts';
+import { CodedError } from '#errors.ts';
+import { operatorExtensions } from '#io/extension-list.ts';
+import { decodeCommand } from '#protocol/command-codec.ts';
+import { decodeProposal } from '#protocol/proposal.ts';
+import type { Entry } from '#raft/types.ts';
+import { parseText } from '#sql/statement-text.ts';
+
+/**
+ * Refuses an archived entry that may use what `db.extensions` does not list. The writer itself
+ * checks the file of a load.
+ *
+ * @throws CodedError `backup_invalid`
+ */
+export const checkEntry = ({ index, kind, data }: Entry): void => {
+  if (kind !== 'command' || operatorExtensions().length === 0) return;
+  const proposal = decodeProposal(data);
+  if (!isSql(proposal.command)) return;
+  const command = decodeCommand(proposal.command);
+  const steps = command.interactive?.steps?.map(decodeCommand) ?? [command];
+  const texts = steps.flatMap((step) => step.texts);
+  for (const { text } of texts.flatMap((whole) => parseText(whole).statements)) {
+    const refusal = refuseUnlistedNames(text);
+    if (refusal === undefined) continue;
+    throw new CodedError('backup_invalid', `entry ${index} is refused: ${refusal.reason}`, {
+      hint: `It may be forged: restore with --before ${index}. If the cluster did run it, list the name for this restore.`,
+    });
+  }
+};

@@ -1,0 +1,67 @@
+// A forged store, restored with an extension that has an unlisted function. A process has one list
+// of extensions, so these tests have their own file.
+import assert from 'node:assert/strict';
+import { existsSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { useExtensions } from '#io/extension-list.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
+import { logIndex, term } from '#raft/types.ts';
+import { recordedError } from '#sql/statement-text.ts';
+import { compileSample } from '#test/db/extensions/support.ts';
+import { requestOf, temporaryDirectory } from '#test/db/support.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
+import { ArchivedDatabase, refusal } from './support.ts';
+
+const compiler = requires('cc');
+const directory = temporaryDirectory({ after });
+const witness = join(directory, 'witness');
+if (compiler.skip === false) useExtensions([compileSample(directory)]);
+
+const assertRefused = async (database: ArchivedDatabase, reason: RegExp): Promise<void> => {
+  rmSync(witness, { force: true });
+  await assert.rejects(database.restore({}), refusal('backup_invalid', reason));
+  assert.equal(existsSync(witness), false);
+};
+
+test('BAK-02: a forged entry cannot call an unlisted function', compiler, async (t) => {
+  const call = `touch_file('${witness}')`;
+  const insert = `INSERT INTO t VALUES (${call}, 1)`;
+  const steps = [requestOf(1, [insert]).command];
+  const interactive = { id: `1-${'0'.repeat(32)}`, timeMs: 1, seed: new Uint8Array(16), steps };
+  for (const command of [
+    requestOf(1, [`DELETE FROM t WHERE 0; ${insert}`]).command,
+    requestOf(1, [], { interactive }).command,
+  ]) {
+    const database = new ArchivedDatabase(t);
+    await database.backUp();
+    const genuine = database.write([
+      'INSERT INTO t VALUES (twice(2), 1) /* not closed',
+      recordedError(call),
+    ]);
+    const forged = logIndex(genuine + 1);
+    const data = encodeProposal({ ...requestOf(forged, []), command, clusterTimeMs: 0 });
+    database.pending.push({ index: forged, term: term(1), kind: 'command', data });
+    await database.archive();
+    await assertRefused(database, new RegExp(`entry ${forged} .*touch_file .*not listed`));
+    assert.equal((await database.restore({ before: forged })).index, genuine);
+  }
+});
+
+test("BAK-02: a forged backup's schema cannot call an unlisted function", compiler, async (t) => {
+  for (const sql of [
+    `CREATE TABLE d(a, b DEFAULT (touch_file('${witness}')))`,
+    'CREATE VIRTUAL TABLE f USING fts4(a, compress=touch_file, uncompress=lower)',
+    `CREATE TABLE _stockade_extra(a CHECK (touch_file('${witness}')))`,
+  ]) {
+    const database = new ArchivedDatabase(t);
+    const path = currentDatabaseFiles(database.directory, systemFiles).database;
+    using engine = openEngine(path, { readonly: false });
+    engine.execute(sql);
+    await database.backUp();
+    await assertRefused(database, /touch_file .*not listed/);
+  }
+});

@@ -20,7 +20,7 @@ import {
   Unfinished,
 } from './messages.ts';
 import { joinStatements, noOperation, parameterNames, type Sql, splitSql } from './sql-text.ts';
-import type { BoundSql, Stream } from './stream.ts';
+import type { BoundSql, PendingStep, Stream } from './stream.ts';
 
 /** What a transport puts around the response to a request. */
 export interface Envelope {
@@ -76,6 +76,9 @@ export class Interpreter {
   #sqlCharacters = 0;
   /** Set once the request has exceeded a limit on its size. */
   #tooLarge: Failure | undefined;
+  /** The steps of the cursor, and how many of them have begun. */
+  #cursorSteps: readonly BoundStep[] = [];
+  #begunSteps = 0;
 
   constructor(stream: Stream, client: DataClient) {
     this.#stream = stream;
@@ -117,9 +120,20 @@ export class Interpreter {
   /** Yields the entries of a cursor, as JSON, some at a time. */
   async *runCursor(batchSteps: readonly BatchStep[]): AsyncGenerator<readonly string[]> {
     const steps = await this.#bindBatch(batchSteps, false);
-    if (steps instanceof Failure) yield [JSON.stringify({ type: 'error', error: steps })];
-    else
-      for await (const [step, output] of this.#runBatch(steps)) yield cursorEntries(step, output);
+    if (steps instanceof Failure) return yield [JSON.stringify({ type: 'error', error: steps })];
+    this.#cursorSteps = steps;
+    for await (const [step, output] of this.#runBatch(steps)) {
+      this.#begunSteps = step + 1;
+      yield cursorEntries(step, output);
+    }
+  }
+
+  /** The steps of the cursor that follow its last entry. */
+  get pendingSteps(): readonly PendingStep[] {
+    return this.#cursorSteps.slice(this.#begunSteps).map((step) => ({
+      sql: sqlOf(step) ?? noOperation,
+      isConditional: step.condition !== undefined,
+    }));
   }
 
   /**

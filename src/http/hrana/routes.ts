@@ -11,9 +11,11 @@ import { prepareError } from '#http/plugins/errors.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { closedObject, nullable } from '#json/shapes.ts';
 import { firstChunkBytes } from '#limits.ts';
+import { type Baton, formatBaton, parseBaton } from './batons.ts';
 import { DataClient } from './data-client.ts';
 import { Interpreter, isFinalRollback } from './interpreter.ts';
 import {
+  type BatchStep,
   batchBody,
   cursorBody,
   executeBody,
@@ -111,27 +113,28 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
     const { baton = null } = body;
     const steps = stepsFrom(body.batch);
     return serve(reply, { baton, mayBeExpired: false }, (interpreter, stream) =>
-      cursorLines(stream, interpreter.runCursor(steps)),
+      cursorLines(stream, interpreter, steps),
     );
   });
 };
 
 /** Without a base URL, the client keeps using its load balancer. */
-const batonMembers = (baton: string | null): string =>
-  `"baton":${JSON.stringify(baton)},"base_url":null`;
+const batonMembers = (baton: Baton | null): string =>
+  `"baton":${JSON.stringify(baton && formatBaton(baton))},"base_url":null`;
 
-/** The baton comes first. Only a small result can wait for it, and so get a stateless one. */
+/** The baton comes first. Only a small result can wait until the batch has ended. */
 async function* cursorLines(
   stream: Stream,
-  cursor: AsyncIterable<readonly string[]>,
+  interpreter: Interpreter,
+  steps: readonly BatchStep[],
 ): AsyncGenerator<string> {
-  let sentBaton: string | undefined;
+  let sentBaton: Baton | undefined;
   let unsent = '';
-  for await (const entries of cursor) {
+  for await (const entries of interpreter.runCursor(steps)) {
     unsent += entries.map((entry) => `${entry}\n`).join('');
     if (sentBaton === undefined) {
       if (unsent.length <= firstChunkBytes) continue;
-      sentBaton = stream.newBaton();
+      sentBaton = stream.batonBefore(interpreter.pendingSteps);
       yield `{${batonMembers(sentBaton)}}\n`;
     }
     yield unsent;
@@ -183,7 +186,8 @@ const serve = async (
   run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
 ): Promise<FastifyReply> => {
   const client = new DataClient(reply.request);
-  let stream = await Stream.open(client, baton);
+  let stream =
+    baton === null ? Stream.create(client) : await Stream.resume(client, parseBaton(baton));
   if (mayBeExpired) stream ??= Stream.expired(client, streamExpired);
   if (stream === undefined) return sendFailure(reply.code(400), streamExpired);
   let isComplete = false;

@@ -1,7 +1,7 @@
 // A Hrana stream: the protocol's version of a SQLite connection. It has stored SQL texts, a few
-// pragmas and at most one transaction. Between HTTP requests the leader keeps that state, under a
-// random baton that serves one user once. A stream that can read without the leader is kept by the
-// API server that serves its reads. See docs/guides/orms.md.
+// pragmas and at most one transaction. Between HTTP requests the leader keeps what a baton cannot
+// carry, under a random key that serves one user once. A stream that can read without the leader is
+// kept by the API server that serves its reads. See docs/guides/orms.md.
 import { randomUUID } from 'node:crypto';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { isDenial } from '#http/service/caller.ts';
@@ -10,6 +10,7 @@ import { cryptoRandom } from '#io/random.ts';
 import type { Value } from '#protocol/command.ts';
 import { holderOf, newHeldId } from '#protocol/forward.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
+import { type Baton, type IdleState, initialPragmas } from './batons.ts';
 import {
   type Counters,
   countersAfter,
@@ -35,28 +36,19 @@ interface Transaction {
 }
 
 /** A stream between requests, as JSON. */
-interface SavedStream {
-  readonly stored: readonly (readonly [number, string])[];
-  readonly pragmas: readonly string[];
-  readonly counters: Counters;
+interface SavedStream extends IdleState {
+  readonly stored?: readonly (readonly [number, string])[];
   readonly transaction?: Transaction | undefined;
   readonly aborted?: { readonly code: string; readonly message: string } | undefined;
 }
 
-/**
- * The baton of a stream that has no state but its counters. Such streams cost nothing and never
- * expire. A client that forges one only chooses three integers in its own SQL.
- */
-const statelessBaton = /^initial(?::(-?\d{1,19}):(\d{1,19}):(\d{1,19}))?$/;
-const statelessBatonOf = ({ rowid, changes, total }: Counters): string =>
-  rowid === '0' && total === '0' ? 'initial' : `initial:${rowid}:${changes}:${total}`;
-const batonLength = 36;
-/** libSQL enforces foreign keys by default, and ORMs rely on cascades. */
-const initialState: SavedStream = {
-  stored: [],
-  pragmas: ['foreign_keys'],
-  counters: initialCounters,
-};
+/** A step of a batch that has yet to run. */
+export interface PendingStep {
+  readonly sql: Sql;
+  readonly isConditional: boolean;
+}
+
+const initialState: IdleState = { pragmas: initialPragmas, counters: initialCounters };
 
 /** `@libsql/client` stores at most 30 texts of 5,000 characters. */
 const storedTextsMax = 150;
@@ -111,19 +103,20 @@ export class Stream {
   }
 
   /**
-   * Opens a stream or resumes one. Undefined if the baton is unknown, used or another user's.
+   * Resumes a stream. Undefined if the baton is unknown, used or another user's.
    *
    * @throws CodedError if the leader cannot be asked
    */
-  static async open(client: DataClient, baton: string | null): Promise<Stream | undefined> {
-    if (baton === null) return Stream.create(client);
-    const stateless = statelessBaton.exec(baton);
-    if (stateless !== null) {
-      const [, rowid = '0', changes = '0', total = '0'] = stateless;
-      return new Stream(client, { ...initialState, counters: { rowid, changes, total } });
-    }
-    if (baton.length !== batonLength && holderOf(baton) === undefined) return undefined;
-    const reply = await client.send(stateCall('stream-resume', baton));
+  static async resume(client: DataClient, { key, state }: Baton): Promise<Stream | undefined> {
+    const kept = key === undefined ? undefined : await Stream.#take(client, key);
+    const stream = kept ?? (state && new Stream(client, state));
+    if (stream === undefined) return undefined;
+    // The user may have been given table rules since it turned foreign keys off.
+    return stream.#foreignKeys || client.checkForeignKeysOff() === undefined ? stream : undefined;
+  }
+
+  static async #take(client: DataClient, key: string): Promise<Stream | undefined> {
+    const reply = await client.send(stateCall('stream-resume', key));
     if (reply.kind === 'refused' && reply.code === 'transaction_ended') return undefined;
     if (reply.kind === 'refused') {
       throw new CodedError(
@@ -138,8 +131,7 @@ export class Stream {
       await stream.close();
       throw new CodedError('queue_full', 'Too many large streams are in use; open a new one');
     }
-    // The user may have been given table rules since it turned foreign keys off.
-    return stream.#foreignKeys || client.checkForeignKeysOff() === undefined ? stream : undefined;
+    return stream;
   }
 
   /** Stands in for a stream that has expired. Nothing succeeds on it before ROLLBACK. */
@@ -150,21 +142,19 @@ export class Stream {
   /**
    * Ends the HTTP request. Returns the next baton, or null if the stream is closed.
    *
-   * @param sentBaton from {@link newBaton}, if the response could not wait for this call
+   * @param sentBaton from {@link batonBefore}, if the response could not wait for this call
    */
-  async suspend(sentBaton?: string): Promise<string | null> {
+  async suspend(sentBaton?: Baton): Promise<Baton | null> {
     // Otherwise each BEGIN that a crashed application left waiting would block writes in turn.
     const isAbandoned = !this.isAutocommit && this.#client.isHalfClosed;
     if (isAbandoned || this.closedError !== undefined) {
       await this.close();
       return null;
     }
-    const hasInitialPragmas = this.#foreignKeys && this.#pragmas.size === 1;
     // By its next request the client knows that BEGIN failed, but not that a statement rolled back.
     if (this.#abortReason?.code !== rolledBack.code) this.noteAutocommit();
-    const isStateless =
-      this.isAutocommit && !this.isAborted && this.#storedTexts.size === 0 && hasInitialPragmas;
-    if (isStateless && sentBaton === undefined) return statelessBatonOf(this.#counters);
+    const baton = sentBaton ?? this.batonBefore([]);
+    if (baton.key === undefined) return baton;
     const saved: SavedStream = {
       stored: [...this.#storedTexts],
       pragmas: [...this.#pragmas],
@@ -172,8 +162,9 @@ export class Stream {
       transaction: this.#transaction,
       aborted: this.#abortReason,
     };
-    const baton = sentBaton ?? this.newBaton();
-    const reply = await this.#client.send(stateCall('stream-save', baton, JSON.stringify(saved)));
+    const reply = await this.#client.send(
+      stateCall('stream-save', baton.key, JSON.stringify(saved)),
+    );
     // The results must still be delivered. The next request will find the stream expired.
     if (reply.kind === 'refused') this.#releaseWriter();
     return baton;
@@ -185,7 +176,23 @@ export class Stream {
     return this;
   }
 
-  newBaton(): string {
+  /** The baton for the state that the stream will have after these steps. */
+  batonBefore(steps: readonly PendingStep[]): Baton {
+    let isIdle = this.isAutocommit && !this.isAborted;
+    const staysUnchanged = isIdle && steps.every(({ sql }) => sql.kind === 'read');
+    for (const { sql, isConditional } of steps) {
+      if (sql.kind === 'begin') isIdle = false;
+      if (sql.kind === 'commit' || sql.kind === 'rollback') isIdle ||= !isConditional;
+    }
+    const setsPragma = steps.some(({ sql }) => sql.kind === 'setting' && sql.isOn !== undefined);
+    if (!isIdle || setsPragma || this.#storedTexts.size > 0) return { key: this.#newKey() };
+    const pragmas = [...this.#pragmas];
+    if (staysUnchanged) return { state: { pragmas, counters: this.#counters } };
+    // A step may insert a row, and the present rowid would then name the wrong one.
+    return { key: this.#newKey(), state: { pragmas, counters: initialCounters } };
+  }
+
+  #newKey(): string {
     const id = this.#transaction?.id;
     const holder = id === undefined ? this.#client.localHolder : holderOf(id);
     return holder === undefined ? randomUUID() : newHeldId(holder, cryptoRandom);

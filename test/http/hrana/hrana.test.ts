@@ -452,6 +452,48 @@ test('a cursor renders a batch as lines', async (context) => {
   );
 });
 
+test('outside a transaction a stream survives the loss of what the leader keeps', async (context) => {
+  const { follower } = await open(context);
+  // This leader has never seen a baton, as after a restart.
+  const { leader: restarted } = await open(context);
+  restarted.backend.leaderApiServer = restarted.apiServer.serveForwarded;
+  const large = 'SELECT zeroblob(500000) FROM (VALUES (1), (2), (3), (4))';
+  const batonAfter = async (...texts: string[]): Promise<string> => {
+    const body = JSON.stringify({ batch: { steps: texts.map((sql) => ({ stmt: { sql } })) } });
+    const { text } = await follower.send('POST', '/v3/cursor', { user: 'admin', body });
+    assert.doesNotMatch(text, /step_error/);
+    return JSON.parse(text.slice(0, text.indexOf('\n'))).baton;
+  };
+  const stateAt = async (server: TestApiServer, baton: string): Promise<string> => {
+    const db = new HranaClient([server]);
+    db.baton = baton;
+    return `${await db.value('SELECT last_insert_rowid()')} ${await db.value('PRAGMA foreign_keys')}`;
+  };
+  for (const [texts, kept, afterLoss] of [
+    [[large], '0 1', '0 1'],
+    [[insert(2), large, ids], '2 1', '2 1'],
+    [[`${insert(3)} RETURNING zeroblob(2000000)`], '3 1', '3 1'],
+    [['PRAGMA foreign_keys=off', insert(4)], '4 0', '4 0'],
+    [['PRAGMA foreign_keys=off', large], '0 0', '0 0'],
+    // The baton is sent before the last step, and an earlier rowid would name the wrong row.
+    [[insert(5), large, insert(6)], '6 1', '0 1'],
+    [['BEGIN READONLY', large, 'COMMIT'], '0 1', '0 1'],
+  ] as const) {
+    const baton = await batonAfter(...texts);
+    assert.equal(await stateAt(restarted, baton), afterLoss, texts.join());
+    assert.equal(await stateAt(follower, baton), kept, texts.join());
+  }
+  for (const texts of [
+    [large, 'BEGIN READONLY'],
+    ['BEGIN READONLY', large],
+    [large, 'PRAGMA foreign_keys=off'],
+  ]) {
+    const baton = await batonAfter(...texts);
+    await stateAt(follower, baton);
+    assert.equal(await errorOf(follower, 'admin', { baton, requests: [] }), '400 STREAM_EXPIRED');
+  }
+});
+
 test("a baton that is replayed, invented or another user's runs nothing", async (context) => {
   const { db, follower } = await open(context);
   await db.run('BEGIN');
@@ -461,6 +503,7 @@ test("a baton that is replayed, invented or another user's runs nothing", async 
     ['admin', used],
     ['admin', ''],
     ['admin', 'initial:1:(SELECT 1)'],
+    ['admin', 'initial:0:0:0:writable_schema'],
     ['admin', 'x'.repeat(36)],
     ['reader-writer', db.baton],
   ] as const) {

@@ -1,6 +1,6 @@
 // Controls V8's garbage collector. Flags are set at run time, because command-line V8 flags force
 // Node to recompile its built-in modules.
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 type Collect = (options?: {
@@ -23,6 +23,33 @@ export const collectGarbage = (): void => collector()();
 
 /** Collects the young generation, in time proportional to its live objects. */
 export const collectYoung = (): void => collector()({ type: 'minor' });
+
+const oldGenerationBytes = (): number =>
+  getHeapSpaceStatistics()
+    .filter(({ space_name }) => !space_name.startsWith('new_'))
+    .reduce((sum, { space_used_size }) => sum + space_used_size, 0);
+
+/** Measures what survives each full collection. It never causes one. */
+export class LiveHeap {
+  #bytes = oldGenerationBytes();
+  /** V8 finalizes objects only after a full collection. */
+  readonly #registry = new FinalizationRegistry(() => {
+    this.#bytes = oldGenerationBytes();
+    this.#awaitCollection();
+  });
+
+  constructor() {
+    this.#awaitCollection();
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  #awaitCollection(): void {
+    this.#registry.register({}, undefined);
+  }
+}
 
 /** Delays the flag change until startup has loaded its modules. */
 const startupMs = 4000;

@@ -115,6 +115,10 @@ export const families: Readonly<Record<string, Family>> = {
 
   stockade_process_restarts_total: counter('Child processes that exited and were restarted.'),
   stockade_process_start_time_seconds: gauge('Unix time at which the node started.'),
+  stockade_process_anonymous_memory_bytes: gauge('Resident memory that no file backs.'),
+  stockade_process_live_heap_bytes: gauge(
+    'JavaScript heap that survived the last full collection.',
+  ),
   stockade_process_resident_memory_bytes: gauge('Memory of the processes of this kind.'),
   stockade_process_cpu_seconds_total: counter('CPU time of the processes of this kind.'),
   stockade_process_open_fds: gauge('Open file descriptors; Linux only.'),

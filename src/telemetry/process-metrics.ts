@@ -2,7 +2,8 @@
 // measured on demand.
 
 import type { FileSystem } from '#io/file-system.ts';
-import { readProcFile } from '#io/proc.ts';
+import { LiveHeap } from '#io/garbage-collector.ts';
+import { residentBytesOf as anonymousBytesOf, readProcFile } from '#io/proc.ts';
 import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 
@@ -18,6 +19,7 @@ export class ProcessMetrics {
   readonly #kind: ProcessKind;
   readonly #files: FileSystem;
   readonly #delays = new Histogram();
+  readonly #liveHeap = new LiveHeap();
   #lastMs: number;
   /** Cached for a second, because listing 10,000 descriptors takes 25 ms. */
   #descriptors = { atMs: Number.NEGATIVE_INFINITY, metrics: {} };
@@ -42,6 +44,8 @@ export class ProcessMetrics {
     }
     const values = {
       stockade_process_resident_memory_bytes: process.memoryUsage.rss(),
+      stockade_process_anonymous_memory_bytes: anonymousBytesOf(process.pid, this.#files),
+      stockade_process_live_heap_bytes: this.#liveHeap.bytes,
       stockade_process_cpu_seconds_total: (user + system) / 1e6,
       ...this.#descriptors.metrics,
     };

@@ -6,10 +6,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { prepareDatabaseFiles } from '#db/storage/database-files.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { collectGarbage } from '#io/garbage-collector.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { Role, SoftState } from '#raft/ready.ts';
 import { type Entry, logIndex, nodeId, term } from '#raft/types.ts';
@@ -104,6 +106,25 @@ test('a process reports memory, CPU and descriptors, and an exited one reports n
   const [own] = residentSamples('reader', [process.pid, 2 ** 30], systemFiles);
   assert.ok((own?.value ?? 0) > 10_000_000);
   assert.deepEqual(residentSamples('reader', [2 ** 30], systemFiles), []);
+});
+
+test('the live heap follows what is retained and ignores garbage, and anonymous memory includes it', async () => {
+  const metrics = new ProcessMetrics('writer', systemFiles, () => 0);
+  const mibOf = (name: string) =>
+    (sampleValue(metrics.samples(), `stockade_process_${name}_bytes`) ?? 0) / 2 ** 20;
+  const liveMibAfterCollection = async (): Promise<number> => {
+    const before = mibOf('live_heap');
+    collectGarbage();
+    while (mibOf('live_heap') === before) await setImmediate();
+    return mibOf('live_heap');
+  };
+  const empty = await liveMibAfterCollection();
+  const retained = [new Array<number>(5 * 2 ** 20).fill(0.5)];
+  const full = await liveMibAfterCollection();
+  assert.ok(Math.abs(full - empty - 40) < 5, `${empty} to ${full} MiB`);
+  assert.ok(mibOf('anonymous_memory') > 40 && mibOf('anonymous_memory') < mibOf('resident_memory'));
+  retained.pop();
+  assert.ok((await liveMibAfterCollection()) < empty + 5);
 });
 
 test('the writer counts batches, entries and checkpoints, and disk usage comes from file sizes', (context) => {

@@ -217,13 +217,21 @@ const replace = async (context: FaultContext): Promise<string> => {
 const grow = async (context: FaultContext): Promise<string> => {
   const { nodes } = context;
   const directory = join(nodes.directory, 'n4');
-  await nodes.admit(3, directory, ['--read-replica']);
-  await nodes.stockade('promote', 'n4', '--data', nodes.directoryOf(0));
-  await pause(randomDurationMs(context, 2, 8));
-  await nodes.stockade('remove', 'n4', '--data', nodes.directoryOf(0));
-  await nodes.kill(3, 'SIGKILL');
-  nodes.forget(3);
-  rmSync(directory, { recursive: true, force: true });
+  const remove = () => nodes.stockade('remove', 'n4', '--data', nodes.directoryOf(0));
+  try {
+    await nodes.admit(3, directory, ['--read-replica']);
+    await nodes.stockade('promote', 'n4', '--data', nodes.directoryOf(0));
+    await pause(randomDurationMs(context, 2, 8));
+    await remove();
+  } catch (error) {
+    // This fails too if n4 never became a member.
+    await remove().catch(() => undefined);
+    throw error;
+  } finally {
+    await nodes.forget(3);
+    // The children of the killed node may still be writing.
+    rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
+  }
   return 'n4 joined, was promoted and was removed';
 };
 

@@ -1,7 +1,7 @@
 // The soak test: seeded random faults in three nodes under load, each in its own network namespace,
 // with short-lived certificates, change capture and an encrypted archive. It needs root:
 //
-//   npm run soak -- --minutes 30 --seed 1
+//   npm run soak -- --minutes 60 --seed 1
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,6 +13,7 @@ import { messageOf } from '#errors.ts';
 import { formatTable } from '#text/table.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { type FaultContext, pickFault } from './faults.ts';
+import { describeGrowth, findLeaks, observedMinutesMin, warmUpMinutes } from './growth.ts';
 import { Load } from './load.ts';
 import { Namespaces } from './network.ts';
 import { Nodes, waitUntil } from './nodes.ts';
@@ -24,18 +25,20 @@ import { requireSameContent, waitUntilSettled } from './verify.ts';
 const diskBytes = 900 * 1024 * 1024;
 /** The progress required between two faults. */
 const writesBetween = 5;
-const sampleIntervalMs = 5000;
-/** In a shorter run, the retention periods are still filling up. */
-const flatMinutesMin = 20;
+const sampleIntervalMs = 15_000;
+/** From then on no fault ends a process of the first node, so that a leak can show. */
+const sparedFromMinute = 4;
+const flatMinutesMin = sparedFromMinute + warmUpMinutes + observedMinutesMin + 1;
 /** Further findings would most likely be repetitions. */
 const findingsMax = 20;
 
 const { values } = parseArgs({
   options: {
-    minutes: { type: 'string', default: '30' },
+    minutes: { type: 'string', default: '60' },
     seed: { type: 'string', default: '1' },
     clients: { type: 'string', default: '2' },
     fault: { type: 'string', default: '' },
+    samples: { type: 'string' },
     keep: { type: 'boolean', default: false },
   },
 });
@@ -134,13 +137,15 @@ const soak = async (nodes: Nodes): Promise<void> => {
   const sampling = setInterval(() => {
     certificates.add(readFileSync(join(nodes.directoryOf(0), 'certs', 'peer.crt'), 'utf8'));
     void sampler.poll();
+    if (values.samples !== undefined) writeFileSync(values.samples, JSON.stringify(sampler.series));
   }, sampleIntervalMs);
   cleanUp.use(sampling);
   const loadStartMs = performance.now();
-  const progress = (): number => secondsSince(loadStartMs) / 60 / minutes;
-  while (progress() < 1) {
+  const minute = (): number => secondsSince(loadStartMs) / 60;
+  while (minute() < minutes) {
     await pause(2000 + randomInteger(10_000));
-    const context = { nodes, network, randomInteger, disk, sparesFirst: progress() > 0.2 };
+    const sparesFirst = minute() > sparedFromMinute;
+    const context = { nodes, network, randomInteger, disk, sparesFirst };
     await injectFault(context, () =>
       Promise.all([load.waitForWrites(writesBetween), transfers.waitForCommit()]),
     );
@@ -153,11 +158,11 @@ const soak = async (nodes: Nodes): Promise<void> => {
   const outcomes = Object.entries(transfers.ids).map(([name, ids]) => `${ids.length} ${name}`);
   process.stdout.write(
     `\n${formatTable([['FAULT', 'TIMES', 'LONGEST RECOVERY, S'], ...faultRows])}\n` +
-      `${sampler.table()}\n${load.describe()}transfers: ${outcomes.join(', ')}\n` +
+      `${describeGrowth(sampler.series)}\n${load.describe()}transfers: ${outcomes.join(', ')}\n` +
       `n1 had ${certificates.size} peer certificates\n\n`,
   );
   if (minutes < flatMinutesMin) log(`growth is checked only from ${flatMinutesMin} minutes on`);
-  else for (const name of sampler.leaks()) reportFinding(`not flat: ${name}`);
+  else for (const leak of findLeaks(sampler.series)) reportFinding(leak);
 
   await waitUntilSettled(nodes);
   for (const index of nodes.all) {

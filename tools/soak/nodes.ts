@@ -166,8 +166,9 @@ export class Nodes {
     await Promise.all([admit.done, joinAndStart()]).finally(() => admit.child.kill());
   }
 
-  /** Forgets node `index`, which must be the last one and already stopped. */
-  forget(index: number): void {
+  /** Kills and forgets node `index`, if there is one. It must be the last. */
+  async forget(index: number): Promise<void> {
+    if (index < this.#nodes.length) await this.kill(index, 'SIGKILL');
     this.#nodes.splice(index, 1);
   }
 

@@ -11,11 +11,11 @@ import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
-import { memoryMiBOf } from './process-tree.ts';
+import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
 import { measureVectors } from './vectors.ts';
 import { loads, schemaChanges, transactions } from './waits.ts';
 import { distinctTexts, documents, variants, workloads } from './workloads.ts';
-import { alternate, runWrk } from './wrk.ts';
+import { alternate, runWrk, warmUp } from './wrk.ts';
 
 interface Options {
   readonly rqlited?: string;
@@ -29,7 +29,7 @@ const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
 
 const start = async (nodes: number): Promise<BenchCluster> => {
   if (spawnSync('wrk', ['--version']).error !== undefined) program.error('Install wrk first.');
-  const programs = await currentPrograms();
+  const programs = program.opts<{ programs?: string }>().programs ?? (await currentPrograms());
   return startStockade(join(programs, 'src/cli/main.js'), join(directory, 'stockade'), nodes);
 };
 
@@ -51,6 +51,15 @@ const ratio = (own: number, other: number | undefined): string =>
 
 const memoryPerNode = ({ pids }: BenchCluster): number => memoryMiBOf(pids) / pids.length;
 
+const idleSeconds = 10;
+
+/** The CPU time of an average node that gets no requests, as a percentage of one core. */
+const idleCpuPercent = async ({ pids }: BenchCluster): Promise<number> => {
+  const before = cpuMicrosecondsOf(pids);
+  await delay(idleSeconds * 1000);
+  return (100 * (cpuMicrosecondsOf(pids) - before)) / (idleSeconds * 1e6 * pids.length);
+};
+
 const compareServers = (clusters: readonly BenchCluster[], options: Options): void => {
   const bars: Bar[] = [];
   printHeadings(
@@ -60,7 +69,10 @@ const compareServers = (clusters: readonly BenchCluster[], options: Options): vo
     'p99 (ms)',
     'Throughput ratio',
     'p99 ratio',
+    'CPU (µs)',
     'CPU ratio',
+    'Context switches',
+    'Switch ratio',
   );
   for (const workload of workloads.filter(({ name }) => name.match(options.only))) {
     const { name, clients } = workload;
@@ -69,8 +81,10 @@ const compareServers = (clusters: readonly BenchCluster[], options: Options): vo
       options.seconds,
     );
     assert.ok(own);
-    const ratios = (['rate', 'p99Ms', 'cpu'] as const).map((key) => ratio(own[key], other?.[key]));
-    printRow(name, clients, own.rate, own.p99Ms.toFixed(1), ...ratios);
+    const ratioOf = (key: keyof typeof own): string => ratio(own[key], other?.[key]);
+    const speed = [own.rate, own.p99Ms.toFixed(1), ratioOf('rate'), ratioOf('p99Ms')];
+    const cost = [own.cpu, ratioOf('cpu'), own.switches.toFixed(1), ratioOf('switches')];
+    printRow(name, clients, ...speed, ...cost);
     const label = `${name}, ${clients} ${clients === 1 ? 'client' : 'clients'}`;
     if (other !== undefined) bars.push({ label, ratio: own.rate / other.rate });
   }
@@ -97,12 +111,18 @@ const throughput = async (options: Options): Promise<void> => {
   }
   await delay(options.idle * 1000);
   const idle = clusters.map(memoryPerNode);
+  process.stderr.write('warming up\n');
+  for (const cluster of clusters) warmUp(cluster);
   compareVariants(stockade, options);
   compareServers(clusters, options);
-  const memory = { idle, 'after load': clusters.map(memoryPerNode) };
-  printHeadings('Memory per node (PSS)', 'Stockade (MiB)', 'rqlite (MiB)', 'Ratio');
-  for (const [when, [own = 0, other]] of Object.entries(memory)) {
-    printRow(when, own, other ?? '-', ratio(own, other));
+  const resources = {
+    'Memory (PSS) when idle, MiB': idle,
+    'Memory after load, MiB': clusters.map(memoryPerNode),
+    'CPU when idle, % of a core': await Promise.all(clusters.map(idleCpuPercent)),
+  };
+  printHeadings('Per node', 'Stockade', 'rqlite', 'Ratio');
+  for (const [name, [own = 0, other]] of Object.entries(resources)) {
+    printRow(name, own.toFixed(1), other?.toFixed(1) ?? '-', ratio(own, other));
   }
 };
 
@@ -151,7 +171,9 @@ const vectors = async ({ libsqlRows }: { readonly libsqlRows: number }): Promise
   }
 };
 
-program.name('npm run bench --');
+program
+  .name('npm run bench --')
+  .option('--programs <directory>', 'measure another build, made by `tools/bundle.mjs DIRECTORY`');
 program
   .command('throughput', { isDefault: true })
   .description('throughput, latency, CPU time and memory of three nodes')

@@ -1,4 +1,4 @@
-// Reads the CPU time and memory of process trees from Linux's /proc.
+// Reads the CPU time, context switches and memory of process trees from Linux's /proc.
 import { readdirSync, readFileSync } from 'node:fs';
 
 /** Ticks a second of the kernel's CPU accounting, the same on every architecture we run on. */
@@ -55,6 +55,28 @@ export const treeOf = (roots: readonly number[]): readonly number[] => {
 /** The CPU time that these processes and their descendants have used. */
 export const cpuMicrosecondsOf = (roots: readonly number[]): number =>
   treeOf(roots).reduce((sum, pid) => sum + ticksOf(pid) * microsecondsPerTick, 0);
+
+/** Context switches by thread, of these processes and their descendants. */
+const switchesByThread = (roots: readonly number[]): ReadonlyMap<string, number> =>
+  new Map(
+    treeOf(roots).flatMap((pid) =>
+      readOr(() => readdirSync(`/proc/${pid}/task`), []).map((thread) => {
+        const status = readOr(() => readFileSync(`/proc/${thread}/status`, 'latin1'), '');
+        const counts = [...status.matchAll(/ctxt_switches:\s+(\d+)/g)];
+        return [thread, counts.reduce((sum, [, count]) => sum + Number(count), 0)] as const;
+      }),
+    ),
+  );
+
+/** Returns a function that counts their context switches from now on. Exited threads are left out. */
+export const countContextSwitches = (roots: readonly number[]): (() => number) => {
+  const before = switchesByThread(roots);
+  return () =>
+    [...switchesByThread(roots)].reduce(
+      (sum, [thread, count]) => sum + Math.max(0, count - (before.get(thread) ?? 0)),
+      0,
+    );
+};
 
 /** Their proportional set size, in which shared pages count once. */
 export const memoryMiBOf = (roots: readonly number[]): number =>

@@ -70,6 +70,8 @@ export const literalUpdate = workload('update, values in the SQL text', 16, [
 ]);
 const bulkInsert: Request = ['/db/execute?transaction', bulk];
 
+export const warmUpWorkload = workload('warm-up', 64, read, insert, read, update);
+
 /** The workloads that both Stockade and rqlite serve. */
 export const workloads: readonly Workload[] = [
   literalRead,
@@ -77,9 +79,9 @@ export const workloads: readonly Workload[] = [
   ...[1, 64].map((clients) => workload('read by key', clients, read)),
   ...[1, 64].map((clients) => workload('insert', clients, insert)),
   ...[1, 64].map((clients) => workload('half reads, half updates', clients, read, update)),
-  workload('linearizable read', 16, ['/db/query?level=linearizable', read[1]]),
+  workload('linearizable read', 64, ['/db/query?level=linearizable', read[1]]),
   workload('queued insert, with `wait`', 64, ['/db/execute?queue&wait', insert[1]]),
-  { ...workload('insert through a follower', 16, insert), throughFollower: true },
+  { ...workload('insert through a follower', 64, insert), throughFollower: true },
   workload('update with a join', 16, ['/db/execute', `[["${join}", @]]`]),
   { ...workload('read, a new connection each time', 16, read), newConnections: true },
   workload('100 inserts in a transaction', 4, bulkInsert),

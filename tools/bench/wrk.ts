@@ -1,9 +1,10 @@
 // Runs one workload against one cluster with wrk.
+import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import type { BenchCluster } from './clusters.ts';
-import { cpuMicrosecondsOf } from './process-tree.ts';
-import { rows, type Workload } from './workloads.ts';
+import { countContextSwitches, cpuMicrosecondsOf } from './process-tree.ts';
+import { rows, type Workload, warmUpWorkload } from './workloads.ts';
 
 export interface Measurement {
   /** Successful requests per second. */
@@ -12,6 +13,8 @@ export interface Measurement {
   readonly p99Ms: number;
   /** Microseconds of CPU time per request, over all processes of all nodes. */
   readonly cpu: number;
+  /** Context switches per request, over the same processes. */
+  readonly switches: number;
 }
 
 /** Draws keys from 1 to `keys`. Failed requests are reported and set the exit status. */
@@ -38,6 +41,7 @@ export const runWrk = (
     ...workload.requests.flat(),
   ];
   const cpuBefore = cpuMicrosecondsOf(pids);
+  const switchesSince = countContextSwitches(pids);
   const output = execFileSync('wrk', args, { encoding: 'utf8' });
   const { requests, failed, seconds, p50Ms, p99Ms } = JSON.parse(
     output.slice(output.lastIndexOf('{')),
@@ -47,7 +51,23 @@ export const runWrk = (
     process.exitCode = 1;
   }
   const cpu = (cpuMicrosecondsOf(pids) - cpuBefore) / requests;
-  return { rate: (requests - failed) / seconds, p50Ms, p99Ms, cpu };
+  const switches = switchesSince() / requests;
+  return { rate: (requests - failed) / seconds, p50Ms, p99Ms, cpu, switches };
+};
+
+/** V8 has optimized the request path after about this many requests. */
+const warmUpRequests = 50_000;
+const warmUpSeconds = 2;
+
+/** Sends reads and writes to the leader and to a follower until their rates have settled. */
+export const warmUp = (cluster: BenchCluster): void => {
+  for (const throughFollower of [false, true]) {
+    for (let sent = 0; sent < warmUpRequests; ) {
+      const { rate } = runWrk(cluster, { ...warmUpWorkload, throughFollower }, warmUpSeconds);
+      assert.ok(rate > 0, 'no request of the warm-up succeeded');
+      sent += rate * warmUpSeconds;
+    }
+  }
 };
 
 /** Warms up each subject, measures them in turn three times, and returns each one's median run. */
@@ -56,7 +76,7 @@ export const alternate = (
   seconds: number,
 ): readonly Measurement[] => {
   const round = () => subjects.map((subject) => runWrk(...subject, seconds));
-  round();
+  for (const subject of subjects) runWrk(...subject, 1);
   const rounds = [round(), round(), round()];
   return subjects.flatMap((_, at) =>
     rounds

@@ -185,10 +185,13 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     backend,
     certificates:
       options.certificates &&
-      new ClientCertificates({
-        ...options.certificates,
-        onRefused: () => counters.countRefusedConnection('certificate'),
-      }),
+      new ClientCertificates(
+        {
+          ...options.certificates,
+          onRefused: () => counters.countRefusedConnection('certificate'),
+        },
+        connections,
+      ),
     data,
     queue,
     changes: new ChangeStreams(backend, nowMs),

@@ -1,7 +1,8 @@
-// Authentication by client certificate. A certificate is parsed once per connection. Its expiry and
-// the deny list are checked on every request.
+// Authentication by client certificate. A certificate is parsed once per connection. Its expiry, its
+// CA and the deny list are checked on every request.
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import type { ConnectionTable } from './connections/connection-table.ts';
 
 interface ValidCertificate {
   /** End of validity, milliseconds since 1970. */
@@ -30,11 +31,15 @@ export interface ClientCertificateOptions {
 
 export class ClientCertificates {
   readonly #options: ClientCertificateOptions;
+  readonly #connections: ConnectionTable;
   readonly #identities = new WeakMap<Socket, ClientIdentity>();
   /** Open connections with a valid certificate. */
   readonly #socketsWithCertificate = new Set<Socket>();
+  /** The handshake of a connection with a lower `sequence` may have used a CA that is now gone. */
+  #trustedSequenceMin = 0;
 
-  constructor(options: ClientCertificateOptions) {
+  constructor(options: ClientCertificateOptions, connections: ConnectionTable) {
+    this.#connections = connections;
     this.#options = options;
   }
 
@@ -48,18 +53,22 @@ export class ClientCertificates {
   #validate(socket: Socket): ClientIdentity {
     const identity = this.#identities.get(socket) ?? this.#identify(socket);
     if (identity.kind === 'none' || identity.kind === 'refused') return identity;
+    if ((this.#connections.find(socket)?.sequence ?? 0) < this.#trustedSequenceMin)
+      return { kind: 'refused', reason: 'its CA has changed' };
     if (this.#options.wallMs() >= identity.notAfterMs)
       return { kind: 'refused', reason: 'expired' };
     if (this.#options.denied?.(identity) === true) return { kind: 'refused', reason: 'denied' };
     return identity;
   }
 
-  /** Closes connections with an expired or denied certificate or, with `all`, with any. */
+  /**
+   * Closes connections whose certificate is refused. With `all`, that is the certificate of every
+   * connection accepted so far, even one whose handshake or first request is still to come.
+   */
   sweep(all: boolean): void {
+    if (all) this.#trustedSequenceMin = this.#connections.acceptedTotal;
     for (const socket of this.#socketsWithCertificate) {
-      // Requests that are still running must lose their access too.
-      if (all) this.#identities.set(socket, { kind: 'refused', reason: 'its CA has changed' });
-      if (all || this.identityOf(socket).kind === 'refused') socket.destroy();
+      if (this.identityOf(socket).kind === 'refused') socket.destroy();
     }
   }
 

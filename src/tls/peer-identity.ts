@@ -7,7 +7,9 @@ import type { TLSSocket } from 'node:tls';
 import type { UserField } from '#identity/certificate-uri.ts';
 import { type ClusterId, isUserName, type NodeName, type UserName } from '#identity/names.ts';
 import {
+  certificateBlocksIn,
   certificateIdentityOf,
+  isStillTrusted,
   keyPinOf,
   leafRefusal,
   notAfterMsOf,
@@ -49,6 +51,16 @@ export interface AuthenticatedNode extends CertificateId {
   /** The CA file (PEM) of an accepted handshake. On that side, Node omits the presented chain. */
   readonly verifiedBy?: string;
 }
+
+/** Whether the CA file `ca` (PEM) trusts a node, whose handshake may have used an earlier file. */
+export const isNodeTrusted = (
+  { certificate, verifiedBy }: AuthenticatedNode,
+  ca: string,
+): boolean => {
+  const originalCas = certificateBlocksIn(verifiedBy ?? '');
+  const hasAllOriginalCas = originalCas.length > 0 && originalCas.every((one) => ca.includes(one));
+  return hasAllOriginalCas || isStillTrusted(certificate, ca);
+};
 
 /** Returns the node that a certificate identifies, or the reason for rejecting it. */
 export const peerIdentityOf = (

@@ -5,8 +5,7 @@ import type { TLSSocket } from 'node:tls';
 import { invariant } from '#invariant.ts';
 import { frameBytesMax, helloBytesMax } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
-import { certificateBlocksIn, isStillTrusted } from '#tls/certificate.ts';
-import type { AuthenticatedNode } from '#tls/peer-identity.ts';
+import { type AuthenticatedNode, isNodeTrusted } from '#tls/peer-identity.ts';
 import {
   type CallDone,
   decodeCall,
@@ -72,6 +71,7 @@ export interface ConnectionOwner {
   readonly onClosed: (connection: PeerConnection, reason: string) => void;
 }
 
+const untrusted = 'the CA of this certificate is no longer trusted';
 const kindBytes = 1;
 const empty = Buffer.alloc(0);
 
@@ -222,9 +222,7 @@ export class PeerConnection {
     const admission = admit(peer);
     if (admission.kind === 'refused') this.#closeBySweep(admission.reason);
     else if (wallMs() > peer.notAfterMs + expiryGraceMs) this.#closeBySweep('certificate_expired');
-    else if (!this.#isTrusted()) {
-      this.#closeBySweep('the CA of this certificate is no longer trusted');
-    }
+    else if (!this.#isTrusted()) this.#closeBySweep(untrusted);
   }
 
   #closeBySweep(reason: string): void {
@@ -236,10 +234,7 @@ export class PeerConnection {
   #isTrusted(): boolean {
     const { ca } = this.#owner.options.material();
     if (ca === this.#trustedBy) return true;
-    const originalCas = certificateBlocksIn(this.authenticated.verifiedBy ?? '');
-    const hasAllOriginalCas =
-      originalCas.length > 0 && originalCas.every((block) => ca.includes(block));
-    if (!hasAllOriginalCas && !isStillTrusted(this.authenticated.certificate, ca)) return false;
+    if (!isNodeTrusted(this.authenticated, ca)) return false;
     this.#trustedBy = ca;
     return true;
   }
@@ -353,6 +348,11 @@ export class PeerConnection {
   #onHello(kind: number, payload: Buffer): void {
     if (kind !== frameKind.hello) {
       this.#closeForViolation(`frame kind ${kind} before the hello`);
+      return;
+    }
+    // A sweep skips connections without a hello.
+    if (!this.#isTrusted()) {
+      this.refuse(untrusted);
       return;
     }
     const hello = decodeHello(payload);

@@ -98,12 +98,9 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
       socket.destroy();
       return;
     }
-    const verifiedBy = handshakeCas.get(tcpSocket) ?? '';
-    if (isIntroduction) options.onIntroduction(socket, authenticated);
-    else
-      options.onAuthenticated(socket, { ...authenticated, verifiedBy }, () =>
-        queue.release(tcpSocket),
-      );
+    const verified = { ...authenticated, verifiedBy: handshakeCas.get(tcpSocket) ?? '' };
+    if (isIntroduction) options.onIntroduction(socket, verified);
+    else options.onAuthenticated(socket, verified, () => queue.release(tcpSocket));
   });
 
   await listen(server, options);

@@ -7,6 +7,7 @@ import { isNodeName, type NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
+import { type AuthenticatedNode, isNodeTrusted } from '#tls/peer-identity.ts';
 import type { CallDone } from './calls.ts';
 import { Dialer } from './dialer.ts';
 import { type ConnectionKind, connectionOf } from './frame-kind.ts';
@@ -50,6 +51,8 @@ export class PeerTransport implements Transport {
   readonly #owner: ConnectionOwner;
   /** All connections that completed the TLS handshake. */
   readonly #connections = new Set<PeerConnection>();
+  /** Incoming connections for an introduction. */
+  readonly #introductions = new Map<TLSSocket, AuthenticatedNode>();
   readonly #links = new Map<string, PeerLinks>();
   readonly #dialed = new Map<NodeName, DialedPeer>();
   /** The last state passed to `onLink`, and the reasons reported in the current outage. */
@@ -118,12 +121,7 @@ export class PeerTransport implements Transport {
           const denial = this.#options.denied(authenticated);
           if (denial !== undefined) connection.refuse(denial);
         },
-        onIntroduction: (socket, authenticated) => {
-          const { denied, onIntroduction } = this.#options;
-          if (denied(authenticated) === undefined && onIntroduction !== undefined)
-            onIntroduction(socket, authenticated);
-          else hangUp(socket);
-        },
+        onIntroduction: (socket, authenticated) => this.#onIntroduction(socket, authenticated),
       });
     } catch (error) {
       clearInterval(this.#timeoutTimer);
@@ -222,6 +220,7 @@ export class PeerTransport implements Transport {
 
   sweep(): void {
     for (const connection of [...this.#connections]) connection.sweep();
+    for (const [socket, node] of this.#introductions) if (!this.#mayIntroduce(node)) hangUp(socket);
     for (const name of this.#dialed.keys()) this.#redialIfRenewed(name);
   }
 
@@ -236,6 +235,22 @@ export class PeerTransport implements Transport {
     for (const connection of [...this.#connections]) connection.close('this node is stopping');
     clearInterval(this.#callDeadlineTimer);
     await this.#listener?.close();
+  }
+
+  #onIntroduction(socket: TLSSocket, node: AuthenticatedNode): void {
+    const { onIntroduction } = this.#options;
+    if (onIntroduction === undefined || !this.#mayIntroduce(node)) {
+      hangUp(socket);
+      return;
+    }
+    this.#introductions.set(socket, node);
+    socket.once('close', () => this.#introductions.delete(socket));
+    onIntroduction(socket, node);
+  }
+
+  #mayIntroduce(node: AuthenticatedNode): boolean {
+    const { denied, material } = this.#options;
+    return denied(node) === undefined && isNodeTrusted(node, material().ca);
   }
 
   #dial(name: NodeName, kind: ConnectionKind, address: string): Dialer {

@@ -1,22 +1,29 @@
 // Client certificates as identity: real certificates of the client CA over real TLS.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { Agent, get } from 'node:https';
+import { connect as connectTcp } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
+import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import type { UserField } from '#identity/certificate-uri.ts';
 import { userNameFrom } from '#identity/names.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { opensslPki } from '#test/tls/openssl-pki.ts';
 import { createAuthority, issueUser } from '#test/tls/test-pki.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import {
+  basic,
   openTestApiServer,
   type TestApiServer,
   testAuthority,
   testCertificate,
   testCluster,
+  testPassword,
 } from './test-api-server.ts';
 
 interface Identity {
@@ -168,3 +175,75 @@ test("a company's certificate names a user only through the configured field", a
   denied = true;
   assert.equal((await send('GET', '/whoami', { identity, user: 'admin' })).status, 401);
 });
+
+/** Sends one request on a connection, and returns the status of the response. */
+const statusOn = async (socket: TLSSocket, headers = ''): Promise<number> => {
+  socket.write(`GET /whoami HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n`);
+  const [response] = await once(socket, 'data');
+  return Number(String(response).split(' ')[1]);
+};
+
+/** A TCP connection that sends its ClientHello, and the rest of the handshake after `resume`. */
+const pausedAfterHello = (port: number) => {
+  const tcp = connectTcp({ host: '127.0.0.1', port });
+  const resumed = Promise.withResolvers<void>();
+  let isHello = true;
+  const stream = new Duplex({
+    read: () => undefined,
+    write: (chunk, _encoding, done) => {
+      if (isHello) tcp.write(chunk, done);
+      else void resumed.promise.then(() => tcp.write(chunk, done));
+      isHello = false;
+    },
+  });
+  tcp.on('data', (chunk) => stream.push(chunk)).on('close', () => stream.destroy());
+  return { stream, serverHello: once(tcp, 'data'), resume: resumed.resolve };
+};
+
+for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
+  test(`REV-03 ROLL-07 a replaced CA logs in at no stage of a ${maxVersion} connection`, async (context) => {
+    const { cert, key, ca } = testCertificate();
+    const tlsFor = (clientCa: string) => httpsServerOptions({ certificate: cert, key, clientCa });
+    const { apiServer, port } = await openTestApiServer(context, {
+      apiServer: {
+        tls: tlsFor(ca),
+        certificates: { identify: (socket) => identifyUser(socket, testCluster), wallMs: Date.now },
+      },
+    });
+    const open = (options: ConnectionOptions): TLSSocket => {
+      const address = { host: '127.0.0.1', servername: 'localhost', port };
+      const socket = connect({ ...address, ca, maxVersion, ...options });
+      context.after(() => socket.destroy());
+      return socket.on('error', () => undefined);
+    };
+    const establish = async (options: ConnectionOptions): Promise<TLSSocket> => {
+      const socket = open(options);
+      await once(apiServer.server, 'secureConnection');
+      return socket;
+    };
+    const old = identityOf('admin');
+    const used = await establish(old);
+    assert.equal(await statusOn(used), 200);
+    const session = used.getSession();
+    const silent = await establish(old);
+    const withoutCertificate = await establish({});
+    const paused = pausedAfterHello(port);
+    const inHandshake = open({ ...old, socket: paused.stream });
+    await paused.serverHello;
+
+    const next = createAuthority({ kind: 'client', cluster: testCluster, generation: 2 });
+    apiServer.server.setSecureContext(tlsFor(next.certificate));
+    apiServer.sweepCertificates(true);
+    paused.resume();
+
+    const refused = [silent, inHandshake, open({ ...old, session })];
+    assert.deepEqual(await Promise.all(refused.map((socket) => statusOn(socket))), [401, 401, 401]);
+    apiServer.sweepCertificates();
+    await eventually('the connections are closed', () =>
+      Promise.resolve([used, silent, inHandshake].every((socket) => socket.destroyed)),
+    );
+    const password = `Authorization: ${basic('admin', testPassword)}\r\n`;
+    assert.equal(await statusOn(withoutCertificate, password), 200);
+    assert.equal(await statusOn(open(identityOf('admin', next))), 200);
+  });
+}

@@ -6,7 +6,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { nodeNameFrom } from '#identity/names.ts';
 import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
+import { introductionAlpn, type PeerMaterial } from '#tls/tls-options.ts';
 import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
 import type { Admission, PeerIdentity } from '#transport/transport.ts';
 import { dialAs } from './fake-peer.ts';
@@ -278,6 +278,49 @@ test('ROLL-01 a sweep closes only the connections whose CA is no longer trusted'
   } finally {
     await closeAll(nodes);
   }
+});
+
+test('ROLL-07 a peer whose CA was dropped after its handshake cannot send a hello', async (t) => {
+  let own = materialOf('n1');
+  let hasHandshake = false;
+  const n1 = await openWithFrozenClock('n1', {
+    material: () => own,
+    denied: () => {
+      hasHandshake = true;
+      return undefined;
+    },
+  });
+  t.after(() => n1.transport.close());
+  const peer = await dialAs('n2', n1);
+  await until('the handshake is complete', () => hasHandshake);
+  own = { ...own, ca: createAuthority({ kind: 'peer', cluster, generation: 2 }).certificate };
+  n1.transport.sweep();
+  peer.sendHello();
+  await until('a response', () => peer.frames.length > 0);
+  assert.deepEqual(n1.refused, ['the CA of this certificate is no longer trusted']);
+  assert.equal(await peer.reason(), n1.refused[0]);
+});
+
+test('ROLL-07 REV-02 an introduction ends when its node is denied or its CA is dropped', async (t) => {
+  let own = materialOf('n1');
+  let deniedName = '';
+  const sockets = new Map<string, { readonly destroyed: boolean }>();
+  const n1 = await openWithFrozenClock('n1', {
+    material: () => own,
+    denied: ({ name }) => (name === deniedName ? 'denied' : undefined),
+    onIntroduction: (socket, { name }) => sockets.set(name, socket),
+  });
+  t.after(() => n1.transport.close());
+  for (const name of ['n2', 'n3']) await dialAs(name, n1, { ALPNProtocols: [introductionAlpn] });
+  await until('both are accepted', () => sockets.size === 2);
+  const openAfterSweep = (): readonly string[] => {
+    n1.transport.sweep();
+    return [...sockets].filter(([, socket]) => !socket.destroyed).map(([name]) => name);
+  };
+  deniedName = 'n2';
+  assert.deepEqual(openAfterSweep(), ['n3']);
+  own = { ...own, ca: createAuthority({ kind: 'peer', cluster, generation: 2 }).certificate };
+  assert.deepEqual(openAfterSweep(), []);
 });
 
 test('messages to a disconnected peer or to the node itself are dropped', async () => {

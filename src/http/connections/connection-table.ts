@@ -17,6 +17,8 @@ const loginsPerConnectionMax = 256;
 type Stage = 'accepted' | 'handshake' | 'established' | 'login';
 
 export interface Connection {
+  /** How many connections were accepted before this one. */
+  readonly sequence: number;
   /** The TCP socket, replaced by the TLS socket after the handshake. */
   socket: Socket;
   /** The client's IP address: from the PROXY header if there is one, otherwise from TCP. */
@@ -38,10 +40,16 @@ export class ConnectionTable {
   /** By the first user who authenticated. */
   readonly #authenticated = new ConnectionGroups();
   readonly #bySocket = new WeakMap<Socket, Connection>();
+  #acceptedTotal = 0;
 
   constructor(limits: ConnectionLimits, onEvicted: () => void) {
     this.#limits = limits;
     this.#onEvicted = onEvicted;
+  }
+
+  /** The `sequence` of the next connection. */
+  get acceptedTotal(): number {
+    return this.#acceptedTotal;
   }
 
   /** Registers a TCP connection, evicting another one if a limit is reached. */
@@ -52,7 +60,8 @@ export class ConnectionTable {
       victim.socket.destroy();
       this.#onEvicted();
     }
-    const connection: Connection = { socket, address, logins: [] };
+    const connection: Connection = { sequence: this.#acceptedTotal, socket, address, logins: [] };
+    this.#acceptedTotal += 1;
     this.#unauthenticated.put(connection, groupOf(connection, 'accepted'));
     socket.once('close', () => this.#remove(connection));
     return connection;

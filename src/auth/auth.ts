@@ -66,6 +66,7 @@ interface JwtProof {
   readonly user: string;
   readonly tokenId: string;
   readonly subject: string;
+  readonly isKeyValid: () => boolean;
   readonly verifiedMs: number;
 }
 
@@ -81,7 +82,7 @@ const proofIdleMs = 60_000;
 const proofAgeMsMax = 15 * 60_000;
 const proofsPerConnectionMax = 256;
 const busySeconds = 2;
-/** After this time a token is verified again, because its issuer may have withdrawn the key. */
+/** After this time a token is verified again, which waits for a fetch of keys that is overdue. */
 const jwtProofAgeMsMax = 60_000;
 
 /** What remains for a JSON Web Token with the claim `"a": "ro"`. */
@@ -245,8 +246,14 @@ export class Auth {
     });
   }
 
-  /** Stops the hasher thread. */
+  /** A message for each issuer of JSON Web Tokens whose keys cannot be fetched. */
+  unreachableIssuers(): readonly string[] {
+    return this.#jwtVerifier.unreachableIssuers();
+  }
+
+  /** Stops the hasher thread and the fetching of keys. */
   async close(): Promise<void> {
+    this.#jwtVerifier.close();
     await this.#hasher.close();
   }
 
@@ -276,8 +283,14 @@ export class Auth {
   async #authenticateJwt(jwt: string, digest: string, address: string): Promise<AuthDecision> {
     const result = await this.#jwtVerifier.verify(jwt);
     if (result.kind === 'invalid') return this.#reject('', `JSON Web Token: ${result.reason}`);
-    const { user, subject, grant } = result;
-    const proof = { user, subject, tokenId: tokenIdOf(grant), verifiedMs: this.#options.nowMs() };
+    const { user, subject, grant, isKeyValid } = result;
+    const proof = {
+      user,
+      subject,
+      isKeyValid,
+      tokenId: tokenIdOf(grant),
+      verifiedMs: this.#options.nowMs(),
+    };
     const login = this.#loginWithJwt(proof, address);
     if (login === undefined)
       return this.#reject(user, 'JSON Web Token: expired, or not from this address');
@@ -285,8 +298,13 @@ export class Auth {
     return { kind: 'authenticated', login };
   }
 
-  #loginWithJwt({ user, tokenId, subject }: JwtProof, address: string): Login | undefined {
-    const login = loginOf('jwt', tokenId, () => this.currentPrincipal(user, tokenId, address));
+  #loginWithJwt(
+    { user, tokenId, subject, isKeyValid }: JwtProof,
+    address: string,
+  ): Login | undefined {
+    const login = loginOf('jwt', tokenId, () =>
+      isKeyValid() ? this.currentPrincipal(user, tokenId, address) : undefined,
+    );
     return login && { ...login, subject };
   }
 

@@ -1,5 +1,6 @@
-// Raises alarms well before this node's certificates, its CAs or the tokens in use here expire.
-import type { Alarms } from '#telemetry/alarms.ts';
+// Raises alarms well before this node's certificates, its CAs, the tokens in use here or the keys
+// of an unreachable issuer expire.
+import type { AlarmName, Alarms } from '#telemetry/alarms.ts';
 import {
   type CertificateExpiry,
   describeRenewalNeeded,
@@ -13,6 +14,8 @@ export interface Expiries {
   readonly certificates: readonly CertificateExpiry[];
   /** A message for each token that is in use and expires soon. */
   readonly tokens: readonly string[];
+  /** A message for each issuer whose keys cannot be fetched. */
+  readonly issuers: readonly string[];
 }
 
 /** The most items that an alarm names. */
@@ -26,10 +29,7 @@ export const updateExpiryAlarms = (
 ): void => {
   // The servers are restarting.
   if (reports.length === 0) return;
-  const update = (
-    name: 'certificate_expiring' | 'token_expiring',
-    items: readonly string[],
-  ): void => {
+  const update = (name: AlarmName, items: readonly string[]): void => {
     if (items.length === 0) alarms.clear(name);
     else alarms.raise(name, [...new Set(items)].sort().slice(0, itemsMax).join('; '));
   };
@@ -41,5 +41,9 @@ export const updateExpiryAlarms = (
   update(
     'token_expiring',
     reports.flatMap(({ tokens }) => tokens),
+  );
+  update(
+    'issuer_unreachable',
+    reports.flatMap(({ issuers }) => issuers),
   );
 };

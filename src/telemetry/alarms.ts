@@ -18,6 +18,7 @@ export const alarmNames = [
   'certificate_expiring',
   'renewal_failed',
   'token_expiring',
+  'issuer_unreachable',
   'backup_failed',
   'archive_failed',
   'cdc_failed',

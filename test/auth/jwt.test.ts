@@ -7,6 +7,8 @@ import { openAuth } from '#auth/auth.ts';
 import { lenientRules, parseAuthFile } from '#auth/auth-file.ts';
 import { fetchPauseMs, keysAgeMsMax } from '#auth/jwt/issuer-keys.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
+import { SocketClient } from '#test/http/hrana/socket-client.ts';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { newSigningKey, OidcIssuer } from './oidc-issuer.ts';
 
 const root = { username: 'root', password: 'a password', perms: ['all'] };
@@ -86,6 +88,124 @@ test("an issuer's tokens log in, also after it changes its keys", async (context
     return /NO_MATCHING_KEY/.test(await outcome(oldToken));
   });
   assert.equal(await outcome(issuer.token()), 'app');
+});
+
+const minuteMs = 60_000;
+
+test('JWT-04 the first token with a withdrawn key is refused, even if the issuer is slow', async (context) => {
+  const { issuer, outcome, advance } = await setUp(context);
+  const token = issuer.sign({});
+  assert.equal(await outcome(token), 'app');
+  issuer.state = 'failing';
+  advance(6 * minuteMs);
+  assert.equal(await outcome(token), 'app');
+  issuer.state = 'up';
+  issuer.delayMs = 600;
+  issuer.publish(newSigningKey());
+  advance(6 * minuteMs);
+  assert.match(await outcome(token), /NO_MATCHING_KEY/);
+});
+
+test('JWT-04 a key that is replaced under the same ID works, and ends the logins of the old one', async (context) => {
+  const { issuer, logIn, outcome, advance } = await setUp(context);
+  const oldToken = issuer.sign({});
+  const login = await logIn(oldToken);
+  assert.ok(typeof login !== 'string');
+  issuer.publish({ ...newSigningKey(), kid: issuer.key.kid });
+  advance(fetchPauseMs);
+  assert.equal(await outcome(issuer.sign({})), 'app');
+  assert.equal(login.current(), undefined);
+  assert.match(await outcome(oldToken), /SIGNATURE_VERIFICATION_FAILED/);
+});
+
+test('JWT-04 a WebSocket is closed when its key is withdrawn, without any further login', async (context) => {
+  const issuer = await OidcIssuer.start();
+  context.after(() => issuer.close());
+  let nowMs = 0;
+  const { port, certificate } = await openTestApiServer(context, {
+    authFile: JSON.stringify([root, userOf('app', issuer.signer({ sub: 'billing' }))]),
+    authNowMs: () => nowMs,
+    issuerCa: issuer.ca,
+  });
+  const openSocket = async (): Promise<SocketClient> => {
+    const client = new SocketClient(port, { ca: certificate.ca });
+    context.after(() => client.socket.terminate());
+    assert.equal(await client.hello(issuer.sign({})), 'ok');
+    return client;
+  };
+  const withdrawn = await openSocket();
+  issuer.publish(newSigningKey(), issuer.key);
+  nowMs += fetchPauseMs;
+  const kept = await openSocket();
+  issuer.publish(issuer.key);
+  nowMs += 5 * minuteMs;
+  assert.match(await withdrawn.closed, /^1008 The credential has expired or was revoked/);
+  assert.equal((await kept.send(1, { type: 'open_stream' }))[0]?.error, undefined);
+});
+
+test('JWT-05 while the issuer is down its keys work for 24 hours, and that is reported', async (context) => {
+  const { issuer, auth, logIn, outcome, advance } = await setUp(context);
+  const token = issuer.sign({ exp: Date.now() / 1000 + 7 * 86_400 });
+  const login = await logIn(token);
+  assert.ok(typeof login !== 'string');
+  issuer.state = 'failing';
+  advance(24 * 60 * minuteMs);
+  assert.equal(await outcome(token), 'app');
+  advance(1);
+  assert.match(await outcome(token), /cannot be fetched.*503/);
+  assert.equal(login.current(), undefined);
+  assert.match(auth.unreachableIssuers().join(), /cannot be fetched.*503.*24 hours/);
+  issuer.state = 'up';
+  advance(minuteMs);
+  await eventually('the keys are fetched without a login', () =>
+    Promise.resolve(auth.unreachableIssuers().length === 0),
+  );
+  assert.equal(await outcome(token), 'app');
+});
+
+test('a required claim may be nested, a number or a Boolean, and its name may contain dots', async (context) => {
+  const { issuer, outcome, setUsers } = await setUp(context);
+  const url = 'https://shop.example.com/roles';
+  const cases = [
+    ['realm_access.roles', 'cashier', { realm_access: { roles: ['staff', 'cashier'] } }, true],
+    ['realm_access.roles', 'cashier', { realm_access: { roles: ['staff'] } }, false],
+    ['realm_access.roles', 'cashier', { realm_access: null, roles: 'cashier' }, false],
+    ['kubernetes.io.pod.name', 'api', { 'kubernetes.io': { pod: { name: 'api' } } }, true],
+    [url, 'dba', { [url]: ['dba'] }, true],
+    ['a.b', 'nested', { 'a.b': 'exact', a: { b: 'nested' } }, false],
+    ['tenant', '42', { tenant: 42 }, true],
+    ['tenant', '42', { tenant: [7, 42] }, true],
+    ['tenant', '42', { tenant: 420 }, false],
+    ['tenant', '42', { tenant: [[42]] }, false],
+    ['tenant', String(2 ** 53), { tenant: 2 ** 53 }, false],
+    ['admin', 'true', { admin: true }, true],
+    ['admin', 'true', { admin: false }, false],
+    ['admin', 'null', { admin: null }, false],
+    ['admin', 'undefined', {}, false],
+    ['groups.length', '1', { groups: ['a'] }, false],
+    ['constructor.name', 'Object', {}, false],
+    ['.a', '1', { a: 1 }, false],
+  ] as const;
+  for (const [name, value, claims, fits] of cases) {
+    setUsers(userOf('app', issuer.signer({ [name]: value })));
+    const expected = fits ? /^app$/ : /no user has a signer for its audience/;
+    assert.match(await outcome(issuer.sign(claims)), expected, JSON.stringify([name, claims]));
+  }
+});
+
+test('JWT-06 an address that the issuer has not verified does not log in', async (context) => {
+  const { issuer, outcome, setUsers } = await setUp(context);
+  const email = 'ada@example.com';
+  const accepted = async (claims: Readonly<Record<string, string>>) => {
+    setUsers(userOf('ada', issuer.signer(claims)));
+    const values = [true, 'true', undefined, false, 'false', 'False', 0];
+    const outcomes = await Promise.all(
+      values.map((email_verified) => outcome(issuer.sign({ email, email_verified }))),
+    );
+    return values.filter((_, at) => outcomes[at] === 'ada');
+  };
+  assert.deepEqual(await accepted({ email, email_verified: 'true' }), [true, 'true']);
+  assert.deepEqual(await accepted({ email }), [true, 'true', undefined]);
 });
 
 test('JWT-01 a forged, expired or foreign token is rejected', async (context) => {

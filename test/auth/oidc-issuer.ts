@@ -32,6 +32,8 @@ export class OidcIssuer {
   /** The number of requests for its configuration or its keys. */
   fetches = 0;
   state: 'up' | 'failing' | 'silent' = 'up';
+  /** How long it takes to respond. */
+  delayMs = 0;
 
   private constructor() {
     const cluster = clusterIdFrom('0'.repeat(32));
@@ -40,7 +42,8 @@ export class OidcIssuer {
     this.ca = authority.certificate;
     this.#server = createServer({ cert: certificate, key }, (request, response) => {
       if (request.method === 'GET') this.fetches += 1;
-      if (this.state === 'up') void this.#handle?.(request, response);
+      if (this.state === 'up')
+        setTimeout(() => void this.#handle?.(request, response), this.delayMs);
       if (this.state === 'failing') response.writeHead(503).end();
     });
   }

@@ -313,6 +313,16 @@ test('a signer is added from an issuer or a public key, listed and revoked', asy
   assert.equal((await user(`signer revoke ${id}`)).code, 2);
 });
 
+test('JWT-06 a signer for an email address requires that it is verified, unless told otherwise', async (context) => {
+  const { user } = setUp(context);
+  const add = 'signer add root --issuer https://id.example.com --audience stockade --claim';
+  await user(`${add} email=ada@example.com`);
+  await user(`${add} email=bob@example.com --allow-unverified-email`);
+  const { stdout } = await user('signer list');
+  assert.match(stdout, /with email_verified=true email=ada@example\.com$/m);
+  assert.match(stdout, /with email=bob@example\.com$/m);
+});
+
 test("importing rqlite's auth file hashes the passwords and gives a valid file", async (context) => {
   const { directory, user, text, userOf } = setUp(context);
   const source = join(directory, 'rqlite.json');

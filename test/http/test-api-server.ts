@@ -112,6 +112,8 @@ export interface TestApiServerOptions {
   readonly authNowMs?: () => number;
   /** The wall clock for token expiry. */
   readonly authWallMs?: () => number;
+  /** The CA of an issuer of JSON Web Tokens. */
+  readonly issuerCa?: string;
 }
 
 /** Opens an API server that is closed when the test ends. */
@@ -121,13 +123,14 @@ export const openTestApiServer = async (
 ): Promise<TestApiServer> => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-http-'));
   let authFile = options.authFile ?? JSON.stringify(testUsers);
-  const { plaintextPasswords = true } = options;
+  const { plaintextPasswords = true, issuerCa } = options;
   const auth = openAuth({
     readText: () => (plaintextPasswords ? authFile.replaceAll(testHash, testPassword) : authFile),
     plaintextPasswords,
     anonymousPermissions: ['ready', ...(options.anonymousPermissions ?? [])],
     wallMs: options.authWallMs ?? (() => Date.now()),
     nowMs: options.authNowMs ?? (() => performance.now()),
+    readIssuerCa: issuerCa === undefined ? undefined : () => issuerCa,
     processKey: 'key of a test process',
   });
   const backend = new LocalBackend(directory, {

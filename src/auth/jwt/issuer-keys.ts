@@ -1,21 +1,25 @@
 // The published keys of an issuer (OpenID Connect Discovery 1.0, section 4). Unlike jose's remote
-// key set, this keeps its keys while the issuer is down, and pauses after failed fetches too.
+// key set, this keeps its keys for a day while the issuer is down, pauses after failed fetches too,
+// and can tell whether the key of an open login is still published.
+import { createPublicKey, hash, type KeyObject } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:https';
 import { getCACertificates } from 'node:tls';
-import { createLocalJWKSet, errors, type JWTVerifyGetKey } from 'jose';
+import { createLocalJWKSet, errors, type JWK, type JWTVerifyGetKey } from 'jose';
 import * as Type from 'typebox';
 import { messageOf } from '#errors.ts';
-import { withTimeout } from '#io/timers.ts';
 import { parseMessage } from '#json/schema.ts';
 
-/** Anyone can send a token with an unknown key ID, so fetches are at least this far apart. */
+/** Anyone can send a token with an unknown key, so fetches begin at least this far apart. */
 export const fetchPauseMs = 5000;
-/** Older keys are fetched again, so that one that the issuer withdrew stops working. */
+/** A login waits for a fetch if the last one is older. Background fetches normally prevent that. */
 export const keysAgeMsMax = 5 * 60_000;
-/** How long a token with a known key waits for that. */
-const refreshWaitMs = 1000;
+/** How long keys work without a successful fetch. It bounds what blocking the issuer gains. */
+export const keysKeptMs = 24 * 3_600_000;
+/** The intervals of background fetches, after a success and after a failure. */
+const refreshMs = 4 * 60_000;
+const retryMs = 30_000;
 const fetchTimeoutMs = 5000;
 const documentBytesMax = 2 ** 20;
 
@@ -28,12 +32,28 @@ export interface IssuerOptions {
   readonly nowMs: () => number;
 }
 
+/** Identifies a public key by its content, because an issuer may reuse a key ID. */
+export const fingerprintOf = (key: KeyObject): string =>
+  hash('sha256', JSON.stringify(key.export({ format: 'jwk' })), 'base64');
+
+/** A set may contain keys of unknown types, which verify nothing (RFC 7517, section 5). */
+const fingerprintsOf = (keys: readonly JWK[]): readonly string[] =>
+  keys.flatMap((key) => {
+    try {
+      return [fingerprintOf(createPublicKey({ key: { ...key }, format: 'jwk' }))];
+    } catch {
+      return [];
+    }
+  });
+
 export class IssuerKeys {
   readonly #issuer: string;
   readonly #options: IssuerOptions;
-  #keys: JWTVerifyGetKey = createLocalJWKSet({ keys: [] });
+  #keys = createLocalJWKSet({ keys: [] });
+  #fingerprints: ReadonlySet<string> = new Set();
+  /** When the last finished fetch began, and the last successful one. */
+  #attemptedMs = Number.NEGATIVE_INFINITY;
   #fetchedMs = Number.NEGATIVE_INFINITY;
-  #nextFetchMs = Number.NEGATIVE_INFINITY;
   #fetching: Promise<void> | undefined;
   /** Why the last fetch failed; undefined if it succeeded. */
   failure: string | undefined;
@@ -43,42 +63,70 @@ export class IssuerKeys {
     this.#options = options;
   }
 
-  /** Finds the key that a token names, for `jwtVerify`. */
-  readonly find: JWTVerifyGetKey = async (header, token) => {
-    if (this.#options.nowMs() - this.#fetchedMs > keysAgeMsMax)
-      await withTimeout(this.#refresh(), this.failure === undefined ? refreshWaitMs : 0, undefined);
+  /** Runs `verify` with the known keys, and again with newer ones if none of them fits. */
+  async use<Result>(verify: (find: JWTVerifyGetKey) => Promise<Result>): Promise<Result> {
+    const arrivedMs = this.#options.nowMs();
+    await this.#fetchAfter(arrivedMs - keysAgeMsMax);
     try {
-      return await this.#keys(header, token);
+      return await verify(this.#find);
     } catch (error) {
-      if (!(error instanceof errors.JWKSNoMatchingKey)) throw error;
-      await this.#refresh();
-      return this.#keys(header, token);
+      const mayBeNewKey =
+        error instanceof errors.JWKSNoMatchingKey ||
+        error instanceof errors.JWSSignatureVerificationFailed;
+      if (!mayBeNewKey) throw error;
+      await this.#fetchAfter(arrivedMs - fetchPauseMs);
+      return verify(this.#find);
     }
+  }
+
+  /** Whether the key with this result of {@link fingerprintOf} is still valid. */
+  has(fingerprint: string): boolean {
+    return this.#fingerprints.has(fingerprint) && !this.#hasExpired();
+  }
+
+  /** Starts a fetch if one is due. An issuer is not contacted before a token names it. */
+  refresh(): void {
+    if (this.#attemptedMs === Number.NEGATIVE_INFINITY) return;
+    const intervalMs = this.failure === undefined ? refreshMs : retryMs;
+    void this.#fetchAfter(this.#options.nowMs() - intervalMs);
+  }
+
+  readonly #find: JWTVerifyGetKey = (header, token) => {
+    if (this.#hasExpired()) throw new errors.JWKSNoMatchingKey();
+    return this.#keys(header, token);
   };
 
-  /** Never rejects. */
-  async #refresh(): Promise<void> {
-    if (this.#options.nowMs() >= this.#nextFetchMs) {
+  #hasExpired(): boolean {
+    return this.#options.nowMs() - this.#fetchedMs > keysKeptMs;
+  }
+
+  /** Resolves once a fetch that began after `ms` has finished, successfully or not. */
+  async #fetchAfter(ms: number): Promise<void> {
+    while (this.#attemptedMs <= ms) {
       this.#fetching ??= this.#fetch().finally(() => {
         this.#fetching = undefined;
-        this.#nextFetchMs = this.#options.nowMs() + fetchPauseMs;
       });
+      await this.#fetching;
     }
-    await this.#fetching;
   }
 
   async #fetch(): Promise<void> {
+    const startedMs = this.#options.nowMs();
     try {
       const url = `${this.#issuer.replace(/\/$/, '')}/.well-known/openid-configuration`;
       const configuration = parseMessage(configurationSchema, await this.#download(url));
       if (configuration?.issuer !== this.#issuer)
         throw new Error(`${url} does not describe this issuer`);
-      this.#keys = createLocalJWKSet(JSON.parse(await this.#download(configuration.jwks_uri)));
-      this.#fetchedMs = this.#options.nowMs();
+      const keySet = JSON.parse(await this.#download(configuration.jwks_uri));
+      // This also checks the shape of the set.
+      this.#keys = createLocalJWKSet(keySet);
+      this.#fingerprints = new Set(fingerprintsOf(keySet.keys));
+      this.#fetchedMs = startedMs;
       this.failure = undefined;
     } catch (error) {
       this.failure = messageOf(error);
     }
+    this.#attemptedMs = startedMs;
   }
 
   /** Only HTTPS, and no redirects. */

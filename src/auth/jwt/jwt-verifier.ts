@@ -1,6 +1,8 @@
 // Verifies JSON Web Tokens (RFC 7519, RFC 8725), and finds the signer that each belongs to.
+import { KeyObject } from 'node:crypto';
 import { decodeJwt, errors, type JWTPayload, jwtVerify } from 'jose';
-import { IssuerKeys, type IssuerOptions } from './issuer-keys.ts';
+import { fitsSigner } from './claims.ts';
+import { fingerprintOf, IssuerKeys, type IssuerOptions, keysKeptMs } from './issuer-keys.ts';
 import type { IssuerSigner, KeySigner, Signer } from './signer.ts';
 
 /** What a valid token allows. */
@@ -18,6 +20,8 @@ export type JwtResult =
       readonly user: string;
       readonly subject: string;
       readonly grant: JwtGrant;
+      /** False once the issuer has withdrawn the token's key, or has been unreachable too long. */
+      readonly isKeyValid: () => boolean;
     }
   | { readonly kind: 'invalid'; readonly reason: string };
 
@@ -53,18 +57,25 @@ const restrictingClaims = ['id', 'gid', 'p', 'perm'];
 
 const subjectCharactersMax = 255;
 
+const refreshCheckMs = 1000;
+
 const invalid = (reason: string): JwtResult => ({ kind: 'invalid', reason });
 
 export class JwtVerifier {
   readonly #options: JwtOptions;
   #keySigners: readonly Owned<KeySigner>[] = [];
   #issuers = new Map<string, { keys: IssuerKeys; signers: readonly Owned<IssuerSigner>[] }>();
+  /** Also those of former issuers, so that open logins and a restored signer share their keys. */
+  readonly #keysByIssuer = new Map<string, IssuerKeys>();
+  readonly #refreshTimer = setInterval(() => {
+    for (const { keys } of this.#issuers.values()) keys.refresh();
+  }, refreshCheckMs).unref();
 
   constructor(options: JwtOptions) {
     this.#options = options;
   }
 
-  /** Keeps the fetched keys of the issuers that remain. */
+  /** Keeps the keys that have been fetched. */
   setSigners(all: readonly Owned<Signer>[]): void {
     this.#keySigners = all.filter((signer) => signer.kind === 'key');
     const byIssuer = Map.groupBy(
@@ -73,10 +84,26 @@ export class JwtVerifier {
     );
     this.#issuers = new Map(
       [...byIssuer].map(([issuer, signers]) => {
-        const keys = this.#issuers.get(issuer)?.keys ?? new IssuerKeys(issuer, this.#options);
+        const keys = this.#keysByIssuer.get(issuer) ?? new IssuerKeys(issuer, this.#options);
+        this.#keysByIssuer.set(issuer, keys);
         return [issuer, { keys, signers }];
       }),
     );
+  }
+
+  /** A message for each issuer whose keys could not be fetched at the last attempt. */
+  unreachableIssuers(): readonly string[] {
+    const limit = `its known keys work for ${keysKeptMs / 3_600_000} hours after the last successful fetch`;
+    return [...this.#issuers].flatMap(([issuer, { keys }]) =>
+      keys.failure === undefined
+        ? []
+        : [`the keys of ${issuer} cannot be fetched (${keys.failure}): ${limit}`],
+    );
+  }
+
+  /** Stops fetching keys in the background. */
+  close(): void {
+    clearInterval(this.#refreshTimer);
   }
 
   /** Never rejects. */
@@ -86,16 +113,20 @@ export class JwtVerifier {
       const issuer = this.#issuers.get(decodeJwt(token).iss ?? '');
       if (issuer === undefined) return await this.#verifyWithFixedKeys(token);
       keys = issuer.keys;
-      const { payload } = await jwtVerify(token, keys.find, {
-        ...this.#timeOptions(),
-        algorithms: issuerAlgorithms,
-        requiredClaims: ['exp', 'aud'],
-      });
-      const [signer, ...others] = issuer.signers.filter((candidate) => matches(candidate, payload));
+      const { payload, key } = await keys.use((find) =>
+        jwtVerify(token, find, {
+          ...this.#timeOptions(),
+          algorithms: issuerAlgorithms,
+          requiredClaims: ['exp', 'aud'],
+        }),
+      );
+      const [signer, ...others] = issuer.signers.filter((one) => fitsSigner(one, payload));
       if (signer === undefined) return invalid('no user has a signer for its audience and claims');
       const other = others.find(({ user }) => user !== signer.user);
       if (other !== undefined) return invalid(`it fits both ${signer.user} and ${other.user}`);
-      return verified(signer, payload);
+      if (key instanceof Uint8Array) return invalid('its key is a shared secret');
+      const fingerprint = fingerprintOf(KeyObject.from(key));
+      return verified(signer, payload, () => issuer.keys.has(fingerprint));
     } catch (error) {
       if (error instanceof errors.JWKSNoMatchingKey && keys?.failure !== undefined)
         return invalid(`the keys of its issuer cannot be fetched: ${keys.failure}`);
@@ -119,7 +150,7 @@ export class JwtVerifier {
       if (restriction !== undefined) return invalid(`the claim "${restriction}" is not supported`);
       const access = payload['a'] ?? 'rw';
       if (access !== 'ro' && access !== 'rw') return invalid('the claim "a" must be ro or rw');
-      return verified(signer, payload);
+      return verified(signer, payload, () => true);
     }
     return invalid('no user has a signer for its issuer or its key');
   }
@@ -129,18 +160,14 @@ export class JwtVerifier {
   }
 }
 
-/** A claim that is a list, such as `groups`, must contain the value. */
-const matches = ({ audience, claims }: IssuerSigner, payload: JWTPayload): boolean => {
-  const has = (name: string, value: string): boolean => [payload[name]].flat().includes(value);
-  // Many issuers let their users enter any address.
-  if ('email' in claims && [false, 'false'].some((no) => payload['email_verified'] === no))
-    return false;
-  return has('aud', audience) && Object.entries(claims).every(([name, value]) => has(name, value));
-};
-
-const verified = ({ id, user }: Owned<Signer>, { exp, sub, a }: JWTPayload): JwtResult => ({
+const verified = (
+  { id, user }: Owned<Signer>,
+  { exp, sub, a }: JWTPayload,
+  isKeyValid: () => boolean,
+): JwtResult => ({
   kind: 'verified',
   user,
+  isKeyValid,
   grant: {
     signerId: id,
     expiresMs: (exp ?? Number.POSITIVE_INFINITY) * 1000,

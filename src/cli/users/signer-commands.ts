@@ -31,29 +31,39 @@ const add = userCommand('add')
   .argument('<NAME>', 'the user')
   .option('--issuer <URL>', 'an OpenID Connect issuer, exactly as in the claim iss')
   .option('--audience <TEXT>', 'with --issuer: the required value of the claim aud')
-  .option('--claim <NAME=VALUE>', 'with --issuer: a required claim; may be repeated', addClaim)
+  .option(
+    '--claim <NAME=VALUE>',
+    'with --issuer: a required claim, such as sub=ci or realm_access.roles=dba; may be repeated',
+    addClaim,
+  )
+  .option('--allow-unverified-email', 'with --claim email=...: do not add email_verified=true')
   .option('--public-key <FILE>', 'an Ed25519 public key, as for a libSQL server')
   .addHelpText(
     'after',
     '\nExample: stockade user signer add app --issuer https://id.example.com --audience stockade --claim sub=billing',
   )
-  .action(async (name, { issuer, audience, claim, publicKey, ...options }) => {
-    const entry: SignerEntry = {
-      ...(issuer !== undefined && { issuer }),
-      ...(audience !== undefined && { audience }),
-      ...(claim !== undefined && { claims: claim }),
-      ...(publicKey !== undefined && {
-        public_key: readPublicText(publicKey, systemEffects.files),
-      }),
-    };
-    const signer = requireSigner(entry);
-    const store = await openUserStore(options);
-    await store.edit((users) => {
-      const user = requireUser(users, name);
-      return replaceUser(users, { ...user, signers: [...(user.signers ?? []), entry] });
-    });
-    process.stderr.write(`signer ${signer.id} of ${name}: ${describeSigner(signer)}\n`);
-  });
+  .action(
+    async (name, { issuer, audience, claim, publicKey, allowUnverifiedEmail, ...options }) => {
+      // Many issuers let their users enter any address.
+      const mustBeVerified = claim?.['email'] !== undefined && allowUnverifiedEmail !== true;
+      const claims = mustBeVerified ? { email_verified: 'true', ...claim } : claim;
+      const entry: SignerEntry = {
+        ...(issuer !== undefined && { issuer }),
+        ...(audience !== undefined && { audience }),
+        ...(claims !== undefined && { claims }),
+        ...(publicKey !== undefined && {
+          public_key: readPublicText(publicKey, systemEffects.files),
+        }),
+      };
+      const signer = requireSigner(entry);
+      const store = await openUserStore(options);
+      await store.edit((users) => {
+        const user = requireUser(users, name);
+        return replaceUser(users, { ...user, signers: [...(user.signers ?? []), entry] });
+      });
+      process.stderr.write(`signer ${signer.id} of ${name}: ${describeSigner(signer)}\n`);
+    },
+  );
 
 const list = userCommand('list')
   .description('list signers by their ids')

@@ -179,7 +179,11 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
       ...metrics.samples(),
       ...residentSamples('reader', readers.pids(), systemEffects.files),
     ],
-    expiries: () => ({ certificates: certificateExpiries(), tokens: auth.expiringTokens() }),
+    expiries: () => ({
+      certificates: certificateExpiries(),
+      tokens: auth.expiringTokens(),
+      issuers: auth.unreachableIssuers(),
+    }),
     reload: () => {
       const certificate = watch.poll();
       const detail = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';

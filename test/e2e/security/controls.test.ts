@@ -2,11 +2,13 @@
 // A new way in is one row of `ways`, and a new control one row of `withdrawals` or `limits`.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { bodyBytesMax } from '#limits.ts';
 import { OidcIssuer } from '#test/auth/oidc-issuer.ts';
 import { type Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { sendRequest } from '#test/e2e/support/request.ts';
 import {
   endless,
   expiringIn,
@@ -482,3 +484,19 @@ for (const { name, rules, statements, refusal, except } of limits) {
     await assertNothingWritten();
   });
 }
+
+test('JWT-05 an issuer that cannot be reached raises an alarm until its signer is revoked', async () => {
+  const iss = `${issuer.url}/missing`;
+  const signers = [{ ...issuer.signer({ sub: 'billing' }), issuer: iss }];
+  await setUsers(cluster, [newUser('of-a-lost-issuer', { perms: ['query'], signers }).entry]);
+  const agent = new Agent({ ca: readFileSync(cluster.file.ca) });
+  const headers = { authorization: `Bearer ${issuer.sign({ iss })}` };
+  assert.equal((await sendRequest(agent, cluster.portBase, '/whoami', { headers })).status, 401);
+  const hasAlarm = async (): Promise<boolean> =>
+    /issuer_unreachable.*missing cannot be fetched/s.test(
+      (await cluster.request(0, '/status')).text,
+    );
+  await eventually('the alarm is raised', hasAlarm);
+  await setUsers(cluster, []);
+  await eventually('the alarm is cleared', async () => !(await hasAlarm()));
+});

@@ -39,6 +39,10 @@ export const throwIfAny = (failures: Failures): void => {
 export const namesIn = (...lists: (Survey['reports'] | Survey['missing'])[]): readonly string[] =>
   lists.flatMap((list) => list.map(([name]) => name)).sort();
 
+/** Only these reports may stop the renewal of other members: a read replica is not trusted. */
+const votersReports = ({ reports, replicas = [] }: Survey): Survey['reports'] =>
+  reports.filter(([name]) => !replicas.includes(name));
+
 export interface RenewOptions {
   /** By default, all members that have reported. */
   readonly names?: readonly string[];
@@ -66,7 +70,7 @@ export class ClusterRenewal {
   /**
    * Collects the members' reports.
    *
-   * @throws CodedError `safety_check` unless most of them agree with this machine's clock
+   * @throws CodedError `safety_check` unless most voters agree with this machine's clock
    */
   async survey(): Promise<Survey> {
     const startMs = Date.now();
@@ -78,8 +82,9 @@ export class ClusterRenewal {
       });
     }
     const [minMs, maxMs] = [startMs - clockDifferenceMsMax, Date.now() + clockDifferenceMsMax];
-    const others = survey.reports.filter(([, { wallMs }]) => wallMs < minMs || wallMs > maxMs);
-    if (2 * others.length < survey.reports.length) return survey;
+    const reports = votersReports(survey);
+    const others = reports.filter(([, { wallMs }]) => wallMs < minMs || wallMs > maxMs);
+    if (2 * others.length < reports.length) return survey;
     const names = others.map(([name]) => name).join(', ');
     throw new CodedError(
       'safety_check',
@@ -195,10 +200,11 @@ export class ClusterRenewal {
     return next;
   }
 
-  /** A certificate from a CA that some member does not trust would cut the two off. */
-  #requireTrusted({ reports }: Survey): void {
+  /** A certificate from a CA that some voter does not trust would cut the two off. */
+  #requireTrusted(survey: Survey): void {
     const issuer = this.#authority.certificate('peer');
-    const [name] = reports.find(([, { trust }]) => !trust.peer.includes(issuer)) ?? [];
+    const [name] =
+      votersReports(survey).find(([, { trust }]) => !trust.peer.includes(issuer)) ?? [];
     if (name === undefined) return;
     throw new CodedError(
       'safety_check',

@@ -16,6 +16,8 @@ import { type ClusterRenewal, namesIn, throwIfAny } from './cluster-renewal.ts';
 import type { AuthorityDirectory, AuthorityState } from './directory.ts';
 
 const retryMs = 500;
+/** With `force`, how often a read replica may fail a stage before it is skipped. */
+const replicaAttemptsMax = 4;
 
 export interface RotationOptions {
   /** The CAs to replace. Ignored while a rotation is unfinished. */
@@ -23,7 +25,10 @@ export interface RotationOptions {
   readonly areClientsReady: boolean;
   /** How long each stage waits for the members. */
   readonly waitMs: number;
-  /** Skips members that are down or denied, and ignores user certificates from the old CA. */
+  /**
+   * Skips members that are down or denied and read replicas that keep failing, and ignores user
+   * certificates from the old CA.
+   */
   readonly force: boolean;
   readonly progress: (line: string) => void;
 }
@@ -118,6 +123,7 @@ const rotate = async (
         throw new CodedError('not_ready', 'it has connections from before the renewal');
       }
     });
+    if (kind === 'client') renewAdministrator(authority);
     if (kind === 'client' && !options.force) requireUsersRenewed(authority, latest);
     advance({ trusted: [latest] });
   }
@@ -137,15 +143,21 @@ const untilAllPass = async (
   { waitMs, force, progress }: RotationOptions,
 ): Promise<void> => {
   const deadlineMs = performance.now() + waitMs;
+  let replicaAttempts = 0;
   for (let reported = ''; ; await setTimeout(retryMs)) {
     try {
       const survey = await renewal.survey();
       if (!survey.hasQuorum) throw new CodedError('no_leader', 'there is no quorum');
       const names = namesIn(survey.reports, force ? [] : survey.missing);
-      throwIfAny(
-        await renewal.forEach(survey, names, (name, report) => step(name, report, survey)),
-      );
+      const failures = [
+        ...(await renewal.forEach(survey, names, (name, report) => step(name, report, survey))),
+      ];
+      const required = failures.filter(([name]) => !(force && survey.replicas?.includes(name)));
+      throwIfAny(new Map(required));
+      replicaAttempts += 1;
+      if (failures.length > 0 && replicaAttempts < replicaAttemptsMax) continue;
       for (const [name, reason] of survey.missing) progress(`${name} is skipped: ${reason}`);
+      for (const [name, { message }] of failures) progress(`${name} is skipped: ${message}`);
       return;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -164,7 +176,6 @@ const untilAllPass = async (
 
 /** @throws CodedError `safety_check` if a user still has a certificate of an older CA */
 const requireUsersRenewed = (authority: AuthorityDirectory, generation: number): void => {
-  renewAdministrator(authority);
   const revoked = new Set(authority.revoked.read().map(({ serial }) => serial));
   const newest = new Map(authority.issued.read().map((record) => [record.holder, record]));
   const users = [...newest.values()]

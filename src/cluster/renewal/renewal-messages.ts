@@ -21,7 +21,7 @@ export const reportSchema = Type.Object({
   nextKeys: pair,
   /** The built-in CAs in each of its CA files. */
   trust: Type.Object({ peer: pem, client: pem }),
-  /** The authority key identifiers of the certificates that its peers have connected with. */
+  /** The authority key identifiers of the certificates that voters have connected with. */
   linkIssuers: Type.Array(Type.String({ maxLength: 128 }), { maxItems: 64 }),
 });
 
@@ -61,6 +61,8 @@ export interface Survey {
   readonly reports: readonly (readonly [name: string, report: Report])[];
   /** Why each of the other members has not reported. */
   readonly missing: readonly (readonly [name: string, reason: string])[];
+  /** The read replicas, whose reports must affect only themselves. Version 1.0 omits this. */
+  readonly replicas?: readonly string[];
 }
 
 /** What a voter offers to the process that holds the CA keys. */

@@ -76,6 +76,7 @@ export class RenewalRelay implements RenewalService {
       hasQuorum,
       reports: [...reports],
       missing: [...missing],
+      replicas: members.all.filter(({ readReplica }) => readReplica).map(({ name }) => name),
     };
   }
 
@@ -103,7 +104,9 @@ export class RenewalRelay implements RenewalService {
       own.install(order);
       await reload();
     }
-    const linked = members.all.flatMap(({ name }) => peers.transport.certificatesOf(name));
+    // A read replica could keep an old connection open, and so hold up a rotation on every voter.
+    const voters = members.all.filter(({ readReplica }) => readReplica !== true);
+    const linked = voters.flatMap(({ name }) => peers.transport.certificatesOf(name));
     return own.report(linked.map(({ issuer }) => issuer));
   }
 }

@@ -16,6 +16,7 @@ import {
   type Order,
   orderBytes,
   type RenewalService,
+  type Report,
 } from '#cluster/renewal/renewal-messages.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { openHttpsMaterial, openPeerMaterial } from '#data-directory/tls-material.ts';
@@ -63,6 +64,8 @@ const setUp = (t: TestContext, count = 2) => {
   });
   const node = (name: string) => nodes.find((one) => one.name === name) ?? assert.fail(name);
   const down = new Set<string>();
+  /** The read replicas, each with what it changes in its reports. */
+  const replicas = new Map<string, Partial<Report>>();
   const sent: Order[] = [];
   const service: RenewalService = {
     surveyCertificates: async () => ({
@@ -71,7 +74,8 @@ const setUp = (t: TestContext, count = 2) => {
       hasQuorum: true,
       reports: nodes
         .filter(({ name }) => !down.has(name))
-        .map(({ name, own }) => [name, own.report([])]),
+        .map(({ name, own }) => [name, { ...own.report([]), ...replicas.get(name) }]),
+      replicas: [...replicas.keys()],
       missing: [...down].map((name) => [name, 'it is down']),
     }),
     orderCertificates: async ({ name, order }) => {
@@ -87,6 +91,7 @@ const setUp = (t: TestContext, count = 2) => {
     nodes,
     node,
     down,
+    replicas,
     sent,
     service,
     renewal,
@@ -281,4 +286,41 @@ test('the client CA waits for the clients, and then for the certificates of user
   const admin = new X509Certificate(readFileSync(join(root, 'admin.crt')));
   assert.ok(isStillTrusted(admin, node('n2').read('client-ca.crt')));
   assert.equal(authority.state('peer').latest, 2, 'continuing does not start another rotation');
+});
+
+const falseReports: Readonly<Record<string, Partial<Report>>> = {
+  CAs: { trust: { peer: 'none', client: 'none' } },
+  clock: { wallMs: 0 },
+  connections: { linkIssuers: ['00'] },
+  keys: { nextKeys: { peer: '', https: '' } },
+};
+
+for (const [what, falseReport] of Object.entries(falseReports)) {
+  test(`ROLL-08 a read replica's false report of its ${what} stops no voter's renewal or forced rotation`, async (t) => {
+    const { authority, node, renewal, replicas, rotate } = setUp(t);
+    replicas.set('n2', falseReport);
+    const before = node('n1').leaf('peer').serialNumber;
+    const failures = await renewal.renew(await renewal.survey(), {});
+    assert.equal(failures.get('n1'), undefined);
+    assert.notEqual(node('n1').leaf('peer').serialNumber, before);
+
+    const lines: string[] = [];
+    await rotate({ kinds: ['peer'], force: true, progress: (line) => lines.push(line) });
+    assert.equal(node('n1').read('peer-ca.crt'), authority.certificate('peer', 2));
+    assert.equal(/n2 is skipped/.test(lines.join()), what !== 'clock');
+  });
+}
+
+test('ROLL-03 a rotation that is not forced locks out no read replica', async (t) => {
+  const { authority, replicas, rotate } = setUp(t);
+  replicas.set('n2', { linkIssuers: ['00'] });
+  await assert.rejects(rotate({ kinds: ['peer'] }), /not finished: n2: it has connections/);
+  assert.deepEqual(authority.state('peer').trusted, [1, 2]);
+});
+
+test("a forced rotation keeps the administrator's certificate valid", async (t) => {
+  const { root, node, rotate } = setUp(t, 1);
+  await rotate({ force: true });
+  const admin = new X509Certificate(readFileSync(join(root, 'admin.crt')));
+  assert.ok(isStillTrusted(admin, node('n1').read('client-ca.crt')));
 });

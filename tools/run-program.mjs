@@ -26,7 +26,8 @@ export const runInPlace = (node, command, parameters) => {
   const env = { ...process.env, PATH: path };
   const child = spawn(command, parameters, { stdio: 'inherit', env });
   // A terminal sends Ctrl-C to the whole group, so the child has it already; a supervisor sends
-  // SIGTERM or SIGHUP to this process alone. Either way this process outlives the child.
+  // SIGTERM or SIGHUP to this process or to the group, so the child must expect them twice. Either
+  // way this process outlives the child.
   process.on('SIGINT', () => {});
   // Without a listener, Node.js would open a debugger port that any local user can reach.
   process.on('SIGUSR1', () => {});

@@ -1,5 +1,5 @@
 // `stockade renew`, `rotate-ca` and `trust-ca`.
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { Command, Option } from '@commander-js/extra-typings';
 import { ClusterRenewal, namesIn, throwIfAny } from '#certs-tool/ca/cluster-renewal.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
@@ -24,6 +24,7 @@ import { withLocalNode } from './cluster/admin-client.ts';
 import { defaultDirectory } from './cluster/node-directory.ts';
 import { readNodeConfig } from './node-config.ts';
 import { dataOption, parseNodeName } from './options.ts';
+import { copyTrustFiles } from './up/trust-files.ts';
 
 const print = (line: string): void => {
   process.stdout.write(`${line}\n`);
@@ -42,11 +43,13 @@ const openRenewal = (options: ReturnType<ReturnType<typeof authorityCommand>['op
   const authority = AuthorityDirectory.open(path, readPassphrase(options.passphraseFile));
   // Reports a missing or wrong passphrase before anything changes.
   for (const kind of authority.kinds()) authority.key(kind);
-  // A connection for each call, because the node may restart during a rotation.
+  // A connection for each call, because the node may restart during a rotation. Clients of
+  // `stockade up` get a new CA as soon as the node has it, before any certificate depends on it.
+  const call = <Reply>(send: (node: RenewalService) => Promise<Reply>): Promise<Reply> =>
+    withLocalNode(paths.data, send).finally(() => copyTrustFiles(dirname(paths.data)));
   const service: RenewalService = {
-    surveyCertificates: () => withLocalNode(paths.data, (node) => node.surveyCertificates()),
-    orderCertificates: (order) =>
-      withLocalNode(paths.data, (node) => node.orderCertificates(order)),
+    surveyCertificates: () => call((node) => node.surveyCertificates()),
+    orderCertificates: (order) => call((node) => node.orderCertificates(order)),
   };
   return { authority, renewal: new ClusterRenewal(authority, service, print) };
 };

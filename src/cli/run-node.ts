@@ -68,7 +68,8 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
   await waitForStop(supervised);
   log.info('stopping: running requests finish, leadership is transferred');
   void notify('STOPPING=1');
-  process.once('SIGTERM', () => exitNow(exitCodes.failed));
+  // A second Ctrl-C means "now". A second SIGTERM does not: one that is sent to the process group
+  // arrives both directly and through each launcher.
   process.once('SIGINT', () => exitNow(exitCodes.failed));
   await node.stop();
   log.info('stopped');
@@ -78,8 +79,8 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
 /** Resolves on SIGTERM, SIGINT or, under a supervisor, the end of standard input. */
 const waitForStop = (supervised: boolean): Promise<void> =>
   new Promise((resolve) => {
-    process.once('SIGTERM', () => resolve());
-    process.once('SIGINT', () => resolve());
+    process.on('SIGTERM', () => resolve());
+    process.on('SIGINT', () => resolve());
     if (!supervised) return;
     process.stdin.on('end', () => resolve());
     process.stdin.on('close', () => resolve());

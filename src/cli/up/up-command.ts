@@ -10,10 +10,10 @@ import { listenForStop, type StopRequest } from '#command-line/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
-import { openAppend, publicFileMode, systemFiles } from '#io/file-system.ts';
+import { openAppend, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { pollUntil } from '#io/timers.ts';
-import { replaceFiles, writeFileAtomically } from '#io/write-file-atomically.ts';
+import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import {
   formatClusterFile,
   type NodeLayout,
@@ -25,6 +25,7 @@ import {
 } from './layout.ts';
 import { prepareDirectory } from './prepare.ts';
 import { type SupervisedNode, superviseNode } from './supervise.ts';
+import { copyTrustFiles } from './trust-files.ts';
 
 const nodesDefault = 3;
 const nodesMax = 9;
@@ -65,7 +66,7 @@ export const upCommand = new Command('up')
         progress,
       });
     }
-    copyTrustFiles(layout);
+    copyTrustFiles(join(root, 'n1'));
     const stop = listenForStop();
     const nodes = startNodes(layout, options.restart);
     try {
@@ -116,17 +117,6 @@ const foreignDirectoryError = (root: string, reason: string): CodedError =>
   new CodedError('data_directory_foreign', `${root} cannot be used: ${reason}`, {
     hint: 'Choose an empty or a new directory with --data DIR.',
   });
-
-/** Copies the first node's CA files for clients. A rotation may have changed them. */
-const copyTrustFiles = ({ nodes, peerCa, httpsCa }: UpLayout): void => {
-  for (const [name, path] of Object.entries({ 'peer-ca.crt': peerCa, 'client-ca.crt': httpsCa })) {
-    const text = readPublicText(join(nodes[0]?.certs ?? '', name), systemFiles);
-    // A cluster must start on a full disk, so nothing is written without need.
-    if (systemFiles.status(path) !== undefined && readPublicText(path, systemFiles) === text)
-      continue;
-    replaceFiles([{ path, content: Buffer.from(text), mode: publicFileMode }], systemFiles);
-  }
-};
 
 const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode<NodeLayout>[] => {
   const nodes: SupervisedNode<NodeLayout>[] = [];

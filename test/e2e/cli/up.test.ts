@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { Agent } from 'node:https';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,6 +18,7 @@ import {
   stockade,
   timeoutMs,
 } from '#test/e2e/support/cluster.ts';
+import { sendRequest } from '#test/e2e/support/request.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { certsProgram } from '#test/programs.ts';
 
@@ -70,18 +72,17 @@ test('three nodes start, the printed commands work, and the data survives a rest
   ]);
 });
 
-test('`npm start` runs a cluster from the bundles and stops on a signal', async (t) => {
+test('`npm start` runs a cluster from the bundles and stops on a signal to its process group', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-npm-start-'));
   t.after(() => removeDirectory(directory));
   const root = join(import.meta.dirname, '..', '..', '..');
   const base = await freePortBase(1);
   const options = ['--nodes', '1', '--port-base', String(base), '--data', join(directory, 'c')];
-  const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
-    readonly scripts: { readonly start: string };
-  };
-  const [program = '', ...args] = scripts.start.split(' ');
-  const child = spawn(program, [...args, ...options], { cwd: root });
-  t.after(() => child.kill('SIGKILL'));
+  const child = spawn('npm', ['start', '--', ...options], { cwd: root, detached: true });
+  const group = -(child.pid ?? assert.fail('npm did not start'));
+  t.after(() => {
+    if (child.exitCode === null && child.signalCode === null) process.kill(group, 'SIGKILL');
+  });
   const exited = once(child, 'exit');
   let output = '';
   for (const stream of [child.stdout, child.stderr]) {
@@ -100,8 +101,9 @@ test('`npm start` runs a cluster from the bundles and stops on a signal', async 
       /programs.\w+.src.cli.main\.js/,
     );
   }
-  child.kill('SIGTERM');
+  process.kill(group, 'SIGTERM');
   assert.deepEqual(await exited, [0, null], output);
+  assert.match(readFileSync(join(directory, 'c', 'n1', 'node.log'), 'utf8'), /"stopped"/);
 });
 
 test('a single node works, and its secrets are private', async (t) => {
@@ -119,6 +121,32 @@ test('a single node works, and its secrets are private', async (t) => {
   assert.equal(mode(file.nodes[0]?.data ?? ''), '700');
   assert.match(readFileSync(file.auth, 'utf8'), /\$2[aby]\$12\$/);
   assert.doesNotMatch(readFileSync(file.auth, 'utf8'), new RegExp(cluster.password));
+});
+
+test('the files for clients stay valid during and after a rotation of the CAs', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  const { directory, file } = cluster;
+  const read = (path: string): string => readFileSync(join(directory, path), 'utf8');
+  for (const [args, code] of [
+    [['rotate-ca'], 5],
+    [['rotate-ca', '--clients-ready'], 0],
+  ] as const) {
+    const before = read('https-ca.crt');
+    const result = await stockade([...args, '--data', directory]);
+    assert.equal(result.code, code, result.stderr);
+    assert.notEqual(read('https-ca.crt'), before);
+    assert.equal(read('https-ca.crt'), read('authority/client-ca.crt'));
+    assert.equal(read('peer-ca.crt'), read('authority/peer-ca.crt'));
+  }
+  const shellResult = await stockade(['shell', '--server', directory]);
+  assert.equal(shellResult.code, 0, shellResult.stderr);
+  const agent = new Agent({
+    ca: readFileSync(file.ca),
+    cert: read('admin.crt'),
+    key: read('admin.key'),
+  });
+  assert.match((await sendRequest(agent, cluster.portBase, '/whoami', {})).text, /"user":"admin"/);
 });
 
 test('the archive of a new cluster brings back a dropped table', async (t) => {

@@ -1,0 +1,52 @@
+// `timeout` and dumb-init signal the process group, so a node gets SIGTERM from its launcher too.
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { request } from 'node:https';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+
+const launcher = join(import.meta.dirname, '../../../tools/stockade.mjs');
+
+test('a node finishes its requests and exits with 0, however often SIGTERM arrives', async (t) => {
+  const cluster = await Cluster.startWith('node.drainMs: 120000\n', [], 1);
+  t.after(() => cluster.remove());
+  const ca = readFileSync(cluster.file.ca);
+  await cluster.stop();
+  const config = join(cluster.directory, 'n1', 'node.yaml');
+  const child = spawn(process.execPath, [launcher, 'run', '--config', config], { detached: true });
+  const group = -(child.pid ?? assert.fail('the launcher did not start'));
+  t.after(() => {
+    if (child.exitCode === null && child.signalCode === null) process.kill(group, 'SIGKILL');
+  });
+  const exited = once(child, 'exit');
+  let log = '';
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.on('data', (chunk: Buffer) => {
+      log += chunk.toString();
+    });
+  }
+  const waitForLog = (text: string) => eventually(text, () => Promise.resolve(log.includes(text)));
+  await waitForLog('"serving"');
+
+  // The node cannot stop before this request has its body.
+  const running = request(`https://127.0.0.1:${cluster.portBase}/db/query?level=none`, {
+    method: 'POST',
+    ca,
+    agent: false,
+    auth: `admin:${cluster.password}`,
+    headers: { expect: '100-continue', 'content-type': 'application/json' },
+  });
+  await once(running, 'continue');
+  const responded = once(running, 'response');
+  process.kill(group, 'SIGTERM');
+  await waitForLog('stopping');
+  // The kernel may have merged the first signal with the forwarded one.
+  process.kill(group, 'SIGTERM');
+  running.end('["SELECT 1"]');
+  const [response] = await responded;
+  assert.equal(response.resume().statusCode, 200);
+  assert.deepEqual(await exited, [0, null], log);
+});

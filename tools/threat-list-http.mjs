@@ -111,6 +111,21 @@ export const httpThreats = [
     'a restricted libSQL token gains rights',
     'read-only is enforced; other restrictions are refused',
   ),
+  t(
+    'JWT-04',
+    'a signing key that its issuer has withdrawn',
+    'keys are fetched in the background; new and open logins end',
+  ),
+  t(
+    'JWT-05',
+    'an issuer is blocked to keep a withdrawn key valid',
+    'an alarm; known keys work for 24 hours',
+  ),
+  t(
+    'JWT-06',
+    "another person's email address in a token",
+    'a new signer requires email_verified; a value other than true is always refused',
+  ),
   t('AUTH-10..15', 'a malformed auth file', 'not loaded; the old one stays'),
   t(
     'BF-01..05',

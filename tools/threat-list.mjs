@@ -203,7 +203,17 @@ export const threats = [
   t(
     'ROLL-06',
     "the CA's clock is wrong",
-    'most members must agree with it, and each validates its certificates',
+    'most voters must agree with it, and each member validates its certificates',
+  ),
+  t(
+    'ROLL-07',
+    'a connection is opened before its CA is dropped, and used afterwards',
+    'the CA is checked again at each request, hello and introduction',
+  ),
+  t(
+    'ROLL-08',
+    "a read replica's false report",
+    'it affects only that replica; a forced rotation skips it',
   ),
   t('PERM-01', 'a key that others can read', 'no start, no signature; file and mode are named'),
   t('PERM-02', "a key that is another user's", 'no start'),

@@ -12,6 +12,8 @@ interface FollowerState {
   readonly marks: OutcomeMarks;
   appliedIndex: number;
   quarantined: boolean;
+  /** Undefined if it runs 1.0. */
+  verified: boolean | undefined;
 }
 
 /** One node as `/consistency` shows it. */
@@ -34,11 +36,12 @@ export class Comparison {
   readonly #followers = new Map<string, FollowerState>();
 
   /** Records a follower's report. */
-  record(name: string, { appliedIndex, marks, quarantined }: OutcomeNote): void {
+  record(name: string, { appliedIndex, marks, quarantined, verified }: OutcomeNote): void {
     const follower = this.#followers.get(name) ?? {
       marks: new OutcomeMarks(),
       appliedIndex: 0,
       quarantined: false,
+      verified,
     };
     // The follower has installed a snapshot, so its earlier marks no longer apply.
     if (follower.quarantined && !quarantined) follower.marks.clear();
@@ -46,6 +49,7 @@ export class Comparison {
     for (const mark of marks) follower.marks.add(mark);
     follower.appliedIndex = appliedIndex;
     follower.quarantined = quarantined;
+    follower.verified = verified;
     this.#followers.set(name, follower);
   }
 
@@ -63,11 +67,27 @@ export class Comparison {
     return this.#followers.get(name)?.quarantined ?? false;
   }
 
+  /** What a follower has reported; see verifier.ts. Undefined if nothing, or if it runs 1.0. */
+  verifiedOf(name: string): boolean | undefined {
+    return this.#followers.get(name)?.verified;
+  }
+
+  /** Whether a follower has reported, but not whether it is verified. */
+  isLegacy(name: string): boolean {
+    return this.#followers.has(name) && this.verifiedOf(name) === undefined;
+  }
+
   /** Finds the replicas that differ, ignoring those already in quarantine. */
-  result(self: string, voters: readonly string[], members: readonly string[]): ComparisonResult {
+  result(
+    self: string,
+    voters: readonly string[],
+    members: readonly string[],
+    unverified: readonly string[] = [],
+  ): ComparisonResult {
     return compareReplicas({
       self,
       voters,
+      unverified,
       others: members.filter((name) => name !== self && !this.isQuarantined(name)),
       relation: (left, right) => this.#relation(self, left, right),
     });
@@ -112,6 +132,8 @@ export interface ReplicaRelations {
   readonly voters: readonly string[];
   /** All other members, including learners. */
   readonly others: readonly string[];
+  /** The members that may have stored other values than clients were told; see verifier.ts. */
+  readonly unverified?: readonly string[];
   readonly relation: (left: string, right: string) => Relation;
 }
 
@@ -125,10 +147,37 @@ export type ComparisonResult =
   | { readonly kind: 'no-majority'; readonly nodes: readonly string[] };
 
 /**
- * Decides which replicas are wrong. Only a majority of all voters counts, and a node whose state is
- * unknown supports neither side. Returns `agree` if no difference is known.
+ * Decides which replicas are wrong. An unverified node has no vote unless it matches a verified one,
+ * and is wrong if it differs from those. Returns `agree` if no difference is known.
  */
 export const compareReplicas = (replicas: ReplicaRelations): ComparisonResult => {
+  const { self, voters, others, unverified = [], relation } = replicas;
+  const different = others.filter((other) => relation(self, other) === 'different');
+  if (different.length === 0) return { kind: 'agree' };
+  const isKnown = (name: string): boolean => relation(name, name) === 'same';
+  const references = [self, ...others].filter((name) => !unverified.includes(name));
+  const counts = (name: string): boolean =>
+    !unverified.includes(name) || references.some((other) => relation(name, other) === 'same');
+  const countedVoters = voters.filter(counts);
+  if (counts(self)) {
+    const result = compareByMajority({
+      self,
+      voters: countedVoters,
+      others: others.filter(counts),
+      relation,
+    });
+    const isLeaderRight = result.kind === 'agree' || result.kind === 'followers-differ';
+    return isLeaderRight ? { kind: 'followers-differ', nodes: different } : result;
+  }
+  const successors = countedVoters.filter((name) => different.includes(name) && isKnown(name));
+  const [first] = successors;
+  return first !== undefined && successors.every((name) => relation(first, name) === 'same')
+    ? { kind: 'leader-differs', nodes: successors }
+    : { kind: 'no-majority', nodes: different };
+};
+
+/** Only a majority of the voters counts, and a node whose state is unknown supports neither side. */
+const compareByMajority = (replicas: ReplicaRelations): ComparisonResult => {
   const { self, voters, others, relation } = replicas;
   const different = others.filter((other) => relation(self, other) === 'different');
   if (different.length === 0) return { kind: 'agree' };

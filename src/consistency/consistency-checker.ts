@@ -23,6 +23,7 @@ import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { BlockedApply } from './blocked-apply.ts';
 import { Comparison, type ComparisonResult } from './comparison.ts';
 import { ContentCheck } from './content-check.ts';
@@ -34,6 +35,7 @@ import { DivergencePolicy } from './policy.ts';
 import { Quarantine } from './quarantine.ts';
 import { formatReport } from './report.ts';
 import { StallDetector } from './stall.ts';
+import { Verifier } from './verifier.ts';
 
 export interface ConsistencyCheckerOptions {
   readonly self: NodeName;
@@ -47,12 +49,20 @@ export interface ConsistencyCheckerOptions {
   readonly members: Members;
   readonly calls: PeerCalls;
   readonly leadership: Leadership;
+  readonly supervisor: Pick<WriterSupervisor, 'current'>;
+  /** See `VerifierOptions`. */
+  readonly digestedIndex: number;
+  /** Whether a member has another SQLite build than this node. */
+  readonly hasMixedEngines: () => boolean;
   /** The storage fault that prevents applying entries, or empty. */
   readonly diskError: () => string;
   readonly alarms: Alarms;
   readonly effects: NodeEffects;
   readonly log: Logger;
 }
+
+/** A node that is further behind might not reach the entry of a check in time. */
+const checkLagEntriesMax = 1024;
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
@@ -69,6 +79,7 @@ export class ConsistencyChecker {
   readonly #blockedApply: BlockedApply;
   readonly #hasher: ContentHasher;
   readonly #contentCheck: ContentCheck;
+  readonly #verifier: Verifier;
   /** Quarantine orders up to this index are ignored, because that data has been repaired. */
   #repairedThroughIndex = -1;
 
@@ -78,7 +89,15 @@ export class ConsistencyChecker {
     const comparison = this.#comparison;
     const { files, random, clock } = effects;
     const wallMs = (): number => clock.wallMs();
-    const quarantine = new Quarantine({ directory, files, random, wallMs, alarms, log });
+    const quarantine = new Quarantine({
+      directory,
+      files,
+      random,
+      wallMs,
+      isUnverified: () => this.#isUnverified(self),
+      alarms,
+      log,
+    });
     const policy = new DivergencePolicy({
       self,
       raft,
@@ -112,8 +131,22 @@ export class ConsistencyChecker {
       hasher,
       policy,
       quarantine,
+      isUnverified: (name) => this.#isUnverified(name),
       effects,
       log,
+    });
+    this.#verifier = new Verifier({
+      self,
+      raft,
+      leadership,
+      comparison,
+      hasher,
+      quarantine,
+      alarms,
+      digestedIndex: options.digestedIndex,
+      check: () => this.report(true, hashMsMax),
+      store: (change) => options.supervisor.current?.notify.noteVerification(change),
+      monotonicMs: () => clock.monotonicMs(),
     });
     this.#blockedApply = new BlockedApply({
       raft,
@@ -175,6 +208,9 @@ export class ConsistencyChecker {
     if (this.#stall.isStalled) {
       return refused('not_ready', 'the database is stalled on an earlier write; try again later');
     }
+    if (this.#verifier.defersWrites) {
+      return refused('not_ready', 'this replica is being compared with the others; try again');
+    }
     return undefined;
   }
 
@@ -222,6 +258,8 @@ export class ConsistencyChecker {
     this.quarantine.saveMark();
     this.#history.tick();
     this.#blockedApply.tick(feed.blocked);
+    const mayCheck = this.canServe && !this.hasDiverged && feed.lagEntries <= checkLagEntriesMax;
+    this.#verifier.tick(mayCheck, role === 'leader' && this.#hasUncheckedLegacyMembers);
     if (role === 'leader') {
       this.#tickAsLeader();
       return;
@@ -252,17 +290,44 @@ export class ConsistencyChecker {
     }
   }
 
-  #onOpened({ appliedIndex: index, outcomeChain: chain }: OpenWriter): void {
+  /**
+   * 1.0 ignores the digest of an entry's rows, and does not know that it is unverified. To an
+   * unverified leader it is still the reference, because it executed the writes in question.
+   */
+  #isUnverified(name: string): boolean {
+    const { self, hasMixedEngines } = this.#options;
+    if (name === self) return !this.#verifier.isVerified;
+    if (this.#comparison.isLegacy(name)) return this.#verifier.isVerified && hasMixedEngines();
+    return this.#comparison.verifiedOf(name) === false;
+  }
+
+  /** Whether a member that runs 1.0 has replayed writes of another build since the last check. */
+  get #hasUncheckedLegacyMembers(): boolean {
+    const comparison = this.#comparison;
+    const checkedIndex = this.#contentCheck.report?.index ?? 0;
+    return this.#options.members.all.some(
+      ({ name }) =>
+        comparison.isLegacy(name) &&
+        this.#isUnverified(name) &&
+        !comparison.isQuarantined(name) &&
+        comparison.appliedIndexOf(name) > checkedIndex,
+    );
+  }
+
+  #onOpened({ appliedIndex: index, outcomeChain: chain, verification }: OpenWriter): void {
     if (this.quarantine.mark !== undefined)
       this.#repairedThroughIndex = Math.max(index, this.outcomes.index);
     this.#comparison.own.clear();
     this.#comparison.own.add({ index, chain });
     this.quarantine.onWriterStarted();
+    this.#verifier.onOpened(verification);
     // A prepared check cannot finish if its entry is in the snapshot or already applied.
     this.#hasher.close();
   }
 
-  #onApplied({ appliedIndex, outcomeChain, marks, replaced, mismatches }: AppliedBatch): void {
+  #onApplied(batch: AppliedBatch): void {
+    const { appliedIndex, outcomeChain, marks, replaced, mismatches, unverifiedIndex } = batch;
+    this.#verifier.onApplied(unverifiedIndex);
     // Keep serving, because the leader may be the faulty node. The outcome chains differ from here
     // on, so the majority decides after the next heartbeats.
     if (mismatches.length > 0 && !this.hasDiverged) {
@@ -283,6 +348,7 @@ export class ConsistencyChecker {
       appliedIndex: this.outcomes.index,
       marks: this.#comparison.own.reported,
       quarantined: this.quarantine.mark !== undefined,
+      verified: this.#verifier.isVerified,
     });
     return { ...message, note };
   }
@@ -307,11 +373,9 @@ export class ConsistencyChecker {
 
   #compareOutcomes(): ComparisonResult {
     const { self, members } = this.#options;
-    return this.#comparison.result(
-      self,
-      this.#voters,
-      members.all.map(({ name }) => name),
-    );
+    const names = members.all.map(({ name }) => name);
+    const unverified = names.filter((name) => this.#isUnverified(name));
+    return this.#comparison.result(self, this.#voters, names, unverified);
   }
 
   async #createReport(check: boolean, waitMs: number): Promise<string> {

@@ -26,6 +26,8 @@ export interface ContentCheckOptions {
   readonly policy: DivergencePolicy;
   /** Stores the time of the last check. */
   readonly quarantine: Quarantine;
+  /** Of this node, or on the leader of any member, as far as heartbeats show. */
+  readonly isUnverified: (name: string) => boolean;
   readonly effects: NodeEffects;
   readonly log: Logger;
 }
@@ -37,6 +39,8 @@ export interface CheckedNode {
   readonly rows: number;
   /** Undefined if unknown. */
   readonly agrees: boolean | undefined;
+  /** False if it had no vote of its own. */
+  readonly verified: boolean;
   /** Tables that differ from the leader's. */
   readonly differingTables: readonly string[];
   /** Why the node has no result. */
@@ -70,15 +74,17 @@ export class ContentCheck {
 
   constructor(options: ContentCheckOptions) {
     this.#options = options;
-    const { raft, calls, hasher, quarantine } = options;
+    const { self, raft, calls, hasher, quarantine, isUnverified } = options;
     calls.serve(
       peerCalls.prepareCheck,
       (id, from) => raft.softState.leader === nodeId(from) && hasher.prepare(id),
     );
     calls.serve(peerCalls.collectCheck, async (id) => {
       const result = await hasher.collect(id);
-      if (result.content !== undefined) quarantine.recordCheck();
-      return result;
+      if (result.content === undefined) return result;
+      quarantine.recordCheck();
+      if (!isUnverified(self)) return result;
+      return { unverifiedContent: result.content, reason: 'its data is unverified' };
     });
   }
 
@@ -124,14 +130,11 @@ export class ContentCheck {
     const proposal = raft.proposeBarrier(Buffer.from(id, 'hex'));
     driver.drain();
     if (proposal.kind === 'refused') return `the entry was refused: ${proposal.refusal.kind}`;
-    const hashes = new Map<string, HashResult>();
-    await Promise.all([
-      hasher.collect(id).then((hash) => hashes.set(self, hash)),
-      ...others.map(async (name) => {
-        const hash = await calls.tryCall(name, peerCalls.collectCheck, id, hashMsMax);
-        hashes.set(name, hash ?? { reason: 'it did not respond' });
-      }),
-    ]);
+    const hashes = new Map(
+      await Promise.all(
+        [self, ...others].map(async (name) => [name, await this.#collect(name, id)] as const),
+      ),
+    );
     const { index, result, nodes } = compareHashes(self, voters, hashes, proposal.index);
     const ownFailure = hashes.get(self)?.reason ?? '';
     if (ownFailure !== '' && result.kind === 'agree') return ownFailure;
@@ -141,6 +144,15 @@ export class ContentCheck {
     this.report = { index, startedMs, tookMs, result, nodes };
     if (raft.softState.term === term) policy.handleResult('content', result, index);
     return '';
+  }
+
+  async #collect(name: string, id: string): Promise<HashResult> {
+    const { self, calls, hasher, isUnverified } = this.#options;
+    if (name === self) return { ...(await hasher.collect(id)), verified: !isUnverified(self) };
+    const reply = await calls.tryCall(name, peerCalls.collectCheck, id, hashMsMax);
+    if (reply?.unverifiedContent !== undefined)
+      return { content: reply.unverifiedContent, reason: '', verified: false };
+    return { ...(reply ?? { reason: 'it did not respond' }), verified: !isUnverified(name) };
   }
 }
 
@@ -162,6 +174,7 @@ export const compareHashes = (
     self,
     voters,
     others: [...hashes.keys()].filter((name) => name !== self),
+    unverified: [...hashes.keys()].filter((name) => hashes.get(name)?.verified === false),
     relation: (left, right) => {
       const [a, b] = [contentOf(left), contentOf(right)];
       if (a !== undefined && b !== undefined) return a.digest === b.digest ? 'same' : 'different';
@@ -183,6 +196,7 @@ export const compareHashes = (
       digest: content?.digest ?? '',
       rows: content?.rows ?? 0,
       agrees: isCompared ? content.digest === leaderHash.digest : agreesWithoutHash,
+      verified: hash.verified ?? true,
       differingTables: isCompared ? tablesThatDiffer(content, leaderHash) : [],
       error: content === undefined ? hash.reason || 'it was at a different log index' : '',
     };

@@ -15,6 +15,8 @@ import { entryWaitMsMax, hashingWalBytesMax, hashMsMax, pauseMsMax, tickMs } fro
 export interface HashResult {
   readonly content?: ContentHash;
   readonly reason: string;
+  /** False if it has no vote; see verifier.ts. */
+  readonly verified?: boolean;
 }
 
 /** One check that this node takes part in. */
@@ -31,6 +33,8 @@ const failure = (reason: string): HashResult => ({ reason });
 
 /** Hashes the local database for one check at a time. */
 export class ContentHasher {
+  /** The result of the last check that had one. */
+  lastContent: Pick<ContentHash, 'appliedIndex' | 'digest'> | undefined;
   readonly #readerOptions: ReaderStart;
   readonly #files: FileSystem;
   readonly #feed: Pick<ApplyFeed, 'pauseAtBarrier'>;
@@ -102,7 +106,7 @@ export class ContentHasher {
     };
     check.reader.channel.serve<Partial<ReaderEvents>>({ snapshotOpen: resumeApply });
     const hashing = check.reader.calls.hashContent().then(
-      (content) =>
+      (content): HashResult =>
         content.appliedIndex === index
           ? { content, reason: '' }
           : failure('the reader saw a different log index'),
@@ -110,6 +114,7 @@ export class ContentHasher {
     );
     void hashing.then((result) => {
       resumeApply();
+      this.lastContent = result.content ?? this.lastContent;
       clearTimeout(deadline);
       check.finish(result);
     });

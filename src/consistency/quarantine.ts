@@ -23,6 +23,8 @@ export interface QuarantineOptions {
   readonly files: FileSystem;
   readonly random: Random;
   readonly wallMs: () => number;
+  /** The repair of such data is expected during an upgrade, so the hourly limit does not apply. */
+  readonly isUnverified?: () => boolean;
   readonly alarms: Alarms;
   readonly log: Pick<Logger, 'error'>;
 }
@@ -117,7 +119,8 @@ export class Quarantine {
     this.#isSnapshotPending = false;
     const { directory, files, wallMs } = this.#options;
     // Recorded late, so that a snapshot lost in a crash does not count against the hourly limit.
-    if (this.#mark !== undefined) this.#updateState({ repairedMs: wallMs() });
+    if (this.#mark !== undefined && !this.#isUnverified)
+      this.#updateState({ repairedMs: wallMs() });
     this.#mark = readQuarantine(directory, files);
     this.#isMarkUnsaved = false;
     this.#heldIndex = undefined;
@@ -142,7 +145,11 @@ export class Quarantine {
   get maySnapshot(): boolean {
     if (this.#mark === undefined || this.#isSnapshotPending) return false;
     const sinceMs = this.#options.wallMs() - this.#state.repairedMs;
-    return sinceMs < 0 || sinceMs >= repairIntervalMs;
+    return sinceMs < 0 || sinceMs >= repairIntervalMs || this.#isUnverified;
+  }
+
+  get #isUnverified(): boolean {
+    return this.#options.isUnverified?.() ?? false;
   }
 
   /** The log after this index must be kept, because the requested snapshot continues from it. */

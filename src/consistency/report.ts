@@ -32,6 +32,7 @@ const checkedNodeJson = (node: CheckedNode): Record<string, unknown> => ({
   digest: node.digest,
   rows: node.rows,
   agrees: node.agrees ?? null,
+  verified: node.verified,
   differing_tables: node.differingTables,
   error: node.error,
 });

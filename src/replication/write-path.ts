@@ -64,6 +64,8 @@ export interface WritePathOptions {
   readonly supervisor: WriterSupervisor;
   readonly settings: Settings['db'];
   readonly databaseBytes: () => number;
+  /** Whether a member has another SQLite build than this node. */
+  readonly hasMixedEngines: () => boolean;
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
   readonly random: Pick<Random, 'bytes'>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
@@ -157,7 +159,8 @@ export class WritePath implements SequencedWriter {
       command,
       render,
     }));
-    onResult(this.#writerForCall().calls.execute({ term, firstIndex, requests }), (results) => {
+    const writeBatch = { term, firstIndex, requests, digestsRows: this.#options.hasMixedEngines() };
+    onResult(this.#writerForCall().calls.execute(writeBatch), (results) => {
       done(results.map(executionFrom));
     });
   }
@@ -171,6 +174,7 @@ export class WritePath implements SequencedWriter {
       user,
       timeMs: this.#options.clock.wallMs(),
       seed: this.#nextSeed(),
+      digestsRows: this.#options.hasMixedEngines(),
     };
     this.#writerForCall().notify.beginHeld(
       foreignKeys === undefined ? begin : { ...begin, foreignKeys },

@@ -20,6 +20,7 @@ import { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import { tickMs as checkerTickMs } from '#consistency/limits.ts';
+import { lastDigestedIndex } from '#consistency/verifier.ts';
 import { type DirectoryIdentity, seedsFileName } from '#data-directory/identity-file.ts';
 import { lastNeutralizedIndex, readMemberList } from '#data-directory/node-files.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
@@ -106,6 +107,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   opened.defer(() => raftLog.close());
   // Safe: no snapshot is being created or received yet.
   await supervisor.removeLeftovers(true);
+  const digestedIndex = await lastDigestedIndex(raftLog, consensus.database.appliedIndex);
 
   // The peers, and the driver that connects Raft to them and to the log.
   const members = new Members(self, consensus.records, () => raft.softState.term);
@@ -132,6 +134,8 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   const raftMetrics = new RaftMetrics(driver, logEvents, clock);
 
   // Writes and reads.
+  const hasMixedEngines = (): boolean =>
+    peers.engines.differAmong((name) => members.record(name) !== undefined);
   const writes = new WritePath({
     raft,
     raftLog,
@@ -139,6 +143,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     supervisor,
     settings: config.db,
     databaseBytes,
+    hasMixedEngines,
     clock,
     random,
     log,
@@ -244,6 +249,9 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     members,
     calls,
     leadership,
+    supervisor,
+    digestedIndex,
+    hasMixedEngines,
     diskError: () => supervisor.diskError || (disk.isStalled ? 'its disk does not respond' : ''),
     alarms,
     effects,

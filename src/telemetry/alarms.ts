@@ -11,6 +11,7 @@ export const alarmNames = [
   'quarantined',
   'outcomes_differ',
   'content_differs',
+  'values_unverified',
   'history_lost',
   'removed',
   'impossible_term',

@@ -15,6 +15,7 @@ import { gunzipSync } from 'node:zlib';
 import Database from 'better-sqlite3';
 import { readEntries } from '#backup/archive/segments.ts';
 import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
+import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -152,6 +153,20 @@ test('an entry with another outcome, or from other arithmetic, stops the replay'
     assert.equal((await database.restore({ before: entry.index })).index, base + 6);
     rmSync(path);
   }
+});
+
+test('a restore that replays the writes of another SQLite build says so', async (t) => {
+  const { database } = await withThreeSegments(t);
+  const verify = () => stockade(['backups', 'verify', '--store', database.storeFile]);
+  assert.doesNotMatch((await verify()).stdout, /warning/);
+  database.write([insert]);
+  const [entry = assert.fail()] = database.pending;
+  const engine = ownEngine().id.replace(/\/\w+\//, '/00000000/');
+  const data = encodeProposal({ ...decodeProposal(entry.data), engine });
+  await database.archive([{ ...entry, data }]);
+  const { code, stdout } = await verify();
+  assert.equal(code, 0);
+  assert.ok(stdout.includes(`warning: writes of engine ${engine} were replayed`), stdout);
 });
 
 test('backups verify notices a replay that does not reach the next backup', async (t) => {

@@ -77,6 +77,7 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
     },
     // Time is frozen, so that a slow machine causes neither debts nor evictions.
     clock: { wallMs: () => Date.now(), monotonicMs: () => 0 },
+    hasMixedEngines: () => false,
     random: cryptoRandom,
     log: { info: () => undefined, warn: () => undefined },
   };

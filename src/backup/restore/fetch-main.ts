@@ -40,6 +40,8 @@ export interface RestoreFileInfo {
   readonly name: string;
   /** The last entry that was replayed, for a store. */
   readonly index?: number;
+  /** For a store; see `RestoredDatabase`. */
+  readonly otherEngines?: readonly string[];
   /** Content hash, hexadecimal. */
   readonly content: string;
   readonly rows: number;
@@ -115,8 +117,8 @@ const fetchToFile = async (
     const { rows, digest } = await fetchChunks(stream, undefined, path, files);
     return { name: basename(origin.path), rows, content: digest };
   }
-  const { name, index, rows, digest } = await restoreTo(path, origin);
-  return { name, index, rows, content: digest };
+  const { name, index, rows, digest, otherEngines } = await restoreTo(path, origin);
+  return { name, index, rows, content: digest, otherEngines };
 };
 
 /** Fetches the backup and builds the database file to replicate. */

@@ -44,6 +44,8 @@ export interface RestoredDatabase extends FileContent {
   readonly index: number;
   /** The time of its last write, in milliseconds since the Unix epoch; 0 if there was none. */
   readonly timeMs: number;
+  /** The engines with another SQLite build whose writes were replayed. Values may differ. */
+  readonly otherEngines: readonly string[];
 }
 
 /**
@@ -94,7 +96,7 @@ export const restoreDatabase = async (
   const manifest = await readManifest(options.store, name);
   await fetchBase(manifest, prepareDatabaseFiles(dataDirectory, effects).database, options);
   const replays = plan.lastIndex > index;
-  if (replays) await replay(plan, dataDirectory, options);
+  const otherEngines = replays ? await replay(plan, dataDirectory, options) : [];
   // A load or a vacuum has made another file current.
   const { database } = currentDatabaseFiles(dataDirectory, files);
   const position = readPosition(database);
@@ -103,7 +105,7 @@ export const restoreDatabase = async (
   const { digest, rows } = replays
     ? verifyBackupFile(path, true)
     : { digest: manifest.content, rows: manifest.rows };
-  return { name, index: position.index, timeMs: position.timeMs, digest, rows };
+  return { name, index: position.index, timeMs: position.timeMs, digest, rows, otherEngines };
 };
 
 const readPosition = (path: string): Position => {
@@ -134,11 +136,13 @@ const fetchBase = async (manifest: Manifest, path: string, options: ReplayOption
   if (positionIn(engine).index !== manifest.index) throw invalid('it ends at another entry');
 };
 
+/** Returns `RestoredDatabase.otherEngines`. */
 const replay = async (
   { run, backup, lastIndex }: RestorePlan,
   dataDirectory: string,
   options: ReplayOptions,
-): Promise<void> => {
+): Promise<readonly string[]> => {
+  const otherEngines = new Set<string>();
   const writer = openWriter({ dataDirectory, ...options.effects });
   using cleanUp = new DisposableStack();
   cleanUp.defer(() => writer.close());
@@ -149,12 +153,14 @@ const replay = async (
         entries.slice(at, at + batchEntriesMax).map((entry) => ({ ...entry, render: 0 })),
       );
       requireSameOutcomes(batch);
+      for (const engine of batch.otherEngines) otherEngines.add(engine);
       if (batch.replaced) writer.reap();
       writer.maintain();
       const [done, total] = [batch.appliedIndex - backup.index, lastIndex - backup.index];
       options.onProgress({ phase: 'replaying', done, total });
     }
   }
+  return [...otherEngines];
 };
 
 const requireSameOutcomes = ({ mismatches: [index], blocked }: AppliedBatch): void => {

@@ -2,6 +2,7 @@
 
 import type { FetchEvents, FetchService } from '#backup/restore/fetch-main.ts';
 import { startFetchJob } from '#backup/restore/fetch-process.ts';
+import { describeOtherEngines } from '#backup/restore/other-engines.ts';
 import type { RestoredDatabase, RestoreProgress } from '#backup/restore/replay.ts';
 import { formatTime } from '#io/time-text.ts';
 import type { Remote } from '#ipc/channel.ts';
@@ -65,7 +66,10 @@ export const withReplay = <Result>(
   });
 
 /** Where a replay has ended. */
-export const describeRestored = ({ index, timeMs, rows, digest }: RestoredDatabase): string => {
+export const describeRestored = (database: RestoredDatabase): string => {
+  const { index, timeMs, rows, digest, otherEngines } = database;
   const time = timeMs === 0 ? 'no write yet' : `last write at ${formatTime(timeMs)}`;
-  return `entry ${index}, ${time}: ${rows} rows, content hash ${digest}`;
+  const warning =
+    otherEngines.length === 0 ? '' : `\nwarning: ${describeOtherEngines(otherEngines)}`;
+  return `entry ${index}, ${time}: ${rows} rows, content hash ${digest}${warning}`;
 };

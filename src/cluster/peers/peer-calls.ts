@@ -131,8 +131,19 @@ export const peerCalls = {
 
   /** From the leader: start a reader for this content check. Returns whether it is ready. */
   prepareCheck: define(5, checkId, Type.Boolean()),
-  /** From the leader: return the hash when it is ready, or the reason why there is none. */
-  collectCheck: define(6, checkId, Type.Object({ content: Type.Optional(contentHash), reason })),
+  /**
+   * From the leader: return the hash when it is ready, or the reason why there is none. That of an
+   * unverified node has its own field, so that 1.0 does not count it as a vote.
+   */
+  collectCheck: define(
+    6,
+    checkId,
+    Type.Object({
+      content: Type.Optional(contentHash),
+      unverifiedContent: Type.Optional(contentHash),
+      reason,
+    }),
+  ),
   /** From the leader: stop serving data that differs. Returns whether the order was accepted. */
   requestQuarantine: define(7, Type.Object({ reason, index: count() }), Type.Boolean()),
   /** To the leader: send a snapshot that includes this entry, even if the log would suffice. */

@@ -38,6 +38,14 @@ export class EngineFingerprints {
     return new Map([...this.#peers].filter(([, engine]) => engine !== this.own));
   }
 
+  /** Whether one of the members had another engine when it last connected. */
+  differAmong(isMember: (name: string) => boolean): boolean {
+    for (const [name, engine] of this.#peers) {
+      if (engine !== this.own && isMember(name)) return true;
+    }
+    return false;
+  }
+
   /** Refuses an otherwise admitted peer if its engine is incompatible. */
   admit({ name, engine }: PeerIdentity, admission: Admission): Admission {
     if (admission.kind === 'refused') return admission;

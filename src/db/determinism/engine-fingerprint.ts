@@ -110,3 +110,7 @@ export const ownEngine = (): EngineIdentity => {
 /** Whether the engines with these IDs compute the same floating-point results. */
 export const haveSameArithmetic = (id: string, otherId: string): boolean =>
   id.slice(-idDigits) === otherId.slice(-idDigits);
+
+/** Whether the engines with these IDs have the same SQLite build, functions and extensions. */
+export const haveSameBuild = (id: string, otherId: string): boolean =>
+  id === otherId || id.split('/').at(-2) === otherId.split('/').at(-2);

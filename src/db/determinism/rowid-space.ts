@@ -17,7 +17,7 @@ import { foldCase, quoteName, quoteString, rowidNames } from '#sql/names.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
-import { timeTriggerPrefix, timeTriggersOf } from './stored-times.ts';
+import { rowTriggerPrefix, timeTriggerPrefix, timeTriggersOf } from './stored-times.ts';
 
 /**
  * Exclusive upper limit on rowids: 2^63 - 2^32. It rejects one random 63-bit id in two billion, and
@@ -193,12 +193,14 @@ const requiredTriggers = (engine: Engine): Map<string, string> => {
 
 const asTemporary = (text: string): string => text.replace('CREATE', 'CREATE TEMP');
 
-/** Creates missing rowid and time check triggers, and drops obsolete ones. */
-export const syncCheckTriggers = (engine: Engine): void =>
-  setTriggers(engine, requiredTriggers(engine));
+/** Creates missing rowid and time check triggers and `rowTriggers`, and drops obsolete ones. */
+export const syncCheckTriggers = (engine: Engine, rowTriggers: Triggers = new Map()): void =>
+  setTriggers(engine, new Map([...requiredTriggers(engine), ...rowTriggers]));
 
 /** Drops all check triggers, so that `syncCheckTriggers` creates them in schema order. */
 export const dropCheckTriggers = (engine: Engine): void => setTriggers(engine, new Map());
+
+const ownPrefixes = [triggerPrefix, timeTriggerPrefix, rowTriggerPrefix];
 
 const setTriggers = (engine: Engine, missing: Map<string, string>): void => {
   const present = engine.prepare(triggersSql).all(noBindings, false);
@@ -206,7 +208,7 @@ const setTriggers = (engine: Engine, missing: Map<string, string>): void => {
   for (const [stored, sql] of present) {
     const name = String(stored);
     if (missing.get(name) === sql) missing.delete(name);
-    else if (name.startsWith(triggerPrefix) || name.startsWith(timeTriggerPrefix))
+    else if (ownPrefixes.some((prefix) => name.startsWith(prefix)))
       changes.push(`DROP TRIGGER temp.${quoteName(name)}`);
   }
   for (const text of missing.values()) changes.push(asTemporary(text));

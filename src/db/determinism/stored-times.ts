@@ -12,6 +12,8 @@ import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 import { pureVariantOf, timeFunctionNames } from './time-functions.ts';
 
 export const timeTriggerPrefix = '_stockade_times_';
+/** Of the triggers of db/writer/row-digest.ts, which name columns too. */
+export const rowTriggerPrefix = '_stockade_rows_';
 
 const possibleCall = new RegExp(`(?:${timeFunctionNames.join('|')})["'\`\\]\\s]*[(/-]`, 'i');
 
@@ -56,10 +58,11 @@ export const timeTriggersOf = (engine: Engine): ReadonlyMap<string, string> => {
 };
 
 /** Before ALTER TABLE: SQLite would not drop a column that one of the triggers names. */
-export const dropTimeTriggers = (engine: Engine): void => {
-  const query = `SELECT name FROM temp.sqlite_schema WHERE name GLOB '${timeTriggerPrefix}*'`;
+export const dropColumnTriggers = (engine: Engine): void => {
+  const query = `SELECT name FROM temp.sqlite_schema
+    WHERE name GLOB '${timeTriggerPrefix}*' OR name GLOB '${rowTriggerPrefix}*'`;
   for (const [name] of engine.prepare(query).all(noBindings, false)) {
-    engine.execute(`DROP TRIGGER temp.${quoteName(String(name))}`);
+    engine.executeWithoutDefensive(`DROP TRIGGER temp.${quoteName(String(name))}`);
   }
 };
 

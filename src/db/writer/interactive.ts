@@ -48,6 +48,10 @@ export class InteractiveTransaction {
     };
   }
 
+  get digestsRows(): boolean {
+    return this.#begin.digestsRows === true;
+  }
+
   step({ command: encoded, render }: HeldStep): StepResult {
     const { position, runner } = this.#machine;
     const command = decodeCommand(encoded);
@@ -89,6 +93,7 @@ export class InteractiveTransaction {
     const { timeMs, seed } = this.#begin;
     const [command, failures] = [this.command, this.#failures];
     const options = { command, timeMs, seed, keys, failures, isReplay: false };
+    this.#machine.runner.digestRows(this.digestsRows);
     this.#session = this.#machine.openSession(options, []);
     return this.#session;
   }

@@ -99,7 +99,12 @@ export class Leader {
   }
 
   /** From `idle` to `replicating`, unless no request becomes an entry. */
-  execute({ term, firstIndex, requests }: WriteBatch): readonly RequestResult[] {
+  execute({
+    term,
+    firstIndex,
+    requests,
+    digestsRows = false,
+  }: WriteBatch): readonly RequestResult[] {
     invariant(this.isIdle, 'one batch is open at a time');
     invariant(firstIndex === this.#machine.position.index + 1, 'a batch follows the applied log');
     const deadlineMs = this.#clock.monotonicMs() + batchMsMax;
@@ -112,7 +117,7 @@ export class Leader {
       const startedMs = this.#clock.monotonicMs();
       const entry = { index: firstIndex + entries.length, term };
       const result = this.#attempt(request.ticket, entry.index, () =>
-        this.#executeRequest(request, entry),
+        this.#executeRequest(request, entry, digestsRows),
       );
       if (result.kind === 'postponed') break;
       const endedMs = this.#clock.monotonicMs();
@@ -171,7 +176,10 @@ export class Leader {
     const entry = { index: machine.position.index + 1, term };
     const result = this.#whileHolding(ticket, ({ transaction, seed, startedCpuMs }) => {
       const command = { ...transaction.command, requestId, ...(idempotency && { idempotency }) };
-      const proposal = this.#proposalOf({ timeMs, seed, command: encodeCommand(command) });
+      const proposal = this.#proposalOf(
+        { timeMs, seed, command: encodeCommand(command) },
+        transaction.digestsRows,
+      );
       const known = machine.idempotency.knownOutcome(command, proposal.clusterTimeMs);
       // If its idempotency key is taken, the entry must change nothing.
       if (known !== undefined) machine.rollback();
@@ -191,13 +199,14 @@ export class Leader {
   #executeRequest(
     request: WriteRequest,
     entry: EntryId,
+    digestsRows: boolean,
   ): ExecutedRequest | StaleRequest | RefusedRequest | typeof postponed {
     const machine = this.#machine;
     if (request.command.length === 0) {
       machine.record({ ...entry, kind: 'barrier', data: noBytes, render: 0 });
       return { kind: 'executed', data: noBytes, outcome: noBytes };
     }
-    const proposal = this.#proposalOf(request);
+    const proposal = this.#proposalOf(request, digestsRows && isSql(request.command));
     if (!isSql(request.command)) {
       // Maintenance and loads cannot be rolled back, so they run when their entry is committed.
       if (machine.hasOpenEntries) return postponed;
@@ -233,9 +242,13 @@ export class Leader {
     return mayBeForgotten ? transactionForgotten : undefined;
   }
 
-  #proposalOf({ timeMs, seed, command }: Pick<Proposal, 'timeMs' | 'seed' | 'command'>): Proposal {
+  #proposalOf(
+    { timeMs, seed, command }: Pick<Proposal, 'timeMs' | 'seed' | 'command'>,
+    digestsRows: boolean,
+  ): Proposal {
     const engine = this.#machine.options.engineId;
-    return { timeMs, clusterTimeMs: this.clusterClock.nowMs(), seed, engine, command };
+    const proposal = { timeMs, clusterTimeMs: this.clusterClock.nowMs(), seed, engine, command };
+    return digestsRows ? { ...proposal, digestsRows } : proposal;
   }
 
   /** Encodes the proposal together with what its execution found. */

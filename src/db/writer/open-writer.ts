@@ -258,6 +258,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       outcomes: [...batch.outcomes, ...rest.outcomes],
       replaced: true,
       mismatches: [...batch.mismatches, ...rest.mismatches],
+      otherEngines: [...batch.otherEngines, ...rest.otherEngines],
     };
   };
   const beforeCheckpoint = (): void => current.capture?.sync();
@@ -275,6 +276,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
         appliedTerm: term,
         schemaIndex,
         outcomeChain: chain,
+        verification: current.machine.verification,
         ...storedConfiguration(current.store),
       };
     },
@@ -305,6 +307,12 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       lastMs: readMaintenanceTimes(current.store),
       vacuumsSkipped: vacuumsSkipped + current.machine.vacuumsSkipped,
     }),
+    noteVerification: (change) => {
+      current.machine.noteVerification(change);
+      if (!current.leader.isIdle) return;
+      current.machine.commitNoOp();
+      current.capture?.follow();
+    },
     noteHighWater: (index) => current.capture?.noteHighWater(index),
     get captured() {
       return current.capture?.metrics();

@@ -4,10 +4,11 @@
 // position in the log.
 //
 // The outcome on the engine that executed an entry is the one that its client was told. If this
-// engine is another one and gets another outcome, it undoes the entry and stops before it.
+// engine is another one and gets another outcome or other rows, it undoes the entry and stops
+// before it. If the entry has no digest of its rows, the database becomes unverified.
 
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
-import { haveSameArithmetic } from '#db/determinism/engine-fingerprint.ts';
+import { haveSameArithmetic, haveSameBuild } from '#db/determinism/engine-fingerprint.ts';
 import { buildLoadedGeneration, loadGenerationName } from '#db/load/build-generation.ts';
 import { type LoadEnd, LoadStore } from '#db/load/load-store.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
@@ -23,6 +24,12 @@ import {
   type Position,
   type PositionStore,
 } from '#db/storage/position.ts';
+import {
+  readVerification,
+  updateVerification,
+  type Verification,
+  type VerificationChange,
+} from '#db/storage/verification.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
@@ -107,6 +114,10 @@ export class StateMachine {
   vacuumsSkipped = 0;
   /** Once it is set, `apply` ignores its entries. */
   blocked: BlockedEntry | undefined;
+  /** As committed. */
+  verification: Verification;
+  /** What the next commit adds to `verification`. */
+  #verificationChange: VerificationChange | undefined;
   #committed: Position;
   /** The position within the open transaction. */
   #open: Position;
@@ -118,6 +129,7 @@ export class StateMachine {
   #mismatches: number[] = [];
   #outcomes: AppliedBatch['outcomes'][number][] = [];
   #outcomeBytes = 0;
+  readonly #otherEngines = new Set<string>();
 
   constructor(options: StateMachineOptions) {
     const { engine, store, functions, limits, nowMs } = options;
@@ -127,6 +139,7 @@ export class StateMachine {
     this.runner = new StatementRunner({ engine, transactions, functions, limits, nowMs });
     this.idempotency = new IdempotencyStore(engine);
     this.loads = new LoadStore(engine, store);
+    this.verification = readVerification(store);
     this.#committed = store.read();
     this.#open = this.#committed;
   }
@@ -164,6 +177,8 @@ export class StateMachine {
       });
     }
     const { index, term, schemaIndex, chain } = this.#committed;
+    const otherEngines = [...this.#otherEngines];
+    this.#otherEngines.clear();
     this.#outcomeBytes = 0;
     return {
       appliedIndex: index,
@@ -175,6 +190,8 @@ export class StateMachine {
       replaced: this.#isReplaced,
       mismatches: this.#mismatches.splice(0),
       blocked: this.blocked,
+      unverifiedIndex: this.verification.unverifiedIndex,
+      otherEngines,
     };
   }
 
@@ -189,8 +206,10 @@ export class StateMachine {
       execution?.failures.map((failure) => [failure.statement, failure]),
     );
     let keys = this.#initialEnforcement(command, steps, execution);
-    if (this.hasOpenEntries && !this.#canJoin(keys, steps))
+    const digestsRows = proposal.digestsRows === true;
+    if (this.hasOpenEntries && !this.#canJoin(keys, digestsRows, steps))
       return { kind: 'needs-own-transaction' };
+    this.runner.digestRows(digestsRows);
     const known = this.idempotency.knownOutcome(command, proposal.clusterTimeMs);
     if (known !== undefined) return this.#skip(entry, proposal, command, keys, known);
     const { timeMs, seed } = command.interactive ?? proposal;
@@ -230,6 +249,7 @@ export class StateMachine {
       this.options.store.write(this.#open);
     }
     this.options.functions.startEntry(options.timeMs, options.seed);
+    runner.rows.startEntry();
     return new Session(runner, this.transactions, options);
   }
 
@@ -257,6 +277,7 @@ export class StateMachine {
       foreignKeys: session.keys === 'on',
       failures: session.failures,
       stored,
+      rowsDigest: this.runner.rows.finishEntry(),
     };
     this.#moveTo(this.#positionAfter(entry, proposal, session.chain, session.schemaChanged));
     this.#openEntries.push({ entry, proposal: { ...proposal, execution }, command });
@@ -310,6 +331,11 @@ export class StateMachine {
     });
   }
 
+  /** Changes `verification` with the next commit. */
+  noteVerification(change: VerificationChange): void {
+    this.#verificationChange = { ...this.#verificationChange, ...change };
+  }
+
   #applyMissing(entries: readonly CommittedEntry[], oneByOne: boolean): void {
     for (const entry of entries) {
       if (this.blocked !== undefined) break;
@@ -325,7 +351,7 @@ export class StateMachine {
   #applyProposal(entry: CommittedEntry): Outcome | undefined {
     const proposal = decodeProposal(entry.data);
     const { engineId } = this.options;
-    // The digest does not cover stored values, so it would not show that they differ.
+    // Such members cannot be in one cluster, so their entries have no digest of rows.
     if (!haveSameArithmetic(proposal.engine ?? engineId, engineId)) {
       return this.#block(entry, proposal, 'computes other floating-point results');
     }
@@ -339,12 +365,16 @@ export class StateMachine {
     }
     const command = decodeCommand(proposal.command);
     const { outcome, execution } = this.#executeCommitted(entry, proposal, command, entry.render);
-    const expected = proposal.execution?.digest;
-    if (expected === undefined || Buffer.compare(execution.digest, expected) === 0) return outcome;
-    if (this.#isFromOtherEngine(proposal))
-      return this.#block(entry, proposal, 'gets another outcome');
-    // One of the two databases has diverged, and the majority decides which.
-    this.#mismatches.push(entry.index);
+    const expected = proposal.execution ?? execution;
+    const isSameOutcome = Buffer.compare(execution.digest, expected.digest) === 0;
+    if (!this.#isFromOtherEngine(proposal)) {
+      // One of the two databases has diverged, and the majority decides which.
+      if (!isSameOutcome) this.#mismatches.push(entry.index);
+      return outcome;
+    }
+    if (!isSameOutcome) return this.#block(entry, proposal, 'gets another outcome');
+    if (Buffer.compare(execution.rowsDigest ?? noBytes, expected.rowsDigest ?? noBytes) !== 0)
+      return this.#block(entry, proposal, 'stores other values');
     return outcome;
   }
 
@@ -393,11 +423,14 @@ export class StateMachine {
     return enforcementAtFirstWrite(first?.statements ?? [], foreignKeys);
   }
 
-  #canJoin(keys: KeyEnforcement, steps: readonly ParsedCommand[]): boolean {
+  #canJoin(keys: KeyEnforcement, digestsRows: boolean, steps: readonly ParsedCommand[]): boolean {
     const changesSchema = steps.some(({ statements }) =>
       statements.some(({ parsed }) => parsed !== undefined && touchesSchema(parsed)),
     );
-    return (keys === 'on') === this.runner.keys.enforced && !changesSchema;
+    const { runner } = this;
+    return (
+      (keys === 'on') === runner.keys.enforced && digestsRows === runner.rows.isOn && !changesSchema
+    );
   }
 
   /** Makes an entry of a command whose outcome is known, without running its statements. */
@@ -413,12 +446,14 @@ export class StateMachine {
     this.#moveTo(this.#positionAfter(entry, proposal, chain));
     this.#openEntries.push({ entry, proposal, command });
     const foreignKeys = keys === 'on';
+    this.runner.rows.startEntry();
     const execution = {
       digest: chain.digest(),
       cpuMs: 0,
       foreignKeys,
       failures: [],
       stored: undefined,
+      rowsDigest: this.runner.rows.finishEntry(),
     };
     return { kind: 'executed', outcome, execution };
   }
@@ -516,12 +551,31 @@ export class StateMachine {
 
   #commit(): void {
     if (this.transactions.open) {
+      const verification = this.#storeVerification();
       this.options.store.write(this.#open);
       if (!this.transactions.commit()) this.#mismatches.push(this.#open.index);
       this.#committed = this.#open;
+      this.verification = verification;
+      this.#verificationChange = undefined;
     }
     this.#openEntries = [];
     this.runner.reset();
+  }
+
+  /** Takes account of the open entries. Writes nothing while engines are equal. */
+  #storeVerification(): Verification {
+    const { store, engineId } = this.options;
+    let change = this.#verificationChange;
+    for (const open of this.#openEntries) {
+      if (!('proposal' in open)) continue;
+      const { engine = engineId, digestsRows, execution, command } = open.proposal;
+      if (digestsRows) change = { ...change, checkedIndex: open.entry.index };
+      if (haveSameBuild(engine, engineId) || !isSql(command)) continue;
+      this.#otherEngines.add(engine);
+      if (execution?.rowsDigest === undefined)
+        change = { ...change, unverifiedIndex: open.entry.index };
+    }
+    return change === undefined ? this.verification : updateVerification(store, change);
   }
 
   #positionAfter(

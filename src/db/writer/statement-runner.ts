@@ -13,7 +13,7 @@ import {
   watchCheckTriggers,
   withRowidCheck,
 } from '#db/determinism/rowid-space.ts';
-import { dropTimeTriggers, storesTime } from '#db/determinism/stored-times.ts';
+import { dropColumnTriggers, storesTime } from '#db/determinism/stored-times.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import type {
@@ -56,6 +56,7 @@ import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { type DroppedParents, droppedParentsAfter, findRebuildError } from './dropped-parents.ts';
 import { ForeignKeys } from './foreign-keys.ts';
 import type { ParsedCommand, SingleStatement } from './parsed-command.ts';
+import { RowDigest } from './row-digest.ts';
 import { alterColumn, editSchema } from './schema-edit.ts';
 import type { Transactions } from './transactions.ts';
 
@@ -86,6 +87,7 @@ export class StatementRunner {
   readonly texts: TextCache;
   readonly counters: ConnectionCounters;
   readonly keys: ForeignKeys;
+  readonly rows: RowDigest;
   /** The result of total_changes(), which the session keeps. SQLite's differs between nodes. */
   totalChanges = 0;
   readonly #engine: Engine;
@@ -127,6 +129,7 @@ export class StatementRunner {
       deterministic: false,
       call: () => BigInt(this.totalChanges),
     });
+    this.rows = new RowDigest(engine);
     this.#addedObjects = new AddedObjects(engine);
     this.#checkTriggerFired = watchCheckTriggers(engine);
     this.#invalidateSchema();
@@ -179,6 +182,15 @@ export class StatementRunner {
     if (enforced === this.keys.enforced) return;
     this.keys.enforce(enforced);
     this.texts.invalidatePrepared();
+  }
+
+  /** Turns the digest of changed rows on or off. No transaction may be open. */
+  digestRows(isOn: boolean): void {
+    if (isOn === this.rows.isOn) return;
+    this.rows.isOn = isOn;
+    // Should this fail, the next rollback tries again.
+    this.#needsReset = true;
+    this.reset();
   }
 
   /** Changes with the schema. Its value differs between replicas. */
@@ -234,7 +246,7 @@ export class StatementRunner {
   #invalidateSchema(): void {
     const engine = this.#engine;
     this.#invalidateStatements();
-    syncCheckTriggers(engine);
+    syncCheckTriggers(engine, this.rows.followSchema());
     // Preparing RETURNING can grow the hash table of TEMP triggers, which reorders them. Do that
     // now on every node, because only the leader runs a user's EXPLAIN.
     engine.prepare('DELETE FROM temp._stockade_counters RETURNING 1');
@@ -254,6 +266,11 @@ export class StatementRunner {
    * @throws MachineError
    */
   run(single: SingleStatement, render: number): StatementOutcome {
+    if (!this.rows.isOn || single.parsed === undefined) return this.#run(single, render);
+    return this.rows.cover(single.parsed, () => this.#run(single, render));
+  }
+
+  #run(single: SingleStatement, render: number): StatementOutcome {
     const { cached, parsed, at } = single;
     const refusal = cached.refusal ?? parsed?.refusal;
     if (refusal !== undefined) return this.#failureOutcome(render, 'REFUSED', refusal.reason);
@@ -271,7 +288,7 @@ export class StatementRunner {
     // Before preparing, which may call a function to choose a plan.
     this.#functions.startStatement(single.number, buildsIndex || alters);
     // The triggers are recreated whether or not ALTER succeeds.
-    if (alters) dropTimeTriggers(this.#engine);
+    if (alters) dropColumnTriggers(this.#engine);
     if (isSchemaEdit(parsed) || columnChangeOf(parsed) !== undefined)
       return this.#editSchema(single, parsed, render);
     let prepared: CachedStatement;
@@ -410,7 +427,7 @@ export class StatementRunner {
     }
     const added =
       mark === undefined || temporary !== null ? undefined : this.#addedObjects.since(mark);
-    if (added === undefined || added.some(storesTime)) {
+    if (added === undefined || this.rows.isOn || added.some(storesTime)) {
       this.#invalidateSchema();
       return;
     }

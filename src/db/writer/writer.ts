@@ -6,6 +6,7 @@
 
 import type { CaptureMetrics } from '#db/changes/open-capture.ts';
 import type { OutcomeMark } from '#db/storage/outcome-chain.ts';
+import type { Verification, VerificationChange } from '#db/storage/verification.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Idempotency } from '#protocol/command.ts';
 import type { Membership } from '#raft/membership.ts';
@@ -40,6 +41,10 @@ export interface AppliedBatch {
   readonly mismatches: readonly number[];
   /** The entry after `appliedIndex`, if it is blocked. This writer then applies nothing more. */
   readonly blocked?: BlockedEntry | undefined;
+  /** See `Verification`. */
+  readonly unverifiedIndex: number;
+  /** The IDs of the engines with another SQLite build whose writes the batch has replayed. */
+  readonly otherEngines: readonly string[];
 }
 
 /** A committed entry that this writer cannot apply with the outcome that it had on its leader. */
@@ -69,6 +74,8 @@ export interface WriteBatch {
   /** The index of the first entry: the applied index plus one. */
   readonly firstIndex: number;
   readonly requests: readonly WriteRequest[];
+  /** A member has another SQLite build, so the entries get a digest of their rows. */
+  readonly digestsRows?: boolean;
 }
 
 /** The statements were authorized for another schema, and must be authorized again. */
@@ -113,6 +120,8 @@ export interface HeldBegin {
   readonly seed: Uint8Array;
   /** Overrides the cluster's setting. */
   readonly foreignKeys?: boolean;
+  /** See `WriteBatch`. */
+  readonly digestsRows?: boolean;
 }
 
 /** One request within an interactive transaction. */
@@ -162,6 +171,7 @@ export interface WriterState {
   readonly membership: Membership;
   /** The encoded cluster record of the last configuration entry, base64; empty before the first. */
   readonly clusterRecord: string;
+  readonly verification: Verification;
 }
 
 /** The result of `reap`. */
@@ -214,6 +224,8 @@ export interface Writer {
   /** Bytes of the free pages, which are filled before the file grows. */
   reusableBytes(): number;
   maintained(): MaintenanceStatus;
+  /** Stores the change now, or with the next commit if a transaction is open. @throws as `apply` */
+  noteVerification(change: VerificationChange): void;
   /** Captured changes up to this entry have been delivered. */
   noteHighWater(index: number): void;
   /** Metrics of change capture; undefined if it is off. */

@@ -5,6 +5,7 @@
 import { join } from 'node:path';
 import type { BackupOrigin } from '#backup/restore/fetch-main.ts';
 import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-process.ts';
+import { describeOtherEngines } from '#backup/restore/other-engines.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import type { Leadership } from '#cluster/membership/leadership.ts';
 import type { Settings } from '#config/settings.ts';
@@ -136,6 +137,8 @@ export const prepareRestore = async (
         : { kind: 'store', store: readStoreSettings(store, effects.files), target };
     const source = await openRestoreSource(directory, origin);
     log.info({ name: source.info.name }, 'fetched and verified the backup to restore');
+    const { otherEngines = [] } = source.info;
+    if (otherEngines.length > 0) log.warn(describeOtherEngines(otherEngines));
     if (!hasMarker) writeRestoreMarker(directory, source.info.name, effects);
     return new RestoreAtStart(options, source);
   } catch (error) {

@@ -8,6 +8,7 @@ import {
   prepareSpillDirectory,
   readCurrent,
 } from '#db/storage/database-files.ts';
+import type { VerificationChange } from '#db/storage/verification.ts';
 import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type {
@@ -109,6 +110,7 @@ const service = {
   stepHeld: (step: HeldStep) => database().stepHeld(step),
   finishHeld: (finish: HeldFinish) => database().finishHeld(finish),
 
+  noteVerification: (change: VerificationChange) => database().noteVerification(change),
   noteHighWater: (index: number) => database().noteHighWater(index),
   durableIndex: () => database().durableIndex(),
   usedBytes: () => database().usedBytes(),

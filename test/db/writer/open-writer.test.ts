@@ -115,6 +115,8 @@ test('state reports the applied position, also after a restart', (t) => {
       replaced: false,
       mismatches: [],
       blocked: undefined,
+      unverifiedIndex: 0,
+      otherEngines: [],
     },
   );
   const expected = {
@@ -130,6 +132,7 @@ test('state reports the applied position, also after a restart', (t) => {
       autoLeave: true,
     },
     clusterRecord: clusterRecord.toString('base64'),
+    verification: { unverifiedIndex: 0, checkedIndex: 0 },
   };
   assert.deepEqual(writer.state, expected);
   writer.close();

@@ -1,0 +1,198 @@
+// Three nodes with two real SQLite builds, and writes whose values differ between them. Every node
+// must end with the values that the clients were told. The steps build on each other.
+import assert from 'node:assert/strict';
+import type { ChildProcess } from 'node:child_process';
+import { chmodSync, cpSync, renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { programWithOlderSqlite } from '#test/e2e/support/other-engine.ts';
+import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { stockadeProgram } from '#test/programs.ts';
+
+const everyNode = [0, 1, 2];
+
+/** What each build stores. */
+const dueOn = { older: null, newer: '2024-02-29' } as const;
+type Build = keyof typeof dueOn;
+
+const insert = "INSERT INTO invoice VALUES (?, date('2024-02-10', 'end of month')) RETURNING due";
+
+interface Report {
+  readonly content?: {
+    readonly result: string;
+    readonly nodes: readonly { readonly agrees: boolean | null; readonly verified: boolean }[];
+  } | null;
+}
+
+/** A client on every node. */
+class Clients {
+  /** The values that were returned, by ID. */
+  readonly told = new Map<number, unknown>();
+  readonly #cluster: Cluster;
+  #running: Promise<void>[] = [];
+  #isStopped = true;
+  #lastId = 0;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  start(): void {
+    this.#isStopped = false;
+    this.#running = everyNode.map(async (at) => {
+      while (!this.#isStopped) {
+        await this.write(at);
+        await delay(50);
+      }
+    });
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.all(this.#running);
+  }
+
+  /** Returns whether the write was acknowledged. */
+  async write(at: number): Promise<boolean> {
+    const id = ++this.#lastId;
+    const body = JSON.stringify([[insert, id]]);
+    const response = await this.#cluster.request(at, '/db/request', { body }).catch(() => null);
+    const [, due] = /"values":\[\[(.*?)\]\]/.exec(response?.text ?? '') ?? [];
+    if (due !== undefined) this.told.set(id, JSON.parse(due));
+    return due !== undefined;
+  }
+
+  /** Resolves when a leader with this build has acknowledged some more writes. */
+  async waitForWrites(build: Build): Promise<void> {
+    const count = (): number =>
+      [...this.told.values()].filter((due) => due === dueOn[build]).length;
+    const target = count() + 10;
+    await eventually(`the ${build} build has executed writes`, async () => count() >= target);
+  }
+}
+
+test('stored values survive an upgrade of SQLite', { timeout: 600_000 }, async (t) => {
+  const programs = { older: programWithOlderSqlite(temporaryDirectory(t)), newer: stockadeProgram };
+  const cluster = await Cluster.start(3);
+  t.after(() => cluster.remove());
+  const { nodes } = cluster.file;
+  const clients = new Clients(cluster);
+  t.after(() => clients.stop());
+
+  const processes: ChildProcess[] = [];
+  const stop = async (at: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> => {
+    if (processes[at] !== undefined) await killAndWait(processes[at], signal);
+  };
+  const restart = async (at: number, build: Build): Promise<void> => {
+    await stop(at);
+    processes[at] = startNode(t, nodes[at]?.config ?? '', 'ignore', programs[build]);
+  };
+  const get = (at: number, path: string) => cluster.request(at, path).catch(() => undefined);
+  const waitUntilReady = (at: number) =>
+    eventually(`node ${at} is ready`, async () => (await get(at, '/readyz'))?.status === 200);
+  const makeLeader = (at: number) =>
+    eventually(`node ${at} leads`, async () => {
+      const args = ['transfer', `n${at + 1}`, '--data', nodes[at]?.data ?? ''];
+      return (await stockade(args)).code === 0;
+    });
+  const write = (at: number) => eventually('a write succeeds', () => clients.write(at));
+  /** The acknowledged writes for which this node has another value, if it has them all. */
+  const wrongIdsOn = async (at: number): Promise<readonly number[] | undefined> => {
+    const response = await get(at, '/db/query?level=none&q=SELECT+*+FROM+invoice');
+    if (response?.status !== 200) return undefined;
+    const rows = new Map<number, unknown>(JSON.parse(response.text).results[0].values);
+    const ids = [...clients.told.keys()];
+    if (!ids.every((id) => rows.has(id))) return undefined;
+    return ids.filter((id) => rows.get(id) !== clients.told.get(id));
+  };
+  const assertValuesSurvive = async (): Promise<void> => {
+    await eventually('a content check finds all nodes equal and verified', async () => {
+      const { json } = await cluster.request(0, '/consistency?timeout=30s', { method: 'POST' });
+      const { content } = json as Report;
+      return content?.nodes.every(({ agrees, verified }) => agrees && verified !== false);
+    });
+    for (const at of everyNode) {
+      assert.deepEqual(await eventually(`node ${at} has all rows`, () => wrongIdsOn(at)), []);
+    }
+  };
+
+  await cluster.execute(0, ['CREATE TABLE invoice (id INTEGER PRIMARY KEY, due)']);
+  await cluster.stop();
+  await Promise.all([restart(0, 'newer'), restart(1, 'older'), restart(2, 'older')]);
+  await Promise.all(everyNode.map(waitUntilReady));
+
+  await t.test(
+    'the only newer node leads, and the older majority does not outvote it',
+    async () => {
+      await makeLeader(0);
+      clients.start();
+      await clients.waitForWrites('newer');
+      await clients.stop();
+      await assertValuesSurvive();
+    },
+  );
+
+  await t.test('an older node leads, and is killed under load', async () => {
+    await makeLeader(1);
+    clients.start();
+    await clients.waitForWrites('older');
+    await stop(1, 'SIGKILL');
+    // The other older node has the entries at which the newer one has stopped.
+    await write(2);
+    await restart(1, 'older');
+    await waitUntilReady(1);
+    await clients.stop();
+    await assertValuesSurvive();
+  });
+
+  await t.test('a follower that is upgraded while it is behind is repaired unasked', async () => {
+    await restart(0, 'older');
+    await waitUntilReady(0);
+    await makeLeader(0);
+    clients.start();
+    await stop(2);
+    await clients.waitForWrites('older');
+    await restart(2, 'newer');
+    await clients.waitForWrites('older');
+    await clients.stop();
+    await eventually('it has the values', async () => (await wrongIdsOn(2))?.length === 0);
+    await assertValuesSurvive();
+  });
+
+  await t.test('unverified nodes raise an alarm, and never outvote a verified one', async () => {
+    await restart(2, 'older');
+    await waitUntilReady(2);
+    await makeLeader(0);
+    await write(0);
+    await stop(2);
+    // Node 1 has the next write in its log, but loses its effect, as after a power failure.
+    await stop(1);
+    const database = join(nodes[1]?.data ?? '', 'db');
+    cpSync(database, `${database}.before`, { recursive: true });
+    await restart(1, 'older');
+    await write(0);
+    await Promise.all([stop(0), stop(1)]);
+    rmSync(database, { recursive: true });
+    renameSync(`${database}.before`, database);
+    chmodSync(database, 0o700);
+
+    await Promise.all([restart(1, 'newer'), restart(2, 'newer')]);
+    for (const at of [1, 2]) {
+      await eventually(`node ${at} raises the alarm`, async () =>
+        (await get(at, '/status'))?.text.includes('"values_unverified"'),
+      );
+      assert.equal((await wrongIdsOn(at))?.length, 1);
+    }
+    await restart(0, 'newer');
+    await waitUntilReady(0);
+    await assertValuesSurvive();
+    for (const at of everyNode) {
+      await eventually(`node ${at} has no such alarm`, async () => {
+        return (await get(at, '/status'))?.text.includes('"values_unverified"') === false;
+      });
+    }
+  });
+});

@@ -58,6 +58,8 @@ export interface Counts {
   snapshotsPastBlocks: number;
   /** Times that no voter had applied such an entry, so that the operator changed an engine. */
   enginesRestored: number;
+  /** Content checks that repaired values which another engine had stored. */
+  valuesRepaired: number;
 }
 
 export const createCounts = (): Counts => ({
@@ -101,6 +103,7 @@ export const createCounts = (): Counts => ({
   entriesBlocked: 0,
   snapshotsPastBlocks: 0,
   enginesRestored: 0,
+  valuesRepaired: 0,
 });
 
 /** One simulated world. */

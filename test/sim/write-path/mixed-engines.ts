@@ -1,5 +1,6 @@
 // Nodes with two engines, which are upgraded as they restart. The real BlockedApply gets a node
 // past an entry that it cannot reproduce. The operator steps in only if no voter has applied it.
+// A leader knows only the engines of the nodes that it can reach, so some entries lack a digest.
 
 import { BlockedApply } from '#consistency/blocked-apply.ts';
 import { membersOf } from '#raft/configuration.ts';
@@ -8,6 +9,7 @@ import { leadersOf } from '#test/sim/disk-faults.ts';
 import { type Incarnation, isIntact, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import type { Installation, ModelWriter } from './model-writer.ts';
+import { checkContent, StoredValues } from './stored-values.ts';
 
 /** The simulated timeouts are this much shorter than the real ones. */
 const timeScale = 50;
@@ -20,6 +22,8 @@ export class MixedEngines {
   readonly #writers: ReadonlyMap<Incarnation, ModelWriter>;
   readonly #installations = new Map<NodeId, Installation>();
   #olderChance: number | undefined;
+  /** As with Stockade 1.0, a leader with the older engine sends no digest. */
+  #isOlderLegacy: boolean | undefined;
 
   constructor(worldOf: () => World, writers: ReadonlyMap<Incarnation, ModelWriter>) {
     this.#worldOf = worldOf;
@@ -37,8 +41,9 @@ export class MixedEngines {
   install({ id }: SimNode): Installation {
     const { random } = this.#worldOf();
     this.#olderChance ??= random.pick([0, 0.6]);
+    this.#isOlderLegacy ??= this.#olderChance > 0 && random.chance(0.5);
     const engine = random.chance(this.#olderChance) ? 'older' : 'newer';
-    const installation = this.#installations.get(id) ?? { engine, appliedIndex: 0 };
+    const installation = this.#installations.get(id) ?? { engine, appliedIndex: 0, values: new StoredValues(), seesOtherEngine: () => this.#seesOtherEngine(id) };
     if (engine === 'newer') installation.engine = engine;
     this.#installations.set(id, installation);
     return installation;
@@ -66,15 +71,40 @@ export class MixedEngines {
           if (!isWanted || index > node.database.appliedIndex) return;
           world.counts.snapshotsPastBlocks += 1;
           writer.installSnapshot(index);
+          const source = this.#installations.get(leader)?.values;
+          if (source !== undefined) this.#installations.get(id)?.values.copyFrom(source, index);
         });
       },
     });
     const tick = (): void => {
       writer.later(tickMs, tick);
       blockedApply.tick(writer.blocked);
-      if (raft.softState.role === 'leader') this.#maybeRestoreEngine(id, raft.membership.voters);
+      if (raft.softState.role !== 'leader') return;
+      this.#checkContent(id, raft.membership.voters);
+      this.#maybeRestoreEngine(id, raft.membership.voters);
     };
     writer.later(tickMs, tick);
+  }
+
+  /** The running nodes that `id` can reach, including itself. */
+  #reachableFrom(id: NodeId): readonly (readonly [NodeId, Installation])[] {
+    const world = this.#worldOf();
+    return [...this.#installations].filter(
+      ([name]) => this.#writerOf(name) !== undefined && (name === id || world.isConnected(name, id)),
+    );
+  }
+
+  #seesOtherEngine(id: NodeId): boolean {
+    const own = this.#installations.get(id)?.engine;
+    if (own === 'older' && this.#isOlderLegacy) return false;
+    return this.#reachableFrom(id).some(([, { engine }]) => engine !== own);
+  }
+
+  #checkContent(leader: NodeId, voters: readonly NodeId[]): void {
+    const reachable = this.#reachableFrom(leader);
+    const index = Math.min(...reachable.map(([, { appliedIndex }]) => appliedIndex));
+    const replicas = new Map(reachable.map(([name, { values }]) => [name, values]));
+    if (replicas.has(leader)) checkContent(this.#worldOf(), leader, voters, replicas, index);
   }
 
   /** The way out that docs/guides/recovery.md describes. */

@@ -33,6 +33,8 @@ export interface State {
 export interface Executed {
   readonly command: Command;
   readonly engine: Engine;
+  /** The leader knew of a node with the other engine. */
+  readonly digestsRows: boolean;
   readonly before: string;
   readonly clusterTimeMs: number;
   /** The simulation's true time, which no node knows. */

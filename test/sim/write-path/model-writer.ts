@@ -27,6 +27,7 @@ import {
   type State,
   type Statement,
 } from './model-database.ts';
+import { type StoredValues, storesEngineValue } from './stored-values.ts';
 
 const residentBytesMax = 1000;
 const tickMs = 10;
@@ -52,6 +53,9 @@ export interface Installation {
   engine: Engine;
   /** The last entry in the database, unless a power cut or a disk fault has lost it. */
   appliedIndex: number;
+  readonly values: StoredValues;
+  /** Whether the node knows of another that has the other engine. */
+  readonly seesOtherEngine: () => boolean;
 }
 
 /** The write path of one running node. */
@@ -94,6 +98,7 @@ export class ModelWriter implements SequencedWriter {
       blockMsMax: 30,
     });
     this.#restore(Math.min(installation.appliedIndex, this.#log.length));
+    installation.values.truncateAfter(this.appliedIndex);
     this.#restart();
   }
 
@@ -221,6 +226,7 @@ export class ModelWriter implements SequencedWriter {
     const data = encode({
       command,
       engine: this.#installation.engine,
+      digestsRows: this.#installation.seesOtherEngine(),
       before: describeState(transaction.state),
       result,
       clusterTimeMs: this.#process?.clusterClock.nowMs() ?? this.#fail('executes while it is dead'),
@@ -270,7 +276,9 @@ export class ModelWriter implements SequencedWriter {
       if (leader !== undefined) {
         const local = execute(this.#state, leader.command, engine);
         if (local === undefined) this.#fail(`never finishes entry ${index}`);
-        if (local.result !== leader.result && engine !== leader.engine) {
+        const storesOther = engine !== leader.engine && storesEngineValue(leader.command);
+        const isOtherOutcome = local.result !== leader.result && engine !== leader.engine;
+        if (isOtherOutcome || (storesOther && leader.digestsRows)) {
           this.blocked = { index, engine: leader.engine, reason: 'has another result' };
           this.#world.counts.entriesBlocked += 1;
           return;
@@ -279,6 +287,10 @@ export class ModelWriter implements SequencedWriter {
           this.#fail(`applies entry ${index} to a state that its leader did not see`);
         }
         this.#state = local.state;
+        const { values } = this.#installation;
+        if (storesOther) values.wrong = [...values.wrong, index];
+        if (engine !== leader.engine && !leader.digestsRows)
+          values.unverified = [...values.unverified, index];
         const elapsedMs = leader.clusterTimeMs - this.#lastTimes.clusterTimeMs;
         if (elapsedMs < 0 || elapsedMs > leader.trueTimeMs - this.#lastTimes.trueTimeMs) {
           this.#fail(`sees cluster time jump by ${elapsedMs} ms at entry ${index}`);

@@ -1,0 +1,95 @@
+// What an unverified replica makes of the leader's reports, including those of 1.0.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { Comparison } from '#consistency/comparison.ts';
+import { Verifier, type VerifierOptions } from '#consistency/verifier.ts';
+import type { VerificationChange } from '#db/storage/verification.ts';
+import { nodeId, term } from '#raft/types.ts';
+
+type Nodes = readonly { readonly id: string; readonly digest: string; readonly verified?: boolean }[];
+
+/** Node `b`, whose content at entry 9 is `x`. It has replayed entry 5 without a digest. */
+const replicaIn = (leader: string, nodes: Nodes, { unverifiedIndex = 5, digestedIndex = 0 } = {}) => {
+  const seen = { checks: 0, alarm: '', quarantined: false, transfers: 0 };
+  const stored: VerificationChange[] = [];
+  const comparison = new Comparison();
+  const softState = { role: leader === 'b' ? 'leader' : 'follower', leader: nodeId(leader), term: term(1) };
+  const verifier = new Verifier({
+    self: 'b',
+    raft: { softState } as VerifierOptions['raft'],
+    leadership: {
+      successor: (isEligible) => [nodeId('a')].find((name) => isEligible?.(name)),
+      resign: async (isEligible) => void (seen.transfers += Number(isEligible?.(nodeId('a')))),
+    },
+    comparison,
+    hasher: { lastContent: { appliedIndex: 9, digest: 'x' } },
+    quarantine: { begin: () => void (seen.quarantined = true) },
+    alarms: { raise: (_name, text) => void (seen.alarm = text), clear: () => void (seen.alarm = '') },
+    digestedIndex,
+    check: async () => {
+      seen.checks += 1;
+      return JSON.stringify({ leader, content: { index: 9, nodes } });
+    },
+    store: (change) => stored.push(change),
+    monotonicMs: () => 0,
+  });
+  verifier.onOpened({ unverifiedIndex, checkedIndex: 3 });
+  const tick = async (ticks = 2): Promise<void> => {
+    for (let count = 0; count < ticks; count++) {
+      verifier.tick(true, false);
+      await nextTurn();
+    }
+  };
+  return { verifier, comparison, seen, stored, tick };
+};
+
+const node = (id: string, digest: string, verified: boolean) => ({ id, digest, verified });
+
+const cases: readonly (readonly [string, Nodes, { verified: boolean; alarm?: RegExp; quarantined?: true }])[] = [
+  ['it matches a verified node', [node('a', 'y', false), node('c', 'x', true)], { verified: true }],
+  ['it matches only an unverified node', [node('a', 'y', true), node('c', 'x', false)], { verified: false }],
+  ['it matches a leader with 1.0', [{ id: 'a', digest: 'x' }], { verified: true }],
+  ['it differs from a leader with 1.0', [{ id: 'a', digest: 'y' }, { id: 'c', digest: 'x' }], { verified: false, quarantined: true }],
+  ['the verified node is down', [node('a', 'x', false), node('c', '', true)], { verified: false, alarm: /no verified node/ }],
+  ['all are unverified, and differ', [node('a', 'x', false), node('c', 'y', false)], { verified: false, alarm: /no verified node/ }],
+  ['all are unverified, and agree', [node('a', 'x', false), node('c', 'x', false)], { verified: true, alarm: /all members/ }],
+];
+
+for (const [name, nodes, { verified, alarm = /^$/, quarantined = false }] of cases) {
+  test(`an unverified follower asks for one check: ${name}`, async () => {
+    const { verifier, seen, stored, tick } = replicaIn('a', nodes);
+    await tick();
+    assert.deepEqual([seen.checks, verifier.isVerified, seen.quarantined], [1, verified, quarantined]);
+    assert.deepEqual(stored, verified ? [{ verifiedIndex: 9 }] : []);
+    assert.match(seen.alarm, alarm);
+  });
+}
+
+test('a match says nothing about later entries', async () => {
+  const { verifier, tick } = replicaIn('a', [node('a', 'x', true)], { unverifiedIndex: 10 });
+  await tick();
+  assert.equal(verifier.isVerified, false);
+});
+
+test('a database is unverified if 1.0 has ignored a digest, and otherwise is not checked', async () => {
+  for (const [digestedIndex, checks] of [[3, 0], [4, 1]] as const) {
+    const { seen, stored, tick } = replicaIn('a', [node('a', 'y', true)], { unverifiedIndex: 0, digestedIndex });
+    await tick();
+    assert.deepEqual([seen.checks, stored.length], [checks, checks]);
+  }
+});
+
+test('an unverified leader defers writes, for a while, if a verified voter could lead', async () => {
+  const { verifier, comparison, seen, tick } = replicaIn('b', [node('a', '', true)]);
+  const note = { appliedIndex: 9, marks: [], quarantined: false };
+  comparison.record('a', { ...note, verified: false });
+  assert.equal(verifier.defersWrites, false);
+  comparison.record('a', { ...note, verified: true });
+  await tick(4);
+  assert.deepEqual([verifier.defersWrites, seen.transfers], [true, 0]);
+  await tick(1);
+  assert.deepEqual([verifier.defersWrites, seen.transfers], [true, 1]);
+  await tick(5);
+  assert.equal(verifier.defersWrites, false);
+});

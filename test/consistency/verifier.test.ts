@@ -7,25 +7,40 @@ import { Verifier, type VerifierOptions } from '#consistency/verifier.ts';
 import type { VerificationChange } from '#db/storage/verification.ts';
 import { nodeId, term } from '#raft/types.ts';
 
-type Nodes = readonly { readonly id: string; readonly digest: string; readonly verified?: boolean }[];
+type Nodes = readonly {
+  readonly id: string;
+  readonly digest: string;
+  readonly verified?: boolean;
+}[];
 
 /** Node `b`, whose content at entry 9 is `x`. It has replayed entry 5 without a digest. */
-const replicaIn = (leader: string, nodes: Nodes, { unverifiedIndex = 5, digestedIndex = 0 } = {}) => {
+const replicaIn = (
+  leader: string,
+  nodes: Nodes,
+  { unverifiedIndex = 5, digestedIndex = 0 } = {},
+) => {
   const seen = { checks: 0, alarm: '', quarantined: false, transfers: 0 };
   const stored: VerificationChange[] = [];
   const comparison = new Comparison();
-  const softState = { role: leader === 'b' ? 'leader' : 'follower', leader: nodeId(leader), term: term(1) };
+  const softState = {
+    role: leader === 'b' ? 'leader' : 'follower',
+    leader: nodeId(leader),
+    term: term(1),
+  };
   const verifier = new Verifier({
     self: 'b',
     raft: { softState } as VerifierOptions['raft'],
     leadership: {
       successor: (isEligible) => [nodeId('a')].find((name) => isEligible?.(name)),
-      resign: async (isEligible) => void (seen.transfers += Number(isEligible?.(nodeId('a')))),
+      resign: async (isEligible) => { seen.transfers += Number(isEligible?.(nodeId('a'))); },
     },
     comparison,
     hasher: { lastContent: { appliedIndex: 9, digest: 'x' } },
-    quarantine: { begin: () => void (seen.quarantined = true) },
-    alarms: { raise: (_name, text) => void (seen.alarm = text), clear: () => void (seen.alarm = '') },
+    quarantine: { begin: () => { seen.quarantined = true; } },
+    alarms: {
+      raise: (_name, text) => { seen.alarm = text; },
+      clear: () => { seen.alarm = ''; },
+    },
     digestedIndex,
     check: async () => {
       seen.checks += 1;
@@ -46,21 +61,51 @@ const replicaIn = (leader: string, nodes: Nodes, { unverifiedIndex = 5, digested
 
 const node = (id: string, digest: string, verified: boolean) => ({ id, digest, verified });
 
-const cases: readonly (readonly [string, Nodes, { verified: boolean; alarm?: RegExp; quarantined?: true }])[] = [
+const cases: readonly (readonly [
+  string,
+  Nodes,
+  { verified: boolean; alarm?: RegExp; quarantined?: true },
+])[] = [
   ['it matches a verified node', [node('a', 'y', false), node('c', 'x', true)], { verified: true }],
-  ['it matches only an unverified node', [node('a', 'y', true), node('c', 'x', false)], { verified: false }],
+  [
+    'it matches only an unverified node',
+    [node('a', 'y', true), node('c', 'x', false)],
+    { verified: false },
+  ],
   ['it matches a leader with 1.0', [{ id: 'a', digest: 'x' }], { verified: true }],
-  ['it differs from a leader with 1.0', [{ id: 'a', digest: 'y' }, { id: 'c', digest: 'x' }], { verified: false, quarantined: true }],
-  ['the verified node is down', [node('a', 'x', false), node('c', '', true)], { verified: false, alarm: /no verified node/ }],
-  ['all are unverified, and differ', [node('a', 'x', false), node('c', 'y', false)], { verified: false, alarm: /no verified node/ }],
-  ['all are unverified, and agree', [node('a', 'x', false), node('c', 'x', false)], { verified: true, alarm: /all members/ }],
+  [
+    'it differs from a leader with 1.0',
+    [
+      { id: 'a', digest: 'y' },
+      { id: 'c', digest: 'x' },
+    ],
+    { verified: false, quarantined: true },
+  ],
+  [
+    'the verified node is down',
+    [node('a', 'x', false), node('c', '', true)],
+    { verified: false, alarm: /no verified node/ },
+  ],
+  [
+    'all are unverified, and differ',
+    [node('a', 'x', false), node('c', 'y', false)],
+    { verified: false, alarm: /no verified node/ },
+  ],
+  [
+    'all are unverified, and agree',
+    [node('a', 'x', false), node('c', 'x', false)],
+    { verified: true, alarm: /all members/ },
+  ],
 ];
 
 for (const [name, nodes, { verified, alarm = /^$/, quarantined = false }] of cases) {
   test(`an unverified follower asks for one check: ${name}`, async () => {
     const { verifier, seen, stored, tick } = replicaIn('a', nodes);
     await tick();
-    assert.deepEqual([seen.checks, verifier.isVerified, seen.quarantined], [1, verified, quarantined]);
+    assert.deepEqual(
+      [seen.checks, verifier.isVerified, seen.quarantined],
+      [1, verified, quarantined],
+    );
     assert.deepEqual(stored, verified ? [{ verifiedIndex: 9 }] : []);
     assert.match(seen.alarm, alarm);
   });
@@ -73,8 +118,14 @@ test('a match says nothing about later entries', async () => {
 });
 
 test('a database is unverified if 1.0 has ignored a digest, and otherwise is not checked', async () => {
-  for (const [digestedIndex, checks] of [[3, 0], [4, 1]] as const) {
-    const { seen, stored, tick } = replicaIn('a', [node('a', 'y', true)], { unverifiedIndex: 0, digestedIndex });
+  for (const [digestedIndex, checks] of [
+    [3, 0],
+    [4, 1],
+  ] as const) {
+    const { seen, stored, tick } = replicaIn('a', [node('a', 'y', true)], {
+      unverifiedIndex: 0,
+      digestedIndex,
+    });
     await tick();
     assert.deepEqual([seen.checks, stored.length], [checks, checks]);
   }

@@ -126,7 +126,8 @@ export class RowDigest {
   #addSchemaChange(parsed: ParsedStatement, tablesBefore: ReadonlySet<string> | undefined): void {
     this.#addQuery(schemaSql);
     const altered = columnChangeOf(parsed)?.table;
-    const created = tablesBefore && [...this.#tableNames()].filter((name) => !tablesBefore.has(name));
+    const created =
+      tablesBefore && [...this.#tableNames()].filter((name) => !tablesBefore.has(name));
     for (const name of altered === undefined ? (created ?? []) : [altered]) {
       const columns = storedColumnsOf(this.#engine, name).map((column) => column.name);
       this.#addQuery(`SELECT ${columns.join(', ')} FROM main.${quoteName(name)} NOT INDEXED`);

@@ -43,7 +43,12 @@ export class MixedEngines {
     this.#olderChance ??= random.pick([0, 0.6]);
     this.#isOlderLegacy ??= this.#olderChance > 0 && random.chance(0.5);
     const engine = random.chance(this.#olderChance) ? 'older' : 'newer';
-    const installation = this.#installations.get(id) ?? { engine, appliedIndex: 0, values: new StoredValues(), seesOtherEngine: () => this.#seesOtherEngine(id) };
+    const installation = this.#installations.get(id) ?? {
+      engine,
+      appliedIndex: 0,
+      values: new StoredValues(),
+      seesOtherEngine: () => this.#seesOtherEngine(id),
+    };
     if (engine === 'newer') installation.engine = engine;
     this.#installations.set(id, installation);
     return installation;
@@ -90,7 +95,8 @@ export class MixedEngines {
   #reachableFrom(id: NodeId): readonly (readonly [NodeId, Installation])[] {
     const world = this.#worldOf();
     return [...this.#installations].filter(
-      ([name]) => this.#writerOf(name) !== undefined && (name === id || world.isConnected(name, id)),
+      ([name]) =>
+        this.#writerOf(name) !== undefined && (name === id || world.isConnected(name, id)),
     );
   }
 

@@ -39,9 +39,15 @@ export const checkContent = (
   replicas: ReadonlyMap<string, StoredValues>,
   index: number,
 ): void => {
-  const contentOf = (name: string) => replicas.get(name)?.wrong.filter((at) => at <= index).join();
+  const contentOf = (name: string) =>
+    replicas
+      .get(name)
+      ?.wrong.filter((at) => at <= index)
+      .join();
   const names = [...replicas.keys()];
-  const unverified = names.filter((name) => replicas.get(name)?.unverified.some((at) => at <= index));
+  const unverified = names.filter((name) =>
+    replicas.get(name)?.unverified.some((at) => at <= index),
+  );
   const result = compareReplicas({
     self: leader,
     voters,

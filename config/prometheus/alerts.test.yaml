@@ -155,3 +155,46 @@ tests:
             exp_annotations:
               summary: The change stream of n2 has a gap
               action: Consumers of this node receive a `GAP` and must read the tables again; docs/guides/change-capture.md has the reasons.
+
+  - interval: 5m
+    input_series:
+      # n1 drills every five minutes. n2 has stopped after ten, and n3 has never succeeded.
+      - series: 'stockade_backup_drill_last_success_timestamp_seconds{instance="n1"}'
+        values: '0+300x30'
+      - series: 'stockade_backup_drill_last_success_timestamp_seconds{instance="n2"}'
+        values: '0 300 600x28'
+      - series: 'stockade_backup_drill_last_success_timestamp_seconds{instance="n3"}'
+        values: '0x30'
+      - series: 'stockade_backup_drill_interval_seconds{instance="n1"}'
+        values: '300x30'
+      - series: 'stockade_backup_drill_interval_seconds{instance="n2"}'
+        values: '300x30'
+      - series: 'stockade_backup_drill_interval_seconds{instance="n3"}'
+        values: '300x30'
+      - series: 'stockade_backup_damaged_objects{instance="n1"}'
+        values: '0x11 1x18'
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: StockadeRestoreDrillOverdue
+        exp_alerts: []
+      - eval_time: 145m
+        alertname: StockadeRestoreDrillOverdue
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n2 }
+            exp_annotations:
+              summary: n2 knows of no successful restore drill in two intervals
+              action: "See `backups.drill` in the leader's `/status`, and run `stockade backups verify`."
+          - exp_labels: { severity: ticket, instance: n3 }
+            exp_annotations:
+              summary: n3 knows of no successful restore drill in two intervals
+              action: "See `backups.drill` in the leader's `/status`, and run `stockade backups verify`."
+      - eval_time: 65m
+        alertname: StockadeBackupDamaged
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n1 }
+            exp_annotations:
+              summary: n1 reports missing or corrupt objects in the backup store
+              action: "`backups.damage` in `/status` lists them. Find out what changed them, such as a lifecycle rule."
+      - eval_time: 2h
+        alertname: StockadeBackupDamaged
+        exp_alerts: []

@@ -130,6 +130,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not continue the archive, and began a new timeline"
           action: "`stockade backups` shows the moments that can still be restored; see docs/guides/point-in-time.md."
+      - alert: StockadeBackupDamaged
+        expr: delta(stockade_backup_damaged_objects[15m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} reports missing or corrupt objects in the backup store"
+          action: "`backups.damage` in `/status` lists them. Find out what changed them, such as a lifecycle rule."
+      - alert: StockadeRestoreDrillOverdue
+        expr: time() - stockade_backup_drill_last_success_timestamp_seconds > 2 * stockade_backup_drill_interval_seconds
+        for: 2h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} knows of no successful restore drill in two intervals"
+          action: "See `backups.drill` in the leader's `/status`, and run `stockade backups verify`."
       - alert: StockadeChangesNotPosted
         expr: stockade_cdc_lag_entries > 10000
         for: 10m

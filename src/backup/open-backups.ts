@@ -1,16 +1,18 @@
-// Builds a node's archiver and its schedule of backups from the configuration.
+// Builds a node's archiver, its watch of the store, and its schedules of backups and drills.
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import { Archiver, type ArchiverOptions } from './archive/archiver.ts';
+import { Drills } from './drill/drills.ts';
 import { ScheduledBackups } from './scheduled/scheduled-backups.ts';
 import { readStoreSettings } from './store/open-store.ts';
+import { StoreWatch } from './watch/store-watch.ts';
 
 export interface BackupsOptions extends Omit<ArchiverOptions, 'cluster' | 'store' | 'clock'> {
   readonly config: NodeConfig;
-  readonly identity: DirectoryIdentity;
-  readonly feed: ApplyFeed;
+  readonly identity: Pick<DirectoryIdentity, 'cluster' | 'name'>;
+  readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex'>;
   readonly effects: NodeEffects;
 }
 
@@ -35,20 +37,46 @@ export const openBackups = ({ config, identity, effects, ...node }: BackupsOptio
     intervalMs: interval,
   };
   const { feed, mayRun, alarms, log } = node;
+  const watch = new StoreWatch({ archiver, keepForMs: keepFor, mayRun, alarms, clock });
   const scheduled = new ScheduledBackups({
     store,
     task,
     archiver,
+    watch,
     feed,
     mayRun,
     alarms,
     clock,
     log,
   });
+  const { drillInterval } = config.backup.auto;
+  const drills =
+    drillInterval === undefined
+      ? undefined
+      : new Drills({
+          cluster,
+          dataDirectory: config.node.data,
+          intervalMs: drillInterval,
+          store,
+          archiver,
+          watch,
+          mayRun,
+          alarms,
+          effects,
+          log,
+        });
   return {
     archiver,
-    scheduled,
+    /** The sections of `/status`. */
+    status: () => ({
+      backups: { ...scheduled.status(), ...watch.status(), drill: drills?.status() ?? null },
+      archive: archiver.status(),
+    }),
+    /** For `/metrics`. */
+    samples: () => [scheduled, archiver, watch, drills].flatMap((part) => part?.samples() ?? []),
     stop: (): void => {
+      drills?.stop();
+      watch.stop();
       scheduled.stop();
       archiver.stop();
     },

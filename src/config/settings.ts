@@ -436,6 +436,11 @@ export const sections = {
         'Every moment of this period can be restored; what is older is deleted. `off` keeps everything.',
       ),
       keep: integer(1, [1, 100_000], 'Number of newest backups that are kept beyond `keepFor`.'),
+      drillInterval: duration(
+        '24h',
+        [1000, yearMs],
+        'Interval between restore drills, in which the leader restores from the store to check it. `off` disables them.',
+      ),
     },
   },
   restore: {

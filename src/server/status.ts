@@ -97,7 +97,7 @@ export const collectStatus = (
       since: new Date(sinceMs).toISOString(),
     })),
     ...(webhook && { cdc: webhook.status() }),
-    ...(backups && { backups: backups.scheduled.status(), archive: backups.archiver.status() }),
+    ...backups?.status(),
     processes: {
       node: process.pid,
       writer: { pid: supervisor.pid, restarts: supervisor.restarts },

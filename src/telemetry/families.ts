@@ -104,6 +104,15 @@ export const families: Readonly<Record<string, Family>> = {
   ),
   stockade_backup_last_bytes: gauge('Bytes of the last backup that this node stored.'),
   stockade_backup_last_duration_seconds: gauge('Duration of the last backup.'),
+  stockade_backup_damaged_objects: gauge('Missing or corrupt objects in the backup store.'),
+  stockade_backup_drill_interval_seconds: gauge('Time between restore drills; absent if off.'),
+  stockade_backup_drill_last_success_timestamp_seconds: gauge(
+    'Unix time at which a restore drill last succeeded; 0 if none is known.',
+  ),
+  stockade_backup_drill_last_duration_seconds: gauge('Duration of that drill.'),
+  stockade_backup_drill_restored: gauge(
+    '1 if that drill restored the database; 0 if it had no key and compared only checksums.',
+  ),
 
   stockade_maintenance_last_timestamp_seconds: gauge(
     'Unix time of the last VACUUM or ANALYZE, by kind.',

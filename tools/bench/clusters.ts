@@ -1,7 +1,7 @@
 // Starts the clusters that the benchmark compares. Both use TLS and passwords.
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { type ClusterFile, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
@@ -19,6 +19,8 @@ export interface BenchCluster {
   readonly post: (path: string, body?: string | Buffer, contentType?: string) => Promise<string>;
   /** @throws AssertionError if a statement fails */
   readonly execute: (statements: readonly unknown[], path?: string) => Promise<void>;
+  /** Returns the leader's response. */
+  readonly get: (path: string) => Promise<string>;
   /** Waits for the followers, whose work would slow the next measurement. Not for rqlite. */
   readonly settle: () => Promise<unknown>;
 }
@@ -65,8 +67,9 @@ const prepare = async (
       return text.match(/"lag_entries":0\b/g)?.length === pids.length;
     });
   await execute(setupStatements);
+  const get = async (path: string) => (await sendRequest(agent, port, path, { user })).text;
   const followerPort = port === portBase ? portBase + 10 : portBase;
-  return { port, followerPort, password, pids, post, execute, settle };
+  return { port, followerPort, password, pids, post, get, execute, settle };
 };
 
 /**

@@ -4,11 +4,18 @@
 // Followers ask the leader for its status, and keep the entries that they would have to store.
 import { EventEmitter } from 'node:events';
 import { isDeepStrictEqual } from 'node:util';
-import type { StoreSettings } from '#backup/store/backup-store.ts';
+import { describeFailure } from '#backup/describe-failure.ts';
+import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import type { Range } from '#backup/store/catalog.ts';
 import { type Segment, shortClusterId } from '#backup/store/object-names.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
-import { type ArchiveStatus, type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { Expectation, Inspection } from '#backup/watch/inspect-store.ts';
+import {
+  type ArchiveStatus,
+  type PeerCalls,
+  peerCalls,
+  type StoreFindings,
+} from '#cluster/peers/peer-calls.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { epochOf } from '#data-directory/epoch.ts';
 import { CodedError, toCodedError } from '#errors.ts';
@@ -39,6 +46,11 @@ const flushMsMax = 3000;
 const uploadBytesMax = 4 * 1024 * 1024;
 /** Bounds the status. `stockade backups` shows all ranges. */
 const rangesMax = 1000;
+/** The status omits ranges that were not seen in the store, or heard from the leader, this recently. */
+const rangesAgeMsMax = 180_000;
+/** The barriers of strong reads wait for a write, up to this many, which every log has to keep. */
+const waitingBarriersMax = 50_000;
+const scanBytesMax = 64 * 1024;
 
 export interface ArchiverOptions {
   readonly cluster: string;
@@ -71,17 +83,43 @@ interface Session {
   last?: Segment;
 }
 
-/** Emits `started` when a session has found or begun its timeline. */
-export class Archiver extends EventEmitter<{ started: [] }> {
-  /** As of the last listing of the store. */
-  ranges: readonly Range[] = [];
+/** An inspection by the archive's process. */
+export interface SessionInspection extends Inspection {
+  /** Why merged segments cannot be deleted, or empty. */
+  readonly removeError: string;
+  /** Whether a backup has entries that are not archived yet. */
+  readonly isAhead: boolean;
+}
+
+/** The ranges of an inspection, which began at a monotonic time and after the segment `last`. */
+interface SeenRanges {
+  readonly ranges: readonly Range[];
+  readonly last: Segment;
+  readonly atMs: number;
+}
+
+/**
+ * Emits `started` when a session has found or begun its timeline, and `moved` when the store file
+ * names another location.
+ */
+export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
+  /** The leader's watch and drills write them. Followers copy them, for the next leader. */
+  findings: StoreFindings = { damage: [] };
   readonly #options: ArchiverOptions;
   readonly #timer: NodeJS.Timeout;
   #session: Session | undefined;
   /** The last segment that this node has seen as the leader. */
   #last: Segment | undefined;
-  /** On a follower, the leader's last status. */
+  #seen: SeenRanges | undefined;
+  /** The store of the last session. */
+  #location: string | undefined;
+  /** On a follower, the leader's last status, and the monotonic time of its arrival. */
   #leaderStatus: ArchiveStatus | undefined;
+  #leaderStatusMs = 0;
+  /** The entries after the last segment and up to this one are barriers that can wait. */
+  #skippedIndex = 0;
+  /** The last entry in a backup. Barriers up to it cannot wait, or its range would be split. */
+  #backupIndex = 0;
   /** Monotonic times: of the next step, and since which an entry has been waiting. */
   #nextStepMs = 0;
   #behindSinceMs: number | undefined;
@@ -93,12 +131,20 @@ export class Archiver extends EventEmitter<{ started: [] }> {
     super();
     this.#options = options;
     this.#timer = setInterval(() => this.#tick(), tickMs);
-    options.calls.serve(peerCalls.archiveStatus, () => this.status());
+    options.calls.serve(peerCalls.archiveStatus, () => ({
+      ...this.status(),
+      findings: this.findings,
+    }));
   }
 
   /** The timeline that this node is writing, if it is. */
   get timeline(): number | undefined {
     return this.#session?.last?.timeline;
+  }
+
+  /** Whether anything was seen recently that can be restored. */
+  get hasRanges(): boolean {
+    return this.#describeRanges().length > 0;
   }
 
   /** For the log compactor. The last archived entry is kept too, for `#continues` to compare. */
@@ -109,12 +155,14 @@ export class Archiver extends EventEmitter<{ started: [] }> {
   /** The section of `/status`. */
   status(): ArchiveStatus {
     const { feed, clock, mayRun } = this.#options;
-    if (!mayRun() && this.#leaderStatus !== undefined) return this.#leaderStatus;
+    if (!mayRun() && this.#leaderStatus !== undefined) {
+      return { ...this.#leaderStatus, ranges: this.#leaderRanges() };
+    }
     const nowMs = clock.monotonicMs();
     return {
       timeline: this.#last?.timeline ?? this.#leaderStatus?.timeline ?? 0,
       archived_index: this.#archivedIndex,
-      lag_entries: Math.max(0, feed.settledIndex - this.#archivedIndex),
+      lag_entries: Math.max(0, feed.settledIndex - this.#doneIndex),
       lag_seconds: Math.round(nowMs - (this.#behindSinceMs ?? nowMs)) / 1000,
       ranges: this.#describeRanges(),
     };
@@ -136,9 +184,42 @@ export class Archiver extends EventEmitter<{ started: [] }> {
     const index = feed.settledIndex;
     const isDone = (): boolean => {
       this.#nextStepMs = 0;
-      return this.#session === undefined || this.#archivedIndex >= index;
+      return this.#session === undefined || this.#doneIndex >= index;
     };
     await pollUntil(isDone, flushMsMax, clock);
+  }
+
+  /**
+   * Compares the store with what is expected there, and updates the ranges of the status. Uploads
+   * continue meanwhile. Returns undefined if the session has ended.
+   *
+   * @throws CodedError `store_failed`, `format_too_new`, `config_invalid`
+   */
+  async inspect(expected: Expectation): Promise<SessionInspection | undefined> {
+    const { store, clock, log } = this.#options;
+    // An idle leader has no other occasion to read the store file.
+    if (!isDeepStrictEqual(store(), this.#session?.settings)) this.#endSession();
+    const session = this.#session;
+    if (session?.last === undefined) return undefined;
+    const [last, atMs] = [session.last, clock.monotonicMs()];
+    const result = await session.job.calls.inspect({ last, expected }).catch(toCodedError);
+    if (this.#session !== session) return undefined;
+    if (result instanceof CodedError) {
+      this.#seen = undefined;
+      // The process may have exited.
+      if (result.code === 'storage_failed') this.#endSession();
+      throw result;
+    }
+    this.#seen = { ranges: result.ranges, last, atMs };
+    const newest = result.backups.at(-1);
+    this.#backupIndex = newest?.timeline === last.timeline ? newest.index : 0;
+    if (this.#backupIndex > last.lastIndex) this.#skippedIndex = 0;
+    if (!result.hasLastSegment) {
+      log.warn({ segment: last.name }, 'the store has lost the newest entries of the archive');
+      // The next session stores them again, or begins a new timeline.
+      this.#endSession();
+    }
+    return { ...result, isAhead: this.#backupIndex > last.lastIndex };
   }
 
   stop(): void {
@@ -150,12 +231,32 @@ export class Archiver extends EventEmitter<{ started: [] }> {
     return this.#last?.lastIndex ?? this.#leaderStatus?.archived_index ?? 0;
   }
 
-  /** The newest range has grown since the store was listed. */
+  /** No entry up to this one is waiting to be stored. */
+  get #doneIndex(): number {
+    return Math.max(this.#archivedIndex, this.#skippedIndex);
+  }
+
+  #isRecent(monotonicMs: number): boolean {
+    return this.#options.clock.monotonicMs() - monotonicMs < rangesAgeMsMax;
+  }
+
+  #leaderRanges(): ArchiveStatus['ranges'] {
+    return this.#isRecent(this.#leaderStatusMs) ? (this.#leaderStatus?.ranges ?? []) : [];
+  }
+
+  /** The range that reached the end of the archive has grown since the store was listed. */
   #describeRanges(): ArchiveStatus['ranges'] {
-    const last = this.#last;
-    if (last === undefined) return this.#leaderStatus?.ranges ?? [];
-    return this.ranges.slice(-rangesMax).map((range) => {
-      const end = range === this.ranges.at(-1) && range.timeline === last.timeline ? last : range;
+    const [last, seen] = [this.#last, this.#seen];
+    if (last === undefined) return this.#leaderRanges();
+    if (seen === undefined || !this.#isRecent(seen.atMs)) return [];
+    const growing = seen.ranges.findLast(
+      ({ timeline, lastIndex }) =>
+        timeline === last.timeline &&
+        timeline === seen.last.timeline &&
+        lastIndex >= seen.last.lastIndex,
+    );
+    return seen.ranges.slice(-rangesMax).map((range) => {
+      const end = range === growing ? last : range;
       return {
         timeline: range.timeline,
         first_index: range.firstIndex,
@@ -176,7 +277,7 @@ export class Archiver extends EventEmitter<{ started: [] }> {
       this.#behindSinceMs = undefined;
       this.#consecutiveFailures = 0;
       alarms.clear('archive_failed');
-    } else if (feed.settledIndex > this.#archivedIndex) {
+    } else if (feed.settledIndex > this.#doneIndex) {
       this.#behindSinceMs ??= nowMs;
       if (nowMs - this.#behindSinceMs > lagMsMax && this.#consecutiveFailures === 0) {
         alarms.raise('archive_failed', 'the archive is over a minute behind. Check the store.');
@@ -191,13 +292,18 @@ export class Archiver extends EventEmitter<{ started: [] }> {
   }
 
   async #follow(): Promise<void> {
-    const { calls, raft } = this.#options;
+    const { calls, raft, clock } = this.#options;
     const { leader } = raft.softState;
-    const status = await calls.tryCall(leader, peerCalls.archiveStatus, null, 5 * intervalMs);
+    const reply = await calls.tryCall(leader, peerCalls.archiveStatus, null, 5 * intervalMs);
     // A leader that has not reached the store yet knows less than this node may.
-    if (status === undefined || status.timeline === 0) return;
+    if (reply === undefined || reply.timeline === 0) return;
+    const { findings = this.findings, ...status } = reply;
+    // A leader that has just restarted knows of no drill.
+    this.findings = { ...this.findings, ...findings };
     this.#leaderStatus = status;
+    this.#leaderStatusMs = clock.monotonicMs();
     this.#last = undefined;
+    this.#seen = undefined;
   }
 
   async #lead(): Promise<void> {
@@ -208,23 +314,40 @@ export class Archiver extends EventEmitter<{ started: [] }> {
       if (!isDeepStrictEqual(settings, this.#session?.settings)) this.#endSession();
       const session = this.#session ?? (await this.#startSession(settings));
       const [index, startMs] = [feed.settledIndex, clock.monotonicMs()];
-      while (session.last !== undefined && session.last.lastIndex < index) {
+      while (session.last !== undefined && this.#doneIndex < index) {
+        if (await this.#skipBarriers(session, session.last)) continue;
         await this.#append(session, session.last.timeline, session.last.lastIndex + 1);
       }
-      this.#behindSinceMs = feed.settledIndex > this.#archivedIndex ? startMs : undefined;
+      this.#behindSinceMs = feed.settledIndex > this.#doneIndex ? startMs : undefined;
       this.#consecutiveFailures = 0;
       alarms.clear('archive_failed');
     } catch (thrown) {
       const wasCancelled = settings !== undefined && this.#session === undefined;
       this.#endSession();
-      const { code, message, details } = toCodedError(thrown);
-      if (wasCancelled || code === 'not_leader') return;
+      if (wasCancelled || toCodedError(thrown).code === 'not_leader') return;
       const delayMs = Math.min(intervalMs * 2 ** this.#consecutiveFailures, retryMsMax);
       this.#consecutiveFailures += 1;
       this.#nextStepMs = clock.monotonicMs() + delayMs;
-      const text = `new writes are not archived: ${message}. ${details.hint ?? ''}`;
-      alarms.raise('archive_failed', text.trim());
+      alarms.raise('archive_failed', `new writes are not archived: ${describeFailure(thrown)}`);
     }
+  }
+
+  /** Passes over the next entries if they come from strong reads, and returns whether they do. */
+  async #skipBarriers(session: Session, last: Segment): Promise<boolean> {
+    const { feed, hasDiskSpace } = this.#options;
+    const mayWait =
+      hasDiskSpace() &&
+      last.lastIndex >= this.#backupIndex &&
+      feed.settledIndex - last.lastIndex < waitingBarriersMax;
+    if (!mayWait) return false;
+    const entries = await this.#read(this.#doneIndex + 1, scanBytesMax);
+    const end = entries.at(-1);
+    const isStrongRead = ({ kind, data, term }: Entry): boolean =>
+      kind === 'barrier' && data.length === 0 && term === last.lastTerm;
+    if (end === undefined || !entries.every(isStrongRead) || this.#session !== session)
+      return false;
+    this.#skippedIndex = end.index;
+    return true;
   }
 
   async #startSession(settings: StoreSettings): Promise<Session> {
@@ -236,17 +359,18 @@ export class Archiver extends EventEmitter<{ started: [] }> {
     );
     const session: Session = { job, settings };
     this.#session = session;
-    const { timeline, startIndex, lastSegment, ranges } = await job.calls.open({
-      settings,
-      cluster,
+    this.#useLocation(describeStore(settings));
+    const opened = job.calls.open({ settings, cluster }).catch((error: unknown) => {
+      this.#seen = undefined;
+      throw error;
     });
+    const { timeline, startIndex, lastSegment } = await opened;
     // A deposed leader would mistake the entries of its successor for another history.
     const confirmed = await rounds.request();
     const isCurrent =
       confirmed.kind === 'index' &&
       (await pollUntil(() => feed.settledIndex >= confirmed.index, intervalMs, clock));
     if (!isCurrent) throw new CodedError('not_leader', 'the leader is not confirmed');
-    this.ranges = ranges;
     if (lastSegment !== undefined && (await this.#continues(lastSegment, startIndex))) {
       session.last = lastSegment;
       this.#last = lastSegment;
@@ -262,6 +386,16 @@ export class Archiver extends EventEmitter<{ started: [] }> {
     }
     this.emit('started');
     return session;
+  }
+
+  /** What was found in one store says nothing about another. */
+  #useLocation(location: string): void {
+    if (this.#location !== undefined && this.#location !== location) {
+      this.findings = { damage: [] };
+      this.#seen = undefined;
+      this.emit('moved');
+    }
+    this.#location = location;
   }
 
   /** Whether this node's log continues the run of segments from `startIndex` up to `last`. */
@@ -299,5 +433,7 @@ export class Archiver extends EventEmitter<{ started: [] }> {
   #endSession(): void {
     this.#session?.job.release();
     this.#session = undefined;
+    this.#skippedIndex = 0;
+    this.#backupIndex = 0;
   }
 }

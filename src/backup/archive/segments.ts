@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { constants, gunzipSync, gzipSync } from 'node:zlib';
+import { describeFailure } from '#backup/describe-failure.ts';
 import { decrypt, encrypt } from '#backup/encryption.ts';
 import { type BackupStore, readObject, writeObject } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
@@ -43,6 +44,10 @@ export class SegmentWriter {
   readonly #clock: Pick<Clock, 'wallMs'>;
   /** The segments since the last merge, with their encoded entries. */
   #parts: { readonly segment: Segment; readonly batch: Buffer }[] = [];
+  /** The names of merged segments that are still in the store. */
+  readonly #obsolete = new Set<string>();
+  /** Settles when the last call of `sweep` has. */
+  #lastSweep: Promise<unknown> = Promise.resolve();
 
   constructor(
     store: BackupStore,
@@ -83,9 +88,22 @@ export class SegmentWriter {
       Buffer.concat([...parts.map((part) => part.batch), batch]),
     );
     this.#parts = [];
-    // A part that remains does no harm, and expires like any other segment.
-    this.#remove(parts.map(({ segment }) => segment.name)).catch(() => undefined);
+    for (const { segment } of parts) this.#obsolete.add(segment.name);
+    // The next inspection tries again, and reports a failure.
+    void this.sweep(async () => undefined);
     return merged;
+  }
+
+  /**
+   * Deletes the merged segments, then runs `work`. No segment is deleted while it runs, so a listing
+   * cannot miss both the parts and their merger.
+   *
+   * @param work receives the reason why a deletion failed, or an empty string
+   */
+  sweep<Value>(work: (removeError: string) => Promise<Value>): Promise<Value> {
+    const result = this.#lastSweep.then(() => this.#removeObsolete()).then(work);
+    this.#lastSweep = result.catch(() => undefined);
+    return result;
   }
 
   #describe(entries: readonly Entry[]): Omit<Segment, 'name' | keyof TimelineId> {
@@ -117,8 +135,16 @@ export class SegmentWriter {
     return { ...fields, name };
   }
 
-  async #remove(names: readonly string[]): Promise<void> {
-    for (const name of names) await this.#store.remove(name);
+  async #removeObsolete(): Promise<string> {
+    try {
+      for (const name of [...this.#obsolete]) {
+        await this.#store.remove(name);
+        this.#obsolete.delete(name);
+      }
+      return '';
+    } catch (error) {
+      return describeFailure(error);
+    }
   }
 }
 

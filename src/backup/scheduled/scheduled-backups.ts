@@ -1,8 +1,10 @@
 // Schedules backups on the leader, one at a time, and reports their status. The interval counts
 // from the newest backup in the store. A child process does the work.
 import type { Archiver } from '#backup/archive/archiver.ts';
+import { describeFailure } from '#backup/describe-failure.ts';
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
+import type { StoreWatch } from '#backup/watch/store-watch.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { type Clock, timeUntilDueMs } from '#io/clock.ts';
@@ -18,6 +20,8 @@ import type { BackupProgress, BackupResult, BackupRun, BackupTask } from './take
 const retryMsMin = 60_000;
 const retryMsMax = 3_600_000;
 const tickMs = 1000;
+/** The least time from one attempt to a repair, in case the store loses every backup at once. */
+const repairDelayMs = 5000;
 /** A backup that takes longer is cancelled. This allows 100 GB at 3 MB/s. */
 const backupMsMax = 12 * 3_600_000;
 
@@ -29,6 +33,7 @@ export interface ScheduledBackupsOptions {
   readonly store: () => StoreSettings;
   readonly task: Omit<BackupTask, 'timeline'>;
   readonly archiver: Archiver;
+  readonly watch: StoreWatch;
   readonly feed: Pick<ApplyFeed, 'on'>;
   readonly alarms: Alarms;
   readonly log: Logger;
@@ -54,6 +59,8 @@ export class ScheduledBackups {
   /** The monotonic time of the next attempt. */
   #nextAttemptMs = 0;
   #isCheckWanted = false;
+  /** The backup that was the newest when the watch last asked for another. */
+  #insufficient = '';
   #job: Job<ScheduledService> | undefined;
   #jobStartMs = 0;
   #progress: BackupProgress | undefined;
@@ -68,13 +75,14 @@ export class ScheduledBackups {
     this.#storeDescription = describeStore(options.store());
     this.#timer = setInterval(() => this.#tick(), tickMs);
     options.archiver.on('started', () => this.#check());
+    options.watch.on('repair', (newest) => this.#repair(newest));
     options.feed.on('applied', ({ replaced }) => {
       this.#isCheckWanted ||= replaced;
     });
   }
 
   /** The section of `/status`. Every key is always present. */
-  status(): Record<string, unknown> {
+  status() {
     const { task } = this.#options;
     return {
       store: this.#storeDescription,
@@ -126,6 +134,13 @@ export class ScheduledBackups {
     this.#tick();
   }
 
+  /** During an attempt or after a failed one, the schedule stays. The watch asks again. */
+  #repair(newest: string): void {
+    this.#insufficient = newest;
+    if (this.#job !== undefined || this.#consecutiveFailures > 0) return;
+    this.#nextAttemptMs = Math.min(this.#nextAttemptMs, this.#jobStartMs + repairDelayMs);
+  }
+
   #tick(): void {
     const { mayRun, archiver, clock, alarms } = this.#options;
     const now = clock.monotonicMs();
@@ -146,14 +161,14 @@ export class ScheduledBackups {
   }
 
   async #run(now: number, timeline: number): Promise<void> {
-    const task = { ...this.#options.task, timeline };
+    const task = { ...this.#options.task, timeline, insufficient: this.#insufficient };
     this.#isCheckWanted = false;
     this.#jobStartMs = now;
     let store: StoreSettings;
     try {
       store = this.#options.store();
     } catch (error) {
-      this.#onFailure(error instanceof Error ? error : new Error(String(error)));
+      this.#onFailure(error);
       return;
     }
     this.#storeDescription = describeStore(store);
@@ -178,19 +193,21 @@ export class ScheduledBackups {
     else this.#onSuccess(result);
   }
 
-  #onSuccess({ ranges, pruneError, result }: BackupRun): void {
-    const { archiver, alarms, log, clock, task } = this.#options;
-    archiver.ranges = ranges;
-    if (pruneError !== '') log.warn({ reason: pruneError }, 'old backups could not be removed');
+  #onSuccess({ pruneError, result }: BackupRun): void {
+    const { watch, alarms, log, clock, task } = this.#options;
     this.#consecutiveFailures = 0;
     this.#newestMs = result.lastMs;
-    alarms.clear('backup_failed');
     const now = clock.monotonicMs();
-    this.#nextAttemptMs = now + task.intervalMs;
-    if (result.kind === 'early') {
-      this.#nextAttemptMs = now + timeUntilDueMs(result.lastMs, task.intervalMs, clock.wallMs());
-      return;
+    let delayMs = task.intervalMs;
+    if (result.kind === 'early') delayMs = timeUntilDueMs(result.lastMs, delayMs, clock.wallMs());
+    if (pruneError === '') alarms.clear('backup_failed');
+    else {
+      this.#raise(`expired objects are not deleted: ${pruneError}`);
+      delayMs = Math.min(delayMs, retryMsMin);
     }
+    this.#nextAttemptMs = now + delayMs;
+    watch.inspectSoon();
+    if (result.kind === 'early') return;
     this.#counts[result.kind] += 1;
     if (result.kind === 'unchanged') {
       log.debug({ backup: 'unchanged' }, 'nothing changed since the last backup');
@@ -200,16 +217,18 @@ export class ScheduledBackups {
     log.info({ backup: describeBackup(this.#lastStored) }, 'backup stored and verified');
   }
 
-  #onFailure(error: Error): void {
-    const { alarms, clock, task } = this.#options;
+  #onFailure(error: unknown): void {
+    const { clock, task } = this.#options;
     this.#consecutiveFailures += 1;
     this.#counts.failed += 1;
-    const hint = error instanceof CodedError ? ` ${error.details.hint ?? ''}` : '';
-    const message = `a scheduled backup failed: ${error.message}.${hint}`.trim();
-    this.#lastFailure = { message, atMs: clock.wallMs() };
     this.#nextAttemptMs =
       clock.monotonicMs() + retryDelayMs(this.#consecutiveFailures, task.intervalMs);
-    alarms.raise('backup_failed', message);
+    this.#raise(`a scheduled backup failed: ${describeFailure(error)}`);
+  }
+
+  #raise(message: string): void {
+    this.#lastFailure = { message, atMs: this.#options.clock.wallMs() };
+    this.#options.alarms.raise('backup_failed', message);
   }
 }
 

@@ -1,15 +1,14 @@
 // Takes one scheduled backup, if it is due or the archive needs it: copies, compresses, encrypts,
 // uploads and verifies it, and writes the manifest. Then removes what has expired.
 
+import { describeFailure } from '#backup/describe-failure.ts';
 import { encrypt } from '#backup/encryption.ts';
 import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
 import { type BackupStore, type UploadSource, writeObject } from '#backup/store/backup-store.ts';
 import {
   type Catalog,
   expiredObjects,
-  type Range,
   type Retention,
-  rangesOf,
   readCatalog,
 } from '#backup/store/catalog.ts';
 import {
@@ -28,7 +27,6 @@ import { lastLoadId } from '#db/load/load-store.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { PositionStore } from '#db/storage/position.ts';
-import { messageOf } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -49,6 +47,8 @@ export interface BackupTask {
   readonly keep: Retention;
   /** The next backup is due this long after the newest. */
   readonly intervalMs: number;
+  /** If the newest backup has this name, another is taken although none is due. */
+  readonly insufficient?: string;
 }
 
 export type BackupPhase = 'checking' | 'copying' | 'sending' | 'verifying' | 'pruning';
@@ -76,8 +76,6 @@ export type BackupResult =
 
 export interface BackupRun {
   readonly result: BackupResult;
-  /** What can be restored afterwards. */
-  readonly ranges: readonly Range[];
   /** The error from removing expired objects, or empty. It does not fail the backup. */
   readonly pruneError: string;
 }
@@ -134,16 +132,15 @@ class BackupTaker {
       throw error;
     });
     this.#reportPhase('pruning');
-    let catalog = await readCatalog(store, cluster);
+    const catalog = await readCatalog(store, cluster);
     let pruneError = '';
     try {
       const expired = await expiredObjects(store, catalog, keep, this.#effects.clock.wallMs());
       for (const name of expired) await store.remove(name);
-      if (expired.length > 0) catalog = await readCatalog(store, cluster);
     } catch (error) {
-      pruneError = messageOf(error);
+      pruneError = describeFailure(error);
     }
-    return { result, ranges: rangesOf(catalog), pruneError };
+    return { result, pruneError };
   }
 
   async #take(catalog: Catalog): Promise<BackupResult> {
@@ -169,12 +166,13 @@ class BackupTaker {
   }
 
   #cancelUnlessNeeded(snapshot: Engine, { runs }: Catalog, last: Manifest): void {
-    const { timeline, recipients, intervalMs } = this.#task;
+    const { timeline, recipients, intervalMs, insufficient } = this.#task;
     const store = new PositionStore(snapshot);
     const base = runs.findLast((run) => run.timeline === timeline)?.backups.at(-1);
     // A replay should not have to cross any of these changes. The old keys may have been lost.
     const isUsable =
       base?.name === last.name &&
+      last.name !== insufficient &&
       last.load === lastLoadId(store) &&
       last.engine === ownEngine().id &&
       String(last.recipients) === String(recipients);

@@ -85,6 +85,32 @@ const archiveStatus = Type.Object({
 
 export type ArchiveStatus = Type.Static<typeof archiveStatus>;
 
+/** What leaders have learnt about the backup store. Version 1.0 sends none. */
+const storeFindings = Type.Object({
+  damage: list(
+    Type.Object({
+      kind: Type.Enum(['missing', 'corrupt']),
+      name: Type.String(),
+      message: Type.String(),
+      timeline: count(),
+      index: count(),
+      newestBackup: Type.Optional(Type.String()),
+    }),
+    1000,
+  ),
+  /** The last restore drill that succeeded. */
+  drill: Type.Optional(
+    Type.Object({
+      atMs: count(),
+      tookMs: count(),
+      checked: Type.Enum(['restore', 'checksums']),
+      nextRound: count(),
+    }),
+  ),
+});
+
+export type StoreFindings = Type.Static<typeof storeFindings>;
+
 /** The most entries that a stalled node compares with the leader's: one apply batch. */
 export const digestEntriesMax = 1024;
 
@@ -117,7 +143,11 @@ export const peerCalls = {
   /** From the leader: the webhook has received the changes up to this index. */
   changesSent: define(14, count(), none),
   /** To the leader: how far it has archived the log. */
-  archiveStatus: define(30, none, archiveStatus),
+  archiveStatus: define(
+    30,
+    none,
+    Type.Object({ ...archiveStatus.properties, findings: Type.Optional(storeFindings) }),
+  ),
 
   /** To the leader. Returns its commit index after the change, as do the next two. */
   changeMembers: define(25, clusterChangeSchema, count()),

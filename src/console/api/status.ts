@@ -15,6 +15,14 @@ export interface Status {
     readonly interval_seconds: number;
     readonly newest: string | null;
     readonly last_failure: { readonly error: string; readonly at: string } | null;
+    readonly damage: readonly string[];
+    readonly drill: {
+      readonly last_success: {
+        readonly at: string;
+        readonly seconds: number;
+        readonly checked: 'restore' | 'checksums';
+      } | null;
+    } | null;
   };
   readonly archive?: {
     readonly lag_entries: number;

@@ -1,4 +1,4 @@
-// The backups page: the schedule, how far the archive lags, and the times that can be restored.
+// The backups page: the schedule, the lag, the last drill, and the times that can be restored.
 import { getJson } from '#console/api/session.ts';
 import type { Status } from '#console/api/status.ts';
 import {
@@ -15,6 +15,18 @@ import { formatCount, formatDuration, formatTime } from '#console/widgets/format
 import { useLoad } from '#console/widgets/load.ts';
 
 const pauseMs = 5000;
+
+const alarmPattern = /^(backup|archive|store|drill)_/;
+
+const drillFigure = ({ drill }: NonNullable<Status['backups']>) => {
+  const title = 'Last restore drill';
+  if (drill === null) return [title, 'Off', 'See backup.auto.drillInterval'] as const;
+  if (drill.last_success === null) return [title, 'None yet', 'None has succeeded'] as const;
+  const { at, seconds, checked } = drill.last_success;
+  const done = checked === 'restore' ? 'Restored' : 'No key: compared only checksums,';
+  const note = `${done} in ${formatDuration(seconds * 1000)}`;
+  return [title, <Time key="drill" time={at} />, note] as const;
+};
 
 export const BackupsPage = () => {
   const { value: status, error } = useLoad(
@@ -37,7 +49,7 @@ export const BackupsPage = () => {
       <Notice>{error}</Notice>
       {status === undefined && error === undefined && <Spinner />}
       {alarms
-        .filter(({ name }) => name === 'backup_failed' || name === 'archive_failed')
+        .filter(({ name }) => alarmPattern.test(name))
         .map(({ name, message }) => (
           <Notice key={name}>{message}</Notice>
         ))}
@@ -67,6 +79,7 @@ export const BackupsPage = () => {
                 archive ? formatDuration(archive.lag_seconds * 1000) : '–',
                 archive && `Entries not yet archived: ${formatCount(archive.lag_entries)}`,
               ],
+              drillFigure(backups),
               [
                 'Last failure',
                 backups.last_failure ? (
@@ -91,6 +104,11 @@ export const BackupsPage = () => {
               }}
             />
           </Card>
+          {backups.damage.length > 0 && (
+            <Card title="Damage" note="the ranges above do not depend on these objects">
+              <List items={backups.damage} empty="" columns={{ Finding: (message) => message }} />
+            </Card>
+          )}
         </>
       )}
     </Page>

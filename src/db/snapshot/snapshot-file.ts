@@ -59,9 +59,7 @@ export const requireDiskSpace = (
   share = 1,
 ): void => {
   const { freeBytes, totalBytes } = files.space(directory);
-  const reservedBytes = Math.floor(
-    share * Math.min(reservedFreeBytes, totalBytes * reservedFreeShare),
-  );
+  const reservedBytes = reservedBytesOf(totalBytes, share);
   if (freeBytes - bytes >= reservedBytes) return;
   throw new CodedError(
     'disk_full',
@@ -69,6 +67,20 @@ export const requireDiskSpace = (
     { hint: 'Free some space on this disk. Snapshots for other nodes are retried automatically.' },
   );
 };
+
+/** Whether {@link requireDiskSpace} would return. */
+export const hasDiskSpace = (
+  directory: string,
+  bytes: number,
+  files: FileSystem,
+  share: number,
+): boolean => {
+  const { freeBytes, totalBytes } = files.space(directory);
+  return freeBytes - bytes >= reservedBytesOf(totalBytes, share);
+};
+
+const reservedBytesOf = (totalBytes: number, share: number): number =>
+  Math.floor(share * Math.min(reservedFreeBytes, totalBytes * reservedFreeShare));
 
 const headerBytes = 100;
 

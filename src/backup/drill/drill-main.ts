@@ -1,0 +1,64 @@
+// The process that runs one restore drill, at the lowest priority. When its IPC channel closes, it
+// removes its files and exits.
+import { join } from 'node:path';
+import type { StoreSettings } from '#backup/store/backup-store.ts';
+import { openStore, readIdentities } from '#backup/store/open-store.ts';
+import { hasDiskSpace } from '#db/snapshot/snapshot-file.ts';
+import { setTempDirectory } from '#db/sqlite/connection.ts';
+import { systemEffects } from '#io/effects.ts';
+import { removeAll } from '#io/file-system.ts';
+import { lowerPriority } from '#io/proc.ts';
+import { serveJob } from '#ipc/job.ts';
+import { type DrillResult, type DrillTask, runDrill } from './run-drill.ts';
+
+/** The drill leaves twice the space at which a node refuses writes. */
+const reserveShare = 2;
+
+/** Store settings can contain credentials, so they are never command-line arguments. */
+interface DrillRequest {
+  readonly task: DrillTask;
+  readonly store: StoreSettings;
+  /** An unused path, for the files of the replay. */
+  readonly directory: string;
+}
+
+const { files } = systemEffects;
+const cancellation = new AbortController();
+let work: Promise<DrillResult> | undefined;
+
+const run = async ({ task, store: settings, directory }: DrillRequest): Promise<DrillResult> => {
+  const { identityFile } = settings;
+  // The operator removes the key from a node once the node has restored with it.
+  const hasKey = identityFile !== undefined && files.status(identityFile) !== undefined;
+  const identities = hasKey ? readIdentities(identityFile, files) : [];
+  using cleanUp = new DisposableStack();
+  const store = await openStore(settings, files, cancellation.signal);
+  cleanUp.defer(() => store.close());
+  files.createDirectory(directory);
+  cleanUp.defer(() => removeAll(directory, files));
+  setTempDirectory(directory);
+  return await runDrill(task, {
+    store,
+    identities,
+    path: join(directory, 'restored.sqlite'),
+    effects: systemEffects,
+    hasSpaceFor: (bytes) => hasDiskSpace(directory, bytes, files, reserveShare),
+    onProgress: () => cancellation.signal.throwIfAborted(),
+  });
+};
+
+const service = {
+  /** Called once per process. */
+  drill: (request: DrillRequest) => {
+    work = run(request);
+    return work;
+  },
+};
+
+export type DrillService = typeof service;
+
+lowerPriority();
+serveJob(service, () => {
+  cancellation.abort();
+  return work?.catch(() => undefined);
+});

@@ -1,0 +1,169 @@
+// One restore drill: verifies the last two stages of a store as `stockade backups verify` does, and
+// compares the checksums of a share of the other objects.
+
+import { createHash } from 'node:crypto';
+import { dirname } from 'node:path';
+import { describeFailure } from '#backup/describe-failure.ts';
+import type { ReplayOptions } from '#backup/restore/replay.ts';
+import { replayStage, type Stage, stagesOf, verifyStages } from '#backup/restore/verify.ts';
+import { writeObject } from '#backup/store/backup-store.ts';
+import { type Catalog, readCatalog, withoutObjects } from '#backup/store/catalog.ts';
+import { type Damage, findCorruption } from '#backup/store/damage.ts';
+import {
+  type Backup,
+  readManifest,
+  type Segment,
+  shortClusterId,
+} from '#backup/store/object-names.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { toJobError } from '#ipc/job.ts';
+
+/** This many consecutive drills check every object. */
+const roundsPerRotation = 7;
+/** A replay needs room for the database, and for a second one during a VACUUM or a load. */
+const spaceFactor = 2;
+
+export interface DrillTask {
+  readonly cluster: string;
+  /** Selects the share of the older objects. Each drill has the next number. */
+  readonly round: number;
+  /** The objects that were corrupt before. They are checked again, and not replayed. */
+  readonly corrupt: readonly string[];
+}
+
+export interface DrillOptions extends ReplayOptions {
+  /** Whether the node has enough free space if this many bytes are written. */
+  readonly hasSpaceFor: (bytes: number) => boolean;
+}
+
+export interface DrillResult {
+  /** `checksums`: the objects are encrypted, and there is no key to replay them with. */
+  readonly checked: 'restore' | 'checksums';
+  /** All objects that are known to be corrupt. */
+  readonly corrupt: readonly Damage[];
+  /** Absent if the drill succeeded. `corrupt` stands for a corrupt object that was not known. */
+  readonly fault?: { readonly code: ErrorCode | 'corrupt'; readonly message: string };
+}
+
+type StoreObject = Backup | Segment;
+
+const objectsOf = ({ run, backup, next, lastIndex }: Stage): readonly StoreObject[] => [
+  backup,
+  ...run.segments.filter((one) => one.lastIndex > backup.index && one.firstIndex <= lastIndex),
+  ...(next === undefined ? [] : [next]),
+];
+
+const roundOf = (name: string): number =>
+  createHash('sha256').update(name).digest().readUInt32BE() % roundsPerRotation;
+
+class Drill {
+  readonly #task: DrillTask;
+  readonly #options: DrillOptions;
+  readonly #corrupt = new Map<string, Damage>();
+  readonly #compared = new Set<string>();
+  #checked: DrillResult['checked'] = 'restore';
+
+  constructor(task: DrillTask, options: DrillOptions) {
+    this.#task = task;
+    this.#options = options;
+  }
+
+  async run(): Promise<DrillResult> {
+    const { round, corrupt: known } = this.#task;
+    const { backups, segments } = await this.#list();
+    await this.#compareChecksums(
+      [...backups, ...segments].filter(
+        ({ name }) => known.includes(name) || roundOf(name) === round % roundsPerRotation,
+      ),
+    );
+    const error = (await this.#verifyNewest()) ?? (await this.#probe());
+    const corrupt = [...this.#corrupt.values()];
+    const result = { checked: this.#checked, corrupt };
+    const found = corrupt.findLast(({ name }) => !known.includes(name));
+    if (found) return { ...result, fault: { code: 'corrupt', message: `${found.message}.` } };
+    if (error) return { ...result, fault: { code: error.code, message: describeFailure(error) } };
+    return result;
+  }
+
+  async #list(): Promise<Catalog> {
+    const catalog = await readCatalog(this.#options.store, this.#task.cluster);
+    return withoutObjects(catalog, new Set(this.#corrupt.keys()));
+  }
+
+  /** Returns the last fault, which is the closest to the newest state. */
+  async #verifyNewest(): Promise<CodedError | undefined> {
+    const list = () => this.#list();
+    const stages = stagesOf(await list()).slice(-2);
+    let error: CodedError | undefined;
+    for await (const result of verifyStages(stages, list, (stage) => this.#verify(stage))) {
+      if (result instanceof CodedError) error = result;
+    }
+    return error;
+  }
+
+  async #verify(stage: Stage): Promise<Stage> {
+    const objects = objectsOf(stage);
+    const needed = objects.filter((object) => object !== stage.next);
+    if (this.#options.identities.length === 0 && needed.some(({ name }) => name.endsWith('.age'))) {
+      this.#checked = 'checksums';
+      await this.#compareChecksums(objects);
+      return stage;
+    }
+    try {
+      await this.#replay(stage);
+      return stage;
+    } catch (error) {
+      // Find the object that is at fault, if one is.
+      await this.#compareChecksums(objects);
+      throw error;
+    }
+  }
+
+  async #replay(stage: Stage): Promise<void> {
+    const { store, onProgress } = this.#options;
+    const { databaseBytes } = await readManifest(store, stage.backup.name);
+    this.#requireSpace(spaceFactor * databaseBytes);
+    await replayStage(stage, {
+      ...this.#options,
+      onProgress: (progress) => {
+        // The node's own files grow meanwhile, and take precedence.
+        this.#requireSpace(0);
+        onProgress(progress);
+      },
+    });
+  }
+
+  #requireSpace(bytes: number): void {
+    const { hasSpaceFor, path } = this.#options;
+    if (hasSpaceFor(bytes)) return;
+    throw new CodedError('disk_full', `${dirname(path)} has too little space for a replay`, {
+      hint: 'Free some disk space, or set backup.auto.drillInterval to off.',
+    });
+  }
+
+  async #compareChecksums(objects: readonly StoreObject[]): Promise<void> {
+    for (const object of objects) {
+      if (this.#compared.has(object.name)) continue;
+      const damage = await findCorruption(this.#options.store, object);
+      if (damage !== undefined) this.#corrupt.set(object.name, damage);
+      this.#compared.add(object.name);
+    }
+  }
+
+  /** An idle cluster makes no other upload or deletion, and would not learn that they fail. */
+  async #probe(): Promise<CodedError | undefined> {
+    const { store } = this.#options;
+    const name = `stockade-probe-${shortClusterId(this.#task.cluster)}`;
+    try {
+      await writeObject(store, name, Buffer.from('Stockade checks that it may write here.\n'));
+      await store.remove(name);
+      return undefined;
+    } catch (error) {
+      return toJobError(error);
+    }
+  }
+}
+
+/** @throws CodedError `store_failed`, `format_too_new` */
+export const runDrill = (task: DrillTask, options: DrillOptions): Promise<DrillResult> =>
+  new Drill(task, options).run();

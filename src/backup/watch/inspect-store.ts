@@ -1,0 +1,113 @@
+// Compares a store with what the leader expects there. It costs one listing and one manifest.
+import type { BackupStore } from '#backup/store/backup-store.ts';
+import {
+  type Catalog,
+  type Range,
+  rangesOf,
+  readCatalog,
+  withoutObjects,
+} from '#backup/store/catalog.ts';
+import { corruptionFrom, type Damage, findHoles, missingBackup } from '#backup/store/damage.ts';
+import { type Backup, backupFrom, readManifest, type Segment } from '#backup/store/object-names.ts';
+
+/** Bounds the status. The newest are kept. */
+const damageMax = 200;
+
+export interface KnownDamage extends Damage {
+  /** The newest intact backup when the damage was found, or empty. */
+  readonly newestBackup?: string;
+}
+
+/** What earlier inspections and drills have found. */
+export interface Expectation {
+  readonly backups: readonly Backup[];
+  readonly damage: readonly KnownDamage[];
+  /** Retention may delete what precedes a backup older than this, in ms since the Unix epoch. */
+  readonly keptFromMs: number;
+}
+
+export interface Inspection {
+  readonly backups: readonly Backup[];
+  /** Oldest first. */
+  readonly damage: readonly KnownDamage[];
+  /** The part of `damage` after whose discovery no backup was stored. */
+  readonly openDamage: readonly KnownDamage[];
+  /** They leave out the corrupt objects. */
+  readonly ranges: readonly Range[];
+  /** Whether the newest state depends on something that is missing or corrupt. */
+  readonly needsBackup: boolean;
+  /** Whether the store has the last segment that the leader wrote. */
+  readonly hasLastSegment: boolean;
+}
+
+type Position = Pick<Backup, 'timeline' | 'index'>;
+
+const compare = (left: Position, right: Position): number =>
+  left.timeline - right.timeline || left.index - right.index;
+
+/**
+ * @param last the leader's last segment before the listing. Later ones may be listed in part.
+ * @throws CodedError `store_failed`, `format_too_new`
+ */
+export const inspectStore = async (
+  store: BackupStore,
+  last: Segment,
+  expected: Expectation,
+): Promise<Inspection> => {
+  const listed = await readCatalog(store, last.cluster);
+  const end = { timeline: last.timeline, index: last.lastIndex };
+  const corrupt = await findCorrupt(store, listed, expected);
+  const intact = withoutObjects(listed, new Set(corrupt.map(({ name }) => name)));
+  const newest = intact.backups.at(-1);
+  const holes = findHoles(listed, true).filter((hole) => compare(hole, end) < 0);
+  const base = listed.backups.findLast(({ createdMs }) => createdMs < expected.keptFromMs);
+  const missing = [...holes, ...findMissingBackups(listed, expected)].filter(
+    (one) => base === undefined || compare(one, base) > 0,
+  );
+  const known = new Map(expected.damage.map(({ name, newestBackup }) => [name, newestBackup]));
+  const newestName = newest?.name ?? '';
+  const damage = [...missing, ...corrupt]
+    .sort(compare)
+    .slice(-damageMax)
+    .map((one) => ({ ...one, newestBackup: known.get(one.name) ?? newestName }));
+  const openDamage = damage.filter(({ newestBackup }) => newestBackup === newestName);
+  const ranges = rangesOf(intact);
+  const reachesEnd = ({ timeline, lastIndex }: Pick<Range, 'timeline' | 'lastIndex'>): boolean =>
+    timeline === end.timeline && lastIndex >= end.index;
+  return {
+    backups: listed.backups,
+    damage,
+    openDamage,
+    ranges,
+    needsBackup:
+      newest === undefined ||
+      !ranges.some(reachesEnd) ||
+      openDamage.some((one) => compare(one, newest) >= 0),
+    hasLastSegment: listed.segments.some(reachesEnd),
+  };
+};
+
+/** Reading the newest manifest also shows that the store allows downloads. */
+const findCorrupt = async (
+  store: BackupStore,
+  { backups, segments }: Catalog,
+  { damage }: Expectation,
+): Promise<readonly Damage[]> => {
+  const names = new Set([...backups, ...segments].map(({ name }) => name));
+  const known = damage.filter(({ kind, name }) => kind === 'corrupt' && names.has(name));
+  const newest = backups.findLast((backup) => !known.some(({ name }) => name === backup.name));
+  if (newest === undefined) return known;
+  try {
+    await readManifest(store, newest.name);
+    return known;
+  } catch (error) {
+    return [...known, corruptionFrom(newest, error)];
+  }
+};
+
+const findMissingBackups = (listed: Catalog, { backups, damage }: Expectation): Damage[] => {
+  const reported = damage.flatMap(({ name }) => backupFrom(name) ?? []);
+  const missing = new Map([...backups, ...reported, ...listed.lost].map((one) => [one.name, one]));
+  for (const { name } of listed.backups) missing.delete(name);
+  return [...missing.values()].map(missingBackup);
+};

@@ -1,0 +1,156 @@
+// Has the leader's store inspected once a minute. It raises the alarms, tells the archiver which
+// ranges were seen, and asks for a new backup if the newest state is at risk.
+import { EventEmitter } from 'node:events';
+import type { Archiver } from '#backup/archive/archiver.ts';
+import { describeFailure } from '#backup/describe-failure.ts';
+import type { Damage } from '#backup/store/damage.ts';
+import type { Backup } from '#backup/store/object-names.ts';
+import type { Clock } from '#io/clock.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
+import type { Sample } from '#telemetry/exposition.ts';
+import type { Inspection } from './inspect-store.ts';
+
+const tickMs = 250;
+/** From the end of one inspection to the next. */
+const intervalMs = 60_000;
+const retryMs = 15_000;
+/** The delay while a backup is ahead of the archive, which splits the newest range. */
+const catchUpMs = 2000;
+/** An inspection that takes longer raises the alarm. */
+const inspectionMsMax = 120_000;
+
+export interface StoreWatchOptions {
+  readonly archiver: Archiver;
+  /** The period of retention. Undefined: forever. */
+  readonly keepForMs: number | undefined;
+  /** Whether this node is the leader and its data can be trusted. */
+  readonly mayRun: () => boolean;
+  readonly alarms: Alarms;
+  readonly clock: Clock;
+}
+
+/** Emits `repair` with the name of the newest backup, if another is needed although none is due. */
+export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
+  readonly #options: StoreWatchOptions;
+  readonly #timer: NodeJS.Timeout;
+  /** Monotonic times: of the next inspection, and of the start of the running one. */
+  #nextMs = 0;
+  #startMs: number | undefined;
+  #isWanted = false;
+  /** The backups of the last listing. */
+  #backups: readonly Backup[] = [];
+  /** What a drill has found since the last inspection. */
+  #corrupt: readonly Damage[] | undefined;
+
+  constructor(options: StoreWatchOptions) {
+    super();
+    this.#options = options;
+    this.#timer = setInterval(() => this.#tick(), tickMs);
+    options.archiver.on('started', () => this.inspectSoon());
+    options.archiver.on('moved', () => {
+      this.#backups = [];
+      this.#corrupt = undefined;
+    });
+  }
+
+  /** The keys of the section `backups` of `/status`. */
+  status() {
+    const { damage } = this.#options.archiver.findings;
+    return { damage: damage.map(({ message }) => message) };
+  }
+
+  /** For `/metrics`. */
+  samples(): readonly Sample[] {
+    const value = this.#options.archiver.findings.damage.length;
+    return [{ name: 'stockade_backup_damaged_objects', labels: {}, value }];
+  }
+
+  /** Call it when the store has changed. */
+  inspectSoon(): void {
+    this.#isWanted = true;
+    this.#tick();
+  }
+
+  /** Replaces the list of corrupt objects. */
+  setCorrupt(corrupt: readonly Damage[]): void {
+    this.#corrupt = corrupt;
+    this.inspectSoon();
+  }
+
+  /** Asks for a backup to succeed the newest one that was seen. */
+  requestRepair(): void {
+    this.emit('repair', this.#backups.at(-1)?.name ?? '');
+  }
+
+  stop(): void {
+    clearInterval(this.#timer);
+  }
+
+  #tick(): void {
+    const { archiver, mayRun, alarms, clock } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (!mayRun()) {
+      // The new leader takes over the alarms.
+      alarms.clear('store_failed');
+      alarms.clear('backup_damaged');
+    } else if (this.#startMs !== undefined) {
+      if (nowMs - this.#startMs < inspectionMsMax) return;
+      alarms.raise('store_failed', 'the backup store was not listed in two minutes. Check it.');
+    } else if (archiver.timeline !== undefined && (this.#isWanted || nowMs >= this.#nextMs)) {
+      this.#isWanted = false;
+      this.#startMs = nowMs;
+      void this.#inspect().then((delayMs) => {
+        this.#startMs = undefined;
+        this.#nextMs = clock.monotonicMs() + delayMs;
+      });
+    }
+  }
+
+  /** Returns the delay until the next inspection. */
+  async #inspect(): Promise<number> {
+    const { archiver, keepForMs, alarms, clock } = this.#options;
+    const corrupt = this.#corrupt;
+    const keptFromMs = keepForMs === undefined ? 0 : clock.wallMs() - keepForMs;
+    try {
+      const damage = this.#knownDamage();
+      const result = await archiver.inspect({ backups: this.#backups, damage, keptFromMs });
+      if (result === undefined) return retryMs;
+      if (this.#corrupt === corrupt) this.#corrupt = undefined;
+      this.#report(result);
+      if (result.removeError === '') alarms.clear('store_failed');
+      else alarms.raise('store_failed', `merged segments are not deleted: ${result.removeError}`);
+      return result.isAhead ? catchUpMs : intervalMs;
+    } catch (error) {
+      alarms.raise('store_failed', `the backup store cannot be checked: ${describeFailure(error)}`);
+      return retryMs;
+    }
+  }
+
+  #knownDamage(): Inspection['damage'] {
+    const { damage } = this.#options.archiver.findings;
+    if (this.#corrupt === undefined) return damage;
+    return [
+      ...damage.filter(({ kind }) => kind === 'missing'),
+      ...this.#corrupt.map((found) => ({
+        ...damage.find(({ name }) => name === found.name),
+        ...found,
+      })),
+    ];
+  }
+
+  #report({ backups, damage, openDamage, needsBackup }: Inspection): void {
+    const { archiver, alarms } = this.#options;
+    this.#backups = backups;
+    archiver.findings.damage = damage;
+    const newest = openDamage.at(-1);
+    if (newest === undefined) alarms.clear('backup_damaged');
+    else {
+      const others = openDamage.length > 1 ? `, and ${openDamage.length - 1} more` : '';
+      const effect = needsBackup
+        ? 'A new backup is being taken.'
+        : 'The newest state can still be restored.';
+      alarms.raise('backup_damaged', `${newest.message}${others}. ${effect}`);
+    }
+    if (needsBackup) this.requestRepair();
+  }
+}

@@ -1,0 +1,108 @@
+// The backup components of a leader, with their processes, on a real database and an S3 server.
+// The test takes the place of Raft, and moves the clock.
+import { EventEmitter } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { type BackupsOptions, openBackups } from '#backup/open-backups.ts';
+import { parseConfig } from '#config/config.ts';
+import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
+import { invariant } from '#invariant.ts';
+import { systemEffects } from '#io/effects.ts';
+import { logIndex, term } from '#raft/types.ts';
+import { type AlarmName, Alarms } from '#telemetry/alarms.ts';
+import { createLogger } from '#telemetry/logger.ts';
+import { S3Server } from '#test/backup/store/s3-server.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
+import { ArchivedDatabase, cluster } from './support.ts';
+
+export const minuteMs = 60_000;
+
+export const startLeader = async (t: TestContext, settings: Readonly<Record<string, string>>) => {
+  const server = await S3Server.start(t, { plain: true });
+  const database = new ArchivedDatabase(t);
+  const { directory, storeFile, pending: entries } = database;
+  const setStoreFile = (overrides = {}): void =>
+    writeFileSync(storeFile, JSON.stringify(server.settings({ insecure: true, ...overrides })));
+  setStoreFile();
+  database.write(['CREATE TABLE t(a)']);
+
+  let aheadMs = 0;
+  const { clock: system } = systemEffects;
+  const clock = { ...system, monotonicMs: () => system.monotonicMs() + aheadMs };
+  const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
+  /** Every message, because an alarm can clear before a test sees it. */
+  const raised: string[] = [];
+  const alarms = new (class extends Alarms {
+    override raise(name: AlarmName, message: string): void {
+      raised.push(`${name}: ${message}`);
+      super.raise(name, message);
+    }
+  })(log, clock.wallMs);
+  const flags = { 'backup.auto.store': storeFile, 'backup.auto.interval': '24h', ...settings };
+  const config = parseConfig({
+    flags: new Map(Object.entries({ ...flags, 'node.name': 'n1', 'node.data': directory })),
+    environment: {},
+    file: { path: join(directory, 'node.yaml'), text: '' },
+  });
+  const read = (from: number) => entries.filter(({ index }) => index >= from);
+  const feed = new (class extends EventEmitter {
+    get settledIndex(): number {
+      return database.index;
+    }
+  })();
+  const backups = openBackups({
+    config,
+    identity: { cluster: clusterIdFrom(cluster), name: nodeNameFrom('n1') },
+    neutralizedIndex: 0,
+    mayRun: () => true,
+    hasDiskSpace: () => true,
+    raft: { cachedEntries: read, softState: { role: 'leader', term: term(1), leader: undefined } },
+    raftLog: { read: async (from) => read(from) },
+    feed: feed as BackupsOptions["feed"],
+    rounds: { request: async () => ({ kind: 'index', index: logIndex(database.index) }) },
+    calls: { serve: () => undefined, tryCall: async () => undefined },
+    alarms,
+    effects: { ...systemEffects, clock },
+    log,
+  });
+  invariant(backups !== undefined, 'backups are configured');
+  t.after(backups.stop);
+
+  /** Waits for a condition. For each real second, a simulated minute passes if no process works. */
+  const until = async (description: string, condition: () => boolean): Promise<void> => {
+    const timer = setInterval(() => {
+      const { running, drill } = backups.status().backups;
+      if (running === null && drill?.running !== true) aheadMs += minuteMs;
+    }, 1000);
+    await eventually(description, async () => condition()).finally(() => clearInterval(timer));
+  };
+  const isHealthy = (): boolean =>
+    alarms.active.length === 0 &&
+    backups.status().archive.ranges.at(-1)?.last_index === database.index;
+  return {
+    server,
+    database,
+    alarms,
+    status: backups.status,
+    setStoreFile,
+    until,
+    pass: (ms: number): void => {
+      aheadMs += ms;
+    },
+    untilHealthy: () => until('all can be restored, and no alarm is active', isHealthy),
+    /** Waits for a new alarm that matches `NAME: MESSAGE`. */
+    untilRaised: (pattern: RegExp) => {
+      raised.length = 0;
+      return until(String(pattern), () => raised.some((line) => pattern.test(line)));
+    },
+    /** Writes a row, and returns the name of its segment. */
+    insert: async (): Promise<string> => {
+      const index = database.write(['INSERT INTO t VALUES(random())']);
+      await eventually('the row is archived', async () => {
+        return backups.status().archive.archived_index === index;
+      });
+      return [...server.objects.keys()].findLast((name) => name.includes('-log-')) ?? '';
+    },
+  };
+};

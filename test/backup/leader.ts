@@ -1,7 +1,7 @@
 // The backup components of a leader, with their processes, on a real database and an S3 server.
 // The test takes the place of Raft, and moves the clock.
 import { EventEmitter } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { type BackupsOptions, openBackups } from '#backup/open-backups.ts';
@@ -17,6 +17,8 @@ import { eventually } from '#test/e2e/support/cluster.ts';
 import { ArchivedDatabase, cluster } from './support.ts';
 
 export const minuteMs = 60_000;
+
+const exampleConfig = join(import.meta.dirname, '../../config/node.yaml');
 
 export const startLeader = async (t: TestContext, settings: Readonly<Record<string, string>>) => {
   const server = await S3Server.start(t, { plain: true });
@@ -43,7 +45,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
   const config = parseConfig({
     flags: new Map(Object.entries({ ...flags, 'node.name': 'n1', 'node.data': directory })),
     environment: {},
-    file: { path: join(directory, 'node.yaml'), text: '' },
+    file: { path: exampleConfig, text: readFileSync(exampleConfig, 'utf8') },
   });
   const read = (from: number) => entries.filter(({ index }) => index >= from);
   const feed = new (class extends EventEmitter {

@@ -1,12 +1,13 @@
-// Compares the write rate with and without the archive, and the rate of replay with that of the
-// writes. Both clusters have three nodes, and the store is a directory on their disk. Needs wrk.
+// Compares the write rate with and without the archive and during restore drills, and the rate of
+// replay with that of the writes. The argument is the length of a run in seconds.
+// All clusters have three nodes, and the store is a directory on their disk. Needs wrk.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { removeDirectory } from '#test/e2e/support/cluster.ts';
+import { eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { servers, startStockade } from './clusters.ts';
@@ -40,8 +41,21 @@ const measureRestore = async () => {
   return { entries, rate: (1000 * entries) / (performance.now() - startMs), peakMiB };
 };
 
+/** Runs alone, because its drills would slow the other clusters. */
+const measureDrills = async () => {
+  const cluster = await startStockade(program, join(directory, 'drilled'), 3, 'drilled');
+  const [writes = assert.fail()] = alternate([[cluster, literalUpdate]], seconds);
+  const endMs = Date.now();
+  const drillSeconds = await eventually('the last drill succeeds', async () => {
+    const drill = JSON.parse(await cluster.get('/status?key=backups.drill'));
+    assert.equal(drill.last_failure, null);
+    return Date.parse(drill.last_success?.at) > endMs && Number(drill.last_success.seconds);
+  });
+  return { ...writes, drillSeconds };
+};
+
 try {
-  const archived = await startStockade(program, join(directory, 'archived'), 3, true);
+  const archived = await startStockade(program, join(directory, 'archived'), 3, 'on');
   const plain = await startStockade(program, join(directory, 'plain'), 3);
   const [on, off] = alternate(
     [archived, plain].map((cluster) => [cluster, literalUpdate]),
@@ -50,12 +64,15 @@ try {
   assert.ok(on !== undefined && off !== undefined);
   await stopServers();
   const replay = await measureRestore();
+  const drilled = await measureDrills();
   const lines = [
     `without the archive: ${off.rate.toFixed()} writes/s, ${off.cpu.toFixed()} µs of CPU each`,
     `with the archive: ${on.rate.toFixed()} writes/s, ${on.cpu.toFixed()} µs of CPU each`,
     `ratio: ${(on.rate / off.rate).toFixed(2)} (target: 0.9)`,
     `replay: ${replay.entries} entries at ${replay.rate.toFixed()}/s, in ${replay.peakMiB.toFixed()} MiB`,
     `ratio: ${(replay.rate / on.rate).toFixed(1)} (target: 5)`,
+    `during drills: ${drilled.rate.toFixed()} writes/s; the last took ${drilled.drillSeconds.toFixed(1)} s, after a pause of 1 s`,
+    `ratio: ${(drilled.rate / on.rate).toFixed(2)} (target: 0.8)`,
   ];
   process.stdout.write(`${lines.join('\n')}\n`);
 } finally {

@@ -4,6 +4,10 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
+import { upLayout } from '#cli/up/layout.ts';
+import { prepareDirectory } from '#cli/up/prepare.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { cryptoRandom } from '#io/random.ts';
 import { type ClusterFile, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { setupStatements } from './workloads.ts';
@@ -74,15 +78,23 @@ const prepare = async (
 
 /**
  * @param program the bundled main program of `stockade`
- * @param archives archive the writes, which rqlite cannot
+ * @param archive whether to archive the writes, which rqlite cannot, and to run one drill after another
  */
 export const startStockade = async (
   program: string,
   directory: string,
   count: number,
-  archives = false,
+  archive: 'off' | 'on' | 'drilled' = 'off',
 ): Promise<BenchCluster> => {
   const portBase = await freePortBase(count);
+  if (archive === 'drilled') {
+    const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
+    prepareDirectory({ root: directory, count, portBase, archives: true, ...effects });
+    // Each file ends with the section backup.auto.
+    for (const { config } of upLayout(directory, count, portBase).nodes) {
+      appendFileSync(config, '    drillInterval: 1s\n');
+    }
+  }
   startServer(process.execPath, [
     program,
     'up',
@@ -90,7 +102,7 @@ export const startStockade = async (
     directory,
     `--port-base=${portBase}`,
     `--nodes=${count}`,
-    ...(archives ? [] : ['--no-archive']),
+    ...(archive === 'off' ? ['--no-archive'] : []),
   ]);
   const path = join(directory, 'cluster.json');
   await eventually('Stockade has started', () => Promise.resolve(existsSync(path)));

@@ -1,10 +1,9 @@
 // The backup components of a leader, with their processes, on a real database and an S3 server.
 // The test takes the place of Raft, and moves the clock.
-import { EventEmitter } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { type BackupsOptions, openBackups } from '#backup/open-backups.ts';
+import { openBackups } from '#backup/open-backups.ts';
 import { parseConfig } from '#config/config.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
@@ -40,7 +39,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
       raised.push(`${name}: ${message}`);
       super.raise(name, message);
     }
-  })(log, clock.wallMs);
+  })(log, () => clock.wallMs());
   const flags = { 'backup.auto.store': storeFile, 'backup.auto.interval': '24h', ...settings };
   const config = parseConfig({
     flags: new Map(Object.entries({ ...flags, 'node.name': 'n1', 'node.data': directory })),
@@ -48,11 +47,13 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     file: { path: exampleConfig, text: readFileSync(exampleConfig, 'utf8') },
   });
   const read = (from: number) => entries.filter(({ index }) => index >= from);
-  const feed = new (class extends EventEmitter {
+  const feed = {
     get settledIndex(): number {
       return database.index;
-    }
-  })();
+    },
+    // The events announce loads, and there are none.
+    on: () => undefined as never,
+  };
   const backups = openBackups({
     config,
     identity: { cluster: clusterIdFrom(cluster), name: nodeNameFrom('n1') },
@@ -61,7 +62,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     hasDiskSpace: () => true,
     raft: { cachedEntries: read, softState: { role: 'leader', term: term(1), leader: undefined } },
     raftLog: { read: async (from) => read(from) },
-    feed: feed as BackupsOptions["feed"],
+    feed,
     rounds: { request: async () => ({ kind: 'index', index: logIndex(database.index) }) },
     calls: { serve: () => undefined, tryCall: async () => undefined },
     alarms,

@@ -1,6 +1,5 @@
-// Bundles each program into one script, with a copy of load-program.cjs as its entry point. One
-// large file starts faster than hundreds of modules. Dependencies stay external, so that users can
-// update a vulnerable one.
+// Bundles each program into one script, which starts faster than hundreds of modules. Dependencies
+// stay external, so that users can update a vulnerable one.
 //
 //   node tools/bundle.mjs DIRECTORY    builds the programs there
 //   node tools/bundle.mjs              prints the directory of a build of the current sources
@@ -46,7 +45,7 @@ const rewritePaths = (program) => ({
       const relativePath = relative(dirname(join(root, program)), path).replace(/\.ts$/, '.js');
       const contents = readFileSync(path, 'utf8')
         .replaceAll('import.meta.url', `new URL(${JSON.stringify(relativePath)}, programUrl)`)
-        .replaceAll('import.meta.dirname', 'programDirectory')
+        .replaceAll('import.meta.dirname', '__dirname')
         .replaceAll(/\.ts(['`])/g, '.js$1');
       return { contents, loader: 'ts' };
     });
@@ -64,39 +63,6 @@ const inlineLicenses = {
   },
 };
 
-/** Slow modules, loaded on the first call of one of their functions. */
-const slowModules = new Set(
-  ['crypto', 'dns/promises', 'fs/promises', 'http', 'https', 'stream/promises'].map(
-    (name) => `node:${name}`,
-  ),
-);
-
-const lazyHelper =
-  'const lazy = (name) => { let call; return (...args) => (call ??= load(name))(...args); };';
-
-/**
- * Importing a built-in module evaluates all its lazy exports, such as WebCrypto in node:crypto.
- * This loads only the exports that are used.
- */
-const leanBuiltins = {
-  name: 'lean-builtins',
-  setup: ({ onResolve, onLoad }) => {
-    onResolve({ filter: /^node:/ }, ({ path }) => ({ path, namespace: 'builtin' }));
-    onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => {
-      const module = `process.getBuiltinModule('${path}')`;
-      const lines = Object.entries(Object.getOwnPropertyDescriptors(process.getBuiltinModule(path)))
-        .filter(([, { enumerable }]) => enumerable)
-        .map(([name, { value }]) => {
-          const isLazy =
-            slowModules.has(path) && typeof value === 'function' && /^[a-z]/.test(name);
-          return `export const ${name} = /* @__PURE__ */ ${isLazy ? 'lazy' : 'load'}('${name}');`;
-        });
-      const prelude = `const load = (name) => ${module}[name]; export default /* @__PURE__ */ ${module};`;
-      return { contents: [prelude, lazyHelper, ...lines].join('\n') };
-    });
-  },
-};
-
 const isUpToDate = ({ path, contents }) => existsSync(path) && readFileSync(path).equals(contents);
 
 /** Leaves an identical file untouched, because another process may be reading it. */
@@ -108,40 +74,27 @@ const write = ({ path, contents }) => {
   renameSync(temporary, path);
 };
 
-const loader = readFileSync(join(root, 'tools', 'load-program.cjs'), 'utf8');
-
-/**
- * A bundle is one function, which the loader calls. esbuild sets `module.exports` even if a program
- * exports only types.
- */
-const banner = `(function (require, programFile) {
-'use strict';
-const module = {};
-const programUrl = require('node:url').pathToFileURL(programFile);
-const programDirectory = require('node:path').dirname(programFile);`;
+const banner = `'use strict';
+const programUrl = require('node:url').pathToFileURL(__filename);`;
 
 const bundle = async (program, target) => {
-  const path = join(target, program.replace(/\.ts$/, '.js'));
   const { build } = await import('esbuild');
   const { outputFiles } = await build({
     entryPoints: [join(root, program)],
-    outfile: path.replace(/\.js$/, '.bundle.js'),
+    outfile: join(target, program.replace(/\.ts$/, '.js')),
     bundle: true,
     external,
     platform: 'node',
     target: 'node24',
     format: 'cjs',
-    // A vm.Script cannot call import(), so packages that load on demand use require().
+    // Packages that load on demand use require(), like all others.
     supported: { 'dynamic-import': false },
     banner: { js: banner },
-    footer: { js: '})' },
     logLevel: 'warning',
     write: false,
-    plugins: [inlineLicenses, rewritePaths(program), leanBuiltins],
+    plugins: [inlineLicenses, rewritePaths(program)],
   });
   for (const file of outputFiles) write(file);
-  const toRoot = JSON.stringify(relative(dirname(path), target));
-  write({ path, contents: Buffer.from(loader.replace("'ROOT'", toRoot)) });
 };
 
 /** One script and one style sheet for browsers, which include their packages and fonts. */
@@ -175,7 +128,7 @@ export const bundlePrograms = async (target) => {
 /** Changes whenever a file that affects the bundles is added, removed or modified. */
 const sourcesStamp = () => {
   const hash = createHash('sha256').update(process.version);
-  const build = ['package.json', 'package-lock.json', 'tools/bundle.mjs', 'tools/load-program.cjs'];
+  const build = ['package.json', 'package-lock.json', 'tools/bundle.mjs'];
   for (const path of [...sources, ...build]) {
     const status = statSync(join(root, path), { throwIfNoEntry: false });
     hash.update(`${path} ${status?.size} ${status?.ctimeMs}\n`);

@@ -62,16 +62,17 @@ const files = (paths.length === 0 ? suite() : paths.flatMap(findTestFiles))
 const fromSources = process.env.STOCKADE_TEST_SOURCES === '1';
 const programs = fromSources ? root : await currentPrograms();
 
-// The cache saves every test process from stripping types again. It must be the programs' own
-// cache directory, because a node refuses to start with any other.
-const codeCache = join(programs, 'build', 'code-cache');
-const env = { ...process.env, NODE_COMPILE_CACHE: codeCache };
+// The cache of src/io/code-cache.ts saves every test process from stripping types again. It is not
+// set in the environment, which the nodes inherit: they would refuse to start.
+const codeCache = JSON.stringify(join(root, 'build', 'code-cache'));
+const enableCache = `import module from 'node:module'; module.enableCompileCache(${codeCache});`;
 
 // Four files at once keep two cores busy: many wait for elections, disks and timeouts.
 const child = spawn(
   process.execPath,
   [
     '--disable-warning=ExperimentalWarning',
+    `--import=data:text/javascript,${encodeURIComponent(enableCache)}`,
     '--test',
     '--test-concurrency=4',
     '--test-reporter=spec',
@@ -80,7 +81,7 @@ const child = spawn(
   ],
   {
     stdio: 'inherit',
-    env: fromSources ? env : { ...env, STOCKADE_TEST_PROGRAMS: programs },
+    env: fromSources ? process.env : { ...process.env, STOCKADE_TEST_PROGRAMS: programs },
   },
 );
 child.on('exit', (code) => process.exit(code ?? 1));

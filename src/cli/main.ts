@@ -3,7 +3,6 @@
 import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { runProgram } from '#command-line/program.ts';
-import { enableCodeCache } from '#io/code-cache.ts';
 import { version } from '#version.ts';
 
 const oldestNodeMajor = 24;
@@ -15,7 +14,6 @@ if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
 }
 // Without a listener, Node.js would open a debugger port that any local user can reach.
 process.on('SIGUSR1', () => undefined);
-enableCodeCache();
 
 /** `run` stays resident and health checks run often, so these load only their own code. */
 const loadCommands = async (name = ''): Promise<readonly CommandUnknownOpts[]> => {

@@ -3,7 +3,6 @@
 import { exitCodes } from '#command-line/exit-code.ts';
 import { formatAddress, type NodeConfig, unknownVariables } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { setHeapGrowth } from '#io/garbage-collector.ts';
 import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
@@ -60,7 +59,6 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
         feed: () => void notify('WATCHDOG=1'),
       }),
     );
-    scheduleCodeCacheWrite();
     setHeapGrowth(50);
   });
   reload = () => void node.reload();

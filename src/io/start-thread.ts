@@ -1,23 +1,15 @@
-// Starts worker threads. They do not inherit the compile cache, so a JavaScript prelude enables it.
+// Starts worker threads.
 import { Worker, type WorkerOptions } from 'node:worker_threads';
 import { codeCacheEnvironment } from './code-cache.ts';
 
 /**
  * @param program the file of the thread's program
- * @returns a thread with an empty environment, which keeps the process alive until it exits
+ * @returns a thread that inherits no environment, and keeps the process alive until it exits
  */
 export const startThread = (
   program: URL,
   options: Pick<WorkerOptions, 'name' | 'workerData' | 'transferList' | 'trackUnmanagedFds'>,
-): Worker => {
-  // A bundle has its own code cache.
-  if (program.pathname.endsWith('.js')) return new Worker(program, { ...options, env: {} });
-  const cache = JSON.stringify(codeCacheEnvironment.NODE_COMPILE_CACHE);
-  const text = `const { enableCompileCache, flushCompileCache } = require('node:module');
-enableCompileCache(${cache});
-import(${JSON.stringify(program.href)}).then(() => flushCompileCache());`;
-  return new Worker(text, { ...options, eval: true, env: {} });
-};
+): Worker => new Worker(program, { ...options, env: codeCacheEnvironment(program.pathname) });
 
 /** A thread holds about 9 MiB, and starts in 20 ms. */
 export const threadIdleMs = 3000;

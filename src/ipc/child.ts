@@ -5,7 +5,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { type Server, Socket } from 'node:net';
 import { inspect } from 'node:util';
 import { invariant } from '#invariant.ts';
-import { codeCacheEnvironment } from '#io/code-cache.ts';
+import { codeCacheEnvironment, writeCodeCache } from '#io/code-cache.ts';
 import { extensionsEnvironment } from '#io/extension-list.ts';
 import { exitNow } from './lifecycle.ts';
 import type { ByteStream } from './link.ts';
@@ -20,7 +20,7 @@ export const runtimeOptions = [
 ] as const;
 
 /** By default glibc keeps freed memory in an arena per thread, about 4 MiB for each process. */
-export const runtimeEnvironment = { ...codeCacheEnvironment, MALLOC_ARENA_MAX: '1' } as const;
+export const runtimeEnvironment = { MALLOC_ARENA_MAX: '1' } as const;
 
 /** For a node and its writer. Under load, V8 would grow each young generation to over 100 MiB. */
 export const smallYoungGeneration = '--max-semi-space-size=4';
@@ -89,6 +89,7 @@ export const spawnChild = (options: ChildOptions): Child => {
       TZ: 'UTC',
       LC_ALL: 'C',
       ...runtimeEnvironment,
+      ...codeCacheEnvironment(options.file),
       ...extensionsEnvironment(),
       ...options.environment,
     },
@@ -117,6 +118,7 @@ export const spawnChild = (options: ChildOptions): Child => {
 
 /** Opens the pipe to the parent. Call once, in the child. The pipe closes if the child crashes. */
 export const pipeToParent = (): ByteStream => {
+  writeCodeCache();
   process.on('uncaughtException', (error) => {
     process.stderr.write(`${inspect(error)}\n`);
     exitNow(1);

@@ -3,7 +3,6 @@
 
 import { fileURLToPath } from 'node:url';
 import { CodedError, toCodedError } from '#errors.ts';
-import { writeCodeCache } from '#io/code-cache.ts';
 import { isDiskFull, systemErrorCode } from '#io/file-system.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { Channel, type Remote } from './channel.ts';
@@ -89,8 +88,6 @@ export const startJob = <Service>(
 
 /** In the job's process: serves the parent. When the channel closes, runs `cleanUp` and exits. */
 export const serveJob = (service: object, cleanUp?: () => unknown): Channel => {
-  // Write now: most jobs exit before `scheduleCodeCacheWrite` would fire.
-  writeCodeCache();
   const channel = new Channel(pipeToParent(), {
     frameBytesMax: resultFrameBytesMax,
     onClose: () => void Promise.resolve(cleanUp?.()).then(() => exitNow(0)),

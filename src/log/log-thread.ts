@@ -2,7 +2,7 @@
 import { parentPort } from 'node:worker_threads';
 import { invariant } from '#invariant.ts';
 import { systemClock } from '#io/clock.ts';
-import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
+import { writeCodeCache } from '#io/code-cache.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { systemTimers } from '#io/timers.ts';
@@ -18,6 +18,6 @@ port.once('message', (options: DurableLogOptions) => {
     { files: systemFiles, random: cryptoRandom, clock: systemClock, timers: systemTimers },
     (message, transfer) => port.postMessage(message, transfer),
   );
-  scheduleCodeCacheWrite();
+  writeCodeCache();
   port.on('message', (message: ToLogThread) => service.receive(message));
 });

@@ -2,7 +2,6 @@
 // machine, and that would expose its keys. This prevents accidents; it does not stop an attacker
 // who controls the environment.
 import { CodedError } from '#errors.ts';
-import { codeCacheEnvironment } from '#io/code-cache.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -15,9 +14,7 @@ const findUnsafeSetting = (environment: Environment): string | undefined => {
   const { NODE_OPTIONS = '', NODE_COMPILE_CACHE = '', SSLKEYLOGFILE = '' } = environment;
   if (environment['NODE_TLS_REJECT_UNAUTHORIZED'] === '0') return 'NODE_TLS_REJECT_UNAUTHORIZED';
   if (SSLKEYLOGFILE !== '') return 'SSLKEYLOGFILE';
-  if (!['', codeCacheEnvironment.NODE_COMPILE_CACHE].includes(NODE_COMPILE_CACHE)) {
-    return 'NODE_COMPILE_CACHE';
-  }
+  if (NODE_COMPILE_CACHE !== '') return 'NODE_COMPILE_CACHE';
   // Node.js removes quotes and escapes, and reads underscores as hyphens.
   const option = unsafeOption.exec(NODE_OPTIONS.replaceAll(/["\\]/g, '').replaceAll('_', '-'));
   return option === null ? undefined : `${option[0]} in NODE_OPTIONS`;

@@ -11,9 +11,10 @@ import { fileURLToPath } from 'node:url';
 import { spawnChild } from '#ipc/child.ts';
 import type { ByteStream } from '#ipc/link.ts';
 
-const start = (t: TestContext, program: string) => {
+const start = (t: TestContext, program: string, name = 'child.js') => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-child-'));
-  const file = join(directory, 'child.mjs');
+  const file = join(directory, name);
+  writeFileSync(join(directory, 'package.json'), '{"type":"module"}');
   writeFileSync(file, program);
   const child = spawnChild({
     file,
@@ -43,13 +44,14 @@ test('a child gets only the specified environment variables', async (t) => {
   const names = JSON.parse(await firstChunk(child.stream)) as string[];
   // The shell that sets the limits adds PWD, SHLVL and _ of its own, depending on which one it is.
   const ours = names.filter((name) => !['PWD', 'SHLVL', '_', 'OLDPWD'].includes(name));
-  assert.deepEqual(ours, ['LC_ALL', 'MALLOC_ARENA_MAX', 'NODE_COMPILE_CACHE', 'TZ']);
+  assert.deepEqual(ours, ['LC_ALL', 'MALLOC_ARENA_MAX', 'TZ']);
 });
 
-test("a child's code cache is next to the program, regardless of the working directory", async (t) => {
+test("only a child that runs from its sources has a code cache, which is next to them", async (t) => {
   const text = `${pipe}const { getCompileCacheDir } = await import('node:module');
 pipe.write(String(getCompileCacheDir()));`;
-  const child = start(t, text);
+  assert.equal(await firstChunk(start(t, text).stream), 'undefined');
+  const child = start(t, text, 'child.ts');
   const cacheDirectory = fileURLToPath(new URL('../../build/code-cache/', import.meta.url));
   assert.ok((await firstChunk(child.stream)).startsWith(cacheDirectory));
 });

@@ -14,7 +14,6 @@ import { type ApiServer, createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
-import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
 import { collectYoung, setHeapGrowth, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
@@ -217,7 +216,6 @@ const started = (): RunningApiServer => {
 const service = {
   /** Resolves once the server listens. */
   start: async (start: ApiServerStart): Promise<void> => {
-    scheduleCodeCacheWrite();
     setHeapGrowth(100);
     shrinkHeapWhenIdle();
     const { name, log: logging } = start.config.node;

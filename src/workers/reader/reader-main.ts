@@ -8,7 +8,6 @@ import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { prepareSpillDirectory } from '#db/storage/database-files.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
-import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { collectGarbage } from '#io/garbage-collector.ts';
 import { Channel, type IncomingCall } from '#ipc/channel.ts';
@@ -89,7 +88,6 @@ const withState = (chunk: ReadChunk | undefined): ReaderRows | undefined =>
 const service = {
   /** The first call. */
   open: (start: ReaderStart): void => {
-    scheduleCodeCacheWrite();
     ({ doubleQuotedStrings, directory } = start);
     setTempDirectory(prepareSpillDirectory(directory, systemEffects.files));
     connections = new ReaderConnections({

@@ -23,7 +23,6 @@ import type {
 } from '#db/writer/writer.ts';
 import { CodedError, type ErrorCode, messageOf, toCodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
-import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
 import { collectGarbage, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
@@ -78,7 +77,6 @@ const processMetrics = new ProcessMetrics('writer', systemEffects.files, nowMs);
 const service = {
   /** The first call. */
   open: (start: WriterStart): OpenWriter => {
-    scheduleCodeCacheWrite();
     shrinkHeapWhenIdle();
     setTempDirectory(prepareSpillDirectory(start.directory, systemEffects.files));
     writer = openWriter({

@@ -1,41 +1,15 @@
 // The node's side of the audit log. It passes events to the writer thread without blocking and
 // reports when they are durable. A failure is logged once and raises an alarm.
 import type { Worker } from 'node:worker_threads';
-import { OnDemandThread, startThread } from '#io/start-thread.ts';
+import { messageOf } from '#errors.ts';
+import { startThread } from '#io/start-thread.ts';
+import { ThreadClient } from '#ipc/thread.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { AuditEvent } from './audit-event.ts';
+import type { AuditService, AuditThreadOptions, AuditWriteResult } from './audit-thread.ts';
 import type { AuditPosition } from './audit-writer.ts';
 import { type ChainHead, emptyHead } from './chain.ts';
-
-/** The `workerData` of the thread. */
-export interface AuditThreadOptions {
-  readonly path: string;
-  readonly node: string;
-  readonly fileBytes: number;
-  readonly filesMax: number;
-  /** The final state of the previous thread, if there was one. */
-  readonly previous?: { readonly position: AuditPosition | undefined; readonly lost: number };
-}
-
-/** A batch of events for the thread. */
-export interface AuditBatch {
-  readonly batch: number;
-  readonly events: readonly AuditEvent[];
-}
-
-/** The result of all batches up to the given one. They are durable if `fault` is empty. */
-export interface AuditWriteResult {
-  readonly lastBatch: number;
-  readonly fault: string;
-  readonly head: ChainHead;
-  /** Absent after a fault. */
-  readonly position?: AuditPosition;
-  /** Events dropped since startup. */
-  readonly lost: number;
-  /** How often another program has removed or changed the file. */
-  readonly externalChanges: number;
-}
 
 /** The status of the audit log. */
 export interface AuditState {
@@ -55,33 +29,28 @@ export interface AuditState {
 const headLogIntervalMs = 3_600_000;
 /** With more unacknowledged batches than this, the thread is considered stuck. */
 const batchesMax = 20_000;
+const retryMs = 1000;
 
 const externalChangeMessage =
   'another program has removed or changed the audit log; run stockade audit verify, and see docs/guides/monitoring.md';
 
 const recentDenialsMax = 100;
 
-interface PendingBatch {
-  readonly batch: number;
-  readonly events: number;
-  readonly done: (durable: boolean) => void;
-}
-
 export class AuditLog {
   readonly #options: AuditThreadOptions;
-  readonly #thread = new OnDemandThread<AuditBatch>(
+  readonly #thread = new ThreadClient<AuditService>(
     () => this.#startThread(),
     // After a fault, the thread holds the events that it will retry.
-    () => this.#pendingBatches.length > 0 || this.#fault !== '',
+    () => this.#fault !== '',
   );
-  /** Events recorded before {@link begin}. Undefined afterwards. */
-  #earlyBatches: AuditBatch[] | undefined = [];
+  /** Events wait for {@link begin}. */
+  readonly #begun = Promise.withResolvers<void>();
   #position: AuditPosition | undefined;
   readonly #log: Logger;
   readonly #timer: NodeJS.Timeout;
-  #pendingBatches: PendingBatch[] = [];
+  #retryTimer: NodeJS.Timeout | undefined;
+  #pendingBatches = 0;
   #recentDenials: readonly AuditEvent[] = [];
-  #lastBatchNumber = 0;
   #fault = '';
   #head: ChainHead | undefined;
   #lost = 0;
@@ -97,8 +66,7 @@ export class AuditLog {
 
   /** Starts writing, beginning with the events recorded so far. */
   begin(): void {
-    for (const batch of this.#earlyBatches ?? []) this.#thread.post(batch);
-    this.#earlyBatches = undefined;
+    this.#begun.resolve();
   }
 
   /** Raises alarms for failures from now on. */
@@ -108,8 +76,7 @@ export class AuditLog {
 
   get state(): AuditState {
     const { sequence: lines, hash } = this.#head ?? emptyHead;
-    const waiting = this.#pendingBatches.length;
-    return { fault: this.#fault, lines, hash, waiting, lost: this.#lost };
+    return { fault: this.#fault, lines, hash, waiting: this.#pendingBatches, lost: this.#lost };
   }
 
   /** The latest denials since the start, newest first. */
@@ -123,16 +90,12 @@ export class AuditLog {
       const denial = { time: new Date().toISOString(), ...event };
       this.#recentDenials = [denial, ...this.#recentDenials].slice(0, recentDenialsMax);
     }
-    if (this.#pendingBatches.length >= batchesMax) {
+    if (this.#pendingBatches >= batchesMax) {
       this.#reportFailure('its thread does not respond');
       done(false);
       return;
     }
-    this.#lastBatchNumber += 1;
-    const batch: AuditBatch = { batch: this.#lastBatchNumber, events };
-    this.#pendingBatches.push({ batch: batch.batch, events: events.length, done });
-    if (this.#earlyBatches === undefined) this.#thread.post(batch);
-    else this.#earlyBatches.push(batch);
+    void this.#write(events).then(done);
   }
 
   /** Resolves when the remaining events have been written or have failed. */
@@ -141,30 +104,35 @@ export class AuditLog {
     this.begin();
     await new Promise<boolean>((resolve) => this.record([finalEvent], resolve));
     this.#logHead();
+    clearTimeout(this.#retryTimer);
     await this.#thread.stop();
+  }
+
+  async #write(events: readonly AuditEvent[]): Promise<boolean> {
+    this.#pendingBatches += 1;
+    await this.#begun.promise;
+    try {
+      const result = await this.#thread.call((thread) => thread.write(events));
+      this.#onWriteResult(result);
+      return result.fault === '';
+    } catch (error) {
+      this.#reportFailure(messageOf(error));
+      this.#lost += events.length;
+      return false;
+    } finally {
+      this.#pendingBatches -= 1;
+    }
   }
 
   #startThread(): Worker {
     const previous = { position: this.#position, lost: this.#lost };
-    const worker = startThread(new URL('./audit-thread.ts', import.meta.url), {
+    return startThread(new URL('./audit-thread.ts', import.meta.url), {
       name: 'audit',
       workerData: { ...this.#options, previous } satisfies AuditThreadOptions,
     });
-    worker.unref();
-    worker.on('message', (result: AuditWriteResult) => this.#onWriteResult(result));
-    worker.on('error', (error) => this.#reportFailure(error.message));
-    worker.on('exit', () => this.#onThreadExit());
-    return worker;
   }
 
-  #onWriteResult({
-    lastBatch,
-    fault,
-    head,
-    position,
-    lost,
-    externalChanges,
-  }: AuditWriteResult): void {
+  #onWriteResult({ fault, head, position, lost, externalChanges }: AuditWriteResult): void {
     this.#position = position;
     if (externalChanges > this.#externalChanges)
       this.#alarms?.raise('audit_changed', externalChangeMessage);
@@ -177,16 +145,13 @@ export class AuditLog {
       this.#alarms?.clear('audit_failed');
       this.#log.warn(head, 'the audit log is writable again');
     }
-    const completed = this.#pendingBatches.filter(({ batch }) => batch <= lastBatch);
-    this.#pendingBatches = this.#pendingBatches.filter(({ batch }) => batch > lastBatch);
-    for (const { done } of completed) done(fault === '');
+    clearTimeout(this.#retryTimer);
+    if (fault !== '') this.#retryTimer = setTimeout(() => this.#retry(), retryMs).unref();
   }
 
-  #onThreadExit(): void {
-    this.#reportFailure('its thread has exited');
-    const unacknowledged = this.#pendingBatches.splice(0);
-    for (const { events } of unacknowledged) this.#lost += events;
-    for (const { done } of unacknowledged) done(false);
+  /** A thread that has died took its events with it, and a new one would have nothing to try. */
+  #retry(): void {
+    if (this.#thread.isRunning) void this.#write([]);
   }
 
   #reportFailure(fault: string): void {

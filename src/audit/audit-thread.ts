@@ -1,15 +1,37 @@
 // The thread that writes the audit log. All pending events share one write and one sync. After a
-// failure it retries every second, and counts the events that overflow its buffer as lost.
-import { parentPort, workerData } from 'node:worker_threads';
+// failure it keeps them for the next call, and counts those that overflow its buffer as lost.
+import { workerData } from 'node:worker_threads';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { serveThread } from '#ipc/thread.ts';
 import type { AuditEvent } from './audit-event.ts';
-import type { AuditBatch, AuditThreadOptions, AuditWriteResult } from './audit-log.ts';
-import { AuditWriter, describeWriteError } from './audit-writer.ts';
+import { type AuditPosition, AuditWriter, describeWriteError } from './audit-writer.ts';
+import type { ChainHead } from './chain.ts';
+
+/** The `workerData` of the thread. */
+export interface AuditThreadOptions {
+  readonly path: string;
+  readonly node: string;
+  readonly fileBytes: number;
+  readonly filesMax: number;
+  /** The final state of the previous thread, if there was one. */
+  readonly previous?: { readonly position: AuditPosition | undefined; readonly lost: number };
+}
+
+/** The result of a write. All events so far are durable if `fault` is empty. */
+export interface AuditWriteResult {
+  readonly fault: string;
+  readonly head: ChainHead;
+  /** Absent after a fault. */
+  readonly position: AuditPosition | undefined;
+  /** Events dropped since startup. */
+  readonly lost: number;
+  /** How often another program has removed or changed the file. */
+  readonly externalChanges: number;
+}
 
 /** The maximum number of buffered events. */
 const backlogMax = 10_000;
-const retryMs = 1000;
 
 const { previous, ...options } = workerData as AuditThreadOptions;
 const writer = new AuditWriter(
@@ -18,26 +40,21 @@ const writer = new AuditWriter(
 );
 /** Unwritten events, oldest first. */
 let pendingEvents: AuditEvent[] = [];
-let lastBatchNumber = 0;
 let lostSinceLastWrite = 0;
 let lostTotal = previous?.lost ?? 0;
-let retryTimer: NodeJS.Timeout | undefined;
-let isWriteScheduled = false;
+let nextWrite: Promise<AuditWriteResult> | undefined;
 
-const report = (result: Omit<AuditWriteResult, 'lastBatch' | 'lost' | 'externalChanges'>): void => {
-  const counts = {
-    lastBatch: lastBatchNumber,
-    lost: lostTotal,
-    externalChanges: writer.externalChanges,
-  };
-  parentPort?.postMessage({ ...counts, ...result } satisfies AuditWriteResult);
-};
+const resultOf = (fault: string): AuditWriteResult => ({
+  fault,
+  head: writer.head,
+  position: fault === '' ? writer.position : undefined,
+  lost: lostTotal,
+  externalChanges: writer.externalChanges,
+});
 
-const write = (): void => {
-  isWriteScheduled = false;
-  clearTimeout(retryTimer);
-  retryTimer = undefined;
-  if (pendingEvents.length === 0) return;
+const writePending = (): AuditWriteResult => {
+  nextWrite = undefined;
+  if (pendingEvents.length === 0) return resultOf('');
   try {
     const lostEvent: AuditEvent = {
       event: 'lost',
@@ -46,24 +63,28 @@ const write = (): void => {
     writer.append(lostSinceLastWrite > 0 ? [...pendingEvents, lostEvent] : pendingEvents);
     pendingEvents = [];
     lostSinceLastWrite = 0;
-    report({ fault: '', head: writer.head, position: writer.position });
+    return resultOf('');
   } catch (error) {
     // The file stays open, so that the next attempt overwrites the partial write.
     const excess = Math.max(0, pendingEvents.length - backlogMax);
     lostSinceLastWrite += excess;
     lostTotal += excess;
     pendingEvents = pendingEvents.slice(0, backlogMax);
-    report({ fault: describeWriteError(error), head: writer.head });
-    retryTimer = setTimeout(write, retryMs);
+    return resultOf(describeWriteError(error));
   }
 };
 
-parentPort?.on('message', ({ batch, events }: AuditBatch) => {
-  lastBatchNumber = batch;
-  // Timestamp the events now, because writing them may be delayed.
-  const time = new Date(systemClock.wallMs()).toISOString();
-  pendingEvents.push(...events.map((event) => ({ ...event, time })));
-  if (isWriteScheduled) return;
-  isWriteScheduled = true;
-  setImmediate(write);
-});
+const service = {
+  /** Writes these events, after those of failed calls. */
+  write: (events: readonly AuditEvent[]): Promise<AuditWriteResult> => {
+    // Timestamp the events now, because writing them may be delayed.
+    const time = new Date(systemClock.wallMs()).toISOString();
+    pendingEvents.push(...events.map((event) => ({ ...event, time })));
+    nextWrite ??= new Promise((resolve) => setImmediate(resolve)).then(writePending);
+    return nextWrite;
+  },
+};
+
+export type AuditService = typeof service;
+
+serveThread(service);

@@ -1,8 +1,13 @@
 // The thread that compares passwords with bcrypt hashes. Each comparison takes about a third of a
 // second of CPU time.
-import { parentPort } from 'node:worker_threads';
 import { compareSync } from 'bcryptjs';
+import { serveThread } from '#ipc/thread.ts';
 
-parentPort?.on('message', (job: { readonly password: string; readonly hash: string }) => {
-  parentPort?.postMessage(compareSync(job.password, job.hash));
-});
+const service = {
+  compare: (job: { readonly password: string; readonly hash: string }): boolean =>
+    compareSync(job.password, job.hash),
+};
+
+export type HasherService = typeof service;
+
+serveThread(service);

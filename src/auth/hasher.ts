@@ -1,7 +1,9 @@
 // Runs bcrypt comparisons in a worker thread, which runs only while needed. The queue is bounded
 // and serves sources round-robin, preferring those without failed logins.
-import type { Worker } from 'node:worker_threads';
-import { OnDemandThread, startThread } from '#io/start-thread.ts';
+import { RoundRobin } from '#io/round-robin.ts';
+import { startThread } from '#io/start-thread.ts';
+import { ThreadClient } from '#ipc/thread.ts';
+import type { HasherService } from './hasher-thread.ts';
 
 /** `busy`: the queue is full. `failed`: the thread died. */
 export type HashResult = 'match' | 'mismatch' | 'busy' | 'failed';
@@ -20,13 +22,10 @@ interface Job {
 
 /** Compares passwords with hashes in a thread of its own, one at a time. */
 export class Hasher {
-  readonly #thread = new OnDemandThread<Omit<Job, 'done'>>(
-    () => this.#startThread(),
-    () => this.#running !== undefined,
+  readonly #thread = new ThreadClient<HasherService>(() =>
+    startThread(new URL('./hasher-thread.ts', import.meta.url), { name: 'hasher' }),
   );
-  /** Jobs by address, in round-robin order. */
-  readonly #waiting = new Map<string, Job[]>();
-  #waitingCount = 0;
+  readonly #waiting = new RoundRobin<Job>();
   #running: Job | undefined;
   #turns = 0;
   readonly #hasRecentFailures: (address: string) => boolean;
@@ -38,11 +37,11 @@ export class Hasher {
 
   /** The number of comparisons that have not started. */
   get waiting(): number {
-    return this.#waitingCount;
+    return this.#waiting.size;
   }
 
   get isFull(): boolean {
-    return this.#waitingCount >= jobsMax;
+    return this.#waiting.size >= jobsMax;
   }
 
   /** `done` is called once, never before this returns. */
@@ -52,15 +51,12 @@ export class Hasher {
     hash: string,
     done: (result: HashResult) => void,
   ): void {
-    const jobs = this.#waiting.get(address) ?? [];
     if (this.isFull && !this.#evictFor(address)) {
       setImmediate(done, 'busy');
       return;
     }
-    jobs.push({ password, hash, done });
-    this.#waiting.set(address, jobs);
-    this.#waitingCount += 1;
-    this.#startNextJob();
+    this.#waiting.add(address, { password, hash, done });
+    void this.#runNextJob();
   }
 
   /** Stops the thread. Waiting jobs end with `failed`. */
@@ -69,23 +65,26 @@ export class Hasher {
     await this.#thread.stop();
   }
 
-  #startNextJob(): void {
+  async #runNextJob(): Promise<void> {
     if (this.#running !== undefined) return;
-    const address = this.#nextAddress();
-    if (address === undefined) return;
-    const jobs = this.#waiting.get(address) ?? [];
-    const job = jobs.shift();
-    this.#waiting.delete(address);
-    if (jobs.length > 0) this.#waiting.set(address, jobs);
+    const job = this.#waiting.shift(this.#nextAddress());
     if (job === undefined) return;
-    this.#waitingCount -= 1;
     this.#running = job;
-    this.#thread.post({ password: job.password, hash: job.hash });
+    const { password, hash } = job;
+    const matches = await this.#thread
+      .call((thread) => thread.compare({ password, hash }))
+      .catch(() => undefined);
+    // `close` has ended the job.
+    if (this.#running !== job) return;
+    if (matches === undefined) return this.#failAll();
+    this.#running = undefined;
+    void this.#runNextJob();
+    job.done(matches ? 'match' : 'mismatch');
   }
 
   /** Selects the next source to serve. */
   #nextAddress(): string | undefined {
-    const addresses = [...this.#waiting.keys()];
+    const addresses = [...this.#waiting.bySource.keys()];
     this.#turns += 1;
     const isSuspectsTurn = this.#turns % turnsPerSuspect === 0;
     const preferred = addresses.find(
@@ -97,37 +96,22 @@ export class Hasher {
   /** Evicts the newest job of a source with failures in favour of a source without any. */
   #evictFor(address: string): boolean {
     if (this.#hasRecentFailures(address)) return false;
-    const suspect = [...this.#waiting.keys()].findLast((other) => this.#hasRecentFailures(other));
-    if (suspect === undefined) return false;
-    const jobs = this.#waiting.get(suspect) ?? [];
-    const job = jobs.pop();
-    if (jobs.length === 0) this.#waiting.delete(suspect);
-    this.#waitingCount -= 1;
-    if (job !== undefined) setImmediate(job.done, 'busy');
+    const suspect = [...this.#waiting.bySource].findLast(([other]) =>
+      this.#hasRecentFailures(other),
+    );
+    const job = [...(suspect?.[1] ?? [])].at(-1);
+    if (job === undefined) return false;
+    this.#waiting.delete(job);
+    setImmediate(job.done, 'busy');
     return true;
   }
 
-  #startThread(): Worker {
-    const worker = startThread(new URL('./hasher-thread.ts', import.meta.url), { name: 'hasher' });
-    worker.unref();
-    worker.on('message', (matches: boolean) => {
-      const job = this.#running;
-      this.#running = undefined;
-      this.#startNextJob();
-      job?.done(matches ? 'match' : 'mismatch');
-    });
-    // 'exit' follows every error.
-    worker.on('error', () => undefined);
-    worker.on('exit', () => this.#failAll());
-    return worker;
-  }
-
   #failAll(): void {
-    const jobs = [...this.#waiting.values()].flat();
-    if (this.#running !== undefined) jobs.unshift(this.#running);
+    const jobs = this.#waiting.items();
+    const running = this.#running;
     this.#running = undefined;
-    this.#waiting.clear();
-    this.#waitingCount = 0;
+    for (const job of jobs) this.#waiting.delete(job);
+    running?.done('failed');
     for (const job of jobs) job.done('failed');
   }
 }

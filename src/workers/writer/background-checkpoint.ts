@@ -1,5 +1,6 @@
 // Runs large WAL checkpoints in a thread of the writer process, so that writes do not wait. The
-// thread runs only while it has work; most nodes never need it.
+// thread runs only while it has work; most nodes never need it. It reports through shared
+// memory, not a channel, because the writer asks and waits without returning to its event loop.
 import {
   MessageChannel,
   type MessagePort,
@@ -58,14 +59,11 @@ export const createBackgroundCheckpointer = (paths: DatabasePaths): BackgroundCh
     worker.unref();
     return worker;
   };
-  const thread = new OnDemandThread<undefined>(
-    start,
-    () => isRunning() || readFailure() !== undefined,
-  );
+  const thread = new OnDemandThread(start, () => isRunning() || readFailure() !== undefined);
   return {
     begin: () => {
       roundsStarted = (roundsStarted + 1) | 0;
-      thread.post(undefined);
+      thread.use().postMessage(undefined);
     },
     isRunning,
     failure: readFailure,

@@ -42,10 +42,15 @@ export const processCpuMs = (pid: number, files: FileSystem): number | undefined
   return ((user + system) * 1000) / ticksPerSecond;
 };
 
-/** Anonymous resident memory of a process, or 0 if unavailable. */
-export const residentBytesOf = (pid: number, files: FileSystem): number => {
+/** Resident memory, or 0 if unavailable. `RssAnon` leaves out mapped files, where it is known. */
+export const residentBytesOf = (
+  pid: number,
+  files: FileSystem,
+  field: 'VmRSS' | 'RssAnon' = 'VmRSS',
+): number => {
   const status = readProcFile(`/proc/${pid}/status`, files);
-  const kib = /^RssAnon:\s*(\d+)/m.exec(status) ?? /^VmRSS:\s*(\d+)/m.exec(status);
+  const kib =
+    new RegExp(`^${field}:\\s*(\\d+)`, 'm').exec(status) ?? /^VmRSS:\s*(\d+)/m.exec(status);
   return 1024 * Number(kib?.[1] ?? 0);
 };
 

@@ -3,7 +3,7 @@
 
 import type { FileSystem } from '#io/file-system.ts';
 import { LiveHeap } from '#io/garbage-collector.ts';
-import { residentBytesOf as anonymousBytesOf, readProcFile } from '#io/proc.ts';
+import { residentBytesOf } from '#io/proc.ts';
 import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 
@@ -12,8 +12,6 @@ export type ProcessKind = 'node' | 'writer' | 'api' | 'reader';
 
 /** Frequent enough to detect stalls, at negligible cost. */
 const timerMs = 100;
-
-const kib = 1024;
 
 export class ProcessMetrics {
   readonly #kind: ProcessKind;
@@ -44,7 +42,7 @@ export class ProcessMetrics {
     }
     const values = {
       stockade_process_resident_memory_bytes: process.memoryUsage.rss(),
-      stockade_process_anonymous_memory_bytes: anonymousBytesOf(process.pid, this.#files),
+      stockade_process_anonymous_memory_bytes: residentBytesOf(process.pid, this.#files, 'RssAnon'),
       stockade_process_live_heap_bytes: this.#liveHeap.bytes,
       stockade_process_cpu_seconds_total: (user + system) / 1e6,
       ...this.#descriptors.metrics,
@@ -76,7 +74,3 @@ export const residentSamples = (
   const value = sizes.reduce((sum, bytes) => sum + bytes, 0);
   return [{ name: 'stockade_process_resident_memory_bytes', labels: { process: kind }, value }];
 };
-
-/** 0 if the process has exited or the system has no /proc. */
-export const residentBytesOf = (pid: number, files: FileSystem): number =>
-  Number(/^VmRSS:\s+(\d+) kB$/m.exec(readProcFile(`/proc/${pid}/status`, files))?.[1] ?? 0) * kib;

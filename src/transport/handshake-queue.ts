@@ -7,6 +7,7 @@
 // an eavesdropper who copies it only competes in that lane.
 import { hash } from 'node:crypto';
 import type { Socket } from 'node:net';
+import { RoundRobin } from '#io/round-robin.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
 
@@ -26,59 +27,29 @@ export const priorityName = (secret: string): string =>
   `${hash('sha256', `stockade-priority ${secret}`).slice(0, 32)}.invalid`;
 
 /** A bounded set of sockets. When full, it evicts the oldest socket of the busiest address. */
-export class SocketPool {
+export class SocketPool extends RoundRobin<Socket> {
   readonly #sizeMax: number;
   readonly #evict: (socket: Socket) => void;
-  readonly #addresses = new Map<Socket, string>();
-  readonly #byAddress = new Map<string, Set<Socket>>();
 
   constructor(sizeMax: number, evict: (socket: Socket) => void) {
+    super();
     this.#sizeMax = sizeMax;
     this.#evict = evict;
   }
 
-  get size(): number {
-    return this.#addresses.size;
-  }
-
-  add(socket: Socket): void {
-    if (this.#addresses.size >= this.#sizeMax) this.#evictOne();
-    const address = socket.remoteAddress ?? '';
-    this.#addresses.set(socket, address);
-    this.#byAddress.set(address, (this.#byAddress.get(address) ?? new Set<Socket>()).add(socket));
+  admit(socket: Socket): void {
+    if (this.size >= this.#sizeMax) this.#evictOne();
+    this.add(socket.remoteAddress ?? '', socket);
     socket.once('close', () => this.delete(socket));
   }
 
-  /** Returns whether the socket was in the pool. */
-  delete(socket: Socket): boolean {
-    const address = this.#addresses.get(socket);
-    if (address === undefined) return false;
-    this.#addresses.delete(socket);
-    const sockets = this.#byAddress.get(address);
-    sockets?.delete(socket);
-    if (sockets?.size === 0) this.#byAddress.delete(address);
-    return true;
-  }
-
-  /** Removes the oldest socket of the next address, round robin. */
-  shift(): Socket | undefined {
-    const [first] = this.#byAddress;
-    if (first === undefined) return undefined;
-    const [address, sockets] = first;
-    this.#byAddress.delete(address);
-    this.#byAddress.set(address, sockets);
-    const [socket] = sockets;
-    if (socket !== undefined) this.delete(socket);
-    return socket;
-  }
-
   destroyAll(): void {
-    for (const socket of this.#addresses.keys()) socket.destroy();
+    for (const socket of this.items()) socket.destroy();
   }
 
   #evictOne(): void {
-    let largest = new Set<Socket>();
-    for (const sockets of this.#byAddress.values()) {
+    let largest: ReadonlySet<Socket> = new Set();
+    for (const sockets of this.bySource.values()) {
       if (sockets.size > largest.size) largest = sockets;
     }
     const [oldest] = largest;
@@ -124,7 +95,7 @@ export class HandshakeQueue {
       socket.destroy();
     });
     socket.once('close', cancelTimeout);
-    this.#silent.add(socket);
+    this.#silent.admit(socket);
     socket.once('data', (bytes: Buffer) => {
       cancelTimeout();
       socket.pause().unshift(bytes);
@@ -132,7 +103,7 @@ export class HandshakeQueue {
       // The server name is near the start of a ClientHello, so no TLS parser is needed.
       const isExpected = this.#options.priorityNames().some((name) => bytes.includes(name));
       const lane = isExpected ? this.#priority : this.#ordinary;
-      lane.waiting.add(socket);
+      lane.waiting.admit(socket);
       this.#drain(lane);
     });
   }
@@ -159,7 +130,7 @@ export class HandshakeQueue {
       if (socket.destroyed) continue;
       if (lane.started === 0) this.#beginInterval(lane);
       lane.started += 1;
-      lane.authenticating.add(socket);
+      lane.authenticating.admit(socket);
       this.#options.startHandshake(socket);
     }
   }

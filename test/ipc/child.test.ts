@@ -47,7 +47,7 @@ test('a child gets only the specified environment variables', async (t) => {
   assert.deepEqual(ours, ['LC_ALL', 'MALLOC_ARENA_MAX', 'TZ']);
 });
 
-test("only a child that runs from its sources has a code cache, which is next to them", async (t) => {
+test('only a child that runs from its sources has a code cache, which is next to them', async (t) => {
   const text = `${pipe}const { getCompileCacheDir } = await import('node:module');
 pipe.write(String(getCompileCacheDir()));`;
   assert.equal(await firstChunk(start(t, text).stream), 'undefined');

@@ -14,6 +14,7 @@ import {
 } from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
 import { invariant } from '#invariant.ts';
+import { RoundRobin } from '#io/round-robin.ts';
 import {
   handshakeGraceMs,
   handshakeTimeoutMs,
@@ -42,7 +43,7 @@ export class Listener {
   readonly server: Server;
   readonly #options: ListenerOptions;
   readonly #proxies: readonly AddressRange[];
-  readonly #handshakes: HandshakeQueue;
+  readonly #handshakes: HandshakePacer;
   /** Connections without TLS yet, by `endpointsOf`, which a TLS socket shares with its TCP one. */
   readonly #pending = new Map<string, Connection>();
   #closing = false;
@@ -62,7 +63,7 @@ export class Listener {
 
     // Node starts TLS in its own 'connection' listener. That has to wait for the PROXY header.
     const tlsListeners = server.listeners('connection');
-    this.#handshakes = new HandshakeQueue((socket) => {
+    this.#handshakes = new HandshakePacer((socket) => {
       for (const listener of tlsListeners) listener.call(server, socket);
     });
     server.removeAllListeners('connection');
@@ -228,10 +229,9 @@ const createHttpsServer = ({ tls, responseWaitMs }: ListenerOptions): Server => 
  * Starts one TLS handshake per turn of the event loop, taking sources in rotation. A handshake
  * costs over a millisecond of CPU, so a burst of them would stall established connections.
  */
-export class HandshakeQueue {
+export class HandshakePacer {
   readonly #start: (socket: Socket) => void;
-  /** By source, in the order of rotation. */
-  readonly #waiting = new Map<string, Socket[]>();
+  readonly #waiting = new RoundRobin<Socket>();
 
   constructor(start: (socket: Socket) => void) {
     this.#start = start;
@@ -239,21 +239,13 @@ export class HandshakeQueue {
 
   add(socket: Socket, address: string): void {
     if (this.#waiting.size === 0) setImmediate(() => this.#startNext());
-    const source = sourceOf(address);
-    const sockets = this.#waiting.get(source);
-    if (sockets === undefined) this.#waiting.set(source, [socket]);
-    else sockets.push(socket);
+    this.#waiting.add(sourceOf(address), socket);
   }
 
   #startNext(): void {
-    for (const [source, sockets] of this.#waiting) {
-      const socket = sockets.shift();
-      this.#waiting.delete(source);
-      if (sockets.length > 0) this.#waiting.set(source, sockets);
-      if (socket === undefined || socket.destroyed) continue;
-      this.#start(socket);
-      break;
-    }
+    let socket = this.#waiting.shift();
+    while (socket?.destroyed === true) socket = this.#waiting.shift();
+    if (socket !== undefined) this.#start(socket);
     if (this.#waiting.size > 0) setImmediate(() => this.#startNext());
   }
 }

@@ -6,6 +6,7 @@ import { CodedError } from '#errors.ts';
 import type { Backend, RunningQuery } from '#http/backend.ts';
 import { accessCheckMs, listedRequestsMax } from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
+import { tokensOf } from '#sql/tokenizer.ts';
 import { Slab } from '#io/slab.ts';
 import { apiServerInFlightBytesMax, payloadBytesMax, resultIdleMs } from '#limits.ts';
 import { holderOf, isReadOnly } from '#protocol/forward.ts';
@@ -311,14 +312,13 @@ const shownCharactersMax = 200;
 /** Only this much is scanned. Whitespace and comments in it are dropped. */
 const scannedCharactersMax = 2000;
 
-/** Matches literals, quoted names, comments, and numbers outside names and parameters. */
-const tokenPattern =
-  /[xX]?'(?:[^']|'')*'?|"(?:[^"]|"")*"?|`(?:[^`]|``)*`?|\[[^\]]*\]?|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|(?<![\w?:@$])\.?\d[\w.]*(?:(?<=[eE])[+-]\d+)?/g;
+/** Strings, blobs and numbers. Malformed and unterminated ones are `illegal` tokens. */
+const literalStart = /^(?:[xX]?'|\.?\d)/;
 
 const redactToken = (token: string, hidesDoubleQuoted: boolean): string => {
-  if (token.startsWith('-') || token.startsWith('/')) return ' ';
-  if (token.startsWith('"')) return hidesDoubleQuoted ? '?' : token;
-  return token.startsWith('`') || token.startsWith('[') ? token : '?';
+  // An unterminated comment.
+  if (token.startsWith('/*')) return ' ';
+  return literalStart.test(token) || (hidesDoubleQuoted && token.startsWith('"')) ? '?' : token;
 };
 
 /** White space and control characters. */
@@ -331,10 +331,11 @@ const whitespacePattern = /[\s\p{Cc}]+/gu;
  */
 export const redactSql = (text: string, hidesDoubleQuoted: boolean): string => {
   const prefix = text.slice(0, scannedCharactersMax);
-  const line = prefix
-    .replace(tokenPattern, (token) => redactToken(token, hidesDoubleQuoted))
-    .replace(whitespacePattern, ' ')
-    .trim();
+  const parts = tokensOf(prefix).map(({ start, end }, at, tokens) => {
+    const gap = start > (tokens[at - 1]?.end ?? 0) ? ' ' : '';
+    return gap + redactToken(prefix.slice(start, end), hidesDoubleQuoted);
+  });
+  const line = parts.join('').replace(whitespacePattern, ' ').trim();
   const isComplete = line.length <= shownCharactersMax && prefix.length === text.length;
   return isComplete ? line : `${line.slice(0, shownCharactersMax)}…`;
 };

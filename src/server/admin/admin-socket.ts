@@ -41,12 +41,12 @@ export const openAdminSocket = async (
   const unusedSockets = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const activeSockets = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const server = createServer((socket) => {
-    unusedSockets.add(socket);
+    unusedSockets.admit(socket);
     const channel = new Channel(socket, {
       frameBytesMax: adminFrameBytesMax,
       closesOnError: true,
       onBatchEnd: () => {
-        if (unusedSockets.delete(socket)) activeSockets.add(socket);
+        if (unusedSockets.delete(socket)) activeSockets.admit(socket);
       },
       onClose: () => handler.onClose(),
     });

@@ -96,7 +96,7 @@ export class WriterSupervisor {
     return {
       ticket: this.#marker?.read() ?? 0,
       cpuMs: processCpuMs(this.pid, systemFiles),
-      residentBytes: residentBytesOf(this.pid, systemFiles),
+      residentBytes: residentBytesOf(this.pid, systemFiles, 'RssAnon'),
     };
   }
 

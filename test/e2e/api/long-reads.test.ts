@@ -7,7 +7,7 @@ import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { after, before, test } from 'node:test';
 import { systemFiles } from '#io/file-system.ts';
-import { residentBytesOf } from '#telemetry/process-metrics.ts';
+import { residentBytesOf } from '#io/proc.ts';
 import { Cluster, eventually, steadyElectionMs, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { newUser, runningAt, setUsers, type TestUser } from '#test/e2e/support/token-users.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { HandshakeQueue } from '#http/connections/listener.ts';
+import { HandshakePacer } from '#http/connections/listener.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { getRequest, metricOf, openTcp, openTls, queryRequest } from '../raw-client.ts';
 
@@ -47,7 +47,7 @@ test('a TCP health check is closed and not counted as a refusal', async (t) => {
 
 test('DOS-05 one handshake starts per turn, sources rotate, and closed sockets are skipped', async () => {
   const started: Socket[] = [];
-  const queue = new HandshakeQueue((socket) => started.push(socket));
+  const queue = new HandshakePacer((socket) => started.push(socket));
   queue.add(new Socket().destroy(), '192.0.2.1');
   for (let count = 0; count < 20; count++) queue.add(new Socket(), `2001:db8::${count}`);
   const other = new Socket();

@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemEffects } from '#io/effects.ts';
+import { residentBytesOf } from '#io/proc.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { residentBytesOf } from '#telemetry/process-metrics.ts';
 import {
   createPooledReader,
   type Job,

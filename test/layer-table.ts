@@ -103,7 +103,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
   { module: 'fast-json-stringify', only: ['http/'] },
   { module: 'pino', only: ['telemetry/'] },
-  { module: '@msgpack/msgpack', only: ['ipc/channel.ts'] },
+  { module: 'msgpackr/pack', only: ['ipc/channel.ts'] },
   { module: '@bufbuild/', only: ['protocol/'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
   { module: 'ipaddr.js', only: ['auth/'] },

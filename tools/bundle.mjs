@@ -30,8 +30,8 @@ const programs = sources.filter(isProgram);
 
 const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
-/** Only the used parts of these are bundled. All of them would cost a process 3 and 20 MiB. */
-const bundled = ['@bufbuild/protobuf', 'typebox'];
+/** Only the used parts of these are bundled. All of them would cost a process 4, 3 and 20 MiB. */
+export const bundled = ['msgpackr', '@bufbuild/protobuf', 'typebox'];
 const external = Object.keys(dependencies).filter((name) => !bundled.includes(name));
 
 /**

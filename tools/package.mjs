@@ -4,16 +4,20 @@
 //   npm run package                     writes build/stockadedb-VERSION.tgz
 //   npm run package -- --directory DIR  writes only the package directory
 import { spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { bundlePrograms } from './bundle.mjs';
+import { bundled, bundlePrograms } from './bundle.mjs';
 import { root } from './find-node.mjs';
 
 const tools = ['stockade.mjs', 'stockade-certs.mjs', 'run-program.mjs', 'find-node.mjs'];
 const copiedPaths = ['README.md', 'SECURITY.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'config'];
 
 const manifestOf = ({ name, version, description, license, type, engines, bin, ...rest }) => {
-  const { dependencies, optionalDependencies } = rest;
+  const { optionalDependencies } = rest;
+  // Users need not install what is bundled, nor run the install script of msgpackr's native module.
+  const dependencies = Object.fromEntries(
+    Object.entries(rest.dependencies).filter(([dependency]) => !bundled.includes(dependency)),
+  );
   return {
     name,
     version,
@@ -38,6 +42,11 @@ const buildPackage = async (directory) => {
   // An example may have been installed in place.
   const options = { recursive: true, filter: (path) => !path.endsWith('node_modules') };
   for (const name of copiedPaths) cpSync(join(root, name), join(directory, name), options);
+  for (const name of bundled) {
+    const source = join(root, 'node_modules', name);
+    for (const file of readdirSync(source).filter((each) => /^license/i.test(each)))
+      cpSync(join(source, file), join(directory, 'licenses', name, file));
+  }
   const manifest = manifestOf(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')));
   writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
 };

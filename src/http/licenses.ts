@@ -11,6 +11,6 @@ const lines = Object.entries<LockedPackage>(lock.packages)
   .filter(([path, { dev, devOptional }]) => path !== '' && dev !== true && devOptional !== true)
   .map(([path, { license }]) => `${path.split('node_modules/').at(-1)}: ${license}\n`);
 
-export const licenseText = `Stockade is released under the MIT license: see the file LICENSE. It includes these packages, whose full license texts are in node_modules:
+export const licenseText = `Stockade is released under the MIT license: see the file LICENSE. It includes these packages, whose full license texts are in the directories node_modules and licenses:
 
 ${[...new Set(lines)].sort().join('')}`;

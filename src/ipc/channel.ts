@@ -3,10 +3,12 @@
 // handler.
 //
 // A method takes at most one argument. Arguments and results are plain data, sent as MessagePack:
-// properties that are undefined are omitted, and byte arrays arrive as views into a received chunk.
-// Copy one that is kept for long. Calls are sent at once and start in the order in which they were
-// made.
-import { decode, Encoder } from '@msgpack/msgpack';
+// properties that are undefined are omitted, lone surrogates become U+FFFD, and byte arrays arrive
+// as views into a received chunk. Copy one that is kept for long. Calls are sent at once and start
+// in the order in which they were made.
+
+// This entry point omits the optional native module, which is no faster for small messages.
+import { Packr, Unpackr } from 'msgpackr/pack';
 import { CodedError, type ErrorCode, type ErrorDetails, isErrorCode } from '#errors.ts';
 import { Slab } from '#io/slab.ts';
 import { type ByteStream, Link, type LinkOptions } from './link.ts';
@@ -56,6 +58,8 @@ export interface ServeOptions<Service> {
 export interface ChannelOptions extends Omit<LinkOptions, 'onFrame'> {
   /** The error with which calls reject once the channel has closed. */
   readonly closedError?: () => Error;
+  /** Sends only standard MessagePack, for a process that may be of another release. */
+  readonly isPortable?: boolean;
 }
 
 interface Call {
@@ -73,11 +77,23 @@ interface Reply {
 
 type PendingCall = Pick<PromiseWithResolvers<unknown>, 'resolve' | 'reject'>;
 
-const format = { ignoreUndefined: true, useBigInt64: true } as const;
+const hasNoUndefined = (object: Record<string, unknown>): boolean => {
+  for (const name in object) if (object[name] === undefined) return false;
+  return true;
+};
 
-/** An encoder never shrinks its buffer, so it is replaced after a larger message. */
+/**
+ * A record names its fields only the first time on a channel. It cannot omit one, so an object with
+ * an undefined property is sent as a map, which takes twice as long.
+ */
+const createPacker = (isPortable: boolean): Packr => {
+  const values = { skipValues: [undefined], encodeUndefinedAsNil: true, useToJSON: false };
+  return new Packr({ ...values, sequential: true, useRecords: !isPortable && hasNoUndefined });
+};
+
+/** All packers share a buffer that never shrinks, so it is replaced after a larger message. */
 const reusedBytesMax = 256 * 1024;
-let encoder = new Encoder(format);
+const freshBufferBytes = 8 * 1024;
 
 const requireCodedError = (error: unknown): CodedError => {
   if (error instanceof CodedError) return error;
@@ -101,12 +117,17 @@ export class Channel {
   readonly #handlers = new Map<string, (call: Call) => void>();
   /** The slot of a call is its ID. */
   readonly #pending = new Slab<PendingCall>();
+  readonly #isPortable: boolean;
+  #packer: Packr;
 
-  constructor(stream: ByteStream, { closedError, ...options }: ChannelOptions) {
+  constructor(stream: ByteStream, { closedError, isPortable = false, ...options }: ChannelOptions) {
+    this.#isPortable = isPortable;
+    this.#packer = createPacker(isPortable);
+    const unpacker = new Unpackr({ sequential: true, mapsAsObjects: true });
     this.#closedError = closedError ?? (() => new Error('the other process has exited'));
     this.#link = new Link(stream, {
       ...options,
-      onFrame: (frame) => this.#receive(decode(frame, format) as Call | Reply),
+      onFrame: (frame) => this.#receive(unpacker.unpack(frame) as Call | Reply),
       onClose: (reason) => {
         this.#pending.forEach((_call, id) => {
           this.#pending.take(id)?.reject(this.#closedError());
@@ -167,9 +188,17 @@ export class Channel {
   }
 
   #send(message: Call | Reply): void {
-    const frame = encoder.encodeSharedRef(message);
-    this.#link.send(frame);
-    if (frame.length > reusedBytesMax) encoder = new Encoder(format);
+    try {
+      const frame = this.#packer.pack(message);
+      this.#link.send(frame);
+      if (frame.length > reusedBytesMax)
+        this.#packer.useBuffer(Buffer.allocUnsafeSlow(freshBufferBytes));
+    } catch (error) {
+      // The packer would refer to records of this message, which the other end has not seen.
+      this.#packer = createPacker(this.#isPortable);
+      if ('method' in message && message.id !== undefined) this.#pending.take(message.id);
+      throw error;
+    }
   }
 
   #receive(message: Call | Reply): void {

@@ -1,7 +1,6 @@
 // Frames over a byte stream. All frames sent in one event loop turn share one write.
-//
-// A frame is a payload after its length, a little-endian u32.
 import { InvariantError } from '#invariant.ts';
+import { FrameQueue, FrameSplitter } from '#protocol/frames.ts';
 
 /** A socket or a child's pipe. */
 export interface ByteStream {
@@ -35,11 +34,6 @@ export interface LinkOptions {
   readonly onClose: (reason: Error | undefined) => void;
 }
 
-const lengthBytes = 4;
-const initialBytes = 64 * 1024;
-/** A buffer that grew beyond this size is released after the write. */
-const reusedBytesMax = 1024 * 1024;
-
 /** Limits of `gathers`: about 100 small writes, and a number of turns. */
 const gatheredBytesMax = 24 * 1024;
 const gatheredTurnsMax = 32;
@@ -50,14 +44,11 @@ const quietTurnsMax = 2;
 export class Link {
   readonly #stream: ByteStream;
   readonly #options: LinkOptions;
-  #out = Buffer.allocUnsafeSlow(initialBytes);
-  #outLength = 0;
+  readonly #queue = new FrameQueue();
+  readonly #splitter: FrameSplitter;
   /** Set while a flush is scheduled. */
   #scheduledFlush: NodeJS.Immediate | undefined;
   #closed = false;
-  /** A full-size buffer for a partially received frame, and the bytes received so far. */
-  #partialFrame: Buffer | undefined;
-  #partialBytes = 0;
   /** The number of incomplete writes. */
   #pendingWrites = 0;
   #onDrained: (() => void) | undefined;
@@ -65,9 +56,16 @@ export class Link {
   constructor(stream: ByteStream, options: LinkOptions) {
     this.#stream = stream;
     this.#options = options;
+    this.#splitter = new FrameSplitter({
+      acceptsLength: (length) => this.#acceptsLength(length),
+      onFrame: (payload) => {
+        options.onFrame(payload);
+        return !this.#closed;
+      },
+    });
     stream.on('data', (chunk) => {
       try {
-        this.#receive(chunk);
+        if (this.#splitter.push(chunk) > 0 && !this.#closed) options.onBatchEnd?.();
       } catch (error) {
         if (options.closesOnError !== true || error instanceof InvariantError) throw error;
         this.close();
@@ -84,16 +82,13 @@ export class Link {
 
   /** Whether frames are queued for the next flush. */
   get hasQueuedFrames(): boolean {
-    return this.#outLength > 0;
+    return this.#queue.bytes > 0;
   }
 
-  /** Queues a frame with a copy of `payload`. */
+  /** Queues a frame. The caller must not modify `payload` afterwards. */
   send(payload: Uint8Array): void {
     if (this.#closed) return;
-    this.#reserve(lengthBytes + payload.length);
-    const offset = this.#out.writeUInt32LE(payload.length, this.#outLength);
-    this.#out.set(payload, offset);
-    this.#outLength = offset + payload.length;
+    this.#queue.push(payload);
     this.#scheduledFlush ??= setImmediate(this.#onTurnEnd, 1, 0, 0);
   }
 
@@ -101,20 +96,9 @@ export class Link {
   flush(): boolean {
     clearImmediate(this.#scheduledFlush);
     this.#scheduledFlush = undefined;
-    if (this.#closed || this.#outLength === 0) return this.#stream.writableLength === 0;
-    // The stream retains the buffer until it is written, so pass an exact-size copy. Allocating a
-    // full-size buffer every turn would add GC pressure.
-    let bytes: Buffer;
-    if (this.#out.length > reusedBytesMax) {
-      bytes = this.#out.subarray(0, this.#outLength);
-      this.#out = Buffer.allocUnsafeSlow(initialBytes);
-    } else {
-      bytes = Buffer.allocUnsafe(this.#outLength);
-      this.#out.copy(bytes, 0, 0, this.#outLength);
-    }
-    this.#outLength = 0;
+    if (this.#closed || this.#queue.bytes === 0) return this.#stream.writableLength === 0;
     this.#pendingWrites += 1;
-    this.#stream.write(bytes, this.#onWritten);
+    this.#stream.write(this.#queue.take(), this.#onWritten);
     return this.#stream.writableLength === 0;
   }
 
@@ -130,7 +114,7 @@ export class Link {
   }
 
   readonly #onTurnEnd = (turns: number, quietBefore: number, bytesBefore: number): void => {
-    const bytes = this.#outLength;
+    const bytes = this.#queue.bytes;
     const quietTurns = bytes > bytesBefore ? 0 : quietBefore + 1;
     const canGather = bytes < gatheredBytesMax && turns < gatheredTurnsMax;
     if (this.#options.gathers === true && canGather && quietTurns < quietTurnsMax) {
@@ -149,66 +133,15 @@ export class Link {
   #end(reason: Error | undefined): void {
     if (this.#closed) return;
     this.#closed = true;
-    this.#partialFrame = undefined;
+    this.#splitter.stop();
     this.#options.onClose(reason);
   }
 
-  #reserve(bytes: number): void {
-    const offset = this.#outLength;
-    if (offset + bytes > this.#out.length) {
-      const grown = Buffer.allocUnsafeSlow(Math.max(this.#out.length * 2, offset + bytes));
-      this.#out.copy(grown, 0, 0, offset);
-      this.#out = grown;
-    }
-  }
-
-  #receive(chunk: Buffer): void {
-    const partialFrame = this.#partialFrame;
-    let bytes = chunk;
-    let consumed = 0;
-    if (partialFrame !== undefined) {
-      const copiedBytes = chunk.copy(partialFrame, this.#partialBytes);
-      this.#partialBytes += copiedBytes;
-      if (this.#partialBytes < partialFrame.length) return;
-      this.#partialFrame = undefined;
-      bytes = chunk.subarray(copiedBytes);
-      // The length prefix is now complete, so the frame size is known.
-      if (partialFrame.length === lengthBytes) bytes = Buffer.concat([partialFrame, bytes]);
-      else consumed = this.#consume(partialFrame);
-      if (this.#closed) return;
-    }
-    const consumedFromChunk = this.#consume(bytes);
-    if (this.#closed) return;
-    if (consumedFromChunk < bytes.length)
-      this.#bufferPartialFrame(bytes.subarray(consumedFromChunk));
-    if (consumed + consumedFromChunk > 0) this.#options.onBatchEnd?.();
-  }
-
-  /** Buffers a partial frame. Its length, if present, has been validated. */
-  #bufferPartialFrame(start: Buffer): void {
-    const hasLength = start.length >= lengthBytes;
-    const length = hasLength ? lengthBytes + start.readUInt32LE(0) : lengthBytes;
-    // Copy chunks as they arrive, to spread the cost of a large frame over several turns.
-    this.#partialFrame = Buffer.allocUnsafe(length);
-    this.#partialBytes = start.copy(this.#partialFrame);
-  }
-
-  /** Dispatches complete frames and returns the bytes consumed. */
-  #consume(bytes: Buffer): number {
-    let offset = 0;
-    while (bytes.length - offset >= lengthBytes) {
-      const length = bytes.readUInt32LE(offset);
-      if (length > this.#options.frameBytesMax) {
-        this.#stream.destroy();
-        this.#end(new Error(`a frame of ${length} bytes exceeds ${this.#options.frameBytesMax}`));
-        return offset;
-      }
-      const end = offset + lengthBytes + length;
-      if (end > bytes.length) return offset;
-      this.#options.onFrame(bytes.subarray(offset + lengthBytes, end));
-      if (this.#closed) return end;
-      offset = end;
-    }
-    return offset;
+  #acceptsLength(length: number): boolean {
+    const { frameBytesMax } = this.#options;
+    if (length <= frameBytesMax) return true;
+    this.#stream.destroy();
+    this.#end(new Error(`a frame of ${length} bytes exceeds ${frameBytesMax}`));
+    return false;
   }
 }

@@ -1,6 +1,7 @@
 // Framing over a byte stream: [length of the rest, u32 LE][kind u8][payload]. Frames sent in one
 // turn of the event loop are batched into one write. The length of an incoming frame is checked
 // before it is buffered, against a limit that is small until the peer is admitted.
+import { FrameQueue, FrameSplitter } from '#protocol/frames.ts';
 import { keepaliveIntervalMs } from './limits.ts';
 
 /** The subset of a socket that a link uses. */
@@ -22,20 +23,11 @@ export interface FrameLinkOptions {
   readonly monotonicMs: () => number;
 }
 
-const headerBytes = 5;
-
-const writeFrame = (bytes: Buffer, offset: number, kind: number, payload: Uint8Array): number => {
-  bytes.writeUInt32LE(payload.length + 1, offset);
-  bytes[offset + 4] = kind;
-  bytes.set(payload, offset + headerBytes);
-  return offset + headerBytes + payload.length;
-};
-
 /** Encodes a single frame. */
 export const frameOf = (kind: number, payload: Uint8Array): Buffer => {
-  const bytes = Buffer.allocUnsafe(headerBytes + payload.length);
-  writeFrame(bytes, 0, kind, payload);
-  return bytes;
+  const queue = new FrameQueue();
+  queue.push(payload, kind);
+  return queue.take();
 };
 
 /** The framing of one connection, both directions. */
@@ -43,12 +35,9 @@ export class FrameLink {
   readonly #stream: ByteStream;
   readonly #options: FrameLinkOptions;
   #frameBytesMax: number;
-  #queued: { readonly kind: number; readonly payload: Uint8Array }[] = [];
-  #queuedBytes = 0;
+  readonly #queue = new FrameQueue();
+  readonly #splitter: FrameSplitter;
   #stopped = false;
-  #partialChunks: Buffer[] = [];
-  #partialBytes = 0;
-  #neededBytes = 4;
   /** When the first byte of the frame that is still incomplete arrived; undefined when none is. */
   #partialSinceMs: number | undefined;
   #receivedMs: number;
@@ -65,12 +54,19 @@ export class FrameLink {
     this.#receivedMs = options.monotonicMs();
     this.#countedMs = this.#receivedMs;
     this.#sentMs = this.#receivedMs;
+    this.#splitter = new FrameSplitter({
+      acceptsLength: (length) => this.#acceptsLength(length),
+      onFrame: (content) => {
+        if (!options.onFrame(content.readUInt8(0), content.subarray(1))) this.stop();
+        return !this.#stopped;
+      },
+    });
     stream.on('data', (chunk) => this.#receive(chunk));
   }
 
   /** Bytes that are queued here or wait in the stream. */
   get unsentBytes(): number {
-    return this.#queuedBytes + this.#stream.writableLength;
+    return this.#queue.bytes + this.#stream.writableLength;
   }
 
   /** The number of writes. Frames queued at a lower count have been written to the stream. */
@@ -113,30 +109,22 @@ export class FrameLink {
   send(kind: number, payload: Uint8Array): void {
     if (this.#stopped) return;
     this.#sentMs = this.#options.monotonicMs();
-    this.#queued.push({ kind, payload });
-    this.#queuedBytes += headerBytes + payload.length;
-    if (this.#queued.length === 1) setImmediate(() => this.flush());
+    if (this.#queue.bytes === 0) setImmediate(() => this.flush());
+    this.#queue.push(payload, kind);
   }
 
   /** Writes all queued frames now. */
   flush(): void {
-    if (this.#stopped || this.#queued.length === 0) return;
-    const bytes = Buffer.allocUnsafe(this.#queuedBytes);
-    let offset = 0;
-    for (const { kind, payload } of this.#queued) offset = writeFrame(bytes, offset, kind, payload);
-    this.#queued = [];
-    this.#queuedBytes = 0;
+    if (this.#queue.bytes === 0) return;
     this.#flushes += 1;
-    this.#stream.write(bytes);
+    this.#stream.write(this.#queue.take());
   }
 
   /** Stops reading and writing, and discards buffered data. */
   stop(): void {
     this.#stopped = true;
-    this.#queued = [];
-    this.#queuedBytes = 0;
-    this.#partialChunks = [];
-    this.#partialBytes = 0;
+    this.#queue.clear();
+    this.#splitter.stop();
     this.#partialSinceMs = undefined;
   }
 
@@ -145,46 +133,16 @@ export class FrameLink {
     this.#receivedMs = this.#options.monotonicMs();
     this.#countedMs = this.#receivedMs;
     this.#silentMs = 0;
-    let bytes = chunk;
-    if (this.#partialBytes > 0) {
-      this.#partialChunks.push(chunk);
-      this.#partialBytes += chunk.length;
-      if (this.#partialBytes < this.#neededBytes) return;
-      bytes = Buffer.concat(this.#partialChunks, this.#partialBytes);
-      this.#partialChunks = [];
-      this.#partialBytes = 0;
+    if (this.#splitter.push(chunk) > 0) {
+      this.#partialSinceMs = undefined;
+      this.#options.onChunkEnd();
     }
-    this.#partialSinceMs = undefined;
-    const consumed = this.#consume(bytes);
-    if (consumed > 0) this.#options.onChunkEnd();
-    if (this.#stopped || consumed === bytes.length) return;
-    this.#partialChunks = [bytes.subarray(consumed)];
-    this.#partialBytes = bytes.length - consumed;
-    this.#partialSinceMs = this.#receivedMs;
+    if (this.#splitter.isInFrame) this.#partialSinceMs ??= this.#receivedMs;
   }
 
-  /** Delivers the complete frames and returns the number of bytes consumed. */
-  #consume(bytes: Buffer): number {
-    let offset = 0;
-    this.#neededBytes = 4;
-    while (bytes.length - offset >= 4) {
-      const length = bytes.readUInt32LE(offset);
-      if (length < 1 || length > this.#frameBytesMax) {
-        this.#options.onBroken(`a frame of ${length} bytes is outside 1..${this.#frameBytesMax}`);
-        return offset;
-      }
-      const end = offset + 4 + length;
-      if (end > bytes.length) {
-        this.#neededBytes = end - offset;
-        return offset;
-      }
-      const kind = bytes[offset + 4] ?? 0;
-      if (!this.#options.onFrame(kind, bytes.subarray(offset + headerBytes, end))) {
-        this.stop();
-        return end;
-      }
-      offset = end;
-    }
-    return offset;
+  #acceptsLength(length: number): boolean {
+    if (length >= 1 && length <= this.#frameBytesMax) return true;
+    this.#options.onBroken(`a frame of ${length} bytes is outside 1..${this.#frameBytesMax}`);
+    return false;
   }
 }

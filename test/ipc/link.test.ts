@@ -176,6 +176,40 @@ test('numbers and bytes arrive exactly, and undefined properties are omitted', a
   assert.deepEqual(await echo({ absent: undefined }), {});
 });
 
+test('text arrives exactly at any length, except that a lone surrogate is replaced', async (t) => {
+  const [caller, server] = await channelPair(t);
+  const service = { echo: (text: string) => text };
+  server.serve(service);
+  const { echo } = caller.remote<typeof service>();
+  for (const padding of ['', 'x'.repeat(100), 'é'.repeat(70_000)]) {
+    assert.equal(await echo(`\0${padding}\ufeff😀`), `\0${padding}\ufeff😀`);
+    assert.equal(await echo(`${padding}\ud800`), `${padding}\ufffd`);
+  }
+});
+
+test('objects keep their fields among many shapes, and after one that cannot be sent', async (t) => {
+  const [caller, server] = await channelPair(t);
+  const service = { echo: (value: unknown) => value };
+  server.serve(service);
+  const { echo } = caller.remote<typeof service>();
+  assert.throws(() => echo({ count: 2n ** 70n }), RangeError);
+  const shapes = Array.from({ length: 300 }, (_, at) => ({
+    count: at,
+    [`field${at % 100}`]: [{ [`inner${at % 7}`]: Buffer.from([at]) }, 64 + at],
+  }));
+  for (const values of [[{ count: 1n }], shapes, [shapes], shapes.toReversed()]) {
+    assert.deepEqual(await Promise.all(values.map(echo)), values);
+  }
+});
+
+test('a portable channel sends standard MessagePack maps', async (t) => {
+  const [left, right] = await socketPair(t);
+  const channel = new Channel(left, { ...ignore, isPortable: true });
+  channel.notifier<{ m(value: object): void }>().m({ a: 100, b: undefined });
+  const [bytes] = (await once(right, 'data')) as [Buffer];
+  assert.equal(bytes.toString('latin1', 4), '\x82\xa6method\xa1m\xa7request\x81\xa1a\x64');
+});
+
 test('a call rejects with the CodedError of its handler, or if it has none', async (t) => {
   const [caller, server] = await channelPair(t);
   const details = { hint: 'Try again.', applied: 'unknown' } as const;

@@ -46,6 +46,7 @@ export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
       const closed = Promise.withResolvers<void>();
       const channel = new Channel(socket, {
         frameBytesMax: adminFrameBytesMax,
+        isPortable: true,
         closedError: () => notRunningError(dataDirectory),
         onClose: () => closed.resolve(),
       });

@@ -44,6 +44,7 @@ export const openAdminSocket = async (
     unusedSockets.admit(socket);
     const channel = new Channel(socket, {
       frameBytesMax: adminFrameBytesMax,
+      isPortable: true,
       closesOnError: true,
       onBatchEnd: () => {
         if (unusedSockets.delete(socket)) activeSockets.admit(socket);

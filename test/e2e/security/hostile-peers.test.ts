@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
-import { encode } from '@msgpack/msgpack';
+import { encode } from 'msgpackr';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, parseJoinToken } from '#cluster/join/token.ts';

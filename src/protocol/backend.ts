@@ -5,7 +5,7 @@ import type { WriteRefusal, WriteReply } from './write-request.ts';
 /** The reason why an operation failed. It becomes a coded error. */
 export type BackendRefusal = WriteRefusal;
 
-/** The result of a proposal: an encoded Outcome, or a refusal. */
+/** The result of a proposal: an outcome, or a refusal. */
 export type ProposeReply = WriteReply;
 
 /** The index that must be applied before a read may run. */

@@ -1,6 +1,4 @@
-// The result of a command as reported by the writer, and its codec (outcome.proto).
-import { OutcomeSchema } from './generated/outcome_pb.js';
-import { decodeProto, encodeProto, malformedMessage, uint64 } from './protobuf.ts';
+// The result of a command as reported by the writer.
 
 /** Results as JSON text, or the reason why the command did not run. */
 export type Outcome =
@@ -44,37 +42,16 @@ export const renderBits = {
   hrana: 128,
 } as const;
 
-/** In the order of Outcome.Kind in outcome.proto, which starts at 1. */
-const kinds = ['results', 'schema-changed', 'repeated', 'key-reused', 'conflict'] as const;
-
-/** Encodes an outcome. */
-export const encodeOutcome = (outcome: Outcome): Buffer =>
-  encodeProto(OutcomeSchema, {
-    ...outcome,
-    kind: kinds.indexOf(outcome.kind) + 1,
-    microseconds: uint64('microseconds' in outcome ? outcome.microseconds : 0),
-    schemaIndex: uint64('schemaIndex' in outcome ? outcome.schemaIndex : 0),
-    index: uint64('index' in outcome ? outcome.index : 0),
-  });
-
-/**
- * Decodes an outcome. `json` is a view into `input`.
- * @throws CodedError `bad_request` for malformed input or an unknown kind
- */
-export const decodeOutcome = (input: Uint8Array): Outcome => {
-  const message = decodeProto(OutcomeSchema, input);
-  const { json, error, lost } = message;
-  const kind = kinds[message.kind - 1];
-  if (kind === undefined) throw malformedMessage(`an outcome of kind ${message.kind}`);
-  switch (kind) {
-    case 'results':
-      return { kind, json, error, microseconds: Number(message.microseconds) };
-    case 'schema-changed':
-      return { kind, schemaIndex: Number(message.schemaIndex) };
-    case 'repeated':
-      return { kind, index: Number(message.index), json, error, lost };
-    case 'key-reused':
-    case 'conflict':
-      return { kind };
-  }
+/** The outcome of a request without statements, such as a barrier. */
+export const noResults: Outcome = {
+  kind: 'results',
+  json: new Uint8Array(0),
+  error: '',
+  microseconds: 0,
 };
+
+/** About the size of an outcome in a message. */
+export const outcomeBytesOf = (outcome: Outcome | undefined): number =>
+  outcome !== undefined && 'json' in outcome
+    ? outcome.json.length + Buffer.byteLength(outcome.error)
+    : 0;

@@ -2,6 +2,7 @@
 import type { Applied, ErrorCode } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 import type { Refusal } from '#raft/ready.ts';
+import type { Outcome } from './outcome.ts';
 
 /** The writer's CPU time that a request may use, and where that number comes from. */
 export interface TimeLimit {
@@ -32,12 +33,12 @@ export interface WriteRefusal {
   readonly applied: Applied;
 }
 
-/** An encoded Outcome with the index of its entry (0 if it was not logged), or a refusal. */
+/** An outcome with the index of its entry (0 if it was not logged), or a refusal. */
 export type WriteReply =
   | {
       readonly kind: 'outcome';
       readonly index: number;
-      readonly outcome: Uint8Array;
+      readonly outcome: Outcome;
       /** After a step of a held transaction: its SQL that affects later authorization. */
       readonly schemaPrefix?: readonly string[];
     }

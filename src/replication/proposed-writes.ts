@@ -1,6 +1,7 @@
 // Tracks requests whose entries are in the log. A request completes when its index is applied: with
 // its outcome if the entry's term matches, otherwise with `applied: no` (Raft's Log Matching
 // property).
+import type { Outcome } from '#protocol/outcome.ts';
 import {
   type Respond,
   refused,
@@ -14,16 +15,16 @@ export interface EntryId {
   readonly term: number;
 }
 
-/** The encoded outcome of an entry that was applied from the log. */
+/** The outcome of an entry that was applied from the log. */
 export interface EntryOutcome {
   readonly index: number;
-  readonly outcome: Uint8Array;
+  readonly outcome: Outcome;
 }
 
 interface ProposedWrite extends EntryId {
   readonly respond: Respond;
   /** From the leader's execution. Undefined if the outcome comes from applying the entry. */
-  readonly outcome: Uint8Array | undefined;
+  readonly outcome: Outcome | undefined;
   readonly render: number;
   readonly expiresMs: number;
 }
@@ -46,7 +47,7 @@ const resultLost: WriteRefusal = {
   applied: 'yes',
 };
 
-const replyWith = (index: number, outcome: Uint8Array | undefined): WriteReply =>
+const replyWith = (index: number, outcome: Outcome | undefined): WriteReply =>
   outcome === undefined ? resultLost : { kind: 'outcome', index, outcome };
 
 /** Usually one batch; more after leadership was lost and regained. */

@@ -12,6 +12,7 @@
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import { invariant } from '#invariant.ts';
 import { isMaintenance } from '#protocol/maintenance-codec.ts';
+import { noResults, type Outcome } from '#protocol/outcome.ts';
 import {
   backendRefusalOf,
   notLeader,
@@ -44,7 +45,7 @@ export type Execution = { readonly wallMs: number } & (
       /**
        * Undefined for work done at commit (VACUUM, a load), whose outcome arrives with `applied`.
        */
-      readonly outcome: Uint8Array | undefined;
+      readonly outcome: Outcome | undefined;
     }
   | { readonly kind: 'unlogged'; readonly reply: WriteReply }
 );
@@ -139,7 +140,6 @@ interface Replicating {
 type State = Following | Executing | Holding | Replicating;
 
 const following: Following = { kind: 'following' };
-const noOutcome = new Uint8Array(0);
 const expiryIntervalMs = 100;
 /** Sampling the writer costs more than a small write, and most batches end within this time. */
 const unwatchedMs = 5;
@@ -498,7 +498,7 @@ export class Sequencer {
     this.#barriersOverdue = false;
     for (const respond of this.#barriers.splice(0)) {
       const expiresMs = this.#now() + barrierDeadlineMs;
-      this.#proposed.add({ index, term, respond, outcome: noOutcome, render: 0, expiresMs });
+      this.#proposed.add({ index, term, respond, outcome: noResults, render: 0, expiresMs });
     }
   }
 
@@ -662,5 +662,5 @@ export class Sequencer {
 interface ExecutedWrite {
   readonly write: QueuedWrite;
   readonly data: Uint8Array;
-  readonly outcome: Uint8Array | undefined;
+  readonly outcome: Outcome | undefined;
 }

@@ -10,7 +10,7 @@ import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { encodeOutcome } from '#protocol/outcome.ts';
+import { noResults } from '#protocol/outcome.ts';
 import { slabAllocator } from '#protocol/slab-allocator.ts';
 import {
   refused,
@@ -179,7 +179,7 @@ export class WritePath implements SequencedWriter {
     this.#writerForCall().notify.beginHeld(
       foreignKeys === undefined ? begin : { ...begin, foreignKeys },
     );
-    queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: new Uint8Array(0) }));
+    queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: noResults }));
   }
 
   run({ command, render }: WriteRequest, done: StepDone): void {
@@ -189,7 +189,7 @@ export class WritePath implements SequencedWriter {
       else if (result.kind === 'refused') done(refusalFrom(result), refusalFrom(result));
       else {
         const { json, schemaPrefix, rolledBack } = result;
-        const outcome = encodeOutcome({ kind: 'results', json, error: '', microseconds: 0 });
+        const outcome = { kind: 'results', json, error: '', microseconds: 0 } as const;
         const lost = rolledBack ? rolledBackBySqlite : undefined;
         done({ kind: 'outcome', index: 0, outcome, schemaPrefix }, lost);
       }
@@ -302,7 +302,7 @@ const refusalFrom = ({ code, message, hint }: RefusedRequest): WriteRefusal =>
 const staleReply = (schemaIndex: number): WriteReply => ({
   kind: 'outcome',
   index: 0,
-  outcome: encodeOutcome({ kind: 'schema-changed', schemaIndex }),
+  outcome: { kind: 'schema-changed', schemaIndex },
 });
 
 /** Entries stay in the node's cache, and must not retain the message that they came in. */
@@ -311,10 +311,9 @@ const allocateEntry = slabAllocator();
 const executionFrom = (result: RequestResult): Execution => {
   const { wallMs } = result;
   if (result.kind === 'executed') {
-    const outcome = result.outcome.length === 0 ? undefined : result.outcome;
     const data = allocateEntry(result.data.length);
     data.set(result.data);
-    return { kind: 'entry', data, outcome, wallMs };
+    return { kind: 'entry', data, outcome: result.outcome, wallMs };
   }
   const reply = result.kind === 'stale' ? staleReply(result.schemaIndex) : refusalFrom(result);
   return { kind: 'unlogged', reply, wallMs };

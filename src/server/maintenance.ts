@@ -9,7 +9,7 @@ import {
   type MaintenanceKind,
   maintenanceKinds,
 } from '#protocol/maintenance-codec.ts';
-import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import type { SubmittedWrite, WritePath } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -151,7 +151,7 @@ export class Maintenance {
 
 const errorMessageOf = (reply: ProposeReply): string | undefined => {
   if (reply.kind === 'refused') return reply.message;
-  const outcome = decodeOutcome(reply.outcome);
+  const { outcome } = reply;
   if (outcome.kind === 'results' && outcome.error === '') return undefined;
   return outcome.kind === 'results' ? outcome.error : outcome.kind;
 };

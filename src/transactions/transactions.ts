@@ -9,7 +9,7 @@ import type { Random } from '#io/random.ts';
 import { transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
-import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import {
   refused,
   type WriteRefusal,
@@ -230,7 +230,7 @@ export class Transactions {
         return;
       }
       transaction.prefix = reply.schemaPrefix ?? transaction.prefix;
-      const outcome = decodeOutcome(reply.outcome);
+      const { outcome } = reply;
       invariant(
         outcome.kind === 'results' || outcome.kind === 'schema-changed',
         'a step has no idempotency key, so no other outcome is possible',
@@ -332,7 +332,7 @@ const idempotencyFields = ({ id, key }: StepOf<'commit'>): Partial<Command> => {
 
 const commitReplyFrom = (reply: WriteReply): TransactionReply => {
   if (reply.kind === 'refused') return reply;
-  const outcome = decodeOutcome(reply.outcome);
+  const { outcome } = reply;
   switch (outcome.kind) {
     case 'results':
     case 'repeated':

@@ -16,7 +16,7 @@ import { cryptoRandom } from '#io/random.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Command, Idempotency, Interactive, Statement, Value } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
-import { decodeOutcome, type Outcome } from '#protocol/outcome.ts';
+import type { Outcome } from '#protocol/outcome.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 
 /** A test context, or anything else that runs cleanup callbacks. */
@@ -189,7 +189,7 @@ export const outcomeOf = (result: RequestResult | undefined): Outcome => {
   if (result.kind === 'refused')
     throw new CodedError(result.code, result.message, { hint: result.hint });
   if (result.kind === 'stale') return { kind: 'schema-changed', schemaIndex: result.schemaIndex };
-  return decodeOutcome(result.outcome);
+  return result.outcome ?? assert.fail('the outcome follows at the commit');
 };
 
 /** Executes and commits one request as a leader does, under the current schema. */

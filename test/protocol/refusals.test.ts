@@ -20,7 +20,6 @@ import {
   Statements_Kind as Kind,
   type StatementsSchema,
 } from '#protocol/generated/command_pb.js';
-import { decodeOutcome } from '#protocol/outcome.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { encodeProto } from '#protocol/protobuf.ts';
 
@@ -216,9 +215,7 @@ test('a negative or fractional time cannot be encoded', () => {
   }
 });
 
-test('FRM-05 an outcome, request or level of unknown kind is refused', () => {
-  for (const hex of ['', '0800', '0806'])
-    assert.throws(() => decodeOutcome(bytesOf(hex)), badRequest);
+test('FRM-05 a request or level of unknown kind is refused', () => {
   for (const hex of ['0801', '0801 1001', '0801 1801', '0801 1010 1801', '0801 1001 1805']) {
     assert.throws(() => decodeForwardRequest(bytesOf(hex)), badRequest, hex);
   }

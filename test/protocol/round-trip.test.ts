@@ -14,7 +14,6 @@ import {
   encodeForwardRequest,
   type ForwardRequest,
 } from '#protocol/forward.ts';
-import { decodeOutcome, encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
@@ -145,21 +144,6 @@ test('a proposal round-trips with its command unchanged', () => {
   assertRoundTrip({ ...proposal, execution }, encodeProposal, decodeProposal);
   const empty = { timeMs: 0, clusterTimeMs: 0, seed: Buffer.alloc(16), command: Buffer.alloc(0) };
   assert.deepEqual(Buffer.from(decodeProposal(encodeProposal(empty)).command), empty.command);
-});
-
-test('every kind of outcome round-trips', () => {
-  const json = Buffer.from('{"rows_affected":1}');
-  const outcomes: readonly Outcome[] = [
-    { kind: 'results', json, error: '', microseconds: 12 },
-    { kind: 'results', json, error: 'cannot commit', microseconds: 0 },
-    { kind: 'schema-changed', schemaIndex: 0 },
-    { kind: 'schema-changed', schemaIndex: 2 ** 40 },
-    { kind: 'repeated', index: 7, json, error: '', lost: false },
-    { kind: 'repeated', index: 2 ** 40, json: new Uint8Array(0), error: 'e', lost: true },
-    { kind: 'key-reused' },
-    { kind: 'conflict' },
-  ];
-  for (const outcome of outcomes) assertRoundTrip(outcome, encodeOutcome, decodeOutcome);
 });
 
 test('a forwarded request round-trips for every kind and level', () => {

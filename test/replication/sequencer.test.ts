@@ -21,7 +21,8 @@ const openLeader = () => {
       execute: ({ firstTicket }, done) => {
         ticket = firstTicket;
         const data = Buffer.of(1);
-        finishExecuting = () => done([{ kind: 'entry', data, outcome: data, wallMs: 0 }]);
+        finishExecuting = () =>
+          done([{ kind: 'entry', data, outcome: { kind: 'conflict' }, wallMs: 0 }]);
       },
       usage: () => ({ ticket, cpuMs: nowMs, residentBytes: 0 }),
       applyThrough: () => undefined,

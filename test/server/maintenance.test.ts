@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
-import { encodeOutcome } from '#protocol/outcome.ts';
 import { Maintenance, maintenanceBytesMax, retryMs } from '#server/maintenance.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { maintenanceSamples } from '#workers/writer/writer-metrics.ts';
@@ -11,7 +10,7 @@ const dayMs = 86_400_000;
 const noonMs = Date.UTC(2100, 0, 1, 12);
 
 const outcomeWith = (error = '') =>
-  encodeOutcome({ kind: 'results', json: Buffer.alloc(0), error, microseconds: 0 });
+  ({ kind: 'results', json: Buffer.alloc(0), error, microseconds: 0 }) as const;
 
 /** A leader with one daily maintenance task. Its proposals are recorded. */
 const createLeader = (kind: MaintenanceKind = 'vacuum') => {

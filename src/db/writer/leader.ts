@@ -12,7 +12,7 @@ import type { Clock } from '#io/clock.ts';
 import { batchOutcomesBytesMax, payloadBytesMax } from '#limits.ts';
 import { type Command, transactionStartIndex } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { encodeOutcome } from '#protocol/outcome.ts';
+import { outcomeBytesOf } from '#protocol/outcome.ts';
 import { encodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import { ClusterClock } from './cluster-clock.ts';
@@ -125,7 +125,7 @@ export class Leader {
       if (result.kind === 'executed') {
         entries.push(entryOf(entry, result, request.render));
         entryBytes += result.data.length;
-        outcomeBytes += result.outcome.length;
+        outcomeBytes += outcomeBytesOf(result.outcome);
         if (!this.#machine.acceptsMoreEntries) break;
       }
       if (outcomeBytes > batchOutcomesBytesMax || endedMs > deadlineMs) break;
@@ -204,13 +204,13 @@ export class Leader {
     const machine = this.#machine;
     if (request.command.length === 0) {
       machine.record({ ...entry, kind: 'barrier', data: noBytes, render: 0 });
-      return { kind: 'executed', data: noBytes, outcome: noBytes };
+      return { kind: 'executed', data: noBytes };
     }
     const proposal = this.#proposalOf(request, digestsRows && isSql(request.command));
     if (!isSql(request.command)) {
       // Maintenance and loads cannot be rolled back, so they run when their entry is committed.
       if (machine.hasOpenEntries) return postponed;
-      return { kind: 'executed', data: encodeProposal(proposal), outcome: noBytes };
+      return { kind: 'executed', data: encodeProposal(proposal) };
     }
     const startedCpuMs = this.#clock.cpuMs();
     const command = decodeCommand(request.command);
@@ -260,7 +260,7 @@ export class Leader {
     const cpuMs = Math.round(this.#clock.cpuMs() - startedCpuMs);
     const data = encodeProposal({ ...proposal, execution: { ...execution, cpuMs } });
     if (data.length > entryBytesMax) return tooLarge;
-    return { kind: 'executed', data, outcome: encodeOutcome(outcome) };
+    return { kind: 'executed', data, outcome };
   }
 
   /** Runs a call of the interactive transaction. A refusal ends the transaction. */
@@ -325,5 +325,5 @@ const entryOf = (
   term,
   kind: data.length === 0 ? 'barrier' : 'command',
   data,
-  render: outcome.length === 0 ? render : 0,
+  render: outcome === undefined ? render : 0,
 });

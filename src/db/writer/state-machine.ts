@@ -38,7 +38,7 @@ import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { decodeLoadStep, isLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
-import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
+import { type Outcome, outcomeBytesOf } from '#protocol/outcome.ts';
 import { decodeProposal, type Execution, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/protobuf.ts';
 import { touchesSchema } from '#sql/statement-text.ts';
@@ -610,12 +610,12 @@ export class StateMachine {
   /** Each of a thousand entries may have megabytes of rows, so their total is bounded. */
   #collectOutcome({ index, render }: CommittedEntry, result: Outcome | undefined): void {
     if (render === 0 || result === undefined || this.blocked !== undefined) return;
-    const outcome = encodeOutcome(result);
-    if (outcome.length > shortOutcomeBytes) {
-      if (this.#outcomeBytes + outcome.length > batchOutcomesBytesMax) return;
-      this.#outcomeBytes += outcome.length;
+    const bytes = outcomeBytesOf(result);
+    if (bytes > shortOutcomeBytes) {
+      if (this.#outcomeBytes + bytes > batchOutcomesBytesMax) return;
+      this.#outcomeBytes += bytes;
     }
-    this.#outcomes.push({ index, outcome });
+    this.#outcomes.push({ index, outcome: result });
   }
 }
 

@@ -9,6 +9,7 @@ import type { OutcomeMark } from '#db/storage/outcome-chain.ts';
 import type { Verification, VerificationChange } from '#db/storage/verification.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Idempotency } from '#protocol/command.ts';
+import type { Outcome } from '#protocol/outcome.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { EntryKind } from '#raft/types.ts';
 
@@ -33,8 +34,8 @@ export interface AppliedBatch {
   readonly outcomeChain: Uint8Array;
   /** The chain at those entries of the batch where replicas compare it, in order. */
   readonly marks: readonly OutcomeMark[];
-  /** Encoded outcomes that were asked for and that `execute` has not returned, in order. */
-  readonly outcomes: readonly { readonly index: number; readonly outcome: Uint8Array }[];
+  /** Outcomes that were asked for and that `execute` has not returned, in order. */
+  readonly outcomes: readonly { readonly index: number; readonly outcome: Outcome }[];
   /** Another file has replaced the database, so readers must reopen it. */
   readonly replaced: boolean;
   /** Indexes of the entries whose outcomes differ from their leader's, on the same engine. */
@@ -98,11 +99,10 @@ export interface ExecutedRequest {
   /** `data` of the entry to propose; empty for a barrier. */
   readonly data: Uint8Array;
   /**
-   * The encoded Outcome, to be sent after `commit`. It is empty for a barrier, and for work that
-   * cannot be rolled back (maintenance, loading a file): `commit` does that and reports its
-   * outcome.
+   * To be sent after `commit`. It is absent for a barrier, and for work that cannot be rolled back
+   * (maintenance, loading a file): `commit` does that and reports its outcome.
    */
-  readonly outcome: Uint8Array;
+  readonly outcome?: Outcome;
 }
 
 export type RequestResult = (ExecutedRequest | StaleRequest | RefusedRequest) & {

@@ -10,7 +10,7 @@ import type { Command, Idempotency } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
-import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
 import type { AuthorizedSql } from './authorize.ts';
 import type { Caller } from './caller.ts';
@@ -133,9 +133,8 @@ export const timeoutsOf = (
 
 /** @throws CodedError, SchemaChanged */
 const resultOfProposal = (reply: ProposeReply): DataResult => {
-  const { index, outcome: bytes } = accepted(reply);
-  const outcome = tryDecodeOutcome(bytes);
-  switch (outcome?.kind) {
+  const { index, outcome } = accepted(reply);
+  switch (outcome.kind) {
     case 'results':
       return resultOf(outcome.json, index, outcome.error);
     case 'repeated':
@@ -152,21 +151,12 @@ const resultOfProposal = (reply: ProposeReply): DataResult => {
       throw new SchemaChanged(outcome.schemaIndex);
     // Only the look-up of a transaction has the outcome `conflict`.
     case 'conflict':
-    case undefined:
       throw resultLost('The write was applied, but its result cannot be read');
   }
 };
 
 const resultLost = (message: string): CodedError =>
   new CodedError('result_lost', message, { applied: 'yes' });
-
-const tryDecodeOutcome = (bytes: Uint8Array): Outcome | undefined => {
-  try {
-    return decodeOutcome(bytes);
-  } catch {
-    return undefined;
-  }
-};
 
 /**
  * Identifies a request by its key and a digest of its content. Results are stored already rendered,

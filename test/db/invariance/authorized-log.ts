@@ -1,11 +1,12 @@
 // Builds a log as a leader does: each command is authorized for the current schema, then executed
 // and committed alone. Refused commands are left out.
 
+import assert from 'node:assert/strict';
 import type { Reader } from '#db/reader/reader.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { CommittedEntry, ExecutedRequest, Writer } from '#db/writer/writer.ts';
-import { renderBits } from '#protocol/outcome.ts';
+import { type Outcome, renderBits } from '#protocol/outcome.ts';
 import {
   type CommandOptions,
   effects,
@@ -20,7 +21,7 @@ import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 export interface AuthorizedLog {
   readonly foreignKeys: boolean;
   readonly entries: readonly CommittedEntry[];
-  readonly outcomes: ReadonlyMap<number, Uint8Array>;
+  readonly outcomes: ReadonlyMap<number, Outcome>;
   /** Commands that the authorizer refused. */
   readonly refused: number;
 }
@@ -99,7 +100,7 @@ export const authorizeLog = (
   const writer = openWriter({ dataDirectory: directory, foreignKeys, ...effects, clock });
   const reader = openReader({ dataDirectory: directory, ...effects });
   const entries: CommittedEntry[] = [];
-  const outcomes = new Map<number, Uint8Array>();
+  const outcomes = new Map<number, Outcome>();
   let refused = 0;
   try {
     for (const command of commands) {
@@ -129,7 +130,7 @@ export const authorizeLog = (
           data: result.data,
           render: renderBits.wanted,
         });
-        outcomes.set(index, result.outcome);
+        outcomes.set(index, result.outcome ?? assert.fail('no outcome'));
       }
     }
   } finally {

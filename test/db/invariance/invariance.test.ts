@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { decodeOutcome } from '#protocol/outcome.ts';
+import { resultsText } from '#test/db/support.ts';
 import { authorizeLog } from './authorized-log.ts';
 import { drawFrom } from './draw.ts';
 import { drawLog } from './hostile-log.ts';
@@ -41,7 +41,7 @@ test('idempotency records are invariant, and no request is applied twice', async
   t.after(() => rmSync(parent, { recursive: true }));
   const kinds = Array.from({ length: 12 }, (_, at) => {
     const log = authorizeLog(join(parent, String(at)), drawLog(drawFrom(20_001 + at)), true);
-    return [...log.outcomes.values()].map((bytes) => decodeOutcome(bytes).kind);
+    return [...log.outcomes.values()].map(({ kind }) => kind);
   }).flat();
   for (const kind of ['results', 'repeated', 'key-reused'] as const) {
     assert.ok(kinds.includes(kind), kind);
@@ -81,7 +81,7 @@ test('generated logs mostly succeed and cover every kind of failure', () => {
   try {
     const texts = Array.from({ length: 20 }, (_, at) => {
       const log = authorizeLog(join(parent, String(at)), drawLog(drawFrom(at + 1)));
-      return [...log.outcomes.values()].map((bytes) => Buffer.from(bytes).toString('latin1'));
+      return [...log.outcomes.values()].map(resultsText);
     }).flat();
     const all = texts.join('\n');
     const succeeded = all.match(/rows_affected|"columns"/g)?.length ?? 0;

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openWriter } from '#db/writer/open-writer.ts';
-import { decodeOutcome } from '#protocol/outcome.ts';
+import type { Outcome } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { eventsIn } from '../changes/events.ts';
 import { captureSettings, effects } from '../support.ts';
@@ -42,8 +42,7 @@ const firstDifference = (name: string, left: string, right: string): string | un
 };
 
 /** An outcome as a client sees it, without its duration. */
-const describeOutcome = (bytes: Uint8Array): string => {
-  const outcome = decodeOutcome(bytes);
+const describeOutcome = (outcome: Outcome): string => {
   return outcome.kind === 'results'
     ? `${Buffer.from(outcome.json).toString()} ${outcome.error}`
     : outcome.kind;
@@ -51,7 +50,7 @@ const describeOutcome = (bytes: Uint8Array): string => {
 
 const outcomesDiffer = (
   log: AuthorizedLog,
-  outcomes: ReadonlyMap<number, Uint8Array>,
+  outcomes: ReadonlyMap<number, Outcome>,
 ): string | undefined => {
   for (const [index, outcome] of outcomes) {
     const expected = log.outcomes.get(index);

@@ -7,7 +7,7 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer/writer.ts';
 import type { Clock } from '#io/clock.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { renderBits } from '#protocol/outcome.ts';
+import { type Outcome, renderBits } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { effects, interactiveOf } from '#test/db/support.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
@@ -86,7 +86,7 @@ const executeAsLeader = (writer: Writer, entries: readonly CommittedEntry[]): Ap
     const entry = entries[at];
     assert.ok(result.kind === 'executed' && entry !== undefined, result.kind);
     assert.deepEqual(executionOf(result.data), executionOf(entry.data));
-    return { index: entry.index, outcome: result.outcome };
+    return { index: entry.index, outcome: result.outcome ?? assert.fail('no outcome') };
   });
   return { ...writer.commit(), outcomes };
 };
@@ -118,12 +118,12 @@ export const applyRandomSchedule = (
   { foreignKeys, entries }: AuthorizedLog,
   draw: Draw,
   captured?: CaptureSettings,
-): ReadonlyMap<number, Uint8Array> => {
+): ReadonlyMap<number, Outcome> => {
   const changes = captured === undefined ? {} : { changes: captured };
   let remaining = drawBatches(draw, entries.length);
   // The first reading of the clock is taken while the writer opens.
   const interruptions = Array.from({ length: draw.below(3) }, () => 2 + draw.below(40));
-  const outcomes = new Map<number, Uint8Array>();
+  const outcomes = new Map<number, Outcome>();
   while (remaining.length > 0) {
     const clock = interruptingClock(interruptions.shift() ?? 0);
     const writer = openWriter({

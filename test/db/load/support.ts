@@ -11,7 +11,6 @@ import { runScript } from '#db/load/run-script.ts';
 import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
-import { decodeOutcome } from '#protocol/outcome.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import {
   type CleanupScope,
@@ -93,7 +92,7 @@ export const applySteps = (
   for (const step of steps) {
     const entry = stepEntry(writer.state.appliedIndex + 1, step, clusterTimeMs);
     const [result] = writer.apply([entry]).outcomes;
-    last = result === undefined ? 'none' : resultsText(decodeOutcome(result.outcome));
+    last = result === undefined ? 'none' : resultsText(result.outcome);
   }
   return last;
 };

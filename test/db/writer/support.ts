@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { HeldFinish, RequestResult, StepResult, Writer } from '#db/writer/writer.ts';
-import { decodeOutcome } from '#protocol/outcome.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
   type CleanupScope,
@@ -120,7 +119,7 @@ export class Replicas {
     });
     assert.ok(result.kind === 'executed', JSON.stringify(result));
     this.commit([{ ...result, wallMs: 0 }]);
-    return resultsText(decodeOutcome(result.outcome));
+    return resultsText(outcomeOf({ ...result, wallMs: 0 }));
   }
 }
 

@@ -24,7 +24,7 @@ import { beginEpoch, planEpoch } from '#server/recovery/new-epoch.ts';
 import { parsePeersFile } from '#server/recovery/peers-file.ts';
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
-import { commandEntry, queryJson, readerIn } from '#test/db/support.ts';
+import { commandEntry, queryJson, readerIn, resultsText } from '#test/db/support.ts';
 
 process.umask(0o077);
 
@@ -143,7 +143,8 @@ test('a neutralized entry keeps its index, term, time and user, and is applied a
     return nodes.map(({ writer }) => {
       assert.ok(neutral !== undefined && last !== undefined);
       const applied = writer.apply([neutral, last].map((each) => ({ ...each, render: 1 })));
-      assert.match(String(applied.outcomes[0]?.outcome), /an operator neutralized this entry/);
+      const outcome = applied.outcomes[0]?.outcome ?? assert.fail('no outcome');
+      assert.match(resultsText(outcome), /an operator neutralized this entry/);
       return Buffer.from(applied.outcomeChain).toString('hex');
     });
   });

@@ -3,6 +3,7 @@
 // The log is the witness of linearizability: every result, errors and repeats included, must be
 // that of an entry committed between the request and its response.
 
+import type { Outcome } from '#protocol/outcome.ts';
 import {
   type Respond,
   refused,
@@ -174,7 +175,7 @@ export class WritePathClients implements Workload {
     const afterStep = (reply: WriteReply): void => {
       const pauseMs = random.below(random.chance(0.05) ? 100 : 4);
       if (reply.kind === 'refused') onAborted();
-      else writer.later(pauseMs, () => proceed(Buffer.from(reply.outcome).toString()));
+      else writer.later(pauseMs, () => proceed(textOf(reply.outcome)));
     };
     sequencer.hold(request, this.#expectOneResponse(writer, afterStep), onAborted);
   }
@@ -195,7 +196,7 @@ export class WritePathClients implements Workload {
         return;
       }
       const entry = this.#logged.get(id);
-      const result = Buffer.from(reply.outcome).toString();
+      const result = textOf(reply.outcome);
       if (entry?.index !== reply.index) world.fail(`${id} has a result but no committed entry`);
       if (entry.result !== result || result !== (stepResults ?? result)) {
         world.fail(`the result of ${id} is not that of its entry`);
@@ -265,3 +266,6 @@ export class WritePathClients implements Workload {
     return writer;
   }
 }
+
+const textOf = (outcome: Outcome): string =>
+  'json' in outcome ? Buffer.from(outcome.json).toString() : outcome.kind;

@@ -3,6 +3,7 @@
 
 import { ClusterClock } from '#db/writer/cluster-clock.ts';
 import type { BlockedEntry } from '#db/writer/writer.ts';
+import type { Outcome } from '#protocol/outcome.ts';
 import type { WriteRequest } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import {
@@ -158,7 +159,7 @@ export class ModelWriter implements SequencedWriter {
   begin(_request: WriteRequest, done: StepDone): void {
     this.#call((process) => {
       this.#begin(process);
-      this.#reply(() => done({ kind: 'outcome', index: 0, outcome: new Uint8Array() }));
+      this.#reply(() => done({ kind: 'outcome', index: 0, outcome: outcomeOf('') }));
     });
   }
 
@@ -169,7 +170,7 @@ export class ModelWriter implements SequencedWriter {
       held.push(...command.statements);
       const result = this.#executeOrHang(state, { ...command, statements: held })?.result;
       if (result === undefined) return;
-      this.#reply(() => done({ kind: 'outcome', index: 0, outcome: Buffer.from(result) }));
+      this.#reply(() => done({ kind: 'outcome', index: 0, outcome: outcomeOf(result) }));
     });
   }
 
@@ -234,7 +235,7 @@ export class ModelWriter implements SequencedWriter {
     });
     transaction.state = state;
     transaction.entries.push({ index: batch.firstIndex + transaction.entries.length, data });
-    return { kind: 'entry', data, outcome: Buffer.from(result), wallMs: 1 };
+    return { kind: 'entry', data, outcome: outcomeOf(result), wallMs: 1 };
   }
 
   #executeOrHang(state: State, command: Command): ReturnType<typeof execute> {
@@ -376,3 +377,10 @@ export class ModelWriter implements SequencedWriter {
     return this.#world.fail(`the writer of ${this.#node.id} ${problem}`);
   }
 }
+
+const outcomeOf = (text: string): Outcome => ({
+  kind: 'results',
+  json: Buffer.from(text),
+  error: '',
+  microseconds: 0,
+});

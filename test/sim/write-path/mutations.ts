@@ -15,7 +15,7 @@ export const sequencerMutations: Readonly<Record<string, readonly [string, strin
   ],
   'returning an SQL error without logging it': [
     'else finished.push(',
-    `else if (Buffer.from(execution.outcome).includes('!')) {
+    `else if (Buffer.from(execution.outcome.json).includes('!')) {
       write.respond({ kind: 'outcome', index: 0, outcome: execution.outcome });
     } else finished.push(`,
   ],

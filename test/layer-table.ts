@@ -104,7 +104,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'fast-json-stringify', only: ['http/'] },
   { module: 'pino', only: ['telemetry/'] },
   { module: 'msgpackr/pack', only: ['ipc/channel.ts'] },
-  { module: '@bufbuild/', only: ['protocol/'] },
+  { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
   { module: 'ipaddr.js', only: ['auth/'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },

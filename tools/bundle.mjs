@@ -31,7 +31,7 @@ const programs = sources.filter(isProgram);
 const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 /** Only the used parts of these are bundled. All of them would cost a process 4, 3 and 20 MiB. */
-export const bundled = ['msgpackr', '@bufbuild/protobuf', 'typebox'];
+export const bundled = ['msgpackr', 'protobufjs', 'typebox'];
 const external = Object.keys(dependencies).filter((name) => !bundled.includes(name));
 
 /**

@@ -1,39 +1,79 @@
-// Writes src/protocol/generated from the .proto files of src/protocol. The result is checked in; a
-// test fails when it is stale. Works without a network: compiler and plugin come from the lock
-// file.
+// Writes src/protocol/generated from the .proto files of src/protocol: for each, its descriptor and
+// the types of its messages. The result is checked in; a test fails when it is stale.
 //
-//   npm run generate                write src/protocol/generated
+//   npm run generate                   write src/protocol/generated
 //   node tools/generate.mjs DIRECTORY  write into that directory instead (the test compares)
-import { spawnSync } from 'node:child_process';
-import { readdirSync, rmSync } from 'node:fs';
-import { delimiter, dirname, join, resolve } from 'node:path';
-import { findNode, root } from './find-node.mjs';
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
+import protobuf from 'protobufjs';
+import { root } from './find-node.mjs';
 
 const source = join(root, 'src', 'protocol');
-const bin = (name) => join(root, 'node_modules', '.bin', name);
 const output = resolve(process.argv[2] ?? join(source, 'generated'));
 
-// Plain JavaScript with declarations: the plugin's TypeScript has enums, which Node cannot strip.
-const template = {
-  version: 'v2',
-  plugins: [
-    { local: bin('protoc-gen-es'), out: output, opt: ['target=js+dts', 'import_extension=js'] },
-  ],
+/** The scalars that src/protocol/protobuf.ts can check, and their types there. */
+const scalarTypes = {
+  bool: 'boolean',
+  uint32: 'number',
+  uint64: 'number',
+  sint64: 'bigint',
+  double: 'number',
+  string: 'string',
+  bytes: 'Uint8Array',
 };
 
-const names = readdirSync(source).filter((name) => name.endsWith('.proto'));
+const typeOf = ({ type, resolvedType }) => {
+  if (resolvedType instanceof protobuf.Type) return resolvedType.name;
+  if (resolvedType instanceof protobuf.Enum) return 'number';
+  if (type in scalarTypes) return scalarTypes[type];
+  throw new Error(`src/protocol/protobuf.ts does not support fields of type ${type}`);
+};
+
+/** As `toObject` returns the field, with defaults. */
+const declareField = (field) => {
+  const { name, repeated, partOf, resolvedType } = field;
+  if (repeated) return `${name}: ${typeOf(field)}[]`;
+  if (partOf) return `${name}?: ${typeOf(field)}`;
+  return `${name}: ${typeOf(field)}${resolvedType instanceof protobuf.Type ? ' | null' : ''}`;
+};
+
+const messagesIn = (object) =>
+  object instanceof protobuf.Type ? [object] : (object.nestedArray ?? []).flatMap(messagesIn);
+
+/** `Statements.Kind` becomes `Statements_Kind`, and its `KIND_NULL` becomes `NULL`. */
+const enumsIn = (message) =>
+  message.nestedArray.map(({ name, values }) => {
+    const prefix = `${name.toUpperCase()}_`;
+    const members = Object.entries(values).map(([key, value]) => [key.replace(prefix, ''), value]);
+    return { name: `${message.name}_${name}`, json: JSON.stringify(Object.fromEntries(members)) };
+  });
+
+const generate = (file) => {
+  const path = join(source, file);
+  const loaded = protobuf.loadSync(path).resolveAll();
+  const header = `// Generated from ${file} by tools/generate.mjs. Do not edit.`;
+  const code = [header, `const descriptor = ${JSON.stringify(loaded, null, 1)};`];
+  const types = [header, "import type { Schema } from '../protobuf.ts';"];
+  for (const message of messagesIn(loaded)) {
+    const { name, fullName, fieldsArray } = message;
+    const fields = fieldsArray.map((field) => `  ${declareField(field)};\n`).join('');
+    types.push(`export interface ${name} {\n${fields}}`);
+    if (message.filename !== path) continue;
+    code.push(`export const ${name}Schema = { descriptor, name: '${fullName}' };`);
+    types.push(`export declare const ${name}Schema: Schema<${name}>;`);
+    for (const nested of enumsIn(message)) {
+      code.push(`export const ${nested.name} = ${nested.json};`);
+      types.push(`export declare const ${nested.name}: ${nested.json};`);
+    }
+  }
+  const target = join(output, `${basename(file, '.proto')}_pb`);
+  writeFileSync(`${target}.js`, `${code.join('\n')}\n`);
+  writeFileSync(`${target}.d.ts`, `${types.join('\n\n')}\n`);
+};
+
+const files = readdirSync(source).filter((name) => name.endsWith('.proto'));
 // Remove the output of deleted .proto files, but never empty a directory given as an argument.
 if (process.argv[2] === undefined) rmSync(output, { recursive: true, force: true });
-const result = spawnSync(bin('buf'), ['generate', source, '--template', JSON.stringify(template)], {
-  cwd: root,
-  stdio: ['ignore', 'inherit', 'inherit'],
-  env: {
-    ...process.env,
-    PATH: `${dirname(findNode() ?? process.execPath)}${delimiter}${process.env.PATH ?? ''}`,
-  },
-});
-if (result.status !== 0) {
-  process.stderr.write(`generate: buf failed: ${result.error?.message ?? 'see above'}\n`);
-  process.exit(1);
-}
-process.stderr.write(`generate: ${names.length} .proto files to ${output}\n`);
+mkdirSync(output, { recursive: true });
+for (const file of files) generate(file);
+process.stderr.write(`generate: ${files.length} .proto files to ${output}\n`);

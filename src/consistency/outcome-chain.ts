@@ -97,9 +97,9 @@ export interface OutcomeNote {
 export const encodeNote = (note: OutcomeNote): Buffer =>
   encodeProto(OutcomeNoteSchema, {
     version: noteVersion,
-    appliedIndex: BigInt(note.appliedIndex),
+    appliedIndex: note.appliedIndex,
     marks: note.marks.map(({ index, chain }) => ({
-      index: BigInt(index),
+      index,
       chain: Buffer.from(chain, 'hex'),
     })),
     quarantined: note.quarantined,
@@ -114,9 +114,9 @@ export const decodeNote = (bytes: Uint8Array): OutcomeNote | undefined => {
     if (version !== noteVersion || marks.length > noteMarksMax) return undefined;
     if (marks.some(({ chain }) => chain.length !== chainBytes)) return undefined;
     return {
-      appliedIndex: Number(appliedIndex),
+      appliedIndex,
       marks: marks.map(({ index, chain }) => ({
-        index: Number(index),
+        index,
         chain: bufferOf(chain).toString('hex'),
       })),
       quarantined,

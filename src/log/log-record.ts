@@ -6,7 +6,7 @@ import {
   type HardState as HardStateMessage,
   type Record as RecordMessage,
 } from '#protocol/generated/log_pb.js';
-import { decodeProto, encodeProto, malformedMessage, uint64 } from '#protocol/protobuf.ts';
+import { decodeProto, encodeProto, type Fields, malformedMessage } from '#protocol/protobuf.ts';
 import {
   type Entry,
   type EntryKind,
@@ -35,9 +35,7 @@ const limits = { records: Number.POSITIVE_INFINITY };
 
 /** Serializes a batch. */
 export const encodeBatch = (records: readonly LogRecord[]): Buffer =>
-  encodeProto(BatchSchema, {
-    records: records.map((record) => ({ record: recordFields(record) })),
-  });
+  encodeProto(BatchSchema, { records: records.map(recordFields) });
 
 /**
  * Decodes a batch. Each entry's `data` is a view into `bytes`.
@@ -48,66 +46,41 @@ export const encodeBatch = (records: readonly LogRecord[]): Buffer =>
 export const decodeBatch = (bytes: Uint8Array): LogRecord[] =>
   decodeProto(BatchSchema, bytes, limits).records.map(recordFrom);
 
-const recordFields = (record: LogRecord) => {
+const recordFields = (record: LogRecord): Fields<RecordMessage> => {
   switch (record.kind) {
     case 'entry': {
       const { entry } = record;
       const kind = entryKinds.indexOf(entry.kind) + 1;
-      const value = {
-        index: uint64(entry.index),
-        term: uint64(entry.term),
-        kind,
-        data: entry.data,
-      };
-      return { case: 'entry', value } as const;
+      return { entry: { index: entry.index, term: entry.term, kind, data: entry.data } };
     }
     case 'hard-state':
-      return { case: 'hardState', value: hardStateFields(record.hardState) } as const;
-    case 'truncate': {
-      const value = { from: uint64(record.from), previousTerm: uint64(record.previousTerm) };
-      return { case: 'truncate', value } as const;
-    }
-    case 'snapshot': {
-      const value = { index: uint64(record.index), term: uint64(record.term) };
-      return { case: 'snapshot', value } as const;
-    }
-  }
-};
-
-const recordFrom = ({ record: { case: kind, value } }: RecordMessage): LogRecord => {
-  switch (kind) {
-    case 'entry': {
-      const entryKind = entryKinds[value.kind - 1];
-      if (entryKind === undefined) throw malformedMessage('an entry of an unknown kind');
-      const index = logIndex(Number(value.index));
-      const entry = { index, term: term(Number(value.term)), kind: entryKind, data: value.data };
-      return { kind, entry };
-    }
-    case 'hardState':
-      return { kind: 'hard-state', hardState: hardStateFrom(value) };
+      return { hardState: record.hardState };
     case 'truncate':
-      return {
-        kind,
-        from: logIndex(Number(value.from)),
-        previousTerm: term(Number(value.previousTerm)),
-      };
+      return { truncate: record };
     case 'snapshot':
-      return { kind, index: logIndex(Number(value.index)), term: term(Number(value.term)) };
-    case undefined:
-      throw malformedMessage('a record of an unknown kind');
+      return { snapshot: record };
   }
 };
 
-/** The fields of a HardState message. */
-export const hardStateFields = (state: HardState) => ({
-  term: uint64(state.term),
-  votedFor: state.votedFor ?? '',
-  commitIndex: uint64(state.commitIndex),
-});
+const recordFrom = ({ entry, hardState, truncate, snapshot }: RecordMessage): LogRecord => {
+  if (entry !== undefined) {
+    const kind = entryKinds[entry.kind - 1];
+    if (kind === undefined) throw malformedMessage('an entry of an unknown kind');
+    const index = logIndex(entry.index);
+    return { kind: 'entry', entry: { index, term: term(entry.term), kind, data: entry.data } };
+  }
+  if (hardState !== undefined) return { kind: 'hard-state', hardState: hardStateFrom(hardState) };
+  if (truncate !== undefined) {
+    const previousTerm = term(truncate.previousTerm);
+    return { kind: 'truncate', from: logIndex(truncate.from), previousTerm };
+  }
+  if (snapshot === undefined) throw malformedMessage('a record of an unknown kind');
+  return { kind: 'snapshot', index: logIndex(snapshot.index), term: term(snapshot.term) };
+};
 
 /** An absent message is the state of a new log. */
-export const hardStateFrom = (message: HardStateMessage | undefined): HardState => ({
-  term: term(Number(message?.term ?? 0)),
+export const hardStateFrom = (message: HardStateMessage | null): HardState => ({
+  term: term(message?.term ?? 0),
   votedFor: message?.votedFor ? nodeId(message.votedFor) : undefined,
-  commitIndex: logIndex(Number(message?.commitIndex ?? 0)),
+  commitIndex: logIndex(message?.commitIndex ?? 0),
 });

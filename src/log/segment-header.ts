@@ -4,10 +4,10 @@
 import { crc32 } from 'node:zlib';
 import { invariant } from '#invariant.ts';
 import { SegmentHeaderSchema } from '#protocol/generated/log_pb.js';
-import { decodeProto, encodeProto, uint64 } from '#protocol/protobuf.ts';
+import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { type HardState, type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
 import { refuseNewerFormat } from '#version.ts';
-import { hardStateFields, hardStateFrom } from './log-record.ts';
+import { hardStateFrom } from './log-record.ts';
 
 /** Size of the header page. Frames follow it. */
 export const segmentHeaderBytes = 4096;
@@ -37,15 +37,7 @@ export interface SegmentHeader {
 
 /** Encodes the header page. */
 export const encodeSegmentHeader = (header: SegmentHeader): Buffer => {
-  const message = encodeProto(SegmentHeaderSchema, {
-    number: uint64(header.number),
-    salt: header.salt,
-    firstFrame: uint64(header.firstFrame),
-    hardState: hardStateFields(header.hardState),
-    previousIndex: uint64(header.previousIndex),
-    previousTerm: uint64(header.previousTerm),
-    bytes: uint64(header.bytes),
-  });
+  const message = encodeProto(SegmentHeaderSchema, header);
   invariant(
     fixedBytes + message.length <= segmentHeaderBytes,
     "a segment's header fits its first page (node ids are short)",
@@ -75,12 +67,10 @@ export const decodeSegmentHeader = (page: Buffer, path: string): SegmentHeader |
   if (crc32(message) !== page.readUInt32LE(16)) return undefined;
   const header = decodeProto(SegmentHeaderSchema, message);
   return {
-    number: Number(header.number),
+    ...header,
     salt: new Uint8Array(header.salt),
-    firstFrame: Number(header.firstFrame),
     hardState: hardStateFrom(header.hardState),
-    previousIndex: logIndex(Number(header.previousIndex)),
-    previousTerm: term(Number(header.previousTerm)),
-    bytes: Number(header.bytes),
+    previousIndex: logIndex(header.previousIndex),
+    previousTerm: term(header.previousTerm),
   };
 };

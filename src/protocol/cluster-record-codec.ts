@@ -45,18 +45,7 @@ const checkRecord = ({ members, grants, tombstones, denied }: ClusterRecord): vo
  */
 export const encodeClusterRecord = (record: ClusterRecord): Buffer => {
   checkRecord(record);
-  return encodeProto(ClusterRecordSchema, {
-    ...record,
-    format: formatVersion,
-    members: [...record.members],
-    grants: record.grants.map((grant) => ({
-      ...grant,
-      expiresMs: BigInt(grant.expiresMs),
-      usedMs: BigInt(grant.usedMs),
-    })),
-    tombstones: [...record.tombstones],
-    denied: record.denied.map((denial) => ({ ...denial, deniedMs: BigInt(denial.deniedMs) })),
-  });
+  return encodeProto(ClusterRecordSchema, { ...record, format: formatVersion });
 };
 
 /** @throws CodedError `bad_request` for malformed bytes, and as {@link encodeClusterRecord} does */
@@ -64,20 +53,14 @@ export const decodeClusterRecord = (input: Uint8Array): ClusterRecord => {
   const message = decodeProto(ClusterRecordSchema, input);
   checkFormat('cluster record', message.format);
   const record: ClusterRecord = {
-    members: message.members.map(({ $typeName: _type, readReplica, ...member }) =>
+    members: message.members.map(({ readReplica, ...member }) =>
       readReplica ? { ...member, readReplica } : member,
     ),
-    grants: message.grants.map(({ $typeName: _type, ...grant }) => ({
-      ...grant,
-      expiresMs: Number(grant.expiresMs),
-      usedMs: Number(grant.usedMs),
-    })),
-    tombstones: message.tombstones.map(({ $typeName: _type, ...tombstone }) => tombstone),
-    denied: message.denied.map(({ $typeName: _type, keyPin, ...denial }) => ({
-      ...denial,
-      deniedMs: Number(denial.deniedMs),
-      ...(keyPin === '' ? {} : { keyPin }),
-    })),
+    grants: message.grants,
+    tombstones: message.tombstones,
+    denied: message.denied.map(({ keyPin, ...denial }) =>
+      keyPin === '' ? denial : { ...denial, keyPin },
+    ),
     ...(message.settings.length === 0 ? {} : { settings: Buffer.from(message.settings) }),
     ...(message.users === '' ? {} : { users: message.users }),
   };

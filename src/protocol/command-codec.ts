@@ -13,7 +13,6 @@ import {
   encodeProto,
   formatVersion,
   malformedMessage,
-  uint64,
 } from './protobuf.ts';
 import {
   statementLimits,
@@ -38,7 +37,7 @@ export const encodeCommand = (command: Command): Buffer => {
     format: formatVersion,
     statements: statementsMessage(command),
     transaction: command.transaction,
-    schemaIndex: uint64(command.schemaIndex),
+    schemaIndex: command.schemaIndex,
     changesSchema: command.changesSchema,
     user: wellFormed(command.user),
     requestId: command.requestId,
@@ -62,7 +61,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
     texts,
     statements,
     transaction: message.transaction,
-    schemaIndex: Number(message.schemaIndex),
+    schemaIndex: message.schemaIndex,
     changesSchema: message.changesSchema,
     user: message.user,
     requestId: message.requestId,
@@ -87,10 +86,10 @@ const checkInteractive = (id: string, seed: Uint8Array): void => {
 const interactiveFields = ({ id, seed, timeMs, steps }: Interactive) => {
   checkInteractive(id, seed);
   const commits = steps !== undefined;
-  return { id, seed, timeMs: uint64(timeMs), commits, steps: [...(steps ?? [])] };
+  return { id, seed, timeMs, commits, steps };
 };
 
 const interactiveFrom = ({ id, seed, timeMs, commits, steps }: InteractiveMessage): Interactive => {
   checkInteractive(id, seed);
-  return { id, seed, timeMs: Number(timeMs), ...(commits && { steps }) };
+  return { id, seed, timeMs, ...(commits && { steps }) };
 };

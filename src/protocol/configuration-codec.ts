@@ -44,14 +44,7 @@ const checkRecord = (record: ConfigurationRecord): void => {
  */
 export const encodeConfiguration = (record: ConfigurationRecord): Buffer => {
   checkRecord(record);
-  return encodeProto(ConfigurationSchema, {
-    ...record,
-    format: formatVersion,
-    voters: [...record.voters],
-    votersOutgoing: [...record.votersOutgoing],
-    learners: [...record.learners],
-    learnersNext: [...record.learnersNext],
-  });
+  return encodeProto(ConfigurationSchema, { ...record, format: formatVersion });
 };
 
 /**
@@ -59,7 +52,7 @@ export const encodeConfiguration = (record: ConfigurationRecord): Buffer => {
  * @throws CodedError `bad_request` for malformed input
  */
 export const decodeConfiguration = (input: Uint8Array): ConfigurationRecord => {
-  const { $typeName: _type, format, ...record } = decodeProto(ConfigurationSchema, input);
+  const { format, ...record } = decodeProto(ConfigurationSchema, input);
   checkFormat('configuration', format);
   checkRecord(record);
   return record;

@@ -16,7 +16,6 @@ import {
   encodeProto,
   formatVersion,
   malformedMessage,
-  uint64,
 } from './protobuf.ts';
 import { statementLimits, statementsMessage, statementTableFrom } from './statement-codec.ts';
 
@@ -162,7 +161,7 @@ export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
  */
 export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
   const message = decodeProto(ForwardRequestSchema, input, statementLimits);
-  const { $typeName: _type, format, ...fields } = message;
+  const { format, ...fields } = message;
   checkFormat('forwarded request', format);
   const kind = forwardKinds[fields.kind - 1];
   const level = levels[fields.level - 1];
@@ -194,11 +193,7 @@ export const decodeForwardHeader = (input: Uint8Array): ForwardHeader | undefine
 /** Encodes a response. */
 export const encodeForwardReply = (reply: ForwardReply): Buffer => {
   invariant(reply.status >= statusMin && reply.status <= statusMax, 'a status is 100 to 599');
-  return encodeProto(ForwardReplySchema, {
-    ...reply,
-    raftIndex: uint64(reply.raftIndex),
-    microseconds: uint64(reply.microseconds),
-  });
+  return encodeProto(ForwardReplySchema, reply);
 };
 
 /**
@@ -206,11 +201,11 @@ export const encodeForwardReply = (reply: ForwardReply): Buffer => {
  * @throws CodedError `bad_request` for malformed input or a status outside 100 to 599
  */
 export const decodeForwardReply = (input: Uint8Array): ForwardReply => {
-  const { $typeName: _type, ...reply } = decodeProto(ForwardReplySchema, input);
+  const reply = decodeProto(ForwardReplySchema, input);
   const { status, warning, resultId } = reply;
   if (resultId !== '' && !holderOf(resultId)) throw malformedMessage('an invalid result ID');
   if (status < statusMin || status > statusMax) throw malformedMessage(`status ${status}`);
   if (!headerValuePattern.test(warning))
     throw malformedMessage('a warning that is not a valid header value');
-  return { ...reply, raftIndex: Number(reply.raftIndex), microseconds: Number(reply.microseconds) };
+  return reply;
 };

@@ -62,19 +62,16 @@ export const encodeLoadStep = (step: LoadStep): Buffer =>
     ...step,
     format: loadFormat,
     kind: kinds.indexOf(step.kind) + 1,
-    bytes: BigInt('bytes' in step ? step.bytes : 0),
-    baseIndex: BigInt('baseIndex' in step ? step.baseIndex : 0),
   });
 
 /** Byte fields of the result are views into `input`. @throws CodedError `bad_request` */
 export const decodeLoadStep = (input: Uint8Array): LoadStep => {
   const message = decodeProto(LoadStepSchema, input);
-  const { format, load, user, requestId, data, digest } = message;
+  const { format, load, user, requestId, data, digest, bytes, baseIndex } = message;
   if (format !== loadFormat) throw malformedMessage(`a load of format ${format}`);
   if (load.length !== loadIdBytes) throw malformedMessage(`a load's id of ${load.length} bytes`);
   const kind = kinds[message.kind - 1];
   if (kind === undefined) throw malformedMessage(`a step of kind ${message.kind}`);
-  const bytes = Number(message.bytes);
   switch (kind) {
     case 'chunk':
       if (data.length === 0 || data.length > loadChunkBytesMax) {
@@ -84,7 +81,7 @@ export const decodeLoadStep = (input: Uint8Array): LoadStep => {
     case 'database':
       if (digest.length !== digestBytes)
         throw malformedMessage(`a digest of ${digest.length} bytes`);
-      return { kind, load, user, requestId, bytes, digest, baseIndex: Number(message.baseIndex) };
+      return { kind, load, user, requestId, bytes, digest, baseIndex };
     case 'lock':
     case 'abandon':
       return { kind, load, user, requestId };

@@ -8,7 +8,6 @@ import {
   encodeProto,
   formatVersion,
   malformedMessage,
-  uint64,
 } from './protobuf.ts';
 
 /** `data` of an entry of kind `command`, decoded. */
@@ -72,22 +71,10 @@ const limits = { failures: Number.POSITIVE_INFINITY };
 
 /** Encodes a proposal. */
 export const encodeProposal = (proposal: Proposal): Buffer => {
-  const { timeMs, clusterTimeMs, seed, engine, digestsRows, execution, command } = proposal;
+  const { seed, timeMs } = proposal;
   invariant(seed.length === seedBytes, 'a seed has 16 bytes');
-  return encodeProto(ProposalSchema, {
-    format: formatVersion,
-    timeMs: uint64(timeMs),
-    clusterTimeMs: uint64(clusterTimeMs),
-    seed,
-    engine,
-    digestsRows,
-    execution: execution && {
-      ...execution,
-      cpuMs: uint64(execution.cpuMs),
-      failures: [...execution.failures],
-    },
-    command,
-  });
+  invariant(Number.isSafeInteger(timeMs) && timeMs >= 0, 'a time is a whole number from 0');
+  return encodeProto(ProposalSchema, { ...proposal, format: formatVersion });
 };
 
 /**
@@ -100,8 +87,8 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
   checkFormat('proposal', format);
   if (seed.length !== seedBytes) throw malformedMessage(`a seed of ${seed.length} bytes`);
   return {
-    timeMs: Number(timeMs),
-    clusterTimeMs: Number(clusterTimeMs),
+    timeMs,
+    clusterTimeMs,
     seed,
     command,
     ...(engine !== undefined && { engine }),
@@ -112,9 +99,9 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
 
 const executionFrom = (message: ExecutionMessage): Execution => ({
   digest: message.digest,
-  cpuMs: Number(message.cpuMs),
+  cpuMs: message.cpuMs,
   foreignKeys: message.foreignKeys,
-  failures: message.failures.map(({ $typeName: _type, ...failure }) => failure),
-  stored: message.stored && { error: message.stored.error, results: message.stored.results },
+  failures: message.failures,
+  stored: message.stored ? { results: undefined, ...message.stored } : undefined,
   ...(message.rowsDigest !== undefined && { rowsDigest: message.rowsDigest }),
 });

@@ -1,19 +1,23 @@
-// Encoding and strict decoding with the generated Protocol Buffers schemas, and the errors that all
-// codecs share.
+// Encoding and strict decoding of Protocol Buffers, and the errors that all codecs share.
+// protobufjs generates the code for each message when it is first used.
 
-import {
-  create,
-  type DescField,
-  type DescMessage,
-  fromBinary,
-  type MessageInitShape,
-  type MessageShape,
-  ScalarType,
-  toBinary,
-} from '@bufbuild/protobuf';
-import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
+import protobuf, { type Field, type INamespace, type Reader, type Type } from 'protobufjs/light.js';
 import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
+
+/** A message type, as exported by the files in `generated`. */
+export interface Schema<Message> {
+  readonly descriptor: INamespace;
+  readonly name: string;
+  /** Exists only for the compiler. */
+  readonly message?: Message;
+}
+
+/** A message to encode. An absent field has its default value. */
+export type Fields<Message> = Message extends readonly (infer Item)[]
+  ? readonly Fields<Item>[]
+  : Message extends Uint8Array | string | number | bigint | boolean | null | undefined
+    ? Message
+    : { readonly [Name in keyof Message]?: Fields<Message[Name]> | undefined };
 
 /** A shared default, because even an empty Buffer is expensive to create. */
 export const noBytes: Buffer = Buffer.alloc(0);
@@ -31,114 +35,192 @@ const listLengthMax = 512;
 export const bufferOf = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 
-/** An index, time or size as the value of a uint64 field. */
-export const uint64 = (value: number): bigint => {
-  invariant(Number.isSafeInteger(value) && value >= 0, 'a uint64 field is a whole number from 0');
-  return BigInt(value);
-};
-
-/** Encodes a message. A lone surrogate in a string becomes U+FFFD. */
-export const encodeProto = <Schema extends DescMessage>(
-  schema: Schema,
-  fields: MessageInitShape<Schema>,
-): Buffer => bufferOf(toBinary(schema, create(schema, fields)));
+/**
+ * Encodes a message. A lone surrogate in a string becomes U+FFFD.
+ *
+ * @throws RangeError for a number that its field cannot hold
+ */
+export const encodeProto = <Message>(
+  schema: Schema<Message>,
+  fields: NoInfer<Fields<Message>> & object,
+): Buffer => bufferOf(codecOf(schema).type.encode(fields, new StrictWriter()).finish(true));
 
 /**
- * Decodes untrusted bytes. Unknown fields are skipped, byte fields are views into `input`, and
- * every uint64 converts to a number exactly. Repeated numbers must be packed.
+ * Decodes untrusted bytes into a plain object. Unknown fields are skipped, byte fields are views
+ * into `input`, and every uint64 is an exact number. Repeated numbers must be packed.
  *
  * @throws CodedError `bad_request`, whose message never quotes the input
  */
-export const decodeProto = <Schema extends DescMessage>(
-  schema: Schema,
+export const decodeProto = <Message>(
+  schema: Schema<Message>,
   input: Uint8Array,
   limits: ListLimits = {},
-): MessageShape<Schema> => {
+): Message => {
+  const { type, rules } = codecOf(schema);
+  const bytes = bufferOf(input);
   try {
-    checkFields(schema, input.length, { input, reader: new BinaryReader(input), limits });
-    return fromBinary(schema, bufferOf(input), { readUnknownFields: false });
+    checkFields(rules, new protobuf.BufferReader(bytes), bytes.length, limits);
+    return type.toObject(type.decode(bytes), withNumbers) as Message;
   } catch (error) {
-    throw error instanceof CodedError ? error : malformedMessage(`an invalid ${schema.name}`);
+    throw error instanceof CodedError ? error : malformedMessage(`an invalid ${type.name}`);
   }
 };
 
-interface Scan {
-  readonly input: Uint8Array;
-  readonly reader: BinaryReader;
-  readonly limits: ListLimits;
+const withNumbers = { defaults: true, longs: Number };
+const withBigInts = { defaults: true, longs: BigInt };
+
+// The parameters of statements are the only integers that need all 64 bits.
+protobuf.wrappers['.stockade.v1.Statements'] = {
+  fromObject(object) {
+    return this.fromObject(object);
+  },
+  toObject(message) {
+    return this.toObject(message, withBigInts);
+  },
+};
+
+/** The library's own writer truncates numbers, and writes lone surrogates that it cannot read. */
+class StrictWriter extends protobuf.BufferWriter {
+  override uint32(value: number) {
+    if (value >>> 0 !== value) throw new RangeError(`${value} is not a uint32`);
+    return super.uint32(value);
+  }
+
+  override uint64(value: number) {
+    if (!Number.isSafeInteger(value) || value < 0) throw new RangeError(`${value} is not a uint64`);
+    return super.uint64(value);
+  }
+
+  override sint64s(values: readonly unknown[]) {
+    return super.sint64s((values as readonly bigint[]).map(halvesOf));
+  }
+
+  override string(value: string) {
+    return super.string(value.toWellFormed());
+  }
 }
 
-/**
- * The library accepts wrong wire types, duplicate fields, numbers that overflow and fields that
- * overrun their message. It also allocates lists of any length.
- */
-const checkFields = (schema: DescMessage, end: number, scan: Scan): void => {
-  const { reader, limits } = scan;
-  const counts: number[] = [];
-  while (reader.pos < end) {
-    const [number, wireType] = reader.tag();
-    if (wireType === WireType.StartGroup) throw malformedMessage('a group');
-    const field = schema.fields.find((candidate) => candidate.number === number);
-    if (field === undefined) {
-      reader.skip(wireType);
-      continue;
-    }
-    const { name, oneof } = field;
-    const isPacked = field.fieldKind === 'list' && field.packed;
-    if (wireType !== (isPacked ? WireType.LengthDelimited : wireTypeOf(field))) {
-      throw malformedMessage(`${name} has wire type ${wireType}`);
-    }
-    // The members of a oneof share one count.
-    const counter = oneof?.fields[0]?.number ?? number;
-    const count = (counts[counter] ?? 0) + (isPacked ? checkPacked(field, scan) : 1);
-    const countMax = field.fieldKind === 'list' ? (limits[name] ?? listLengthMax) : 1;
-    if (count > countMax) throw tooMany(name, countMax);
-    counts[counter] = count;
-    if (!isPacked) checkValue(field, scan);
-  }
-  if (reader.pos !== end) throw malformedMessage(`a field overruns its ${schema.name}`);
+const halvesOf = (value: bigint) => ({
+  low: Number(BigInt.asIntN(32, value)),
+  high: Number(value >> 32n),
+  unsigned: false,
+});
+
+const WireType = { varint: 0, bits64: 1, delimited: 2, startGroup: 3 } as const;
+
+/** What `checkFields` requires of a field. */
+interface FieldRule {
+  /** As in the .proto file. */
+  readonly name: string;
+  /** Of one value. A list of numbers is delimited as a whole. */
+  readonly wireType: number;
+  readonly isList: boolean;
+  /** The number under which it is counted. The members of a oneof share one. */
+  readonly counter: number;
+  readonly bitsMax: number;
+  readonly message: MessageRules | undefined;
+}
+
+interface MessageRules {
+  readonly name: string;
+  /** By field number. */
+  readonly fields: readonly (FieldRule | undefined)[];
+}
+
+const codecs = new Map<Schema<unknown>, { readonly type: Type; readonly rules: MessageRules }>();
+const roots = new Map<INamespace, protobuf.Root>();
+
+const codecOf = (schema: Schema<unknown>) => {
+  const known = codecs.get(schema);
+  if (known !== undefined) return known;
+  const root = roots.get(schema.descriptor) ?? protobuf.Root.fromJSON(schema.descriptor);
+  roots.set(schema.descriptor, root);
+  const type = root.lookupType(schema.name);
+  const codec = { type, rules: rulesOf(type) };
+  codecs.set(schema, codec);
+  return codec;
 };
 
-const wireTypeOf = ({ message, scalar }: DescField): WireType => {
-  if (scalar === ScalarType.DOUBLE) return WireType.Bit64;
-  const isDelimited =
-    message !== undefined || scalar === ScalarType.STRING || scalar === ScalarType.BYTES;
-  return isDelimited ? WireType.LengthDelimited : WireType.Varint;
+/** A uint64 is limited to the exact range of a JavaScript number. */
+const bitsOf: Readonly<Record<string, number>> = { bool: 1, uint64: 53, sint64: 64 };
+
+const rulesOf = ({ name, fieldsArray }: Type): MessageRules => {
+  const fields: FieldRule[] = [];
+  for (const field of fieldsArray) fields[field.id] = ruleOf(field);
+  return { name, fields };
+};
+
+const ruleOf = ({ id, name, type, resolvedType, repeated, partOf }: Field): FieldRule => {
+  const message = resolvedType instanceof protobuf.Type ? rulesOf(resolvedType) : undefined;
+  const isDelimited = message !== undefined || type === 'string' || type === 'bytes';
+  const numberType = type === 'double' ? WireType.bits64 : WireType.varint;
+  return {
+    name: name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
+    wireType: isDelimited ? WireType.delimited : numberType,
+    isList: repeated,
+    counter: partOf?.fieldsArray[0]?.id ?? id,
+    bitsMax: bitsOf[type] ?? 32,
+    message,
+  };
+};
+
+/**
+ * The library accepts wrong wire types, duplicate fields and numbers that overflow. It also
+ * allocates lists of any length.
+ */
+const checkFields = (
+  rules: MessageRules,
+  reader: Reader,
+  end: number,
+  limits: ListLimits,
+): void => {
+  const counts: number[] = [];
+  while (reader.pos < end) {
+    const tag = reader.tag();
+    const wireType = tag & 7;
+    if (wireType === WireType.startGroup) throw malformedMessage('a group');
+    const field = rules.fields[tag >>> 3];
+    if (field === undefined) {
+      reader.skipType(wireType, 0, tag >>> 3);
+      continue;
+    }
+    const { name, isList, counter } = field;
+    const isPacked = isList && field.wireType !== WireType.delimited;
+    if (wireType !== (isPacked ? WireType.delimited : field.wireType)) {
+      throw malformedMessage(`${name} has wire type ${wireType}`);
+    }
+    const count = (counts[counter] ?? 0) + (isPacked ? checkPacked(field, reader, limits) : 1);
+    const countMax = isList ? (limits[name] ?? listLengthMax) : 1;
+    if (count > countMax) throw tooMany(name, countMax);
+    counts[counter] = count;
+    if (!isPacked) checkValue(field, reader, limits);
+  }
+  if (reader.pos !== end) throw malformedMessage(`a field overruns its ${rules.name}`);
 };
 
 /** Returns the number of values. */
-const checkPacked = (field: DescField, scan: Scan): number => {
-  const { input, reader } = scan;
-  const end = reader.uint32() + reader.pos;
+const checkPacked = (field: FieldRule, reader: Reader, limits: ListLimits): number => {
+  const end = reader.size() + reader.pos;
   let count = 0;
-  for (; reader.pos < Math.min(end, input.length); count++) checkValue(field, scan);
+  for (; reader.pos < Math.min(end, reader.len); count++) checkValue(field, reader, limits);
   if (reader.pos !== end) throw malformedMessage(`a value overruns ${field.name}`);
   return count;
 };
 
-const checkValue = (field: DescField, scan: Scan): void => {
-  const { input, reader } = scan;
-  const wireType = wireTypeOf(field);
-  if (wireType === WireType.Bit64) reader.pos += 8;
-  else if (wireType === WireType.LengthDelimited) {
-    const end = reader.uint32() + reader.pos;
-    if (field.message === undefined) reader.pos = end;
-    else checkFields(field.message, end, scan);
+const checkValue = (field: FieldRule, reader: Reader, limits: ListLimits): void => {
+  const { name, wireType, bitsMax, message } = field;
+  if (wireType === WireType.bits64) reader.pos += 8;
+  else if (wireType === WireType.delimited) {
+    const end = reader.size() + reader.pos;
+    if (message === undefined) reader.pos = end;
+    else checkFields(message, reader, end, limits);
   } else {
     // Every byte of a varint but the last has its high bit set, and holds seven bits.
     let bits = 0;
-    for (; (input[reader.pos] ?? 0) >= 0x80; reader.pos++) bits += 7;
-    bits += 32 - Math.clz32(input[reader.pos++] ?? 0);
-    const bitsMax = (field.scalar && bitsOf[field.scalar]) ?? 32;
-    if (bits > bitsMax) throw malformedMessage(`${field.name} exceeds 2^${bitsMax} - 1`);
+    for (; (reader.buf[reader.pos] ?? 0) >= 0x80; reader.pos++) bits += 7;
+    bits += 32 - Math.clz32(reader.buf[reader.pos++] ?? 0);
+    if (bits > bitsMax) throw malformedMessage(`${name} exceeds 2^${bitsMax} - 1`);
   }
-};
-
-/** A uint64 is limited to the exact range of a JavaScript number. */
-const bitsOf: Partial<Record<ScalarType, number>> = {
-  [ScalarType.BOOL]: 1,
-  [ScalarType.UINT64]: 53,
-  [ScalarType.SINT64]: 64,
 };
 
 /** The format number that an encoded message starts with, as its field 1. */

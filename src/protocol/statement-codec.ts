@@ -1,15 +1,9 @@
 // Encodes statements and parameters for commands and forwarded requests (command.proto). Encoding
 // enforces the same limits as decoding, because an undecodable log entry would stop every node.
-import { create } from '@bufbuild/protobuf';
 import { CodedError } from '#errors.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
 import type { Statement, Value } from './command.ts';
-import {
-  Statements_Kind as Kind,
-  NamingSchema,
-  type Statements,
-  StatementsSchema,
-} from './generated/command_pb.js';
+import { Statements_Kind as Kind, type Statements } from './generated/command_pb.js';
 import { type ListLimits, malformedMessage, tooMany } from './protobuf.ts';
 
 /** A request's SQL texts and the statements that refer to them by index. */
@@ -87,8 +81,20 @@ const checkTable = ({ texts, statements }: StatementTable): void => {
   for (const statement of statements) checkStatement(statement, texts.length);
 };
 
+const emptyMessage = (texts: string[]): Statements => ({
+  texts,
+  textIndexes: [],
+  parameterCounts: [],
+  kinds: [],
+  integers: [],
+  reals: [],
+  strings: [],
+  blobs: [],
+  namings: [],
+});
+
 /** Appends a value to the list of its kind, and returns that kind. */
-const storeValue = (message: Statements, value: Value): Kind => {
+const storeValue = (message: Statements, value: Value): number => {
   if (value === null) return Kind.NULL;
   if (typeof value === 'boolean') return value ? Kind.TRUE : Kind.FALSE;
   if (typeof value === 'bigint') {
@@ -115,7 +121,7 @@ const storeValue = (message: Statements, value: Value): Kind => {
  */
 export const statementsMessage = (table: StatementTable): Statements => {
   checkTable(table);
-  const message = create(StatementsSchema, { texts: table.texts.map(wellFormed) });
+  const message = emptyMessage(table.texts.map(wellFormed));
   for (const [statement, { text, positional, named, places = [] }] of table.statements.entries()) {
     message.textIndexes.push(text);
     message.parameterCounts.push(positional.length + named.length);
@@ -123,7 +129,7 @@ export const statementsMessage = (table: StatementTable): Statements => {
     for (const [, value] of named) message.kinds.push(storeValue(message, value));
     if (named.length === 0) continue;
     const names = named.map(([name]) => wellFormed(name));
-    message.namings.push(create(NamingSchema, { statement, names, places: [...places] }));
+    message.namings.push({ statement, names, places: [...places] });
   }
   if (message.kinds.length > valuesMax) throw tooMany('parameters', valuesMax);
   return message;
@@ -136,21 +142,20 @@ const required = <T>(value: T | undefined): T => {
 
 /** The parameters of all statements, in order. */
 const valuesFrom = ({ kinds, integers, reals, strings, blobs }: Statements): Value[] => {
-  const sources: Partial<Record<Kind, Iterator<Value, undefined>>> = {
-    [Kind.INTEGER]: integers.values(),
-    [Kind.REAL]: reals.values(),
-    [Kind.STRING]: strings.values(),
-    [Kind.BLOB]: blobs.values(),
-  };
+  const taken = { integers: 0, reals: 0, strings: 0, blobs: 0 };
   return kinds.map((kind) => {
     if (kind === Kind.NULL) return null;
     if (kind === Kind.FALSE || kind === Kind.TRUE) return kind === Kind.TRUE;
-    return required(sources[kind]?.next().value);
+    if (kind === Kind.INTEGER) return required(integers[taken.integers++]);
+    if (kind === Kind.REAL) return required(reals[taken.reals++]);
+    if (kind === Kind.STRING) return required(strings[taken.strings++]);
+    return required(kind === Kind.BLOB ? blobs[taken.blobs++] : undefined);
   });
 };
 
 /** Reverses {@link statementsMessage}. @throws CodedError `bad_request` */
-export const statementTableFrom = (message = create(StatementsSchema)): StatementTable => {
+export const statementTableFrom = (message: Statements | null): StatementTable => {
+  if (message === null) return { texts: [], statements: [] };
   const values = valuesFrom(message);
   const namings = new Map(message.namings.map((naming) => [naming.statement, naming]));
   let end = 0;

@@ -97,20 +97,20 @@ export interface ReplyFrame {
 const outcomes: readonly ReplyOutcome[] = ['ok', 'declined', 'lost'];
 
 export const encodeCall = (id: number, method: number, payload: Uint8Array): Buffer =>
-  encodeProto(CallSchema, { id: BigInt(id), method: BigInt(method), payload });
+  encodeProto(CallSchema, { id, method, payload });
 
 export const encodeReply = (id: number, outcome: ReplyOutcome, payload: Uint8Array): Buffer =>
-  encodeProto(ReplySchema, { id: BigInt(id), outcome: outcomes.indexOf(outcome), payload });
+  encodeProto(ReplySchema, { id, outcome: outcomes.indexOf(outcome), payload });
 
-const idOf = (id: bigint): number => {
-  if (id === 0n) throw decodeError('a call without an ID');
-  return Number(id);
+const idOf = (id: number): number => {
+  if (id === 0) throw decodeError('a call without an ID');
+  return id;
 };
 
 export const decodeCall = (bytes: Buffer): Decoded<CallFrame> =>
   tryDecode(() => {
     const { id, method, payload } = decodeProto(CallSchema, bytes);
-    return { id: idOf(id), method: Number(method), payload: bufferOf(payload) };
+    return { id: idOf(id), method, payload: bufferOf(payload) };
   });
 
 export const decodeReply = (bytes: Buffer): Decoded<ReplyFrame> =>

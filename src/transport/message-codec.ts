@@ -4,8 +4,8 @@
 
 import { unreachable } from '#invariant.ts';
 import * as proto from '#protocol/generated/peer_pb.js';
-import { decodeProto, encodeProto, uint64 } from '#protocol/protobuf.ts';
-import { type EntryKind, type LogIndex, logIndex, nodeId, type Term, term } from '#raft/types.ts';
+import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
+import { type EntryKind, logIndex, nodeId, term } from '#raft/types.ts';
 import { messageFrameKind, type PeerMessage } from './frame-kind.ts';
 import { appendEntriesMax } from './limits.ts';
 import { type Decoded, decodeError, requireNodeName, tryDecode } from './wire-fields.ts';
@@ -15,57 +15,27 @@ const entryKinds: readonly EntryKind[] = ['command', 'configuration', 'barrier']
 
 /** The payload of the frame of kind `messageFrameKind[message.kind]`. */
 export const encodeMessage = (message: PeerMessage): Buffer => {
-  const envelope = { from: message.from, to: message.to, term: uint64(message.term) };
   switch (message.kind) {
-    case 'append':
-      return encodeProto(proto.AppendSchema, {
-        ...envelope,
-        prevIndex: uint64(message.prevIndex),
-        prevTerm: uint64(message.prevTerm),
-        commitIndex: uint64(message.commitIndex),
-        entries: message.entries.map((entry) => ({
-          term: uint64(entry.term),
-          kind: entryKinds.indexOf(entry.kind),
-          data: entry.data,
-        })),
-      });
+    case 'append': {
+      const entries = message.entries.map((entry) => ({
+        term: entry.term,
+        kind: entryKinds.indexOf(entry.kind),
+        data: entry.data,
+      }));
+      return encodeProto(proto.AppendSchema, { ...message, entries });
+    }
     case 'append-reply':
-      return encodeProto(
-        proto.AppendReplySchema,
-        message.accepted
-          ? { ...envelope, accepted: true, matchIndex: uint64(message.matchIndex) }
-          : {
-              ...envelope,
-              rejectedIndex: uint64(message.rejectedIndex),
-              hintIndex: uint64(message.hintIndex),
-              hintTerm: uint64(message.hintTerm),
-              lastIndex: uint64(message.lastIndex),
-            },
-      );
+      return encodeProto(proto.AppendReplySchema, message);
     case 'vote-request':
-      return encodeProto(proto.VoteRequestSchema, {
-        ...message,
-        ...envelope,
-        lastIndex: uint64(message.lastIndex),
-        lastTerm: uint64(message.lastTerm),
-      });
+      return encodeProto(proto.VoteRequestSchema, message);
     case 'vote-reply':
-      return encodeProto(proto.VoteReplySchema, { ...message, ...envelope });
+      return encodeProto(proto.VoteReplySchema, message);
     case 'heartbeat':
-      return encodeProto(proto.HeartbeatSchema, {
-        ...envelope,
-        commitIndex: uint64(message.commitIndex),
-        readContext: uint64(message.readContext),
-        leaderCommitIndex: uint64(message.leaderCommitIndex ?? 0),
-      });
+      return encodeProto(proto.HeartbeatSchema, message);
     case 'heartbeat-reply':
-      return encodeProto(proto.HeartbeatReplySchema, {
-        ...message,
-        ...envelope,
-        readContext: uint64(message.readContext),
-      });
+      return encodeProto(proto.HeartbeatReplySchema, message);
     case 'timeout-now':
-      return encodeProto(proto.TimeoutNowSchema, envelope);
+      return encodeProto(proto.TimeoutNowSchema, message);
     default:
       return unreachable(message);
   }
@@ -97,21 +67,18 @@ export const decodeMessage = (frameKind: number, payload: Buffer): Decoded<PeerM
     }
   });
 
-const indexFrom = (value: bigint): LogIndex => logIndex(Number(value));
-const termFrom = (value: bigint): Term => term(Number(value));
-
 /** The first fields of every message. */
 type Envelope = Pick<proto.Append, 'from' | 'to' | 'term'>;
 
 const envelopeOf = (message: Envelope) => ({
   from: nodeId(requireNodeName(message.from)),
   to: nodeId(requireNodeName(message.to)),
-  term: termFrom(message.term),
+  term: term(message.term),
 });
 
 /** For messages from a leader or candidate, whose term cannot be 0. */
 const envelopeWithTerm = (message: Envelope) => {
-  if (message.term === 0n) throw decodeError('term 0 has no leader and no election');
+  if (message.term === 0) throw decodeError('term 0 has no leader and no election');
   return envelopeOf(message);
 };
 
@@ -125,15 +92,15 @@ const requirePosition = (index: number, entryTerm: number, latestTerm: number): 
 
 const appendFrom = (message: proto.Append): PeerMessage => {
   const envelope = envelopeWithTerm(message);
-  const prevIndex = indexFrom(message.prevIndex);
-  const prevTerm = termFrom(message.prevTerm);
+  const prevIndex = logIndex(message.prevIndex);
+  const prevTerm = term(message.prevTerm);
   requirePosition(prevIndex, prevTerm, envelope.term);
   if (!Number.isSafeInteger(prevIndex + message.entries.length))
     throw decodeError('entries beyond index 2^53 - 1');
   let latestTerm: number = Math.max(prevTerm, 1);
   const entries = message.entries.map((entry, at) => {
     const kind = entryKinds[entry.kind];
-    const entryTerm = termFrom(entry.term);
+    const entryTerm = term(entry.term);
     if (kind === undefined) throw decodeError(`entry kind ${entry.kind}`);
     if (entryTerm < latestTerm) throw decodeError(`term ${entryTerm} after term ${latestTerm}`);
     latestTerm = entryTerm;
@@ -141,29 +108,29 @@ const appendFrom = (message: proto.Append): PeerMessage => {
   });
   if (latestTerm > envelope.term)
     throw decodeError(`an entry of term ${latestTerm} in term ${envelope.term}`);
-  const commitIndex = indexFrom(message.commitIndex);
+  const commitIndex = logIndex(message.commitIndex);
   return { kind: 'append', ...envelope, prevIndex, prevTerm, entries, commitIndex };
 };
 
 const appendReplyFrom = (message: proto.AppendReply): PeerMessage => {
   const reply = { kind: 'append-reply', ...envelopeOf(message) } as const;
   if (message.accepted)
-    return { ...reply, accepted: true, matchIndex: indexFrom(message.matchIndex) };
+    return { ...reply, accepted: true, matchIndex: logIndex(message.matchIndex) };
   return {
     ...reply,
     accepted: false,
-    rejectedIndex: indexFrom(message.rejectedIndex),
-    hintIndex: indexFrom(message.hintIndex),
-    hintTerm: termFrom(message.hintTerm),
-    lastIndex: indexFrom(message.lastIndex),
+    rejectedIndex: logIndex(message.rejectedIndex),
+    hintIndex: logIndex(message.hintIndex),
+    hintTerm: term(message.hintTerm),
+    lastIndex: logIndex(message.lastIndex),
   };
 };
 
 const voteRequestFrom = (message: proto.VoteRequest): PeerMessage => {
   const { preVote, transfer } = message;
   const envelope = envelopeWithTerm(message);
-  const lastIndex = indexFrom(message.lastIndex);
-  const lastTerm = termFrom(message.lastTerm);
+  const lastIndex = logIndex(message.lastIndex);
+  const lastTerm = term(message.lastTerm);
   requirePosition(lastIndex, lastTerm, envelope.term);
   return { kind: 'vote-request', ...envelope, preVote, transfer, lastIndex, lastTerm };
 };
@@ -178,16 +145,16 @@ const voteReplyFrom = (message: proto.VoteReply): PeerMessage => ({
 const heartbeatFrom = (message: proto.Heartbeat): PeerMessage => ({
   kind: 'heartbeat',
   ...envelopeWithTerm(message),
-  commitIndex: indexFrom(message.commitIndex),
-  readContext: Number(message.readContext),
-  ...(message.leaderCommitIndex > 0n && {
-    leaderCommitIndex: indexFrom(message.leaderCommitIndex),
+  commitIndex: logIndex(message.commitIndex),
+  readContext: message.readContext,
+  ...(message.leaderCommitIndex > 0 && {
+    leaderCommitIndex: logIndex(message.leaderCommitIndex),
   }),
 });
 
 const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
   kind: 'heartbeat-reply',
   ...envelopeOf(message),
-  readContext: Number(message.readContext),
+  readContext: message.readContext,
   ...(message.note.length > 0 && { note: message.note }),
 });

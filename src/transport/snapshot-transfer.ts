@@ -226,41 +226,22 @@ export interface SnapshotProgress {
 const digestBytes = 32;
 
 export const encodeSnapshotOffer = (snapshot: SnapshotAnnouncement): Buffer =>
-  encodeProto(SnapshotOfferSchema, {
-    formatVersion: snapshot.formatVersion,
-    senderTerm: BigInt(snapshot.senderTerm),
-    index: BigInt(snapshot.index),
-    term: BigInt(snapshot.term),
-    bytes: BigInt(snapshot.bytes),
-    rawBytes: BigInt(snapshot.rawBytes),
-    digest: Buffer.from(snapshot.digest, 'hex'),
-  });
+  encodeProto(SnapshotOfferSchema, { ...snapshot, digest: Buffer.from(snapshot.digest, 'hex') });
 
 const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnouncement> =>
   tryDecode(() => {
     const offer = decodeProto(SnapshotOfferSchema, payload);
     const digest = bufferOf(offer.digest);
     if (digest.length !== digestBytes) throw decodeError(`a digest of ${digest.length} bytes`);
-    const snapshot: SnapshotAnnouncement = {
-      formatVersion: offer.formatVersion,
-      senderTerm: Number(offer.senderTerm),
-      index: Number(offer.index),
-      term: Number(offer.term),
-      bytes: Number(offer.bytes),
-      rawBytes: Number(offer.rawBytes),
-      digest: digest.toString('hex'),
-    };
+    const snapshot = { ...offer, digest: digest.toString('hex') };
     const { index, term, bytes, rawBytes, senderTerm } = snapshot;
     if ([index, term, bytes, rawBytes].includes(0)) throw decodeError('an empty snapshot');
     if (term > senderTerm) throw decodeError('a snapshot of a later term than its sender');
     return snapshot;
   });
 
-export const encodeSnapshotProgress = ({ received, complete }: SnapshotProgress): Buffer =>
-  encodeProto(SnapshotProgressSchema, { received: BigInt(received), complete });
+export const encodeSnapshotProgress = (progress: SnapshotProgress): Buffer =>
+  encodeProto(SnapshotProgressSchema, progress);
 
 export const decodeSnapshotProgress = (payload: Buffer): Decoded<SnapshotProgress> =>
-  tryDecode(() => {
-    const { received, complete } = decodeProto(SnapshotProgressSchema, payload);
-    return { received: Number(received), complete };
-  });
+  tryDecode(() => decodeProto(SnapshotProgressSchema, payload));

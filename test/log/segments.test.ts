@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
-import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
+import protobuf from 'protobufjs';
 import { CodedError } from '#errors.ts';
 import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
 import { segmentNameOf, spareNameOf } from '#log/segment-file.ts';
@@ -66,7 +66,7 @@ test('a frame that extends past the end of the file is treated as torn', () => {
 });
 
 test('unknown header fields are skipped, and omitted ones are zero', () => {
-  const writer = new BinaryWriter().tag(20, WireType.LengthDelimited).string('from the future');
+  const writer = new protobuf.Writer().uint32((20 << 3) | 2).string('from the future');
   const page = (message: Buffer, length = message.length): Buffer => {
     const bytes = encodeSegmentHeader({
       number: 1,

@@ -1,11 +1,9 @@
 // The LoadStep codec, and distinguishing load steps from commands.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { create, toBinary } from '@bufbuild/protobuf';
 import { CodedError } from '#errors.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { LoadStepSchema } from '#protocol/generated/load_pb.js';
 import {
   decodeLoadStep,
   encodeLoadStep,
@@ -13,6 +11,7 @@ import {
   type LoadStep,
   loadChunkBytesMax,
 } from '#protocol/load-step.ts';
+import { encodeUnchecked } from '#test/protocol/unchecked.ts';
 
 const load = Buffer.alloc(16, 7);
 const common = { load, user: 'ada', requestId: 'r1' };
@@ -82,7 +81,7 @@ test('FRM-05 FRM-06 a truncated, oversized or unknown step is rejected', () => {
     }
   }
   const broken = (fields: object): Buffer =>
-    Buffer.from(toBinary(LoadStepSchema, create(LoadStepSchema, { format: 3, load, ...fields })));
+    encodeUnchecked('load', 'LoadStep', { format: 3, load, ...fields });
   for (const [reason, fields] of [
     ['no kind', {}],
     ['a later kind', { kind: 5 }],

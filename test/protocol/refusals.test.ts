@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { MessageInitShape } from '@bufbuild/protobuf';
 import { InvariantError } from '#invariant.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -18,10 +17,10 @@ import {
 import {
   CommandSchema,
   Statements_Kind as Kind,
-  type StatementsSchema,
+  type Statements,
 } from '#protocol/generated/command_pb.js';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
-import { encodeProto } from '#protocol/protobuf.ts';
+import { encodeProto, type Fields } from '#protocol/protobuf.ts';
 
 const badRequest = { name: 'CodedError', code: 'bad_request' };
 
@@ -43,15 +42,13 @@ const withValue = (value: Value): Command =>
 const bytesOf = (hex: string): Buffer => Buffer.from(hex.replaceAll(' ', ''), 'hex');
 
 /** Decodes statements that the encoder has not checked. By default there is one text. */
-const decodeUnchecked = (
-  fields: Omit<MessageInitShape<typeof StatementsSchema>, '$typeName'>,
-): Command =>
+const decodeUnchecked = (fields: Fields<Statements>): Command =>
   decodeCommand(encodeProto(CommandSchema, { format: 1, statements: { texts: [''], ...fields } }));
 
 const repeat = <T>(value: T, length: number): T[] => new Array<T>(length).fill(value);
 
 /** One statement with parameters of these kinds. */
-const withKinds = (kinds: Kind[]) => ({ textIndexes: [0], parameterCounts: [kinds.length], kinds });
+const withKinds = (kinds: number[]) => ({ textIndexes: [0], parameterCounts: [kinds.length], kinds });
 
 test('invalid parameter positions are rejected by encoder and decoder', () => {
   const named = [['a', 1n]] as const;
@@ -185,7 +182,7 @@ test('FRM-05 FRM-06 hostile bytes inside a command are refused', () => {
   }
   for (const [reason, fields] of Object.entries({
     'a parameter of no kind': withKinds([Kind.UNSPECIFIED]),
-    'a parameter of a later kind': withKinds([99 as Kind]),
+    'a parameter of a later kind': withKinds([99]),
     'a parameter without a value': withKinds([Kind.INTEGER]),
     'a name without a parameter': { ...withKinds([Kind.NULL]), namings: [{ names: ['a', 'b'] }] },
     'a statement without a count': { textIndexes: [0] },

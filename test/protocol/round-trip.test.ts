@@ -233,3 +233,20 @@ test('a joint configuration and its members round-trip', () => {
   assertRoundTrip(record, encodeConfiguration, decodeConfiguration);
   assertRoundTrip(cluster, encodeClusterRecord, decodeClusterRecord);
 });
+
+test('a lone surrogate outside statements is replaced, and a number out of range is refused', () => {
+  const reply = {
+    status: 200,
+    json: Buffer.alloc(0),
+    error: 'a\ud800',
+    raftIndex: Number.MAX_SAFE_INTEGER,
+    servedBy: '',
+    microseconds: 0,
+    warning: '',
+    resultId: '',
+  };
+  assert.deepEqual(decodeForwardReply(encodeForwardReply(reply)), { ...reply, error: 'a\ufffd' });
+  for (const wrong of [{ status: 200.5 }, { raftIndex: -1 }, { raftIndex: 2 ** 53 }]) {
+    assert.throws(() => encodeForwardReply({ ...reply, ...wrong }), RangeError);
+  }
+});

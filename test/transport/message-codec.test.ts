@@ -1,9 +1,8 @@
 // The Raft message codec: round trips and malformed input.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { create, type DescMessage, toBinary } from '@bufbuild/protobuf';
-import { AppendSchema, HeartbeatSchema, VoteRequestSchema } from '#protocol/generated/peer_pb.js';
 import { type Entry, logIndex, nodeId, term } from '#raft/types.ts';
+import { encodeUnchecked } from '#test/protocol/unchecked.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 import { messageFrameKind, type PeerMessage } from '#transport/frame-kind.ts';
 import { decodeMessage, encodeMessage } from '#transport/message-codec.ts';
@@ -132,8 +131,8 @@ test('FRM-07 a truncated message is rejected or has fewer fields, and never thro
 });
 
 test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
-  const message = (fields: object, schema: DescMessage = AppendSchema): Buffer =>
-    Buffer.from(toBinary(schema, create(schema, { from: 'n1', to: 'n2', term: 5n, ...fields })));
+  const message = (fields: object, name = 'Append'): Buffer =>
+    encodeUnchecked('peer', name, { from: 'n1', to: 'n2', term: 5n, ...fields });
   const cases: readonly (readonly [PeerMessage['kind'], Buffer, RegExp])[] = [
     ['append', message({ term: 2n ** 53n }), /2\^53/],
     ['append', message({ term: 2n ** 64n - 1n }), /2\^53/],
@@ -151,9 +150,9 @@ test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
     ['append', message({ entries: [{ term: 0n }] }), /term 0 after term/],
     ['append', message({ prevIndex: 3n, prevTerm: 4n, entries: [{ term: 3n }] }), /after term/],
     ['append', message({ entries: [{ term: 4n }, { term: 3n }] }), /after term/],
-    ['heartbeat', message({ commitIndex: 2n ** 53n }, HeartbeatSchema), /2\^53/],
-    ['vote-request', message({ term: 0n }, VoteRequestSchema), /term 0/],
-    ['vote-request', message({ lastIndex: 1n, lastTerm: 6n }, VoteRequestSchema), /log of term 6/],
+    ['heartbeat', message({ commitIndex: 2n ** 53n }, 'Heartbeat'), /2\^53/],
+    ['vote-request', message({ term: 0n }, 'VoteRequest'), /term 0/],
+    ['vote-request', message({ lastIndex: 1n, lastTerm: 6n }, 'VoteRequest'), /log of term 6/],
   ];
   for (const [kind, bytes, reason] of cases) assert.match(brokenReason(kind, bytes), reason);
 });

@@ -74,7 +74,7 @@ export const encodeRequest = (request: JoinRequest): Buffer =>
 
 export const decodeRequest = (payload: Uint8Array): Decoded<JoinRequest> =>
   tryDecode(() => {
-    const { $typeName: _type, format, ...request } = decodeProto(JoinRequestSchema, payload);
+    const { format, ...request } = decodeProto(JoinRequestSchema, payload);
     checkFormat('join request', format);
     const { cluster, name, storeId, peerAddress, apiUrl } = request;
     requirePrintable(cluster, name, storeId, peerAddress, apiUrl);
@@ -86,7 +86,7 @@ export const encodeResponse = (response: JoinResponse): Buffer =>
 
 export const decodeResponse = (payload: Uint8Array): Decoded<JoinResponse> =>
   tryDecode(() => {
-    const { $typeName: _type, format, ...response } = decodeProto(JoinResponseSchema, payload);
+    const { format, ...response } = decodeProto(JoinResponseSchema, payload);
     checkFormat('join response', format);
     return response;
   });

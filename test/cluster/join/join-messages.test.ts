@@ -1,7 +1,6 @@
 // Join protocol messages and their signature.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { create, toBinary } from '@bufbuild/protobuf';
 import { deriveGrantKey, verifyGrantSignature } from '#cluster/join/grant-key.ts';
 import {
   decodeOffer,
@@ -15,12 +14,7 @@ import {
   type JoinRequest,
   joinProofDigest,
 } from '#cluster/join/join-messages.ts';
-import {
-  JoinOfferSchema,
-  JoinRefusalSchema,
-  JoinRequestSchema,
-  JoinResponseSchema,
-} from '#protocol/generated/join_pb.js';
+import { encodeUnchecked } from '#test/protocol/unchecked.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
 const request: JoinRequest = {
@@ -36,11 +30,11 @@ const request: JoinRequest = {
 };
 
 test('join messages match join.proto and round-trip', () => {
-  const asRequest = create(JoinRequestSchema, {
+  const asRequest = encodeUnchecked('join', 'JoinRequest', {
     format: 1,
     ...request,
   });
-  assert.deepEqual(encodeRequest(request), Buffer.from(toBinary(JoinRequestSchema, asRequest)));
+  assert.deepEqual(encodeRequest(request), asRequest);
   assert.deepEqual(decodeRequest(encodeRequest(request)), { kind: 'ok', value: request });
 
   const response = {
@@ -51,20 +45,20 @@ test('join messages match join.proto and round-trip', () => {
     authFile: '[]',
     clusterRecord: Buffer.from([8, 1]),
   };
-  const asResponse = create(JoinResponseSchema, {
+  const asResponse = encodeUnchecked('join', 'JoinResponse', {
     format: 1,
     ...response,
   });
-  assert.deepEqual(encodeResponse(response), Buffer.from(toBinary(JoinResponseSchema, asResponse)));
+  assert.deepEqual(encodeResponse(response), asResponse);
   assert.deepEqual(decodeResponse(encodeResponse(response)), { kind: 'ok', value: response });
 
   const refusal = { code: 'unreachable', message: 'no', hint: 'try' };
-  const asRefusal = create(JoinRefusalSchema, { format: 1, ...refusal });
-  assert.deepEqual(encodeRefusal(refusal), Buffer.from(toBinary(JoinRefusalSchema, asRefusal)));
+  const asRefusal = encodeUnchecked('join', 'JoinRefusal', { format: 1, ...refusal });
+  assert.deepEqual(encodeRefusal(refusal), asRefusal);
   assert.deepEqual(decodeRefusal(encodeRefusal(refusal)), { kind: 'ok', value: refusal });
 
-  const asOffer = create(JoinOfferSchema, { format: 1, ca: 'pem' });
-  assert.deepEqual(encodeOffer('pem'), Buffer.from(toBinary(JoinOfferSchema, asOffer)));
+  const asOffer = encodeUnchecked('join', 'JoinOffer', { format: 1, ca: 'pem' });
+  assert.deepEqual(encodeOffer('pem'), asOffer);
   assert.deepEqual(decodeOffer(encodeOffer('pem')), { kind: 'ok', value: 'pem' });
 });
 

@@ -1,15 +1,11 @@
 // The interface of the durable log. A dedicated thread writes entries and hard state to segment
 // files, with one fdatasync per batch. The main thread never accesses the files.
+import type { LogTerms } from '#raft/term-ranges.ts';
 import type { Entry, HardState, LogIndex, Term } from '#raft/types.ts';
 
 /** The state of a log when it was opened. */
-export interface RecoveredLog {
+export interface RecoveredLog extends LogTerms {
   readonly hardState: HardState;
-  readonly compactedIndex: LogIndex;
-  readonly compactedTerm: Term;
-  /** The first index of each term, ascending. */
-  readonly terms: readonly { readonly from: LogIndex; readonly term: Term }[];
-  readonly lastIndex: LogIndex;
   /** Consecutive entries ending at `lastIndex`, up to `recentBytesMax`. */
   readonly recentEntries: readonly Entry[];
   /** Every configuration entry in the log, in order. */

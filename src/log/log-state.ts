@@ -1,6 +1,8 @@
 // The log's metadata, updated record by record. Writing and recovery share this code: an
 // inconsistent record is a bug in the first case and corruption in the second.
+
 import { unreachable } from '#invariant.ts';
+import { TermRanges } from '#raft/term-ranges.ts';
 import {
   type HardState,
   indexAfter,
@@ -11,7 +13,6 @@ import {
 } from '#raft/types.ts';
 import type { RecoveredLog } from './durable-log.ts';
 import type { LogRecord } from './log-record.ts';
-import { TermRanges } from './term-ranges.ts';
 
 /** The state before a log's first record. */
 export interface InitialLogState {
@@ -39,12 +40,9 @@ export class LogState {
 
   /** Creates the state of a recovered log. */
   static of(recovered: RecoveredLog): LogState {
-    const { hardState, compactedIndex, compactedTerm, terms, lastIndex } = recovered;
+    const { hardState, compactedIndex, compactedTerm } = recovered;
     const state = new LogState({ hardState, index: compactedIndex, term: compactedTerm });
-    for (const [position, range] of terms.entries()) {
-      const end = terms[position + 1]?.from ?? indexAfter(lastIndex);
-      state.terms.append(range.term, end - range.from);
-    }
+    state.terms.restore(recovered);
     return state;
   }
 

@@ -3,15 +3,11 @@
 // persistence.ts.
 import { invariant } from '#invariant.ts';
 import { cachedEntriesMax, entryOverheadBytes } from './limits.ts';
-import { createTermRanges, type TermRange } from './term-ranges.ts';
-import { type Entry, indexAfter, type LogIndex, minIndex, type Term } from './types.ts';
+import { type LogTerms, TermRanges } from './term-ranges.ts';
+import { type Entry, indexAfter, type LogIndex, type Term } from './types.ts';
 
 /** The initial state of a log view. */
-export interface LogViewStart {
-  readonly compactedIndex: LogIndex;
-  readonly compactedTerm: Term;
-  readonly terms: readonly TermRange[];
-  readonly lastIndex: LogIndex;
+export interface LogViewStart extends LogTerms {
   readonly recentEntries: readonly Entry[];
   /** Cache limit for entries that are committed and submitted for writing. */
   readonly cachedBytesMax: number;
@@ -90,95 +86,66 @@ const createWindow = () => {
 
 /** Creates a view of a recovered log. */
 export const createLogView = (start: LogViewStart): LogView => {
-  const terms = createTermRanges(start.terms);
+  const terms = new TermRanges();
+  terms.restore(start);
   const window = createWindow();
-  let { compactedIndex, compactedTerm, lastIndex } = start;
-  invariant(compactedIndex <= lastIndex, 'the log does not end before its beginning');
-  invariant(
-    compactedIndex === lastIndex || start.terms[0]?.from === indexAfter(compactedIndex),
-    'the terms of the log are known from its first entry on',
-  );
-  invariant(
-    compactedIndex !== lastIndex || start.terms.length === 0,
-    'an empty log has no terms beside the compacted one',
-  );
   for (const [position, entry] of start.recentEntries.entries()) {
-    const expected = lastIndex - start.recentEntries.length + 1 + position;
+    const expected = terms.lastIndex - start.recentEntries.length + 1 + position;
     invariant(
       entry.index === expected,
       'the recent entries reach the end of the log without a gap',
     );
-    invariant(terms.at(entry.index) === entry.term, 'the recent entries have the terms of the log');
+    invariant(
+      terms.termOf(entry.index) === entry.term,
+      'the recent entries have the terms of the log',
+    );
     window.push(entry);
   }
 
-  const firstInMemory = (): LogIndex => indexAfter(lastIndex, 1 - window.length);
-
-  const termAt = (index: LogIndex): Term | undefined => {
-    if (index === compactedIndex) return compactedTerm;
-    return index > compactedIndex && index <= lastIndex ? terms.at(index) : undefined;
-  };
+  const firstInMemory = (): LogIndex => indexAfter(terms.lastIndex, 1 - window.length);
 
   return {
     get compactedIndex() {
-      return compactedIndex;
+      return terms.compactedIndex;
     },
     get lastIndex() {
-      return lastIndex;
+      return terms.lastIndex;
     },
     get lastTerm() {
-      const last = termAt(lastIndex);
-      invariant(last !== undefined, 'the term of the last entry is known');
-      return last;
+      return terms.lastTerm;
     },
-    termAt,
-    matches: (index, term) => termAt(index) === term,
-
-    lastAtMost(through, term) {
-      const bounded = minIndex(through, lastIndex);
-      const found = bounded > compactedIndex ? terms.lastAtMost(bounded, term) : undefined;
-      if (found !== undefined && found > compactedIndex) return found;
-      return bounded >= compactedIndex && compactedTerm <= term ? compactedIndex : undefined;
-    },
+    termAt: (index) => terms.termOf(index),
+    matches: (index, term) => terms.termOf(index) === term,
+    lastAtMost: (through, term) => terms.lastAtMost(through, term),
 
     append(entries) {
       for (const entry of entries) {
-        invariant(entry.index === lastIndex + 1, 'entries are appended without a gap');
-        invariant(entry.term >= (termAt(lastIndex) ?? 0), 'entry terms never decrease');
-        terms.add(entry.index, entry.term);
+        invariant(entry.index === terms.lastIndex + 1, 'entries are appended without a gap');
+        terms.append(entry.term);
         window.push(entry);
-        lastIndex = entry.index;
       }
     },
 
     truncateFrom(index) {
       invariant(
-        index > compactedIndex && index <= lastIndex,
+        index > terms.compactedIndex && index <= terms.lastIndex,
         'only entries of the log are truncated',
       );
-      for (let last = lastIndex; last >= index && window.length > 0; last = indexAfter(last, -1)) {
+      for (let last: number = terms.lastIndex; last >= index && window.length > 0; last--)
         window.pop();
-      }
-      terms.truncateFrom(index);
-      lastIndex = indexAfter(index, -1);
+      terms.truncate(index);
     },
 
     resetToSnapshot(index, term) {
       window.clear();
-      terms.clear();
-      compactedIndex = index;
-      compactedTerm = term;
-      lastIndex = index;
+      terms.reset(index, term);
     },
 
     compactThrough(index) {
-      if (index <= compactedIndex) return;
-      const term = termAt(index);
-      invariant(term !== undefined, 'a log is compacted within its bounds');
+      if (index <= terms.compactedIndex) return;
+      invariant(index <= terms.lastIndex, 'a log is compacted within its bounds');
       while (window.length > 0 && firstInMemory() <= index) window.shift();
-      terms.dropThrough(index, lastIndex);
-      compactedIndex = index;
-      compactedTerm = term;
+      terms.compact(index);
     },
 
     evict(through) {
@@ -193,10 +160,10 @@ export const createLogView = (start: LogViewStart): LogView => {
 
     slice(from, through, bytesMax) {
       const first = firstInMemory();
-      if (from < first || from > lastIndex || from > through) return undefined;
+      if (from < first || from > terms.lastIndex || from > through) return undefined;
       const entries: Entry[] = [];
       let bytes = 0;
-      const end = Math.min(through, lastIndex);
+      const end = Math.min(through, terms.lastIndex);
       for (let position = from - first; position <= end - first; position += 1) {
         const entry = window.at(position);
         invariant(entry !== undefined, 'the window has no gap');

@@ -1,89 +1,106 @@
-// The terms of all log entries, stored as one range per term. Maintained by log-view.ts.
+// The term of every log entry, stored as the first index of each term.
 import { invariant } from '#invariant.ts';
-import { indexAfter, type LogIndex, type Term } from './types.ts';
+import { indexAfter, indexZero, type LogIndex, minIndex, type Term, termZero } from './types.ts';
 
-/** Entries from `from` up to the next range's `from` (exclusive) have `term`. */
+/** A term and its first index. */
 export interface TermRange {
   readonly from: LogIndex;
   readonly term: Term;
 }
 
-/** The table; indexes and terms both ascend. */
-export interface TermRanges {
-  /** The term of an entry that the table covers; undefined before the first range. */
-  at(index: LogIndex): Term | undefined;
-  /** Records an appended entry. */
-  add(index: LogIndex, term: Term): void;
-  /** Removes the entries from `index` on. */
-  truncateFrom(index: LogIndex): void;
-  /** Removes the entries through `index` from a log that ends at `lastIndex`. */
-  dropThrough(index: LogIndex, lastIndex: LogIndex): void;
-  clear(): void;
-  /** The last index up to `through` whose term is `term` or earlier, if the table covers one. */
-  lastAtMost(through: LogIndex, term: Term): LogIndex | undefined;
+/** The extent and the terms of a recovered log. */
+export interface LogTerms {
+  readonly compactedIndex: LogIndex;
+  readonly compactedTerm: Term;
+  readonly terms: readonly TermRange[];
+  readonly lastIndex: LogIndex;
 }
 
-/** Creates a table from the ranges of a recovered log. */
-export const createTermRanges = (initial: readonly TermRange[]): TermRanges => {
-  const ranges: TermRange[] = [...initial];
-  for (const [position, range] of ranges.entries()) {
-    const previous = ranges[position - 1];
-    invariant(
-      previous === undefined || (previous.from < range.from && previous.term < range.term),
-      'the ranges of terms ascend in index and in term',
-    );
+/** The terms of the entries after the compacted index. */
+export class TermRanges {
+  #compactedIndex = indexZero;
+  #compactedTerm = termZero;
+  #lastIndex = indexZero;
+  #ranges: TermRange[] = [];
+
+  /** Replaces the content with that of a recovered log. */
+  restore({ compactedIndex, compactedTerm, terms, lastIndex }: LogTerms): void {
+    this.reset(compactedIndex, compactedTerm);
+    for (const [position, { from, term }] of terms.entries()) {
+      const count = (terms[position + 1]?.from ?? lastIndex + 1) - from;
+      invariant(from === this.#lastIndex + 1 && count > 0, 'the ranges of terms cover the log');
+      invariant(term !== this.#ranges.at(-1)?.term, 'each term has one range');
+      this.append(term, count);
+    }
+    invariant(this.#lastIndex === lastIndex, 'the terms of the log are known to its end');
   }
 
-  /** The position of the range that covers `index`, or -1: a binary search. */
-  const positionOf = (index: LogIndex): number => {
-    let low = 0;
-    let high = ranges.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const range = ranges[middle];
-      if (range !== undefined && range.from <= index) low = middle + 1;
-      else high = middle;
-    }
-    return low - 1;
-  };
+  get compactedIndex(): LogIndex {
+    return this.#compactedIndex;
+  }
 
-  return {
-    at: (index) => ranges[positionOf(index)]?.term,
+  get compactedTerm(): Term {
+    return this.#compactedTerm;
+  }
 
-    add(index, term) {
-      const last = ranges.at(-1);
-      invariant(last === undefined || last.from < index, 'an entry is added after the last range');
-      invariant(last === undefined || last.term <= term, 'entry terms never decrease');
-      if (last?.term !== term) ranges.push({ from: index, term });
-    },
+  get lastIndex(): LogIndex {
+    return this.#lastIndex;
+  }
 
-    truncateFrom(index) {
-      while ((ranges.at(-1)?.from ?? -1) >= index) ranges.pop();
-    },
+  get lastTerm(): Term {
+    return this.#ranges.at(-1)?.term ?? this.#compactedTerm;
+  }
 
-    dropThrough(index, lastIndex) {
-      invariant(index <= lastIndex, 'a log is compacted within its bounds');
-      const first = index === lastIndex ? undefined : ranges[positionOf(indexAfter(index))];
-      while ((ranges[0]?.from ?? Number.POSITIVE_INFINITY) <= index) ranges.shift();
-      const firstRemaining = ranges[0];
-      if (first !== undefined && firstRemaining?.term !== first.term) {
-        ranges.unshift({ from: indexAfter(index), term: first.term });
-      }
-    },
+  /** Ascending; empty when the log holds no entry. */
+  get ranges(): readonly TermRange[] {
+    return this.#ranges;
+  }
 
-    clear() {
-      ranges.length = 0;
-    },
+  /** The term of an entry in the log or of the compacted one; undefined outside. */
+  termOf(index: LogIndex): Term | undefined {
+    if (index > this.#lastIndex || index < this.#compactedIndex) return undefined;
+    if (index === this.#compactedIndex) return this.#compactedTerm;
+    return this.#ranges.findLast((range) => range.from <= index)?.term;
+  }
 
-    lastAtMost(through, term) {
-      let end = through;
-      for (let position = positionOf(through); position >= 0; position -= 1) {
-        const range = ranges[position];
-        invariant(range !== undefined, 'a position within the table has a range');
-        if (range.term <= term) return end;
-        end = indexAfter(range.from, -1);
-      }
-      return undefined;
-    },
-  };
-};
+  /** The last index up to `through` whose term is at most `term`, or undefined if there is none. */
+  lastAtMost(through: LogIndex, term: Term): LogIndex | undefined {
+    const later = this.#ranges.find((range) => range.term > term);
+    const index = minIndex(through, later ? indexAfter(later.from, -1) : this.#lastIndex);
+    return index >= this.#compactedIndex && this.#compactedTerm <= term ? index : undefined;
+  }
+
+  /** Appends `count` entries of one term. */
+  append(term: Term, count = 1): void {
+    invariant(term >= this.lastTerm, 'entry terms never decrease');
+    const from = indexAfter(this.#lastIndex);
+    if (this.#ranges.at(-1)?.term !== term) this.#ranges.push({ from, term });
+    this.#lastIndex = indexAfter(this.#lastIndex, count);
+  }
+
+  /** Removes the entries starting at `from`, which must be in the log. */
+  truncate(from: LogIndex): void {
+    while ((this.#ranges.at(-1)?.from ?? indexZero) >= from) this.#ranges.pop();
+    this.#lastIndex = indexAfter(from, -1);
+  }
+
+  /** Removes the entries through `index`, which must be in the log. */
+  compact(index: LogIndex): void {
+    const term = this.termOf(index) ?? termZero;
+    const first = indexAfter(index);
+    const laterRanges = this.#ranges.filter((range) => range.from > first);
+    const firstTerm = this.termOf(first);
+    this.#ranges =
+      firstTerm === undefined ? [] : [{ from: first, term: firstTerm }, ...laterRanges];
+    this.#compactedIndex = index;
+    this.#compactedTerm = term;
+  }
+
+  /** Empties the log, which continues after this entry. */
+  reset(index: LogIndex, term: Term): void {
+    this.#ranges = [];
+    this.#compactedIndex = index;
+    this.#compactedTerm = term;
+    this.#lastIndex = index;
+  }
+}

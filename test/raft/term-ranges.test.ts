@@ -1,7 +1,7 @@
 // Term lookup, compaction and truncation.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { TermRanges } from '#log/term-ranges.ts';
+import { TermRanges } from '#raft/term-ranges.ts';
 import { logIndex, term } from '#raft/types.ts';
 
 /** Entries 6 and 7 of term 2 and 8 to 10 of term 4, after compacted entry 5 of term 1. */

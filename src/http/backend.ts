@@ -107,7 +107,7 @@ export interface Backend {
   status(): Promise<Record<string, unknown>>;
 }
 
-/** The node's state, pushed to the API server with every batch and every 20 ms. */
+/** The node's state, pushed to the API server with every batch and every heartbeat. */
 export interface NodeView {
   readonly name: string;
   readonly role: 'leader' | 'follower' | 'candidate';

@@ -48,6 +48,46 @@ export const pauseTolerantTimeout = (ms: number, onTimeout: () => void): (() => 
   return () => clearInterval(timer);
 };
 
+/**
+ * Calls `poll` again after `busyMs` if it returns true, and otherwise after `idleMs`. It does not
+ * keep the process alive.
+ */
+export class AdaptiveTimer {
+  readonly #poll: () => boolean;
+  readonly #busyMs: number;
+  readonly #idleMs: number;
+  #timer: NodeJS.Timeout | undefined;
+  #delayMs = 0;
+
+  constructor(poll: () => boolean, { busyMs, idleMs }: { busyMs: number; idleMs: number }) {
+    this.#poll = poll;
+    this.#busyMs = busyMs;
+    this.#idleMs = idleMs;
+    this.hurry();
+  }
+
+  /** The delay that was chosen for the next call. */
+  get delayMs(): number {
+    return this.#delayMs;
+  }
+
+  /** Work has arrived: the next call comes within `busyMs`. */
+  hurry(): void {
+    if (this.#delayMs !== this.#busyMs) this.#schedule(this.#busyMs);
+  }
+
+  stop(): void {
+    clearTimeout(this.#timer);
+  }
+
+  #schedule(delayMs: number): void {
+    clearTimeout(this.#timer);
+    this.#delayMs = delayMs;
+    const poll = (): void => this.#schedule(this.#poll() ? this.#busyMs : this.#idleMs);
+    this.#timer = setTimeout(poll, delayMs).unref();
+  }
+}
+
 const pollIntervalMs = 20;
 
 /** Resolves to true as soon as `condition` holds, or to false after `timeoutMs`. */

@@ -100,7 +100,7 @@ export class LogService {
 
   /** Does background work in slices, giving priority to incoming messages. */
   #prepareWhenIdle(log: SegmentedLog): void {
-    if (this.#preparing) return;
+    if (this.#preparing || !log.hasBackgroundWork) return;
     this.#preparing = true;
     this.#timers.whenIdle(() =>
       this.#catchFailure(() => {

@@ -128,13 +128,22 @@ export class SegmentedLog {
     }
   }
 
+  /** Whether `prepare` or `reclaimSpace` has anything to do. */
+  get hasBackgroundWork(): boolean {
+    return this.#isSpareDue || !this.#compacted.isEmpty;
+  }
+
+  get #isSpareDue(): boolean {
+    const { position, segment } = this.#active;
+    return position >= segment.bytes * spareThresholdFraction && !this.#spares.isReady;
+  }
+
   /**
    * Preallocates part of the next segment if it is due, and returns whether work remains. Call it
    * when idle, so that an append does not have to do this work.
    */
   prepare(): boolean {
-    const { position, segment } = this.#active;
-    if (this.#failed || position < segment.bytes * spareThresholdFraction) return false;
+    if (this.#failed || !this.#isSpareDue) return false;
     try {
       return this.#spares.prepareSlice();
     } catch (error) {

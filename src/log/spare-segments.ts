@@ -39,9 +39,13 @@ export class SpareSegments {
     return this.#ready.length < sparesMax;
   }
 
+  get isReady(): boolean {
+    return this.#ready.length > 0;
+  }
+
   /** Writes one slice of the next spare; false when there is nothing to prepare. */
   prepareSlice(): boolean {
-    if (this.#ready.length > 0) return false;
+    if (this.isReady) return false;
     this.#partial ??= this.#create(this.#unusedPath());
     return this.#fill(this.#partial);
   }

@@ -8,6 +8,7 @@ import { quorumVote } from './quorum.ts';
 import {
   type CandidateState,
   type LeaderState,
+  leaderOf,
   membershipOf,
   type RaftState,
   send,
@@ -127,6 +128,17 @@ export const tickLeader = (state: RaftState, role: LeaderState): void => {
     role.heartbeatElapsedTicks = 0;
     sendHeartbeats(state, role);
   }
+};
+
+/** The number of ticks, at least 1, before the last of which no timer has an effect that matters. */
+export const idleTicksOf = (state: RaftState): number => {
+  const { role, options } = state;
+  if (role.kind !== 'leader') {
+    const hasLeader = leaderOf(state) !== undefined;
+    return hasLeader ? Math.max(1, options.electionTicks - state.electionElapsedTicks) : 1;
+  }
+  const isBusy = role.announcementsLeft < announcementBurst || role.transfer !== undefined;
+  return isBusy ? 1 : Math.max(1, options.heartbeatTicks - role.heartbeatElapsedTicks);
 };
 
 /** Returns whether a quorum has responded since the last check, and resets the flags (6.2). */

@@ -1,7 +1,7 @@
 // The consensus core: a synchronous, deterministic state machine with no clock, disk, network or
 // randomness of its own. This file defines its interface and dispatches calls.
 import { describeState } from './describe.ts';
-import { campaign, tickElection, tickLeader } from './election.ts';
+import { campaign, idleTicksOf, tickElection, tickLeader } from './election.ts';
 import type { Membership, MembershipChange } from './membership.ts';
 import type { Message } from './message.ts';
 import { propose, proposeAll, proposeConfiguration } from './propose.ts';
@@ -54,6 +54,8 @@ export interface Raft {
   readonly commitIndex: LogIndex;
   /** Empty unless this node is the leader. */
   readonly followers: readonly Follower[];
+  /** How many ticks the driver may give together, when the last of them is due. At least 1. */
+  readonly idleTicks: number;
   /** One tick of the driver's clock. */
   tick(): void;
   /** Handles a message from a peer. An invalid one is dropped and raises an alarm. */
@@ -134,6 +136,9 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     },
     get followers() {
       return followersOf(state);
+    },
+    get idleTicks() {
+      return idleTicksOf(state);
     },
     tick() {
       if (state.role.kind === 'leader') tickLeader(state, state.role);

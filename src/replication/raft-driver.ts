@@ -11,7 +11,7 @@ import type { LogEvents } from './consensus.ts';
 
 export interface RaftDriverOptions {
   readonly raft: Raft;
-  readonly log: DurableLog;
+  readonly log: Pick<DurableLog, 'append' | 'read'>;
   readonly logEvents: EventEmitter<LogEvents>;
   readonly transport: Pick<Transport, 'send'>;
 }
@@ -47,10 +47,8 @@ interface PendingSync {
 }
 
 export class RaftDriver extends EventEmitter<DriverEvents> {
-  /** The number of completed calls of {@link tick}. */
-  tickCount = 0;
   readonly #raft: Raft;
-  readonly #log: DurableLog;
+  readonly #log: Pick<DurableLog, 'append' | 'read'>;
   readonly #transport: Pick<Transport, 'send'>;
   readonly #annotators: ((message: Message) => Message)[] = [];
   /** Messages that wait for a sync, oldest first. */
@@ -79,13 +77,6 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
   /** Processes all pending output of the core. Call after a batch of input. */
   drain(): void {
     this.#run(() => undefined);
-  }
-
-  /** Handles one timer tick. The core's clock advances only if `shouldTick` is set. */
-  tick(shouldTick: boolean): void {
-    if (shouldTick) this.#raft.tick();
-    this.drain();
-    this.tickCount += 1;
   }
 
   /** The oldest append that is not yet durable, if any. */

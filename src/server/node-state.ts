@@ -6,6 +6,7 @@ import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
 import type { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { NodeName } from '#identity/names.ts';
+import { machineMs } from '#io/clock.ts';
 import { visibleWaitMs } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -42,6 +43,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   /** The last log index at startup, lowered if a leader truncates the log. */
   #startIndex: number;
   #isReady = false;
+  #publishedMs = 0;
 
   constructor(options: NodeStateOptions) {
     super();
@@ -94,7 +96,11 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
     return disk.writeRefusal(frees) ?? checker.writeRefusal;
   }
 
-  /** Call it every few milliseconds too, because the ages in the view grow. */
+  /** Call it several times per election timeout: an old view tells that the node hangs. */
+  publishIfOlderThan(ms: number): void {
+    if (machineMs() - this.#publishedMs >= ms) this.publish();
+  }
+
   publish(): void {
     const { raft, feed, supervisor } = this.#options;
     this.#isReady ||=
@@ -104,7 +110,9 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       !this.#isRestoring &&
       !this.isCatchingUp;
     if (this.#isReady) this.#serving.resolve();
-    this.emit('view', this.view());
+    const view = this.view();
+    this.#publishedMs = view.atMs;
+    this.emit('view', view);
   }
 
   view(): ViewPush {

@@ -30,9 +30,10 @@ import type { NodeEffects } from '#io/effects.ts';
 import { whenWritable } from '#io/file-streams.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { logIndex } from '#raft/types.ts';
-import { type LogEvents, openConsensus, raftTickMs } from '#replication/consensus.ts';
+import { type LogEvents, openConsensus } from '#replication/consensus.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
 import { LogCompactor } from '#replication/log-compactor.ts';
+import { RaftClock } from '#replication/raft-clock.ts';
 import { RaftDriver } from '#replication/raft-driver.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
@@ -72,7 +73,8 @@ export interface RaftNodeOptions {
 /** The components of a running member. */
 export type RaftNode = Awaited<ReturnType<typeof openRaftNode>>;
 
-const viewIntervalMs = 20;
+/** Half of the default interval of heartbeats, so that each refreshes the view of an idle node. */
+const viewRefreshMsMax = 50;
 const peersIntervalMs = 60_000;
 
 /** @throws CodedError if the log or the peer port cannot be opened; all is closed again then */
@@ -370,14 +372,19 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     : undefined;
   opened.defer(() => webhook?.stop());
 
+  const viewRefreshMs = Math.min(viewRefreshMsMax, config.raft.heartbeatMs / 2);
+
   // Everything has subscribed, so events may flow.
   await transport.listen();
   feed.start();
   peers.update();
   disk.start();
+  const shouldTick = (): boolean => removal.shouldTick(leadership.isLeader);
+  const raftClock = opened.use(new RaftClock({ raft, driver, shouldTick, electionMs, clock }));
+  raftClock.on('beat', () => state.publishIfOlderThan(viewRefreshMs));
+  // Readiness and quarantine change with alarms, and must not seem to lag behind them.
+  alarms.on('change', () => queueMicrotask(() => state.publish()));
   const every = (ms: number, work: () => unknown): void => void opened.use(setInterval(work, ms));
-  every(raftTickMs, () => driver.tick(removal.shouldTick(leadership.isLeader)));
-  every(viewIntervalMs, () => state.publish());
   every(membershipPollMs, () => membershipMaintenance.poll());
   every(healthPollIntervalMs, () => peerHealth.poll());
   every(checkerTickMs, () => checker.tick());
@@ -399,6 +406,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     alarms,
     raft,
     driver,
+    raftClock,
     members,
     peers,
     supervisor,

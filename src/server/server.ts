@@ -187,7 +187,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   onFailure.move();
   return {
     serving: state.serving,
-    tickCount: () => node.driver.tickCount,
+    tickCount: () => node.raftClock.beatCount,
     reload: async () => {
       await certificates.reload();
       await users.reload('SIGHUP');

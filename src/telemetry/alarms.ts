@@ -1,5 +1,6 @@
 // The active alarms of a node, shown in the log, `/status` and `/metrics`. An alarm is logged when
 // it is raised or changes, and stays active until it is cleared.
+import { EventEmitter } from 'node:events';
 import type { Logger } from './logger.ts';
 
 export const alarmNames = [
@@ -42,12 +43,13 @@ export interface Alarm {
   readonly sinceMs: number;
 }
 
-export class Alarms {
+export class Alarms extends EventEmitter<{ change: [] }> {
   readonly #active = new Map<AlarmName, Alarm>();
   readonly #log: Logger;
   readonly #nowMs: () => number;
 
   constructor(log: Logger, nowMs: () => number) {
+    super();
     this.#log = log;
     this.#nowMs = nowMs;
   }
@@ -63,10 +65,13 @@ export class Alarms {
     if (existing?.message === message) return;
     this.#active.set(name, { name, message, sinceMs: existing?.sinceMs ?? this.#nowMs() });
     this.#log.error({ alarm: name }, message);
+    this.emit('change');
   }
 
   /** Does nothing if the alarm is not active. */
   clear(name: AlarmName): void {
-    if (this.#active.delete(name)) this.#log.info({ alarm: name }, 'alarm cleared');
+    if (!this.#active.delete(name)) return;
+    this.#log.info({ alarm: name }, 'alarm cleared');
+    this.emit('change');
   }
 }

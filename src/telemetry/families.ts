@@ -131,5 +131,7 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_process_resident_memory_bytes: gauge('Memory of the processes of this kind.'),
   stockade_process_cpu_seconds_total: counter('CPU time of the processes of this kind.'),
   stockade_process_open_fds: gauge('Open file descriptors; Linux only.'),
-  stockade_process_loop_delay_seconds: histogram('Event loop delay, measured with a 100 ms timer.'),
+  stockade_process_loop_delay_seconds: histogram(
+    'Event loop delay, measured every 100 ms, or 500 ms when idle.',
+  ),
 };

@@ -4,14 +4,16 @@
 import type { FileSystem } from '#io/file-system.ts';
 import { LiveHeap } from '#io/garbage-collector.ts';
 import { residentBytesOf } from '#io/proc.ts';
+import { AdaptiveTimer } from '#io/timers.ts';
 import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 
 /** The value of the `process` label. */
 export type ProcessKind = 'node' | 'writer' | 'api' | 'reader';
 
-/** Frequent enough to detect stalls, at negligible cost. */
-const timerMs = 100;
+/** Frequent enough to detect stalls. A process is idle below this share of busy time. */
+const intervals = { busyMs: 100, idleMs: 500 };
+const idleUtilizationMax = 0.05;
 
 export class ProcessMetrics {
   readonly #kind: ProcessKind;
@@ -27,11 +29,15 @@ export class ProcessMetrics {
     this.#kind = kind;
     this.#files = files;
     this.#lastMs = nowMs();
-    setInterval(() => {
+    let loop = performance.eventLoopUtilization();
+    const timer: AdaptiveTimer = new AdaptiveTimer(() => {
       const now = nowMs();
-      this.#delays.observe(Math.max(0, now - this.#lastMs - timerMs) / 1000);
+      this.#delays.observe(Math.max(0, now - this.#lastMs - timer.delayMs) / 1000);
       this.#lastMs = now;
-    }, timerMs).unref();
+      const { utilization } = performance.eventLoopUtilization(loop);
+      loop = performance.eventLoopUtilization();
+      return utilization > idleUtilizationMax;
+    }, intervals);
   }
 
   samples(): readonly Sample[] {

@@ -48,7 +48,11 @@ const decodeUnchecked = (fields: Fields<Statements>): Command =>
 const repeat = <T>(value: T, length: number): T[] => new Array<T>(length).fill(value);
 
 /** One statement with parameters of these kinds. */
-const withKinds = (kinds: number[]) => ({ textIndexes: [0], parameterCounts: [kinds.length], kinds });
+const withKinds = (kinds: number[]) => ({
+  textIndexes: [0],
+  parameterCounts: [kinds.length],
+  kinds,
+});
 
 test('invalid parameter positions are rejected by encoder and decoder', () => {
   const named = [['a', 1n]] as const;

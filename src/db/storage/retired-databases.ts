@@ -55,10 +55,13 @@ export class RetiredDatabases {
     if (this.#paths().length > 0) this.#sinceMs = this.#nowMs();
   }
 
+  get isEmpty(): boolean {
+    return this.#sinceMs === undefined && this.#dropped.isEmpty;
+  }
+
   /** Frees some space if a step is due. */
   step(): void {
-    if (this.#sinceMs === undefined && this.#dropped.isEmpty) return;
-    if (this.#nowMs() < this.#nextMs) return;
+    if (this.isEmpty || this.#nowMs() < this.#nextMs) return;
     try {
       const { freeBytes, totalBytes } = this.#files.space(this.#directory);
       if (freeBytes < freeShareMin * totalBytes) this.removeNow();

@@ -93,6 +93,8 @@ interface Checkpoint {
 
 /** Syncs and checkpoints the writer's WAL, between batches. */
 export class WriteAheadLog {
+  /** Whether `maintain` last found the WAL large enough for a checkpoint. */
+  isLarge = false;
   readonly #engine: Engine;
   readonly #path: string;
   readonly #files: FileSystem;
@@ -148,7 +150,8 @@ export class WriteAheadLog {
     if (this.#checkpointer?.isRunning() === true) return false;
     this.#requireNoFailure();
     const bytes = fileBytes(this.#path, this.#files);
-    if (bytes < checkpointBytes) {
+    this.isLarge = bytes >= checkpointBytes;
+    if (!this.isLarge) {
       [this.#thresholdBytes, this.#checkpointedBefore, this.#backgroundRounds] = [
         checkpointBytes,
         undefined,

@@ -317,6 +317,9 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     get captured() {
       return current.capture?.metrics();
     },
+    get needsMaintenance() {
+      return !retired.isEmpty || current.writeAheadLog.isLarge;
+    },
     maintain: () => {
       retired.step();
       current.machine.runner.texts.garbage.maybeCollect(options.collect);

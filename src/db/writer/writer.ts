@@ -232,6 +232,8 @@ export interface Writer {
   readonly captured: CaptureMetrics | undefined;
   /** Checkpoints if the WAL is large and no transaction is open. Returns whether it did. */
   maintain(): boolean;
+  /** Whether `maintain` has work left, and should be called again soon. */
+  readonly needsMaintenance: boolean;
   /** Syncs the WAL and returns the committed index, which now survives a power failure. */
   durableIndex(): number;
   /** Removes unused generations, and with `temporary` (at startup) unfinished snapshots too. */

@@ -92,7 +92,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     log,
   });
   const walBytes = withoutLargestCommit(() => readWalBytes(config.node.data, systemEffects.files));
-  new WalWatch(walBytes, readers, nowMs).start();
+  new WalWatch(walBytes, readers, nowMs).start(() => readers.isInUse);
   const certificateExpiries = () => [...peerExpiries, ...httpsExpiries(material.current())];
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
   const denials = new ThrottledLog(log, nowMs);
@@ -226,7 +226,7 @@ const service = {
     });
   },
 
-  /** Sent with every batch and every 20 ms. */
+  /** Sent with every batch and every heartbeat. */
   setView: (view: ViewPush) => started().backend.update(view, machineMs()),
 
   setDenied: (list: readonly DeniedRecord[]): void => {

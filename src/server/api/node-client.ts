@@ -23,8 +23,9 @@ import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 import type { NodeService } from './node-service.ts';
 import type { PermitKind } from './permits.ts';
 
-/** A running node pushes its view every 20 ms. */
+/** A running node pushes its view several times a second. */
 const nodeSilenceMs = 30_000;
+const silenceCheckMs = 1000;
 
 const nodeLost = (): BackendRefusal => ({
   kind: 'refused',
@@ -55,6 +56,13 @@ interface IndexWaiter {
   readonly resolve: (applied: boolean) => void;
 }
 
+/** A call that only the node's reply or its silence ends. */
+interface NodeCall {
+  readonly sinceMs: number;
+  readonly applied: Applied;
+  readonly resolve: (refusal: BackendRefusal) => void;
+}
+
 export class ApiServerBackend implements Backend {
   view: NodeView;
   readonly holder: Holder;
@@ -65,6 +73,9 @@ export class ApiServerBackend implements Backend {
   readonly #gate = new ReadGate();
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
+  readonly #nodeCalls = new Set<NodeCall>();
+  /** Runs while there are such calls. */
+  #silenceTimer: NodeJS.Timeout | undefined;
   /** When the view was produced, by this process's clock. */
   #viewAtMs: number;
   readonly #directory: string;
@@ -266,16 +277,32 @@ export class ApiServerBackend implements Backend {
   }
 
   /** For calls whose deadline the node enforces. Times out only if the node hangs. */
-  async #whileNodeResponds<Reply>(
+  #whileNodeResponds<Reply>(
     call: Promise<Reply>,
     applied: Applied,
   ): Promise<Reply | BackendRefusal> {
-    for (;;) {
-      const reply = await withTimeout(call.catch(nodeLost), nodeSilenceMs, undefined);
-      if (reply !== undefined) return reply;
-      if (this.viewAgeMs() > nodeSilenceMs / 2) return timedOut(applied);
-    }
+    this.#silenceTimer ??= setTimeout(this.#checkSilence, silenceCheckMs).unref();
+    return new Promise((resolve) => {
+      const pending = { sinceMs: this.#nowMs(), applied, resolve };
+      this.#nodeCalls.add(pending);
+      const settle = (reply: Reply | BackendRefusal): void => {
+        this.#nodeCalls.delete(pending);
+        resolve(reply);
+      };
+      call.then(settle, () => settle(nodeLost()));
+    });
   }
+
+  readonly #checkSilence = (): void => {
+    const isSilent = this.viewAgeMs() > nodeSilenceMs / 2;
+    for (const pending of isSilent ? this.#nodeCalls : []) {
+      if (this.#nowMs() - pending.sinceMs < nodeSilenceMs) break;
+      this.#nodeCalls.delete(pending);
+      pending.resolve(timedOut(pending.applied));
+    }
+    if (this.#nodeCalls.size > 0) this.#silenceTimer?.refresh();
+    else this.#silenceTimer = undefined;
+  };
 }
 
 /** If the leader's reply is malformed, the outcome of the request is unknown. */

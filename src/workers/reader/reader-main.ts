@@ -15,6 +15,7 @@ import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
+import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { encodeAuthorizations } from './authorization-json.ts';
 import { FastStatements } from './fast-statements.ts';
@@ -41,9 +42,6 @@ export interface JobContext {
   readonly user: string;
   readonly snapshot?: string | undefined;
 }
-
-/** The texts of the command decide whether it may be batched. */
-type ReadCall = ReaderRead & JobContext & { readonly texts: readonly string[] };
 
 /** A chunk of a read. If `intact` is false, the reader must be replaced. */
 export type ReaderRows = ReadChunk & { readonly intact: boolean };
@@ -106,9 +104,9 @@ const service = {
     }),
 
   /** Runs a read in one snapshot, up to its first chunk. */
-  read: ({ command, user, snapshot, ...request }: ReadCall) =>
+  read: ({ command, user, snapshot, ...request }: ReaderRead & JobContext) =>
     runFor(user, () => {
-      const { texts, statements } = decodeCommand(command);
+      const { texts, statements } = commandOf(command);
       const chunk = database().read({ ...request, texts, statements }, snapshot);
       lastUser = user;
       fastStatements.recordRun(texts, (chunk?.microseconds ?? 0) / 1000);
@@ -143,12 +141,22 @@ const database = (): ReaderConnections => {
   return connections;
 };
 
+/** `mayBatch` needs the texts of a read just before it runs. */
+const decodedCommands = new WeakMap<Uint8Array, Command>();
+
+const commandOf = (encoded: Uint8Array): Command => {
+  const command = decodedCommands.get(encoded) ?? decodeCommand(encoded);
+  decodedCommands.set(encoded, command);
+  return command;
+};
+
 /** Whether the replies to earlier jobs may stay buffered while this one runs. */
 const mayBatch = (call: IncomingCall<typeof jobs>): boolean => {
   // A fast text may never finish with other parameters, and the request whose reply it delays
   // would be killed in its place. So batch only the reads of one user.
   if (call.method === 'read') {
-    return call.request.user === lastUser && fastStatements.includesAll(call.request.texts);
+    const { user, command } = call.request;
+    return user === lastUser && fastStatements.includesAll(commandOf(command).texts);
   }
   lastUser = undefined;
   return false;

@@ -11,6 +11,7 @@
 
 import type { ChangesPage, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
+import { AdaptiveTimer } from '#io/timers.ts';
 import { snapshotsPerUserMax, snapshotUsersMax } from '#limits.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
@@ -47,8 +48,8 @@ import {
   slowMs,
 } from './reader-scheduler.ts';
 
-/** Resolution of deadlines. */
-const tickMs = 10;
+/** The resolution of deadlines, and of stopping unused readers. */
+const tickIntervals = { busyMs: 10, idleMs: 1000 };
 /** After a slow job, more are expected for this long. */
 const slowPeriodMs = 10_000;
 
@@ -91,8 +92,12 @@ export class ReaderPool {
   readonly #scheduler: ReaderScheduler;
   readonly #held = new HeldReads();
   readonly #snapshots: ReadSnapshots;
-  /** Runs while there are readers or waiting jobs. */
-  #timer: NodeJS.Timeout | undefined;
+  /** setImmediate lets pending replies be read first, which matters after a machine pause. */
+  readonly #timer = new AdaptiveTimer(() => {
+    setImmediate(this.#tick);
+    return this.#hasJobs;
+  }, tickIntervals);
+  #lastSentMs = Number.NEGATIVE_INFINITY;
   /** The first reader has yet to start. That time does not count against deadlines. */
   #isCold = true;
   #waiting = 0;
@@ -148,9 +153,11 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<ReaderRows | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    const { user, snapshot, texts = [] } = requester;
+    const { user, snapshot } = requester;
+    // An undefined property would make the message slower to encode.
+    const call = snapshot === undefined ? { ...request, user } : { ...request, user, snapshot };
     return this.#submit({ ...requester, beginsTransaction: request.beginsTransaction }, limits, {
-      send: (reader) => reader.read({ ...request, user, snapshot, texts }),
+      send: (reader) => reader.read(call),
       reportOf: (rows) => rows,
     });
   }
@@ -176,6 +183,16 @@ export class ReaderPool {
   /** The number of open snapshots. */
   get snapshots(): number {
     return this.#snapshots.size;
+  }
+
+  /** Whether there are jobs or snapshots, or was a job just now. */
+  get isInUse(): boolean {
+    const isRecent = this.#options.now() - this.#lastSentMs < tickIntervals.idleMs;
+    return isRecent || this.#hasJobs || this.#snapshots.size > 0;
+  }
+
+  get #hasJobs(): boolean {
+    return this.#waiting > 0 || [...this.#readers].some(({ inFlight }) => inFlight.length > 0);
   }
 
   /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
@@ -227,7 +244,7 @@ export class ReaderPool {
   /** Kills all readers; waiting requests are refused. */
   close(): void {
     this.#closed = true;
-    clearInterval(this.#timer);
+    this.#timer.stop();
     for (const reader of this.#readers) reader.process.kill();
     this.#snapshots.end(() => true, snapshotEnded('this node is stopping'));
     this.#failWaiting(refused('shutting_down', 'this node is stopping'));
@@ -297,8 +314,7 @@ export class ReaderPool {
     if (queue === undefined) this.#queues.set(job.user, [job]);
     else queue.push(job);
     this.#waiting += 1;
-    // setImmediate lets pending replies be read first, which matters after a machine pause.
-    this.#timer ??= setInterval(() => setImmediate(this.#tick), tickMs).unref();
+    this.#timer.hurry();
   }
 
   /** Assigns waiting jobs round robin. With `mayGrow`, may start another reader. */
@@ -346,6 +362,8 @@ export class ReaderPool {
     const expectedMs = this.#scheduler.expectedMs(job.user);
     if (job.snapshot === undefined && this.#held.holdIfNeeded(job, expectedMs, sentMs)) return;
     if (reader.inFlight.length === 0) reader.headSinceMs = sentMs;
+    this.#lastSentMs = sentMs;
+    this.#timer.hurry();
     reader.inFlight.push({ job, moved: false });
     reader.backlogMs += expectedMs;
     job.send(reader.process, (report) => {
@@ -422,10 +440,7 @@ export class ReaderPool {
       this.#readers.delete(unused);
       unused.process.kill();
     }
-    if (this.#readers.size > 0) return;
-    clearInterval(this.#timer);
-    this.#timer = undefined;
-    this.#isCold = true;
+    if (this.#readers.size === 0) this.#isCold = true;
   }
 
   #startDeadlines(): void {

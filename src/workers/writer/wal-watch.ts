@@ -4,6 +4,7 @@
 // WAL is very large and their user's other reads are slow.
 import { currentDatabaseFiles, fileBytes } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { AdaptiveTimer } from '#io/timers.ts';
 
 const mib = 1024 * 1024;
 
@@ -35,7 +36,7 @@ export const longReadMs = gapMsMax;
 const killIntervalMs = 500;
 
 /** At full speed the WAL grows by a few MiB between polls. */
-const pollIntervalMs = 50;
+const intervals = { busyMs: 50, idleMs: 500 };
 
 /** Growth between two polls that only a single large transaction explains. */
 const largeCommitBytes = 64 * mib;
@@ -108,9 +109,12 @@ export class WalWatch {
     this.#nowMs = nowMs;
   }
 
-  /** Polls until the process exits. */
-  start(): void {
-    setInterval(() => this.poll(), pollIntervalMs).unref();
+  /** Polls until the process exits, but rarely while `hasReads` is false. */
+  start(hasReads: () => boolean): void {
+    new AdaptiveTimer(() => {
+      this.poll();
+      return hasReads() || this.#gap !== undefined || this.#isPinned;
+    }, intervals);
   }
 
   /** Reads the file size only while slow reads are running or waiting. */

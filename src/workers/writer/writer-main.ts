@@ -26,6 +26,7 @@ import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
 import { collectGarbage, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
+import { AdaptiveTimer } from '#io/timers.ts';
 import { Channel } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
@@ -152,8 +153,9 @@ const captureOptions = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'chan
   return { changes: { retainedBytes: changeBytes, onProblem } };
 };
 
-const maintain = (): void => {
-  if (writer === undefined || isExiting) return;
+/** Returns whether work is left. */
+const maintain = (): boolean => {
+  if (writer === undefined || isExiting) return false;
   // Send replies first, so that no client waits for the checkpoint.
   channel.flush();
   try {
@@ -161,6 +163,7 @@ const maintain = (): void => {
   } catch (error) {
     fail(error);
   }
+  return writer.needsMaintenance;
 };
 
 const exitSoon = (code: number): void => {
@@ -217,9 +220,9 @@ channel.serve(service, {
     run();
     // On a busy leader this is the only moment without an open transaction, as a checkpoint
     // requires.
-    if (method === 'apply' || method === 'commit') maintain();
+    if ((method === 'apply' || method === 'commit') && maintain()) maintenance.hurry();
   },
 });
 
 // Reads that blocked a checkpoint may finish while no writes arrive.
-setInterval(maintain, checkpointRetryMs).unref();
+const maintenance = new AdaptiveTimer(maintain, { busyMs: checkpointRetryMs, idleMs: 1000 });

@@ -189,7 +189,7 @@ export class StateMachine {
       outcomes: this.#outcomes.splice(0),
       replaced: this.#isReplaced,
       mismatches: this.#mismatches.splice(0),
-      blocked: this.blocked,
+      ...(this.blocked && { blocked: this.blocked }),
       unverifiedIndex: this.verification.unverifiedIndex,
       otherEngines,
     };

@@ -196,7 +196,11 @@ export class ApiServerBackend implements Backend {
     const encoded = encodeForwardRequest(request);
     if (encoded.length > payloadBytesMax) return tooLarge;
     const holder = holderOf(request.transactionId);
-    const call = this.#node.forward({ deadlineMs: timeoutMs, request: encoded, holder });
+    const call = this.#node.forward({
+      deadlineMs: timeoutMs,
+      request: encoded,
+      ...(holder && { holder }),
+    });
     // Only the leader determines whether a `request` is read-only.
     const applied = isReadOnly(request) ? 'no' : 'unknown';
     const reply = await withTimeout(

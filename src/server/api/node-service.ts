@@ -142,7 +142,7 @@ interface Forward {
   readonly request: Uint8Array;
   readonly deadlineMs: number;
   /** The request goes to the leader unless this is given. */
-  readonly holder: Holder | undefined;
+  readonly holder?: Holder;
 }
 
 const forwardRequest = async (

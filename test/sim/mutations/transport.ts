@@ -39,9 +39,9 @@ export const transportMutations: readonly Mutation[] = [
   },
   {
     name: 'transport: the frames of one turn are sent in reverse order',
-    file: 'transport/frame-link.ts',
-    find: 'for (const { kind, payload } of this.#queued) offset',
-    replace: 'for (const { kind, payload } of this.#queued.reverse()) offset',
+    file: 'protocol/frames.ts',
+    find: 'of this.#frames) {',
+    replace: 'of this.#frames.reverse()) {',
   },
   {
     name: 'transport: a reply completes the oldest call',

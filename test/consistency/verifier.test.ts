@@ -32,14 +32,24 @@ const replicaIn = (
     raft: { softState } as VerifierOptions['raft'],
     leadership: {
       successor: (isEligible) => [nodeId('a')].find((name) => isEligible?.(name)),
-      resign: async (isEligible) => { seen.transfers += Number(isEligible?.(nodeId('a'))); },
+      resign: async (isEligible) => {
+        seen.transfers += Number(isEligible?.(nodeId('a')));
+      },
     },
     comparison,
     hasher: { lastContent: { appliedIndex: 9, digest: 'x' } },
-    quarantine: { begin: () => { seen.quarantined = true; } },
+    quarantine: {
+      begin: () => {
+        seen.quarantined = true;
+      },
+    },
     alarms: {
-      raise: (_name, text) => { seen.alarm = text; },
-      clear: () => { seen.alarm = ''; },
+      raise: (_name, text) => {
+        seen.alarm = text;
+      },
+      clear: () => {
+        seen.alarm = '';
+      },
     },
     digestedIndex,
     check: async () => {

@@ -167,6 +167,7 @@ test('stored values survive an upgrade of SQLite', { timeout: 600_000 }, async (
     await waitUntilReady(2);
     await makeLeader(0);
     await write(0);
+    for (const at of everyNode) await eventually('it has every write', () => wrongIdsOn(at));
     await stop(2);
     // Node 1 has the next write in its log, but loses its effect, as after a power failure.
     await stop(1);

@@ -49,17 +49,20 @@ const orderTests = ['calls', 'frame-link', 'hostile-peers', 'snapshots', 'links'
   (name) => `test/transport/${name}.test.ts`,
 );
 
+const isTransport = (file: string): boolean =>
+  file.startsWith('transport/') || file === 'protocol/frames.ts';
+
 /** The tests for the mutated directory. */
 const testsOf = (file: string): readonly string[] => {
   const [directory = ''] = file.split('/');
   // Authentication is not mutated.
-  if (directory === 'transport') return orderTests;
+  if (isTransport(file)) return orderTests;
   const golden = directory === 'raft' ? ['test/conformance/raft/*.test.ts'] : [];
   return [`test/${directory}/*.test.ts`, ...golden];
 };
 
 /** Whether the simulator runs the file. */
-const isSimulated = (file: string): boolean => !file.startsWith('transport/');
+const isSimulated = (file: string): boolean => !isTransport(file);
 
 /** The first failing one of these tests, or undefined. */
 const caughtByTests = (directory: string, files: readonly string[]): string | undefined => {

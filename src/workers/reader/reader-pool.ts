@@ -155,9 +155,9 @@ export class ReaderPool {
     const limits = { deadlineMs, runMs: deadlineMs };
     const { user, snapshot } = requester;
     // An undefined property would make the message slower to encode.
-    const call = snapshot === undefined ? { ...request, user } : { ...request, user, snapshot };
+    const context = snapshot === undefined ? { user } : { user, snapshot };
     return this.#submit({ ...requester, beginsTransaction: request.beginsTransaction }, limits, {
-      send: (reader) => reader.read(call),
+      send: (reader) => reader.read({ ...request, ...context }),
       reportOf: (rows) => rows,
     });
   }

@@ -283,6 +283,11 @@ export const httpThreats = [
   ),
   t('BAK-03', 'password hashes in the archive', 'configuration entries become placeholders'),
   t('BAK-04', 'SQL that forges lines of `stockade history`', 'control characters are escaped'),
+  t(
+    'BAK-08',
+    "a copy runs with a live cluster's settings",
+    'alarms; nothing is deleted or guessed',
+  ),
   t('CFG-01', 'an accidentally unprotected node', 'no start'),
   t('CFG-02', 'an unknown setting', 'no start; the closest name is suggested'),
   t('CFG-03', 'an environment that weakens the process', 'no start'),

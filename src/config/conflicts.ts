@@ -106,7 +106,20 @@ const checkBackups = ({ backup, restore }: Settings): void => {
     'restore.auto.file and restore.auto.store are both set',
     'Set one of them.',
   );
-  const { store, name, to, before, cluster } = restore.auto;
+  const { store, file, name, to, before, cluster, onFailure } = restore.auto;
+  refuseIf(
+    backup.auto.rebuild && !isSet(backup.auto.store),
+    'backup.auto.rebuild is set without backup.auto.store',
+    'Set the store and the interval, too.',
+  );
+  refuseIf(
+    backup.auto.rebuild &&
+      ((store ?? file ?? name ?? to ?? cluster) !== undefined ||
+        before > 0 ||
+        onFailure !== 'refuse'),
+    'backup.auto.rebuild and restore.auto are both set',
+    'Remove restore.auto: a rebuild always restores the newest state. To go back once, use stockade restore.',
+  );
   for (const [key, value] of Object.entries({ name, to, before: before || undefined, cluster })) {
     refuseIf(
       value !== undefined && !isSet(store),

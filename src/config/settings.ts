@@ -441,6 +441,10 @@ export const sections = {
         [1000, yearMs],
         'Interval between restore drills, in which the leader restores from the store to check it. `off` disables them.',
       ),
+      rebuild: flag(
+        false,
+        'A new cluster restores the newest state of this store, and starts empty only if the store is empty.',
+      ),
     },
   },
   restore: {

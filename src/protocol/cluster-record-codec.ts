@@ -1,7 +1,10 @@
 // Encodes the cluster record (configuration.proto): members, join grants, denials and users.
 import { membersMax } from './configuration-codec.ts';
-import { ClusterRecordSchema } from './generated/configuration_pb.js';
-import type { ClusterRecord, DeniedRecord } from './member.ts';
+import {
+  ClusterRecordSchema,
+  type ArchiveOrigin as OriginMessage,
+} from './generated/configuration_pb.js';
+import type { ArchiveOrigin, ClusterRecord, DeniedRecord } from './member.ts';
 import {
   checkFormat,
   decodeProto,
@@ -32,7 +35,17 @@ const checkDenied = (denied: readonly DeniedRecord[]): void => {
   }
 };
 
-const checkRecord = ({ members, grants, tombstones, denied }: ClusterRecord): void => {
+const hasArchiveId = ({ cluster }: { readonly cluster: string }): boolean =>
+  /^[0-9a-f]{8}$/.test(cluster);
+
+const decodeOrigin = ({ predecessor, ...origin }: OriginMessage): ArchiveOrigin =>
+  predecessor ? { ...origin, predecessor } : origin;
+
+const checkRecord = ({ members, grants, tombstones, denied, origin }: ClusterRecord): void => {
+  // It becomes part of file names.
+  if (origin !== undefined && ![origin, origin.predecessor ?? origin].every(hasArchiveId)) {
+    throw malformedMessage('the ID of an archive has 8 hexadecimal digits');
+  }
   checkNames(members, 'members', membersMax);
   checkNames(grants, 'grants', grantsMax);
   checkNames(tombstones, 'tombstones', tombstonesMax);
@@ -63,6 +76,7 @@ export const decodeClusterRecord = (input: Uint8Array): ClusterRecord => {
     ),
     ...(message.settings.length === 0 ? {} : { settings: Buffer.from(message.settings) }),
     ...(message.users === '' ? {} : { users: message.users }),
+    ...(message.origin && { origin: decodeOrigin(message.origin) }),
   };
   checkRecord(record);
   return record;

@@ -51,6 +51,23 @@ export interface DeniedRecord {
   readonly reason: string;
 }
 
+/** An entry in a backup store. */
+export interface ArchivePosition {
+  readonly cluster: string;
+  readonly timeline: number;
+  readonly index: number;
+}
+
+/** How a cluster that was created with `backup.auto.rebuild` appears in its store. */
+export interface ArchiveOrigin {
+  /** The ID in the names of its objects: 8 random hexadecimal digits. */
+  readonly cluster: string;
+  /** The state that it began with. Absent if the store was empty. */
+  readonly predecessor?: ArchivePosition;
+  /** The store has no backup of it yet, so it accepts no writes. */
+  readonly isStarting: boolean;
+}
+
 export interface ClusterRecord {
   readonly members: readonly MemberRecord[];
   /** Encoded settings that all nodes share; the database reads them. */
@@ -60,6 +77,7 @@ export interface ClusterRecord {
   readonly denied: readonly DeniedRecord[];
   /** The replicated users, as the text of an auth file. Absent: each node uses its own file. */
   readonly users?: string;
+  readonly origin?: ArchiveOrigin;
 }
 
 /** The record before the first configuration entry. */

@@ -14,7 +14,7 @@ import type { DurableLog, RecoveredLog } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
-import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
+import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
 import { membersOf } from '#raft/configuration.ts';
 import { createRaft, type Raft } from '#raft/raft.ts';
 import type { RaftStart } from '#raft/raft-state.ts';
@@ -59,13 +59,15 @@ export interface Consensus {
   readonly database: OpenWriter;
 }
 
+export type InitialRecord = Pick<ClusterRecord, 'members' | 'origin'>;
+
 export interface ConsensusOptions {
   readonly config: NodeConfig;
   readonly identity: DirectoryIdentity;
   /** Opens the database that matches the recovered log. */
   readonly database: (log: RecoveredLog) => Promise<OpenWriter>;
-  /** The initial members, if this start creates the cluster. */
-  readonly bootstrap: readonly MemberRecord[] | undefined;
+  /** Set if this start creates the cluster. */
+  readonly bootstrap: InitialRecord | undefined;
   /** Receives the events of the log, some of them while it is being opened. */
   readonly logEvents: EventEmitter<LogEvents>;
   readonly effects: NodeEffects;
@@ -98,12 +100,10 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
   requireLogCoversDatabase(log.recovered, database);
   const plan = planRaftStart(log.recovered, database);
   const isLogEmpty = plan.start.lastIndex === 0 && plan.start.hardState.term === 0;
-  const initialMembers = isLogEmpty ? options.bootstrap : undefined;
+  const initial = isLogEmpty ? options.bootstrap : undefined;
   const start =
-    initialMembers === undefined
-      ? plan.start
-      : createBootstrapState(initialMembers, config, plan.start);
-  const initialAppend = initialMembers === undefined ? plan.append : firstAppend(start);
+    initial === undefined ? plan.start : createBootstrapState(initial, config, plan.start);
+  const initialAppend = initial === undefined ? plan.append : firstAppend(start);
   if (initialAppend !== undefined) {
     log.append(0, initialAppend);
     await once(logEvents, 'durable');
@@ -139,30 +139,30 @@ const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =
   membersOf(membership).length > 1 || configurationEntries.length > 0;
 
 /** The first entry of a new cluster: its members and settings, in the term of its creation. */
-const firstEntry = (members: readonly MemberRecord[], { db }: NodeConfig): Entry => ({
+const firstEntry = (initial: InitialRecord, { db }: NodeConfig): Entry => ({
   index: logIndex(1),
   term: term(1),
   kind: 'configuration',
   data: configurationCodec.encode({
     membership: membershipFrom({
-      voters: members.map(({ name }) => name).sort(),
+      voters: initial.members.map(({ name }) => name).sort(),
       votersOutgoing: [],
       learners: [],
       learnersNext: [],
       autoLeave: false,
     }),
-    context: withSettings(encodeClusterRecord({ ...noClusterRecord, members }), {
+    context: withSettings(encodeClusterRecord({ ...noClusterRecord, ...initial }), {
       foreignKeys: db.foreignKeys,
     }),
   }),
 });
 
 const createBootstrapState = (
-  members: readonly MemberRecord[],
+  initial: InitialRecord,
   config: NodeConfig,
   start: RaftStart,
 ): RaftStart => {
-  const entry = firstEntry(members, config);
+  const entry = firstEntry(initial, config);
   return {
     ...start,
     hardState: { term: entry.term, votedFor: undefined, commitIndex: indexZero },

@@ -16,7 +16,7 @@ import type { LeaderContact } from '#replication/leader-contact.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import type { DiskMonitor } from '#server/disk/disk-monitor.ts';
-import type { RestoreAtStart } from '#server/recovery/restore-at-start.ts';
+import type { Rebuild } from '#server/recovery/rebuild.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 export interface NodeStateOptions {
@@ -30,7 +30,7 @@ export interface NodeStateOptions {
   readonly checker: ConsistencyChecker;
   readonly disk: DiskMonitor;
   readonly removal: RemovalNotices;
-  readonly restore: RestoreAtStart | undefined;
+  readonly restore: Pick<Rebuild, 'isLoading' | 'isPending'> | undefined;
 }
 
 /** Emits `view` after each applied batch and change of role, and whenever `publish` is called. */
@@ -69,7 +69,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   /** Whether this node is the leader and its data can be trusted, as background work requires. */
   get isTrustedLeader(): boolean {
     const { raft, checker } = this.#options;
-    return raft.softState.role === 'leader' && checker.canServe && !this.#isRestoring;
+    return raft.softState.role === 'leader' && checker.canServe && !this.#isLoading;
   }
 
   /**
@@ -91,7 +91,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   writeRefusal(frees: boolean): BackendRefusal | undefined {
     if (this.isStopping) return refused('shutting_down', 'this node is stopping');
     if (this.#isRestoring)
-      return refused('not_ready', 'a backup is being restored; try again later');
+      return refused('not_ready', 'the cluster is starting from its backups; try again later');
     const { disk, checker } = this.#options;
     return disk.writeRefusal(frees) ?? checker.writeRefusal;
   }
@@ -141,9 +141,13 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
         !removal.removed &&
         !contact.isCatchingUp,
       quarantined: checker.refusesReads,
-      catchingUp: this.isCatchingUp,
+      catchingUp: this.isCatchingUp || this.#isLoading,
       generation: supervisor.installCount,
     };
+  }
+
+  get #isLoading(): boolean {
+    return this.#options.restore?.isLoading === true;
   }
 
   get #isRestoring(): boolean {

@@ -40,6 +40,7 @@ import { ReadRounds } from '#replication/read-rounds.ts';
 import { WritePath } from '#replication/write-path.ts';
 import { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import { levelOf, Quota } from '#server/disk/disk-space.ts';
+import { Rebuild, type RebuildPlan } from '#server/recovery/rebuild.ts';
 import type { RestoreAtStart } from '#server/recovery/restore-at-start.ts';
 import { recoverInstallation, SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { SnapshotSender } from '#snapshot/snapshot-sender.ts';
@@ -67,6 +68,8 @@ export interface RaftNodeOptions {
   readonly discovery: Discovery;
   /** The backup from which a new cluster starts, if any. */
   readonly restore: RestoreAtStart | undefined;
+  /** Set if this start creates a cluster with `backup.auto.rebuild`. */
+  readonly rebuild: RebuildPlan | undefined;
   readonly onFatal: (error: Error) => void;
 }
 
@@ -80,7 +83,7 @@ const peersIntervalMs = 60_000;
 /** @throws CodedError if the log or the peer port cannot be opened; all is closed again then */
 export const openRaftNode = async (options: RaftNodeOptions) => {
   const { config, effects, log, identity, material, bootstrap, supervisor } = options;
-  const { discovery, restore, onFatal } = options;
+  const { discovery, restore, rebuild: plan, onFatal } = options;
   const { clock, files, random } = effects;
   const self = identity.name;
   const directory = config.node.data;
@@ -101,7 +104,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     identity,
     database: (recovered) =>
       recoverInstallation(recovered, options.database, supervisor, directory, files),
-    bootstrap,
+    bootstrap: bootstrap && { members: bootstrap, ...(plan && { origin: plan.origin }) },
     logEvents,
     effects,
   });
@@ -265,6 +268,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   const backups = openBackups({
     config,
     identity,
+    origin: () => members.latest.record.origin,
     neutralizedIndex: lastNeutralizedIndex(directory, files),
     mayRun: (): boolean => state.isTrustedLeader && !state.isCatchingUp,
     // Twice the space at which writes are refused.
@@ -280,6 +284,19 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     log,
   });
   opened.defer(() => backups?.stop());
+  const rebuild: Rebuild = new Rebuild({
+    config,
+    source: plan?.source,
+    isRecorded: () => backups?.watch.isRecorded === true,
+    members,
+    records,
+    leadership,
+    feed,
+    writes,
+    alarms,
+    effects,
+    log,
+  });
   const sender = new SnapshotSender({
     directory,
     raft,
@@ -337,7 +354,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     checker,
     disk,
     removal,
-    restore,
+    restore: restore ?? rebuild,
   });
 
   // The leader's background work.
@@ -395,6 +412,8 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   driver.drain();
   void restore?.run({ leadership, feed, writes });
   opened.defer(() => restore?.stop());
+  void rebuild.run();
+  opened.defer(() => rebuild.stop());
 
   const running = opened.move();
   return {

@@ -39,6 +39,7 @@ import { createNodeService, killedWrite } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
 import { WaitingApi } from '#server/api/waiting-api.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
+import { planRebuild } from '#server/recovery/rebuild.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { peerExpiries } from '#tls/certificate-expiry.ts';
@@ -263,12 +264,16 @@ const startRaftNode = async (
       onWaiting,
     });
   }
+  const createsCluster = bootstrap !== undefined && isEmpty;
+  const rebuild =
+    createsCluster && config.backup.auto.rebuild ? await planRebuild(options) : undefined;
+  onFailure.defer(() => rebuild?.source?.release());
   const restore = await prepareRestore({
     effects,
     log,
     directory: config.node.data,
     restore: config.restore,
-    createsCluster: bootstrap !== undefined && isEmpty,
+    createsCluster,
     schemaIndex: database.schemaIndex,
   });
   const node = await openRaftNode({
@@ -279,6 +284,7 @@ const startRaftNode = async (
     material,
     bootstrap,
     restore,
+    rebuild,
     supervisor,
     database,
     discovery,

@@ -26,6 +26,8 @@ export const alarmNames = [
   'store_failed',
   'backup_damaged',
   'drill_failed',
+  'archive_forked',
+  'rebuild_failed',
   'cdc_failed',
   'audit_failed',
   'audit_changed',

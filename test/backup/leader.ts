@@ -57,6 +57,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
   const backups = openBackups({
     config,
     identity: { cluster: clusterIdFrom(cluster), name: nodeNameFrom('n1') },
+    origin: () => undefined,
     neutralizedIndex: 0,
     mayRun: () => true,
     hasDiskSpace: () => true,

@@ -57,6 +57,7 @@ const openNode = async (path: string) => {
     bootstrap: readMemberList(directory, 'bootstrap.json', files),
     discovery: openDiscovery(config, files),
     restore: undefined,
+    rebuild: undefined,
     onFatal: assert.fail,
   });
   const [near, far] = duplexPair();

@@ -1,21 +1,28 @@
 // Compares the write rate with and without the archive and during restore drills, and the rate of
 // replay with that of the writes. The argument is the length of a run in seconds.
 // All clusters have three nodes, and the store is a directory on their disk. Needs wrk.
+// With --restore-mb=SIZE, it times the restore of a database of that size instead.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
 import { eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { servers, startStockade } from './clusters.ts';
 import { memoryMiBOf } from './process-tree.ts';
+import { measureLargeRestore } from './restore.ts';
 import { literalUpdate } from './workloads.ts';
 import { alternate } from './wrk.ts';
 
-const seconds = Number(process.argv[2] ?? 8);
+const { values, positionals } = parseArgs({
+  options: { 'restore-mb': { type: 'string' } },
+  allowPositionals: true,
+});
+const seconds = Number(positionals[0] ?? 8);
 const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
 const program = join(await currentPrograms(), 'src/cli/main.js');
 
@@ -54,7 +61,7 @@ const measureDrills = async () => {
   return { ...writes, drillSeconds };
 };
 
-try {
+const measureArchive = async (): Promise<readonly string[]> => {
   const archived = await startStockade(program, join(directory, 'archived'), 3, 'on');
   const plain = await startStockade(program, join(directory, 'plain'), 3);
   const [on, off] = alternate(
@@ -65,7 +72,7 @@ try {
   await stopServers();
   const replay = await measureRestore();
   const drilled = await measureDrills();
-  const lines = [
+  return [
     `without the archive: ${off.rate.toFixed()} writes/s, ${off.cpu.toFixed()} µs of CPU each`,
     `with the archive: ${on.rate.toFixed()} writes/s, ${on.cpu.toFixed()} µs of CPU each`,
     `ratio: ${(on.rate / off.rate).toFixed(2)} (target: 0.9)`,
@@ -74,6 +81,13 @@ try {
     `during drills: ${drilled.rate.toFixed()} writes/s; the last took ${drilled.drillSeconds.toFixed(1)} s, after a pause of 1 s`,
     `ratio: ${(drilled.rate / on.rate).toFixed(2)} (target: 0.8)`,
   ];
+};
+
+try {
+  const { 'restore-mb': megabytes } = values;
+  const lines = await (megabytes
+    ? measureLargeRestore(program, Number(megabytes))
+    : measureArchive());
   process.stdout.write(`${lines.join('\n')}\n`);
 } finally {
   await stopServers();

@@ -53,7 +53,8 @@ const waitingBarriersMax = 50_000;
 const scanBytesMax = 64 * 1024;
 
 export interface ArchiverOptions {
-  readonly cluster: string;
+  /** The ID in the names of the objects. It is known while `mayRun`. */
+  readonly cluster: () => string;
   /**
    * Called for each upload, so that new credentials or recipients need no restart.
    * @throws CodedError `config_invalid`
@@ -360,7 +361,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     const session: Session = { job, settings };
     this.#session = session;
     this.#useLocation(describeStore(settings));
-    const opened = job.calls.open({ settings, cluster }).catch((error: unknown) => {
+    const opened = job.calls.open({ settings, cluster: cluster() }).catch((error: unknown) => {
       this.#seen = undefined;
       throw error;
     });
@@ -416,7 +417,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
         hint: 'The archive starts again from a new backup.',
       });
     }
-    const cluster = shortClusterId(this.#options.cluster);
+    const cluster = shortClusterId(this.#options.cluster());
     session.last = await session.job.calls.append({ timeline: { cluster, timeline }, entries });
     this.#last = session.last;
   }

@@ -30,7 +30,7 @@ const cleanUpMs = 2000;
 const repairsMax = 2;
 
 export interface DrillsOptions {
-  readonly cluster: string;
+  readonly cluster: () => string;
   readonly dataDirectory: string;
   readonly intervalMs: number;
   /** @throws CodedError `config_invalid` */
@@ -166,7 +166,7 @@ export class Drills {
     job.exited
       .then(() => removeAll(directory, effects.files))
       .catch((error: unknown) => log.warn({ err: error }, 'the files of a drill remain'));
-    const task = { cluster, round, corrupt: this.#knownCorrupt() };
+    const task = { cluster: cluster(), round, corrupt: this.#knownCorrupt() };
     return job.calls.drill({ task, store, directory }).finally(job.release);
   }
 

@@ -4,7 +4,8 @@
 import { basename, dirname } from 'node:path';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
-import type { StoreSettings } from '#backup/store/backup-store.ts';
+import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts';
+import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
 import { newBackupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
@@ -143,7 +144,21 @@ const track = <Value>(promise: Promise<Value>): Promise<Value> => {
   return promise;
 };
 
+const inStore = async <Value>(
+  settings: StoreSettings,
+  use: (store: BackupStore) => Promise<Value>,
+): Promise<Value> => {
+  const store = await openStore(settings, files, cancellation.signal);
+  return use(store).finally(() => store.close());
+};
+
 const service = {
+  /** For a node that creates a cluster with `backup.auto.rebuild`. */
+  findPredecessor: ({ store }: { store: StoreSettings }) =>
+    inStore(store, (open) => findPredecessor(open, store.kind)),
+  announce: ({ store, cluster }: { store: StoreSettings; cluster: string }) =>
+    inStore(store, (open) => announceCluster(open, cluster, systemEffects.clock.wallMs())),
+
   /** For a node: prepares the file that `read` returns. */
   fetch: ({ directory, origin }: { directory: string; origin: BackupOrigin }) =>
     track(prepareFile(directory, origin)),

@@ -6,14 +6,17 @@ import { type Job, startJob } from '#ipc/job.ts';
 import type { LoadableFile } from '#protocol/backend.ts';
 import type { BackupOrigin, FetchEvents, FetchService, RestoreFileInfo } from './fetch-main.ts';
 
-/** The caller must release the job. A command passes `events`, and stops it with Ctrl-C. */
-export const startFetchJob = (events?: FetchEvents): Job<FetchService> => {
+/** The caller must release the job. A command sets `inGroup`, so that Ctrl-C stops it. */
+export const startFetchJob = (
+  events: Partial<FetchEvents> = {},
+  inGroup = false,
+): Job<FetchService> => {
   const job = startJob<FetchService>(
     new URL('./fetch-main.ts', import.meta.url),
     'stockade-restore',
-    { environment: credentialEnvironment(processEnvironment()), inGroup: events !== undefined },
+    { environment: credentialEnvironment(processEnvironment()), inGroup },
   );
-  job.channel.serve<Partial<FetchEvents>>(events ?? { progress: () => undefined });
+  job.channel.serve<Partial<FetchEvents>>(events);
   return job;
 };
 
@@ -32,8 +35,9 @@ export interface RestoreSource {
 export const openRestoreSource = async (
   directory: string,
   origin: BackupOrigin,
+  onProgress: FetchEvents['progress'],
 ): Promise<RestoreSource> => {
-  const job = startFetchJob();
+  const job = startFetchJob({ progress: onProgress });
   const { release } = job;
   try {
     const info = await job.calls.fetch({ directory, origin });

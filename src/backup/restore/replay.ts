@@ -67,7 +67,12 @@ export const restoreTarget = async (
     if (isListed(plan, left)) throw error;
     const other = await planRestore(options, left, target).catch(() => undefined);
     // An earlier state is not what was asked for.
-    if (other?.run.timeline === plan.run.timeline && other.lastIndex >= plan.lastIndex) {
+    const { cluster, timeline } = plan.run;
+    if (
+      other?.run.cluster === cluster &&
+      other.run.timeline === timeline &&
+      other.lastIndex >= plan.lastIndex
+    ) {
       return restoreDatabase(other, options);
     }
     const message = `${plan.backup.name} or entries after it were deleted during the restore`;

@@ -1,6 +1,7 @@
 // Turns what the operator asks for into a backup to start from and the last entry to replay.
 import { type ArchiveSource, readEntries } from '#backup/archive/segments.ts';
-import { type Catalog, type Run, rangeOf, rangesOf } from '#backup/store/catalog.ts';
+import { type Catalog, ofClusters, type Run, rangeOf, rangesOf } from '#backup/store/catalog.ts';
+import { describeFork, headsOf, lineageOf } from '#backup/store/lineage.ts';
 import type { Backup } from '#backup/store/object-names.ts';
 import { CodedError } from '#errors.ts';
 import { formatTime } from '#io/time-text.ts';
@@ -14,7 +15,7 @@ export interface RestoreTarget {
   readonly before?: number | undefined;
   /** The backup to start from. Without `to` or `before`, nothing is replayed. */
   readonly name?: string | undefined;
-  /** The cluster's ID, full or short. Needed if the store holds several. */
+  /** The cluster's ID, full or short. Needed if the store holds several that are unrelated. */
   readonly cluster?: string | undefined;
   readonly timeline?: number | undefined;
 }
@@ -48,21 +49,35 @@ const notFound = (message: string, hint: string): CodedError =>
   new CodedError('not_found', message, { hint });
 
 /**
- * The runs that a cluster, timeline and backup name select.
+ * The runs that a cluster, timeline and backup name select, oldest first. By default, those of the
+ * newest cluster and its predecessors.
  *
- * @throws CodedError `not_found` if there is none, or if they belong to several clusters
+ * @throws CodedError `not_found` if there is none, or if no cluster is the newest
  */
 export const selectRuns = (catalog: Catalog, target: RestoreTarget): readonly Run[] => {
-  const runs = catalog.runs.filter(
+  const hasLineage =
+    (target.cluster ?? target.name) === undefined &&
+    catalog.clusters.some(({ recordNames }) => recordNames.length > 0);
+  const runs = (hasLineage ? newestLineage(catalog) : catalog).runs.filter(
     ({ timeline, backups }) =>
       timeline === (target.timeline ?? timeline) &&
       (target.name === undefined || backups.some(({ name }) => name === target.name)),
   );
   const clusters = new Set(runs.map(({ cluster }) => cluster)).size;
-  if (clusters === 1) return runs;
+  if (clusters === 1 || (hasLineage && clusters > 0)) return runs;
   throw clusters === 0
     ? notFound('there is no such backup in the store', 'Check the store file and the options.')
     : notFound(`the store holds backups of ${clusters} clusters`, 'Choose one with --cluster.');
+};
+
+const newestLineage = (catalog: Catalog): Catalog => {
+  const heads = headsOf(catalog.clusters);
+  const [head] = heads;
+  const hint = 'Choose one with --cluster.';
+  if (heads.length > 1) throw notFound(describeFork(heads), hint);
+  const lineage = ofClusters(catalog, head ? lineageOf(catalog.clusters, head.id) : []);
+  if (head === undefined || lineage.runs.at(-1)?.cluster === head.id) return lineage;
+  throw notFound(`the store has no backup of its newest cluster, ${head.id}`, hint);
 };
 
 /** @throws CodedError `not_found` unless the target is in exactly one range; as `readEntries` */
@@ -108,6 +123,11 @@ const onlyRun = (runs: readonly Run[], moment: string): Run => {
     throw notFound(`${moment} is outside the ranges that can be restored`, hint);
   }
   if (runs.length === 1) return run;
+  const clusters = new Set(runs.map(({ cluster }) => cluster));
+  if (clusters.size > 1) {
+    const ids = [...clusters].join(' and ');
+    throw notFound(`${moment} is ambiguous: it is in clusters ${ids}`, 'Add --cluster.');
+  }
   const timelines = runs.map(({ timeline }) => timeline).join(' and ');
   throw notFound(`${moment} is ambiguous: it is in timelines ${timelines}`, 'Add --timeline.');
 };

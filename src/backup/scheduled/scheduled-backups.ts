@@ -2,6 +2,7 @@
 // from the newest backup in the store. A child process does the work.
 import type { Archiver } from '#backup/archive/archiver.ts';
 import { describeFailure } from '#backup/describe-failure.ts';
+import type { ArchiveIdentity } from '#backup/lineage/records.ts';
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import type { StoreWatch } from '#backup/watch/store-watch.ts';
@@ -31,7 +32,8 @@ export interface ScheduledBackupsOptions {
    * @throws CodedError `config_invalid`
    */
   readonly store: () => StoreSettings;
-  readonly task: Omit<BackupTask, 'timeline'>;
+  readonly task: Omit<BackupTask, 'timeline' | keyof ArchiveIdentity>;
+  readonly identity: () => ArchiveIdentity;
   readonly archiver: Archiver;
   readonly watch: StoreWatch;
   readonly feed: Pick<ApplyFeed, 'on'>;
@@ -161,7 +163,12 @@ export class ScheduledBackups {
   }
 
   async #run(now: number, timeline: number): Promise<void> {
-    const task = { ...this.#options.task, timeline, insufficient: this.#insufficient };
+    const task = {
+      ...this.#options.task,
+      ...this.#options.identity(),
+      timeline,
+      insufficient: this.#insufficient,
+    };
     this.#isCheckWanted = false;
     this.#jobStartMs = now;
     let store: StoreSettings;

@@ -4,13 +4,10 @@
 import { describeFailure } from '#backup/describe-failure.ts';
 import { encrypt } from '#backup/encryption.ts';
 import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
+import { type ArchiveIdentity, updateRecords } from '#backup/lineage/records.ts';
+import { expiredInLineage } from '#backup/lineage/retention.ts';
 import { type BackupStore, type UploadSource, writeObject } from '#backup/store/backup-store.ts';
-import {
-  type Catalog,
-  expiredObjects,
-  type Retention,
-  readCatalog,
-} from '#backup/store/catalog.ts';
+import { type Catalog, ofClusters, type Retention, readCatalog } from '#backup/store/catalog.ts';
 import {
   formatBackupName,
   type Manifest,
@@ -32,9 +29,8 @@ import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 
 /** The source and options of a backup. */
-export interface BackupTask {
+export interface BackupTask extends ArchiveIdentity {
   readonly directory: string;
-  readonly cluster: string;
   /** The timeline of the archive that this node is writing. */
   readonly timeline: number;
   readonly node: string;
@@ -124,18 +120,20 @@ class BackupTaker {
   }
 
   async run(): Promise<BackupRun> {
-    const { cluster, keep } = this.#task;
     const store = this.#store;
+    const id = shortClusterId(this.#task.cluster);
     this.#reportPhase('checking');
-    const result = await this.#take(await readCatalog(store, cluster)).catch((error: unknown) => {
+    const result = await this.#take(await readCatalog(store), id).catch((error: unknown) => {
       if (error instanceof NotNeeded) return error.result;
       throw error;
     });
     this.#reportPhase('pruning');
-    const catalog = await readCatalog(store, cluster);
+    const all = await readCatalog(store);
+    const { fork } = await updateRecords(store, all, this.#task);
     let pruneError = '';
     try {
-      const expired = await expiredObjects(store, catalog, keep, this.#effects.clock.wallMs());
+      const nowMs = this.#effects.clock.wallMs();
+      const expired = fork === '' ? await expiredInLineage(store, all, id, this.#task, nowMs) : [];
       for (const name of expired) await store.remove(name);
     } catch (error) {
       pruneError = describeFailure(error);
@@ -143,15 +141,17 @@ class BackupTaker {
     return { result, pruneError };
   }
 
-  async #take(catalog: Catalog): Promise<BackupResult> {
+  async #take(all: Catalog, id: string): Promise<BackupResult> {
+    const catalog = ofClusters(all, [id]);
     const { vacuum, compress } = this.#task;
     const newest = catalog.backups.at(-1);
     const last = newest && (await tryReadManifest(this.#store, newest.name));
+    const firstElapsedMs = last === undefined ? await this.#predecessorElapsedMs(all) : 0;
     let state: BackupState | undefined;
     const inspect = (snapshot: Engine): void => {
       if (last !== undefined) this.#cancelUnlessNeeded(snapshot, catalog, last);
       this.#reportPhase('copying');
-      state = this.#describe(snapshot, last);
+      state = this.#describe(snapshot, last, firstElapsedMs);
     };
     const backup: CreatedBackup = await createBackup(this.#source, vacuum, inspect, true);
     invariant(state !== undefined, 'a copy is inspected');
@@ -163,6 +163,13 @@ class BackupTaker {
     } finally {
       file.close();
     }
+  }
+
+  /** Retention compares the ages of this cluster's backups and its predecessor's. */
+  async #predecessorElapsedMs({ backups }: Catalog): Promise<number> {
+    const id = this.#task.record?.predecessor?.cluster;
+    const newest = backups.findLast(({ cluster }) => cluster === id);
+    return (newest && (await tryReadManifest(this.#store, newest.name)))?.elapsedMs ?? 0;
   }
 
   #cancelUnlessNeeded(snapshot: Engine, { runs }: Catalog, last: Manifest): void {
@@ -186,7 +193,7 @@ class BackupTaker {
     }
   }
 
-  #describe(snapshot: Engine, last: Manifest | undefined): BackupState {
+  #describe(snapshot: Engine, last: Manifest | undefined, firstElapsedMs: number): BackupState {
     const { cluster, timeline, node, compress } = this.#task;
     const store = new PositionStore(snapshot);
     const { index, term, clusterTimeMs } = store.read();
@@ -206,7 +213,9 @@ class BackupTaker {
       term,
       clusterTimeMs,
       // After a restore, cluster time is lower than in the last backup.
-      elapsedMs: last ? last.elapsedMs + Math.max(0, clusterTimeMs - last.clusterTimeMs) : 0,
+      elapsedMs: last
+        ? last.elapsedMs + Math.max(0, clusterTimeMs - last.clusterTimeMs)
+        : firstElapsedMs,
       content,
       rows,
     };

@@ -1,6 +1,8 @@
 // What a store holds, as far as the names of its objects tell: the ranges of the log that can be
 // restored, and the objects that have expired. Names include the cluster, so clusters can share it.
+import type { ArchivePosition } from '#protocol/member.ts';
 import type { BackupStore } from './backup-store.ts';
+import { clustersFrom, type StoredCluster } from './lineage.ts';
 import {
   type Backup,
   backupFrom,
@@ -22,6 +24,8 @@ export interface Catalog {
   /** They may overlap, because two leaders can store the same entries. */
   readonly segments: readonly Segment[];
   readonly runs: readonly Run[];
+  /** All in the store, even if the rest is limited to some of them. */
+  readonly clusters: readonly StoredCluster[];
 }
 
 /** Backups and segments with no entry missing between them. */
@@ -43,10 +47,7 @@ export interface Run extends TimelineId {
 export const readCatalog = async (store: BackupStore, cluster?: string): Promise<Catalog> => {
   const names = new Set((await store.list()).map(({ name }) => name));
   const parse = <Item extends Backup | Segment>(from: (name: string) => Item | undefined): Item[] =>
-    [...names]
-      .flatMap((name) => from(name) ?? [])
-      .filter((item) => cluster === undefined || item.cluster === shortClusterId(cluster))
-      .sort(inLogOrder);
+    [...names].flatMap((name) => from(name) ?? []).sort(inLogOrder);
   const described = parse((name) =>
     name.endsWith('.json') ? backupFrom(name.slice(0, -'.json'.length)) : undefined,
   );
@@ -54,7 +55,35 @@ export const readCatalog = async (store: BackupStore, cluster?: string): Promise
   const lost = described.filter(({ name }) => !names.has(name));
   const unfinished = parse(backupFrom).filter(({ name }) => !names.has(manifestNameOf(name)));
   const segments = parse(segmentFrom);
-  return { backups, unfinished, lost, segments, runs: runsOf([...backups, ...segments]) };
+  const runs = runsOf([...backups, ...segments]);
+  const ends = [...runs, ...lost].map(endPositionOf);
+  const clusters = clustersFrom(
+    names,
+    ends,
+    unfinished.map((backup) => backup.cluster),
+  );
+  const all = { backups, unfinished, lost, segments, runs, clusters };
+  return cluster === undefined ? all : ofClusters(all, [shortClusterId(cluster)]);
+};
+
+const endPositionOf = (item: Backup | Run): ArchivePosition => ({
+  cluster: item.cluster,
+  timeline: item.timeline,
+  index: 'index' in item ? item.index : item.lastIndex,
+});
+
+/** The objects of some clusters, in the order of their short `ids`. */
+export const ofClusters = (catalog: Catalog, ids: readonly string[]): Catalog => {
+  const select = <Item extends TimelineId>(items: readonly Item[]): Item[] =>
+    ids.flatMap((id) => items.filter(({ cluster }) => cluster === id));
+  return {
+    backups: select(catalog.backups),
+    unfinished: select(catalog.unfinished),
+    lost: select(catalog.lost),
+    segments: select(catalog.segments),
+    runs: select(catalog.runs),
+    clusters: catalog.clusters,
+  };
 };
 
 /** What is left if these objects cannot be used. */
@@ -129,11 +158,12 @@ export interface Retention {
 }
 
 /** A backup that has no manifest after this long is considered abandoned. */
-const unfinishedMsMax = 24 * 3_600_000;
+export const unfinishedMsMax = 24 * 3_600_000;
 
 /**
- * The objects of one cluster to delete, in deletion order.
+ * The objects to delete, in deletion order.
  *
+ * @param lineage the clusters in the catalog, oldest first, if there are several
  * @throws CodedError `store_failed`
  */
 export const expiredObjects = async (
@@ -141,6 +171,7 @@ export const expiredObjects = async (
   { backups, segments, unfinished, lost }: Catalog,
   { count, periodMs = Number.POSITIVE_INFINITY }: Retention,
   nowMs: number,
+  lineage: readonly string[] = [],
 ): Promise<readonly string[]> => {
   const abandoned = unfinished.filter(({ createdMs }) => nowMs - createdMs > unfinishedMsMax);
   const base = await lastBackupBefore(store, backups, periodMs, nowMs);
@@ -149,10 +180,12 @@ export const expiredObjects = async (
     0,
     Math.min(backups.indexOf(base), Math.max(0, backups.length - count)),
   );
-  const olderSegments = segments.filter(({ timeline, lastIndex }) =>
-    timeline === base.timeline ? lastIndex < base.index : timeline < base.timeline,
-  );
-  const olderLost = lost.filter((backup) => inLogOrder(backup, base) < 0);
+  const isBeforeBase = (item: Backup | Segment): boolean =>
+    (lineage.indexOf(item.cluster) - lineage.indexOf(base.cluster) ||
+      item.timeline - base.timeline ||
+      endOf(item) - base.index) < 0;
+  const olderSegments = segments.filter(isBeforeBase);
+  const olderLost = lost.filter(isBeforeBase);
   return [
     ...[...olderLost, ...older].flatMap(({ name }) => [manifestNameOf(name), name]),
     ...[...olderSegments, ...abandoned].map(({ name }) => name),

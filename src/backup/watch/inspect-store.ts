@@ -1,4 +1,5 @@
 // Compares a store with what the leader expects there. It costs one listing and one manifest.
+import { type ArchiveIdentity, type LineageState, updateRecords } from '#backup/lineage/records.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import {
   type Catalog,
@@ -19,14 +20,14 @@ export interface KnownDamage extends Damage {
 }
 
 /** What earlier inspections and drills have found. */
-export interface Expectation {
+export interface Expectation extends Pick<ArchiveIdentity, 'record'> {
   readonly backups: readonly Backup[];
   readonly damage: readonly KnownDamage[];
   /** Retention may delete what precedes a backup older than this, in ms since the Unix epoch. */
   readonly keptFromMs: number;
 }
 
-export interface Inspection {
+export interface Inspection extends LineageState {
   readonly backups: readonly Backup[];
   /** Oldest first. */
   readonly damage: readonly KnownDamage[];
@@ -75,6 +76,7 @@ export const inspectStore = async (
   const reachesEnd = ({ timeline, lastIndex }: Pick<Range, 'timeline' | 'lastIndex'>): boolean =>
     timeline === end.timeline && lastIndex >= end.index;
   return {
+    ...(await updateRecords(store, listed, { cluster: last.cluster, record: expected.record })),
     backups: listed.backups,
     damage,
     openDamage,

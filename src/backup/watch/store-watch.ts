@@ -3,6 +3,7 @@
 import { EventEmitter } from 'node:events';
 import type { Archiver } from '#backup/archive/archiver.ts';
 import { describeFailure } from '#backup/describe-failure.ts';
+import type { ArchiveIdentity } from '#backup/lineage/records.ts';
 import type { Damage } from '#backup/store/damage.ts';
 import type { Backup } from '#backup/store/object-names.ts';
 import type { Clock } from '#io/clock.ts';
@@ -21,6 +22,7 @@ const inspectionMsMax = 120_000;
 
 export interface StoreWatchOptions {
   readonly archiver: Archiver;
+  readonly identity: () => ArchiveIdentity;
   /** The period of retention. Undefined: forever. */
   readonly keepForMs: number | undefined;
   /** Whether this node is the leader and its data can be trusted. */
@@ -31,6 +33,8 @@ export interface StoreWatchOptions {
 
 /** Emits `repair` with the name of the newest backup, if another is needed although none is due. */
 export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
+  /** Whether the last inspection saw a backup of this cluster, and its record. */
+  isRecorded = false;
   readonly #options: StoreWatchOptions;
   readonly #timer: NodeJS.Timeout;
   /** Monotonic times: of the next inspection, and of the start of the running one. */
@@ -93,6 +97,7 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
       // The new leader takes over the alarms.
       alarms.clear('store_failed');
       alarms.clear('backup_damaged');
+      alarms.clear('archive_forked');
     } else if (this.#startMs !== undefined) {
       if (nowMs - this.#startMs < inspectionMsMax) return;
       alarms.raise('store_failed', 'the backup store was not listed in two minutes. Check it.');
@@ -113,10 +118,14 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
     const keptFromMs = keepForMs === undefined ? 0 : clock.wallMs() - keepForMs;
     try {
       const damage = this.#knownDamage();
-      const result = await archiver.inspect({ backups: this.#backups, damage, keptFromMs });
+      const { record } = this.#options.identity();
+      const result = await archiver.inspect({ backups: this.#backups, damage, keptFromMs, record });
       if (result === undefined) return retryMs;
       if (this.#corrupt === corrupt) this.#corrupt = undefined;
       this.#report(result);
+      this.isRecorded = result.isRecorded;
+      if (result.fork === '') alarms.clear('archive_forked');
+      else alarms.raise('archive_forked', result.fork);
       if (result.removeError === '') alarms.clear('store_failed');
       else alarms.raise('store_failed', `merged segments are not deleted: ${result.removeError}`);
       return result.isAhead ? catchUpMs : intervalMs;

@@ -1,11 +1,15 @@
 // `stockade backups`: shows what a store can restore, and verifies it.
 
 import { Argument, Command } from '@commander-js/extra-typings';
+import { discardedObjects } from '#backup/lineage/retention.ts';
 import type { StoreOrigin } from '#backup/restore/fetch-main.ts';
 import type { RestoredDatabase } from '#backup/restore/replay.ts';
-import { describeStore } from '#backup/store/backup-store.ts';
+import { describeRanges } from '#backup/restore/target.ts';
+import { type BackupStore, describeStore } from '#backup/store/backup-store.ts';
 import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
+import { describeFork, headsOf } from '#backup/store/lineage.ts';
+import { shortClusterId } from '#backup/store/object-names.ts';
 import { jsonOption } from '#cli/options.ts';
 import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
@@ -24,20 +28,28 @@ import {
 } from './store-options.ts';
 
 export const backupsCommand = new Command('backups')
-  .description('show the ranges and backups that a store can restore, or verify them')
-  .usage('[list|verify] --store FILE [options]')
-  .addArgument(new Argument('[ACTION]').choices(['list', 'verify']))
+  .description(
+    'show the ranges and backups that a store can restore, verify them, or discard a cluster',
+  )
+  .usage('[list|verify|discard] --store FILE [options]')
+  .addArgument(new Argument('[ACTION]').choices(['list', 'verify', 'discard']))
   .addOption(storeOption)
   .addOption(identityOption)
   .addOption(clusterOption)
   .addOption(timelineOption)
   .option('--name <NAME>', 'verify only this backup, without replaying')
+  .option('--force', 'confirm that discard deletes all backups and writes of the cluster')
   .addOption(configOption)
   .addOption(jsonOption)
   .addHelpText('after', '\nExample: stockade backups --store backups.json')
-  .action((action, { store: file, identity, config, json = false, ...target }, command) => {
+  .action((action, { store: file, identity, config, force, json = false, ...target }, command) => {
     useExtensionsOf(config);
     const store = settingsFrom(file ?? command.error('--store is missing'), identity);
+    if (action === 'discard') {
+      const { cluster = command.error('--cluster is missing'), timeline, name } = target;
+      if ((timeline ?? name) !== undefined) command.error('only a whole cluster can be discarded');
+      return withStore(store, (open) => discard(open, shortClusterId(cluster), force === true));
+    }
     return (action === 'verify' ? verify : list)({ store, target }, json);
   });
 
@@ -46,6 +58,8 @@ const list = async ({ store, target }: StoreOrigin, json: boolean): Promise<void
   const runs = all.runs.filter(({ timeline }) => timeline === (target.timeline ?? timeline));
   const catalog = { ...all, runs };
   for (const { message } of findLosses(catalog)) report(message);
+  const heads = headsOf(all.clusters);
+  if (heads.length > 1) report(describeFork(heads));
   const ranges = rangesOf(catalog);
   const backups = runs.flatMap((run) => run.backups);
   if (json) process.stdout.write(`${JSON.stringify({ ranges, backups }, undefined, 2)}\n`);
@@ -91,4 +105,23 @@ const verify = (origin: StoreOrigin, json: boolean): Promise<void> => {
     () => undefined,
     print,
   );
+};
+
+const discard = async (store: BackupStore, cluster: string, force: boolean): Promise<void> => {
+  const catalog = await readCatalog(store);
+  const names = discardedObjects(catalog, cluster);
+  if (names.length === 0) {
+    const message = `the store has nothing of cluster ${cluster}`;
+    throw new CodedError('not_found', message, { hint: describeRanges(catalog) });
+  }
+  if (!force) {
+    throw new CodedError('already_exists', `cluster ${cluster} has ${names.length} objects`, {
+      hint: `Save its data first (stockade restore --store FILE --cluster ${cluster} --output FILE), then pass --force to delete them.`,
+    });
+  }
+  for (const [done, name] of names.entries()) {
+    if (done % 1000 === 0) report(`deleting: ${done} of ${names.length} objects`);
+    await store.remove(name);
+  }
+  report(`cluster ${cluster} is discarded`);
 };

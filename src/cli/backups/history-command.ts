@@ -6,6 +6,7 @@ import { readEntries } from '#backup/archive/segments.ts';
 import { selectRuns } from '#backup/restore/target.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
+import type { TimelineId } from '#backup/store/object-names.ts';
 import { readIdentities } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
 import { escapeForTerminal } from '#cli/shell/render.ts';
@@ -59,19 +60,22 @@ export const historyCommand = new Command('history')
       const catalog = await readCatalog(store, options.cluster);
       const runs = selectRuns(catalog, options);
       for (const { message } of findLosses({ ...catalog, runs })) report(message);
-      // The reader needs the timeline to restore, unless there is only one.
-      let shownTimeline = runs[0]?.timeline === runs.at(-1)?.timeline ? runs[0]?.timeline : 0;
-      for (const { timeline, segments } of runs) {
+      // The reader needs the cluster and timeline to restore, unless there is only one.
+      const hasOneCluster = runs[0]?.cluster === runs.at(-1)?.cluster;
+      const headingOf = ({ cluster, timeline }: TimelineId): string =>
+        `${hasOneCluster ? '' : `cluster ${cluster}, `}timeline ${timeline}:\n`;
+      const headings = new Set(runs.map(headingOf));
+      let [shownHeading] = headings.size === 1 ? headings : [];
+      for (const run of runs) {
+        const { segments } = run;
         const inPeriod = segments.filter(({ fromMs, toMs }) => toMs >= since && fromMs <= until);
         for await (const entries of readEntries({ store, identities }, inPeriod)) {
           if (isOutputClosed()) return;
           const writes = entries.map(writeIn).flatMap(select);
-          const lines = writes.map((write) =>
-            json ? formatJson(write, timeline) : formatText(write),
-          );
-          if (!json && lines.length > 0 && timeline !== shownTimeline) {
-            lines.unshift(`timeline ${timeline}:\n`);
-            shownTimeline = timeline;
+          const lines = writes.map((write) => (json ? formatJson(write, run) : formatText(write)));
+          if (!json && lines.length > 0 && headingOf(run) !== shownHeading) {
+            shownHeading = headingOf(run);
+            lines.unshift(shownHeading);
           }
           await new Promise((resolve) => process.stdout.write(lines.join(''), resolve));
         }
@@ -99,9 +103,10 @@ const literalOf = (value: Value): string => {
 /** Values are SQL literals, which keep their types and all 64 bits of an integer. */
 const formatJson = (
   { index, timeMs, user, requestId, statements }: ArchivedWrite,
-  timeline: number,
+  { cluster, timeline }: TimelineId,
 ) =>
   `${JSON.stringify({
+    cluster,
     timeline,
     index,
     time: formatTime(timeMs),

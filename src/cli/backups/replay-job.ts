@@ -3,33 +3,29 @@
 import type { FetchEvents, FetchService } from '#backup/restore/fetch-main.ts';
 import { startFetchJob } from '#backup/restore/fetch-process.ts';
 import { describeOtherEngines } from '#backup/restore/other-engines.ts';
-import type { RestoredDatabase, RestoreProgress } from '#backup/restore/replay.ts';
+import { ProgressReporter } from '#backup/restore/progress.ts';
+import type { RestoredDatabase } from '#backup/restore/replay.ts';
 import { formatTime } from '#io/time-text.ts';
 import type { Remote } from '#ipc/channel.ts';
 import { withTemporaryFile } from './verified-download.ts';
 
-const barWidth = 30;
 /** Returns to the start of the line, and clears it. */
 const clearLine = '\r\u001b[K';
 
 /** A terminal gets a bar, and a log gets a line every second. */
 const createProgressBar = () => {
   const { isTTY } = process.stderr;
-  let shownMs = performance.now();
-  return {
-    show: ({ phase, done, total }: RestoreProgress): void => {
-      if (performance.now() - shownMs < (isTTY ? 100 : 1000)) return;
-      shownMs = performance.now();
-      const share = Math.min(1, done / total);
-      const bar = '#'.repeat(Math.floor(share * barWidth)).padEnd(barWidth);
-      const unit = phase === 'replaying' ? 'entries' : 'bytes';
-      const line = `${phase} [${bar}] ${Math.floor(share * 100)}% of ${total} ${unit}`;
-      process.stderr.write(isTTY ? clearLine + line : `${line}\n`);
-    },
-    clear: (): void => {
-      if (isTTY) process.stderr.write(clearLine);
-    },
+  const reporter = new ProgressReporter(isTTY ? 100 : 1000, (line) =>
+    process.stderr.write(isTTY ? clearLine + line : `${line}\n`),
+  );
+  const clear = (): void => {
+    if (isTTY) process.stderr.write(clearLine);
   };
+  const stop = (): void => {
+    reporter[Symbol.dispose]();
+    clear();
+  };
+  return { show: reporter.update, clear, stop };
 };
 
 /**
@@ -43,22 +39,25 @@ export const withReplay = <Result>(
 ): Promise<void> =>
   withTemporaryFile(async (path) => {
     const bar = createProgressBar();
-    const job = startFetchJob({
-      progress: bar.show,
-      verified: (database) => {
-        bar.clear();
-        onVerified?.(database);
+    const job = startFetchJob(
+      {
+        progress: bar.show,
+        verified: (database) => {
+          bar.clear();
+          onVerified?.(database);
+        },
+        failed: (reason) => {
+          bar.clear();
+          process.stderr.write(`${reason}\n`);
+        },
       },
-      failed: (reason) => {
-        bar.clear();
-        process.stderr.write(`${reason}\n`);
-      },
-    });
+      true,
+    );
     let result: Result;
     try {
       result = await replay(job.calls, path);
     } finally {
-      bar.clear();
+      bar.stop();
       job.release();
       await job.exited;
     }

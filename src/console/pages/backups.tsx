@@ -16,7 +16,7 @@ import { useLoad } from '#console/widgets/load.ts';
 
 const pauseMs = 5000;
 
-const alarmPattern = /^(backup|archive|store|drill)_/;
+const alarmPattern = /^(backup|archive|store|drill|rebuild)_/;
 
 const drillFigure = ({ drill }: NonNullable<Status['backups']>) => {
   const title = 'Last restore drill';

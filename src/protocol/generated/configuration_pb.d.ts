@@ -63,9 +63,26 @@ export interface ClusterRecord {
   tombstones: Tombstone[];
   denied: Denied[];
   users: string;
+  origin: ArchiveOrigin | null;
 }
 
 export declare const ClusterRecordSchema: Schema<ClusterRecord>;
+
+export interface ArchiveOrigin {
+  cluster: string;
+  predecessor: ArchivePosition | null;
+  isStarting: boolean;
+}
+
+export declare const ArchiveOriginSchema: Schema<ArchiveOrigin>;
+
+export interface ArchivePosition {
+  cluster: string;
+  timeline: number;
+  index: number;
+}
+
+export declare const ArchivePositionSchema: Schema<ArchivePosition>;
 
 export interface ClusterSettings {
   version: number;

@@ -191,6 +191,43 @@ const descriptor = {
         "users": {
          "type": "string",
          "id": 7
+        },
+        "origin": {
+         "type": "ArchiveOrigin",
+         "id": 8
+        }
+       }
+      },
+      "ArchiveOrigin": {
+       "fields": {
+        "cluster": {
+         "type": "string",
+         "id": 1
+        },
+        "predecessor": {
+         "type": "ArchivePosition",
+         "id": 2
+        },
+        "isStarting": {
+         "type": "bool",
+         "id": 3,
+         "protoName": "is_starting"
+        }
+       }
+      },
+      "ArchivePosition": {
+       "fields": {
+        "cluster": {
+         "type": "string",
+         "id": 1
+        },
+        "timeline": {
+         "type": "uint32",
+         "id": 2
+        },
+        "index": {
+         "type": "uint64",
+         "id": 3
         }
        }
       },
@@ -219,4 +256,6 @@ export const GrantSchema = { descriptor, name: '.stockade.v1.Grant' };
 export const TombstoneSchema = { descriptor, name: '.stockade.v1.Tombstone' };
 export const DeniedSchema = { descriptor, name: '.stockade.v1.Denied' };
 export const ClusterRecordSchema = { descriptor, name: '.stockade.v1.ClusterRecord' };
+export const ArchiveOriginSchema = { descriptor, name: '.stockade.v1.ArchiveOrigin' };
+export const ArchivePositionSchema = { descriptor, name: '.stockade.v1.ArchivePosition' };
 export const ClusterSettingsSchema = { descriptor, name: '.stockade.v1.ClusterSettings' };

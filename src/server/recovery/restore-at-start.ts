@@ -4,20 +4,15 @@
 
 import { join } from 'node:path';
 import type { BackupOrigin } from '#backup/restore/fetch-main.ts';
-import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-process.ts';
-import { describeOtherEngines } from '#backup/restore/other-engines.ts';
+import type { RestoreSource } from '#backup/restore/fetch-process.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
-import type { Leadership } from '#cluster/membership/leadership.ts';
 import type { Settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
-import { LoadReplication } from '#http/service/load.ts';
-import { proposeLoadStep } from '#http/service/writes.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type AtomicWriteEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
-import type { ApplyFeed } from '#replication/apply-feed.ts';
-import type { WritePath } from '#replication/write-path.ts';
 import type { Logger } from '#telemetry/logger.ts';
+import { fetchBackup, type RestoreContext, replicateBackup } from './restore-load.ts';
 
 const leaderPollMs = 100;
 const retryMs = 2000;
@@ -31,14 +26,6 @@ export interface RestoreOptions {
   readonly createsCluster: boolean;
   /** The index of the last schema change. 0 means that the database is empty. */
   readonly schemaIndex: number;
-}
-
-/** What the restore needs from the running node. */
-export interface RestoreContext {
-  readonly leadership: Pick<Leadership, 'isLeader'>;
-  readonly feed: Pick<ApplyFeed, 'schemaIndex'>;
-  /** Used directly, because the node refuses other writes meanwhile. */
-  readonly writes: Pick<WritePath, 'submit'>;
 }
 
 /** A verified backup that has yet to be replicated. */
@@ -58,6 +45,10 @@ export class RestoreAtStart {
 
   /** While this is true, the node serves no reads or writes. */
   get isPending(): boolean {
+    return this.#isPending;
+  }
+
+  get isLoading(): boolean {
     return this.#isPending;
   }
 
@@ -81,16 +72,9 @@ export class RestoreAtStart {
 
   async #attempt(context: RestoreContext): Promise<void> {
     const { log } = this.#options;
-    const { info, file } = this.#source;
-    const startMs = performance.now();
     try {
-      const client = { user: '', requestId: 'restore' };
-      await new LoadReplication(
-        client,
-        () => performance.now(),
-        (step) =>
-          proposeLoadStep({ propose: (write) => context.writes.submit(write) }, client, step),
-      ).send(file);
+      const isWanted = (): boolean => context.feed.schemaIndex === 0;
+      await replicateBackup(this.#source, context.writes, isWanted, log);
     } catch (error) {
       if (this.#stopped) return;
       log.error({ err: error }, 'restoring the backup failed; retrying');
@@ -100,8 +84,6 @@ export class RestoreAtStart {
       return;
     }
     this.#finish();
-    const tookMs = Math.round(performance.now() - startMs);
-    log.info({ ...info, tookMs }, 'the cluster was initialized from a backup');
   }
 
   #finish(): void {
@@ -135,10 +117,7 @@ export const prepareRestore = async (
       store === undefined
         ? { kind: 'file', path }
         : { kind: 'store', store: readStoreSettings(store, effects.files), target };
-    const source = await openRestoreSource(directory, origin);
-    log.info({ name: source.info.name }, 'fetched and verified the backup to restore');
-    const { otherEngines = [] } = source.info;
-    if (otherEngines.length > 0) log.warn(describeOtherEngines(otherEngines));
+    const source = await fetchBackup(directory, origin, log);
     if (!hasMarker) writeRestoreMarker(directory, source.info.name, effects);
     return new RestoreAtStart(options, source);
   } catch (error) {

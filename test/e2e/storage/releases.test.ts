@@ -2,10 +2,10 @@
 // If this test fails, the change has broken a format: see docs/reference/compatibility.md.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { writeNodeCertificates } from '#cli/admission/prepare-first-node.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
@@ -58,15 +58,39 @@ for (const name of readdirSync(releases)) {
       assert.equal(contentHashOf(join(root, 'restored.sqlite')), expected.content);
     });
 
-    await t.test('its node replays the log, and has its rows, keys and users', async (t) => {
-      const agent = new Agent({ ca: issueCertificates(root) });
-      const port = await freePortBase(1);
+    const agent = new Agent({ ca: issueCertificates(root) });
+    const port = await freePortBase(1);
+    const start = async (t: TestContext, ...flags: readonly string[]): Promise<RunningCommand> => {
       const node = new RunningCommand([
-        ...['run', '--config', join(root, 'n1', 'node.yaml')],
+        ...['run', '--config', join(root, 'n1', 'node.yaml'), ...flags],
         ...['--http.listen', `127.0.0.1:${port}`, '--peer.listen', `127.0.0.1:${port + 1}`],
       ]);
       t.after(() => node.stop());
       await node.waitForOutput(/"msg":"serving"/);
+      return node;
+    };
+
+    await t.test('a cluster is rebuilt from its archive, and continues it', async (t) => {
+      const copy = temporaryDirectory(t);
+      for (const name of ['backups', 'backups.json']) {
+        cpSync(join(root, name), join(copy, name), { recursive: true });
+      }
+      const storeFile = join(copy, 'backups.json');
+      const node = await start(
+        t,
+        ...['--node.data', join(copy, 'data'), '--backup.auto.store', storeFile],
+        ...['--cluster.bootstrapExpect', '1', '--cluster.join', `127.0.0.1:${port + 1}`],
+        '--backup.auto.rebuild=true',
+      );
+      await node.stop();
+      assert.match(readdirSync(join(copy, 'backups')).join(), /stockade-cluster-\w+-after-/);
+      await succeed('backups', 'verify', '--store', storeFile);
+      await succeed('restore', '--store', storeFile, '--output', join(copy, 'restored.sqlite'));
+      assert.equal(contentHashOf(join(copy, 'restored.sqlite')), expected.content);
+    });
+
+    await t.test('its node replays the log, and has its rows, keys and users', async (t) => {
+      await start(t);
       const post = async (name: string, path: string, body: string, headers = {}) => {
         const options = { user: { name, password: expected.passwords[name] ?? '' }, body, headers };
         return retryUntilReady(() => sendRequest(agent, port, path, options));

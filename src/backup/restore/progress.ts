@@ -1,0 +1,43 @@
+// Reports the progress of a restore at regular intervals. The process that restores is silent while
+// SQLite checks a database, which takes longer than the download.
+import type { RestoreProgress } from './replay.ts';
+
+/** `replicating`: the bytes that a node has put into the log. */
+export type RestoreStep = Omit<RestoreProgress, 'phase'> & {
+  readonly phase: RestoreProgress['phase'] | 'replicating';
+};
+
+const barWidth = 30;
+
+export class ProgressReporter {
+  readonly #startMs = performance.now();
+  readonly #timer: NodeJS.Timeout;
+  #last: RestoreStep | undefined;
+
+  /** Calls `report` with one line of text at each interval, until it is disposed. */
+  constructor(intervalMs: number, report: (line: string) => void) {
+    this.#timer = setInterval(() => report(this.line), intervalMs);
+  }
+
+  readonly update = (step: RestoreStep): void => {
+    this.#last = step;
+  };
+
+  get line(): string {
+    const seconds = Math.round((performance.now() - this.#startMs) / 1000);
+    return `${describeStep(this.#last)}, ${seconds} s`;
+  }
+
+  [Symbol.dispose](): void {
+    clearInterval(this.#timer);
+  }
+}
+
+const describeStep = (step: RestoreStep | undefined): string => {
+  if (step === undefined) return 'reading the backup';
+  const { phase, done, total } = step;
+  if (done >= total) return `${phase === 'replicating' ? 'installing' : 'verifying'} the database`;
+  const bar = '#'.repeat(Math.floor((done / total) * barWidth)).padEnd(barWidth);
+  const unit = phase === 'replaying' ? 'entries' : 'bytes';
+  return `${phase} [${bar}] ${Math.floor((done / total) * 100)}% of ${total} ${unit}`;
+};

@@ -1,0 +1,76 @@
+// `backup.auto.rebuild` on a node from `stockade init`, with a store that fails.
+import assert from 'node:assert/strict';
+import { appendFileSync, existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { S3Server } from '#test/backup/store/s3-server.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { freePortBase, stockade } from '#test/e2e/support/cluster.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
+
+test('a rebuilt node accepts no write before its first backup, so it may die', async (t) => {
+  const server = await S3Server.start(t, { plain: true });
+  const root = temporaryDirectory(t);
+  const storeFile = join(root, 'store.json');
+  writeFileSync(storeFile, JSON.stringify(server.settings({ insecure: true })), { mode: 0o600 });
+  const port = await freePortBase(1);
+  const init = async (name: string) => {
+    const directory = join(root, name);
+    const addresses = ['--http-port', String(port), '--peer-port', String(port + 1)];
+    const args = ['init', '--data', directory, '--name', 'n1', '--advertise', '127.0.0.1'];
+    const made = await stockade([...args, ...addresses]);
+    assert.equal(made.code, 0, made.stderr);
+    const config = join(directory, 'node.yaml');
+    appendFileSync(
+      config,
+      `backup:\n  auto: {store: '${storeFile}', interval: 1h, rebuild: true}\n`,
+    );
+    const run = (...flags: readonly string[]): RunningCommand => {
+      const node = new RunningCommand(['run', '--config', config, ...flags]);
+      t.after(() => node.stop('SIGKILL'));
+      return node;
+    };
+    const sql = async (text: string): Promise<string> => {
+      const { stdout, stderr } = await stockade(['shell', '--server', directory, text]);
+      return stdout + stderr;
+    };
+    return { directory, run, sql };
+  };
+  const serving = /"msg":"serving"/;
+
+  const first = await init('first');
+  const rewound = first.run('--restore.auto.store', storeFile, '--restore.auto.before', '5');
+  assert.equal(await rewound.waitForExit(), 78);
+  assert.match(rewound.stderr, /backup.auto.rebuild and restore.auto are both set/);
+  server.fault = () => ({ status: 403, code: 'AccessDenied' });
+  const refused = first.run();
+  assert.equal(await refused.waitForExit(), 1);
+  assert.match(refused.stderr, /AccessDenied/);
+  assert.equal(existsSync(join(first.directory, 'data', 'raft')), false);
+  server.fault = () => undefined;
+  const original = first.run();
+  await original.waitForOutput(serving);
+  await first.sql("CREATE TABLE t AS SELECT 'red' || ' kite' AS a");
+  await original.stop();
+
+  server.fault = ({ method, url }) =>
+    method === 'PUT' && url.includes('.sqlite') ? { status: 403, code: 'AccessDenied' } : undefined;
+  const second = await init('second');
+  const doomed = second.run();
+  await doomed.waitForOutput(/"alarm":"backup_failed"/);
+  assert.match(await second.sql("INSERT INTO t VALUES('lost')"), /starting from its backups/);
+  assert.doesNotMatch(doomed.stderr, serving);
+  await doomed.stop('SIGKILL');
+
+  server.fault = () => undefined;
+  const third = await init('third');
+  const rebuilt = third.run();
+  await rebuilt.waitForOutput(serving);
+  assert.match(await third.sql('SELECT a FROM t'), /red kite/);
+  await rebuilt.stop();
+
+  // From now on it needs no store to start, and the setting has no further effect.
+  server.fault = () => 'drop';
+  await third.run().waitForOutput(serving);
+  assert.doesNotMatch(await third.sql("INSERT INTO t VALUES('kept')"), /error/i);
+});

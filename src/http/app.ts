@@ -1,6 +1,6 @@
-// Builds the fastify application. A request passes the plugins in the order given here.
+// Builds the fastify application. A request passes its checks in the order given here.
 
-import fastify, { type FastifyInstance, type RouteOptions } from 'fastify';
+import fastify, { type FastifyInstance, type FastifyRequest, type RouteOptions } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { registerWebSockets } from './connections/bounded-socket.ts';
@@ -8,13 +8,13 @@ import { RequestQueue } from './connections/request-queue.ts';
 import { hranaRoutes } from './hrana/routes.ts';
 import { hranaSubprotocols } from './hrana/socket-session.ts';
 import { registerOpenApi } from './openapi/document.ts';
-import { type AuthOptions, registerAuth } from './plugins/auth.ts';
-import { registerBodyParser } from './plugins/bodies.ts';
-import { registerContext, type Services } from './plugins/context.ts';
+import { Authenticator, type AuthOptions, recheckAccess } from './plugins/auth.ts';
+import { dropInvalidContentType, registerBodyParser } from './plugins/bodies.ts';
+import { createState, type Services } from './plugins/context.ts';
 import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
 import { registerSchemas } from './plugins/schemas.ts';
-import { type KnownHosts, registerCsrfProtection, registerSecurity } from './plugins/security.ts';
+import { checkCrossSite, checkTarget, type KnownHosts, registerSecurityHeaders } from './plugins/security.ts';
 import { aboutRoutes } from './routes/about.ts';
 import { backupRoutes } from './routes/backup.ts';
 import { changesRoutes } from './routes/changes.ts';
@@ -39,11 +39,9 @@ export interface AppOptions extends AuthOptions {
 export const startApp = async (services: Services, options: AppOptions): Promise<void> => {
   const app = createFastify(services, options.requestIdPrefix);
   await registerWebSockets(app, services.bodies.bytesMax, hranaSubprotocols);
-  registerContext(app, services);
-  await registerSecurity(app, options.hosts);
-  registerAuth(app, options);
-  registerCsrfProtection(app);
-  if (services.awaitsCluster) restrictToMonitoring(app);
+  app.decorate('services', services);
+  await registerSecurityHeaders(app);
+  registerChecks(app, options);
   registerBodyParser(app);
   registerSchemas(app);
   registerResponseHooks(app);
@@ -51,6 +49,29 @@ export const startApp = async (services: Services, options: AppOptions): Promise
   await registerOpenApi(app, services.version);
   registerRoutes(app);
   await app.ready();
+};
+
+/** Protects every route, including those of plugins that are registered later. */
+const registerChecks = (app: FastifyInstance, options: AppOptions): void => {
+  const authenticator = new Authenticator(options);
+  app.decorateRequest('state');
+  app.decorate('authenticateSocket', (request: FastifyRequest, token: string | undefined) =>
+    authenticator.check(request, token === undefined ? undefined : `Bearer ${token}`),
+  );
+  app.addHook('onRequest', async (request, reply) => {
+    request.state = createState(request);
+    if (checkTarget(reply, options.hosts) === 'preflight') return reply.code(204).send();
+    // A browser adds its cached password to the handshake of any page's WebSocket.
+    if (!request.ws) await authenticator.check(request, request.headers.authorization);
+    checkCrossSite(request);
+    if (app.services.awaitsCluster) restrictToMonitoring(request);
+    return dropInvalidContentType(request);
+  });
+  // The body, or the audit log, may have taken long.
+  app.addHook('preHandler', (request, _reply, done) => {
+    recheckAccess(request);
+    done();
+  });
 };
 
 /** Also lists them in `app.routeList`. A route that declares no permissions fails the start. */
@@ -105,13 +126,10 @@ const createFastify = ({ listener, connections }: Services, idPrefix: string): F
   return app;
 };
 
-const restrictToMonitoring = (app: FastifyInstance): void => {
-  app.addHook('onRequest', async ({ state }) => {
-    if (!['/status', '/metrics', '/readyz'].includes(state.path)) {
-      throw new CodedError('no_leader', 'The cluster has not formed yet', {
-        applied: 'no',
-        hint: 'GET /status shows what this node is waiting for.',
-      });
-    }
+const restrictToMonitoring = ({ state }: FastifyRequest): void => {
+  if (['/status', '/metrics', '/readyz'].includes(state.path)) return;
+  throw new CodedError('no_leader', 'The cluster has not formed yet', {
+    applied: 'no',
+    hint: 'GET /status shows what this node is waiting for.',
   });
 };

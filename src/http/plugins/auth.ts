@@ -1,7 +1,7 @@
 // Authenticates every request and checks the permissions that its route declares. This happens
 // before the body is read. src/auth decides whether credentials are valid.
 
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyRequest } from 'fastify';
 import type { Auth } from '#auth/auth.ts';
 import { type Login, loginOf, type Principal } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
@@ -31,21 +31,15 @@ export interface AuthOptions {
   readonly onDenied: (denial: Denial) => void;
 }
 
-/** Protects every route of `app`, including those of plugins that are registered later. */
-export const registerAuth = (app: FastifyInstance, options: AuthOptions): void => {
-  const authenticator = new Authenticator(options);
-  // A browser adds its cached password to the handshake of any page's WebSocket.
-  app.addHook('onRequest', async (request) => {
-    if (!request.ws) await authenticator.check(request, request.headers.authorization);
-  });
-  app.decorate('authenticateSocket', (request: FastifyRequest, token: string | undefined) =>
-    authenticator.check(request, token === undefined ? undefined : `Bearer ${token}`),
-  );
-  // The body, or the audit log, may have taken long.
-  app.addHook('preHandler', async (request) => {
-    if (request.state.login !== undefined) checkAccess(callerOf(request), permissionsOf(request));
-  });
+/** Repeats the check of the route's permissions, if the rights have changed. @throws CodedError */
+export const recheckAccess = (request: FastifyRequest): void => {
+  const { login } = request.state;
+  if (login !== undefined && currentPrincipal(request, login) !== login.principal)
+    checkAccess(callerOf(request), permissionsOf(request));
 };
+
+const currentPrincipal = ({ server, socket }: FastifyRequest, login: Login) =>
+  server.services.certificates?.identityOf(socket).kind === 'refused' ? undefined : login.current();
 
 /** The user of a request to a route that is not `anonymous`. */
 export const principalOf = ({ state }: FastifyRequest): Principal => {
@@ -56,19 +50,18 @@ export const principalOf = ({ state }: FastifyRequest): Principal => {
 /** Who sent a request, for the data service. Each message of a WebSocket has its own `id`. */
 export const callerOf = (request: FastifyRequest, id = request.id): Caller => {
   const { state, server, socket } = request;
-  invariant(state.login !== undefined, 'handlers must run after authentication');
-  const { tokenId, current } = state.login;
-  const { certificates, audit } = server.services;
+  const { login } = state;
+  invariant(login !== undefined, 'handlers must run after authentication');
   let isDenialRecorded = false;
   return {
     user: state.user,
-    tokenId,
+    tokenId: login.tokenId,
     address: state.connection.address,
     requestId: id,
     connection: socket,
-    principal: () => (certificates?.identityOf(socket).kind === 'refused' ? undefined : current()),
+    principal: () => currentPrincipal(request, login),
     recordDenial: (code) => {
-      if (!isDenialRecorded) audit.recordDenial(request, code, state.user);
+      if (!isDenialRecorded) server.services.audit.recordDenial(request, code, state.user);
       isDenialRecorded = true;
     },
   };
@@ -92,7 +85,7 @@ const permissionsOf = ({ state }: FastifyRequest) => {
   return state.config.permissions;
 };
 
-class Authenticator {
+export class Authenticator {
   readonly #options: AuthOptions;
 
   constructor(options: AuthOptions) {
@@ -112,7 +105,7 @@ class Authenticator {
     const login =
       authorization === undefined
         ? this.#loginWithoutHeader(request, holder)
-        : await this.#loginByHeader(request, authorization);
+        : (this.#options.auth.authenticateCached(authorization, state.connection.address, socket) ?? (await this.#loginByHeader(request, authorization)));
     if (login === undefined) return;
     if (state.login !== undefined && state.user !== login.principal.name)
       throw this.#deny(request, login.principal.name, otherUser);
@@ -131,8 +124,6 @@ class Authenticator {
   async #loginByHeader(request: FastifyRequest, header: string): Promise<Login> {
     const { auth } = this.#options;
     const { connection } = request.state;
-    const cached = auth.authenticateCached(header, connection.address, request.socket);
-    if (cached !== undefined) return cached;
     const { connections } = request.server.services;
     connections.setStage(connection, 'login');
     const decision = await auth.authenticate(header, connection.address, request.socket);

@@ -27,16 +27,15 @@ export const isBodyless = (method: string): boolean =>
 /** The request's body, which is empty if none was sent. */
 export const bodyOf = ({ body }: FastifyRequest): Buffer => (Buffer.isBuffer(body) ? body : empty);
 
+/** fastify would refuse a value such as "" or "json" before calling any parser. */
+export const dropInvalidContentType = ({ headers }: FastifyRequest): void => {
+  const type = headers['content-type'];
+  if (type !== undefined && !mediaType.test(type)) headers['content-type'] = undefined;
+};
+
 export const registerBodyParser = (app: FastifyInstance): void => {
-  const { bodies } = app.services;
-  app.addHook('onRequest', async ({ headers }) => {
-    // fastify would refuse a value such as "" or "json" before calling any parser.
-    const type = headers['content-type'];
-    if (type !== undefined && !mediaType.test(type)) headers['content-type'] = undefined;
-  });
   app.removeAllContentTypeParsers();
-  const parser = async (request: FastifyRequest): Promise<Buffer | undefined> =>
-    isBodyless(request.method) ? undefined : bodies.read(request);
+  const parser = (request: FastifyRequest) => app.services.bodies.read(request);
   app.addContentTypeParser('*', parser);
   // fastify caches the lookup only for types that are registered by name.
   app.addContentTypeParser('application/json', parser);
@@ -69,6 +68,7 @@ export class RequestBodies {
   /** @throws CodedError `unsupported_media_type`, `body_too_large`, `queue_full`, `bad_request` */
   async read(request: FastifyRequest): Promise<Buffer | undefined> {
     const { raw, headers, state } = request;
+    if (isBodyless(request.method)) return undefined;
     if (raw.destroyed) throw truncatedError();
     const streamed = state.config.streamsBody === true;
     const encoding = headers['content-encoding']?.toLowerCase() || 'identity';

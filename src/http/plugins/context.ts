@@ -1,7 +1,7 @@
 // What Stockade adds to fastify's objects: the services that routes use, the configuration that a
 // route declares, and the state of one request.
 
-import type { FastifyContextConfig, FastifyInstance } from 'fastify';
+import type { FastifyContextConfig, FastifyRequest } from 'fastify';
 import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
@@ -95,6 +95,8 @@ export interface RequestState {
   /** The matched route's pattern, such as `/queries/:id`. Undefined if none matched. */
   readonly route: string | undefined;
   readonly config: FastifyContextConfig;
+  /** The route has a schema for its body. */
+  readonly takesJson: boolean;
   /** The path as sent, without the query string. */
   readonly path: string;
   readonly startedMs: number;
@@ -116,30 +118,28 @@ export interface RequestState {
 
 const noParameters = parametersFrom({});
 
-/** Provides `app.services` and `request.state`. Must precede the other plugins. */
-export const registerContext = (app: FastifyInstance, services: Services): void => {
-  app.decorate('services', services);
-  app.decorateRequest('state');
-  app.addHook('onRequest', async (request) => {
-    const connection = services.connections.find(request.socket);
-    invariant(connection !== undefined, 'the listener must register every TLS connection');
-    const { url: route, config } = request.routeOptions;
-    const queryStart = request.url.indexOf('?');
-    request.state = {
-      connection,
-      route,
-      config: (request.ws && config.webSocket) || config,
-      path: queryStart < 0 ? request.url : request.url.slice(0, queryStart),
-      startedMs: services.nowMs(),
-      parameters: noParameters,
-      login: undefined,
-      user: '',
-      audited: 'nothing',
-      subject: '',
-      reservedBytes: 0,
-      errorCode: undefined,
-      responded: false,
-    };
-    services.counters.countRequest();
-  });
+/** Also counts the request as in flight. */
+export const createState = (request: FastifyRequest): RequestState => {
+  const { connections, counters, nowMs } = request.server.services;
+  const connection = connections.find(request.socket);
+  invariant(connection !== undefined, 'the listener must register every TLS connection');
+  const { url: route, config, schema } = request.routeOptions;
+  const queryStart = request.url.indexOf('?');
+  counters.countRequest();
+  return {
+    connection,
+    route,
+    config: (request.ws && config.webSocket) || config,
+    takesJson: schema?.body !== undefined,
+    path: queryStart < 0 ? request.url : request.url.slice(0, queryStart),
+    startedMs: nowMs(),
+    parameters: noParameters,
+    login: undefined,
+    user: '',
+    audited: 'nothing',
+    subject: '',
+    reservedBytes: 0,
+    errorCode: undefined,
+    responded: false,
+  };
 };

@@ -20,8 +20,8 @@ import { BodyDiscarder, isBodyless } from './bodies.ts';
 export const registerResponseHooks = (app: FastifyInstance): void => {
   const { unsentResponses, nowMs } = app.services;
   const discarder = new BodyDiscarder(nowMs);
-  // Accounting happens here because fastify skips onResponse when the client has disconnected.
-  app.addHook('onSend', async ({ raw, method, state }, reply, payload) => {
+  const prepareBody = (reply: FastifyReply, payload: unknown): unknown => {
+    const { raw, method, state } = reply.request;
     const body = typeof payload === 'string' ? encodeText(reply, payload) : payload;
     const bytes = Buffer.isBuffer(body) ? body.length : 0;
     // The response to a change is never withheld: the client would send the change again.
@@ -42,7 +42,9 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
     stream.write(body);
     discarder.discard(raw, state.user, () => stream.end());
     return stream;
-  });
+  };
+  // Accounting happens here because fastify skips onResponse when the client has disconnected.
+  app.addHook('onSend', (_request, reply, payload, done) => done(null, prepareBody(reply, payload)));
 };
 
 /** Applies `?pretty` to JSON. A handler that sends a Buffer has laid it out itself. */

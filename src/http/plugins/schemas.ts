@@ -42,14 +42,18 @@ export const registerSchemas = (app: FastifyInstance): void => {
   app.addHook('onRoute', (route) => {
     route.schema = { querystring: noParameters, ...route.schema };
   });
-  app.addHook('preValidation', async (request) => {
-    request.query = parseQuery(request.url.slice(request.state.path.length + 1));
-    if (request.routeOptions.schema?.body !== undefined) request.body = parseJsonBody(request);
+  app.addHook('preValidation', (request, _reply, done) => {
+    if (hasQuery(request)) request.query = parseQuery(request.url.slice(request.state.path.length + 1));
+    if (request.state.takesJson) request.body = parseJsonBody(request);
+    done();
   });
-  app.addHook('preHandler', async ({ query, state }) => {
-    state.parameters = parametersFrom(query as Query);
+  app.addHook('preHandler', (request, _reply, done) => {
+    if (hasQuery(request)) request.state.parameters = parametersFrom(request.query as Query);
+    done();
   });
 };
+
+const hasQuery = ({ url, state }: FastifyRequest): boolean => url.length > state.path.length;
 
 const firstMismatch = (schema: object, data: unknown): ErrorObject | undefined => {
   const validate = ajv.compile(schema);

@@ -29,19 +29,37 @@ const helmetOptions: FastifyHelmetOptions = {
   xssFilter: false,
 };
 
-/** Adds the checks that precede authentication. */
-export const registerSecurity = async (app: FastifyInstance, hosts: KnownHosts): Promise<void> => {
+export const registerSecurityHeaders = async (app: FastifyInstance): Promise<void> => {
   await app.register(helmet, helmetOptions);
-  app.addHook('onRequest', async (request, reply) => {
-    reply.header('cache-control', 'no-store');
-    const crossOrigin = isAllowedOrigin(request);
-    if (crossOrigin) addCorsHeaders(reply);
-    checkUnambiguous(request);
-    checkHost(request, hosts);
-    const preflight = crossOrigin && request.method === 'OPTIONS';
-    // Unknown routes end here, not in a not-found handler, so that their bodies are never read.
-    return preflight || !matchesRoute(request) ? respondWithoutRoute(reply, preflight) : undefined;
+};
+
+/**
+ * The checks that precede authentication. A preflight gets its headers here. Unknown routes also
+ * end here, not in a not-found handler, so that their bodies are never read.
+ *
+ * @throws CodedError `bad_request`, `not_found`, `method_not_allowed`
+ */
+export const checkTarget = (reply: FastifyReply, hosts: KnownHosts): 'route' | 'preflight' => {
+  const { request } = reply;
+  reply.header('cache-control', 'no-store');
+  const crossOrigin = isAllowedOrigin(request);
+  if (crossOrigin) addCorsHeaders(reply);
+  checkUnambiguous(request);
+  checkHost(request, hosts);
+  const isPreflight = crossOrigin && request.method === 'OPTIONS';
+  if (!isPreflight && matchesRoute(request)) return 'route';
+  const methods = methodsOfPath(request);
+  if (methods === '') throw new CodedError('not_found', 'There is no such path');
+  if (!isPreflight) {
+    reply.header('allow', methods);
+    throw new CodedError('method_not_allowed', `This path accepts only ${methods}`);
+  }
+  reply.headers({
+    'access-control-allow-methods': methods,
+    'access-control-allow-headers': 'Authorization, Content-Type, Idempotency-Key',
+    'access-control-max-age': '600',
   });
+  return 'preflight';
 };
 
 const isAllowedOrigin = ({ headers, server }: FastifyRequest): boolean =>
@@ -106,25 +124,11 @@ const matchesPattern = (pattern: string, path: string): boolean => {
   );
 };
 
-const respondWithoutRoute = (reply: FastifyReply, preflight: boolean): FastifyReply => {
-  const { path } = reply.request.state;
-  const routes = reply.server.routeList.filter(({ url }) => matchesPattern(url, path));
+const methodsOfPath = ({ state: { path }, server }: FastifyRequest): string => {
+  const routes = server.routeList.filter(({ url }) => matchesPattern(url, path));
   // As in the router, a literal path takes precedence over a pattern.
   const literal = routes.filter(({ url }) => url === path);
-  const methods = (literal.length > 0 ? literal : routes)
-    .flatMap(({ method }) => method)
-    .join(', ');
-  if (methods === '') throw new CodedError('not_found', 'There is no such path');
-  if (!preflight) {
-    reply.header('allow', methods);
-    throw new CodedError('method_not_allowed', `This path accepts only ${methods}`);
-  }
-  reply.headers({
-    'access-control-allow-methods': methods,
-    'access-control-allow-headers': 'Authorization, Content-Type, Idempotency-Key',
-    'access-control-max-age': '600',
-  });
-  return reply.code(204).send();
+  return (literal.length > 0 ? literal : routes).flatMap(({ method }) => method).join(', ');
 };
 
 /**
@@ -132,8 +136,7 @@ const respondWithoutRoute = (reply: FastifyReply, preflight: boolean): FastifyRe
  * label these with headers that a page cannot forge, so the Content-Type does not matter. Reads are
  * refused too, because their timing reveals something about the data.
  */
-export const registerCsrfProtection = (app: FastifyInstance): void => {
-  app.addHook('onRequest', async (request) => {
+export const checkCrossSite = (request: FastifyRequest): void => {
     const { config, path } = request.state;
     const sensitive =
       config.mutates === true || request.method === 'POST' || path.startsWith('/db/');
@@ -142,7 +145,6 @@ export const registerCsrfProtection = (app: FastifyInstance): void => {
         hint: 'To allow a site, add its origin to http.allowOrigins.',
       });
     }
-  });
 };
 
 const isCrossSite = ({ headers }: FastifyRequest): boolean => {

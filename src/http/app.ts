@@ -14,7 +14,12 @@ import { createState, type Services } from './plugins/context.ts';
 import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
 import { registerSchemas } from './plugins/schemas.ts';
-import { checkCrossSite, checkTarget, type KnownHosts, registerSecurityHeaders } from './plugins/security.ts';
+import {
+  checkCrossSite,
+  checkTarget,
+  type KnownHosts,
+  registerSecurityHeaders,
+} from './plugins/security.ts';
 import { aboutRoutes } from './routes/about.ts';
 import { backupRoutes } from './routes/backup.ts';
 import { changesRoutes } from './routes/changes.ts';

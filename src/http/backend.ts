@@ -12,6 +12,7 @@ import type {
   BackendRefusal,
   ClusterNode,
   DoneReply,
+  JobSignal,
   LoadJob,
   ProposeReply,
   ReadIndexReply,
@@ -41,12 +42,12 @@ export interface Backend {
   /** `signal` cancels the job, here and in `read`, and kills a reader that runs it. */
   authorize(
     request: BackendAuthorizeRequest,
-    signal: AbortSignal,
+    signal: JobSignal,
   ): Promise<BackendAuthorizations | BackendRefusal>;
   /** Returns the first chunk. If that names a new snapshot, the caller must close it. */
-  read(request: BackendRead, signal: AbortSignal): Promise<BackendRows | BackendRefusal>;
+  read(request: BackendRead, signal: JobSignal): Promise<BackendRows | BackendRefusal>;
   /** Returns the next chunk of the last read in a snapshot. */
-  readMore(request: BackendReadMore, signal: AbortSignal): Promise<BackendRows | BackendRefusal>;
+  readMore(request: BackendReadMore, signal: JobSignal): Promise<BackendRows | BackendRefusal>;
   /** May be repeated. */
   closeSnapshot(snapshot: string): void;
   /** Reads captured changes. Fails with `changes_off` if capture is disabled. */

@@ -106,8 +106,6 @@ export const queueRetryMsMax = 30_000;
 export const queueUnknownOutcomeMsMax = 45_000;
 /** Extra time for the running batch after the shutdown grace period. */
 export const queueLastTryMs = 500;
-/** The leader's time limit for one batch. */
-export const queueRunTimeoutMs = 30_000;
 /** Failures that `/status` shows. */
 export const queueFailuresMax = 16;
 

@@ -5,6 +5,13 @@ import type { WriteRefusal, WriteReply } from './write-request.ts';
 /** The reason why an operation failed. It becomes a coded error. */
 export type BackendRefusal = WriteRefusal;
 
+/** The part of an AbortSignal that cancels a job. Creating a real one is slow. */
+export interface JobSignal {
+  readonly aborted: boolean;
+  addEventListener(type: 'abort', listener: () => void): void;
+  removeEventListener(type: 'abort', listener: () => void): void;
+}
+
 /** The result of a proposal: an outcome, or a refusal. */
 export type ProposeReply = WriteReply;
 

@@ -69,7 +69,7 @@ export interface Command {
   readonly user: string;
   readonly requestId: string;
   /** Without it, a repeated request is applied again. */
-  readonly idempotency?: Idempotency;
+  readonly idempotency?: Idempotency | undefined;
   /** If present, the command has no statements of its own. */
   readonly interactive?: Interactive;
   /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */

@@ -34,8 +34,13 @@ export type TransactionAction =
   | ({
       readonly kind: 'run';
       readonly id: string;
-      /** From `inspect`. Nothing runs if another step came in between. */
-      readonly revision: number;
+      /**
+       * From `inspect`. Nothing runs if another step came in between. Without it, the command was
+       * authorized for the committed schema and `foreignKeys`. If the transaction has others,
+       * nothing runs, and the reply is that of `inspect`.
+       */
+      readonly revision: number | undefined;
+      readonly foreignKeys?: boolean | undefined;
       /** An encoded, authorized Command. With `transaction`, a failure undoes the whole step. */
       readonly command: Uint8Array;
       /** `renderBits`. */
@@ -113,6 +118,9 @@ const stepInProgress = refused(
 const clientRollback = refused('transaction_ended', 'its client asked for a rollback');
 const userChanged = refused('transaction_ended', 'the permissions of its user changed');
 
+const isAuthorizedFor = ({ prefix, foreignKeys }: OpenTransaction, step: StepOf<'run'>): boolean =>
+  step.revision !== undefined || (prefix.length === 0 && foreignKeys === step.foreignKeys);
+
 export class Transactions {
   /** The number of transactions finished on this node, by result. */
   readonly resultCounts = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
@@ -161,7 +169,8 @@ export class Transactions {
       this.#writes.sequencer.rollBackHeld(clientRollback);
       done({ kind: 'rolled-back' });
     } else if (transaction.busy) done(stepInProgress);
-    else if (step.kind === 'run') this.#run(transaction, step, done);
+    else if (step.kind === 'run' && isAuthorizedFor(transaction, step))
+      this.#run(transaction, step, done);
     else if (step.kind === 'commit') this.#commit(step, done);
     else {
       const { revision, prefix, foreignKeys } = transaction;
@@ -211,7 +220,7 @@ export class Transactions {
   }
 
   #run(transaction: OpenTransaction, step: StepOf<'run'>, done: ReplyCallback): void {
-    if (step.revision !== transaction.revision) {
+    if (step.revision !== undefined && step.revision !== transaction.revision) {
       done(stepInProgress);
       return;
     }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MemoryBudget } from '#http/memory-budget.ts';
-import { requestDefaults } from '#http/service/data-request.ts';
+import { defaultOptions } from '#http/service/data-request.ts';
 import { encodeForwardRequest } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { queueDefaults } from '#test/config/support.ts';
@@ -59,7 +59,10 @@ test('BIG-11 the service bounds the SQL of one request and of all, however few b
   const { apiServer, backend, send } = await openTestApiServer(context);
   const serve = async (uses: number): Promise<string> => {
     const request = encodeForwardRequest({
-      ...requestDefaults,
+      ...defaultOptions,
+      transaction: false,
+      transactionId: '',
+      idempotencyKey: '',
       kind: 'query',
       level: 'weak',
       dbTimeoutMs: 0,

@@ -3,7 +3,8 @@
 // silently store 0 as a row's parent. The stream's values are therefore written into the SQL before
 // it is authorized.
 import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
-import { Failure, type Result } from './messages.ts';
+import { Failure } from './messages.ts';
+import type { Output } from './results.ts';
 import { firstKeyword, joinStatements, type Sql, tokensIn } from './sql-text.ts';
 
 /** Decimal integers. */
@@ -20,8 +21,6 @@ const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPD
 const mentionsCounter = /last_insert_rowid|changes/i;
 const replacedCall =
   /iif\(\/\*stream\*\/(?:0|last_insert_rowid\(\)),([^,]{1,64}),-?\d+\)|\(\/\*stream\*\/([^+]{1,64})\+\d+\)/g;
-const countsPattern = /"affected_row_count":(\d+),"last_insert_rowid":(?:null|"(-?\d+)")\}$/;
-const countsLengthMax = 100;
 
 /**
  * Returns the text to send. The rowid applies until the connection inserts a row itself.
@@ -58,23 +57,20 @@ export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): st
 };
 
 /** SQLite names a column after its expression, which `withCounters` may have changed. */
-export const withOriginalColumnNames = (result: string): string => {
-  const columns = result.slice(0, result.indexOf(',"rows":['));
-  if (!columns.includes('/*stream*/')) return result;
-  return columns.replace(replacedCall, '$1$2') + result.slice(columns.length);
-};
+export const withOriginalColumnNames = (cols: string): string => cols.replace(replacedCall, '$1$2');
 
 /** The counters after a statement has run. */
-export const countersAfter = (before: Counters, sql: Sql, result: Result): Counters => {
+export const countersAfter = (before: Counters, sql: Sql, result: Output): Counters => {
   const isScript = sql.parts !== undefined;
   if (sql.kind !== 'write' || !(isScript || dataVerbs.has(firstKeyword(sql)))) return before;
   const isFailure = result instanceof Failure;
   // These may have inserted rows without reporting it, and an older rowid would name the wrong row.
   const isUnknown = isScript || (isFailure && result.code === 'RESPONSE_TOO_LARGE');
-  const match = isFailure ? null : countsPattern.exec(result.slice(-countsLengthMax));
+  const counts = isFailure ? undefined : result.counts;
+  const changes = counts?.affected_row_count ?? 0;
   return {
-    rowid: match?.[2] ?? (isUnknown ? '0' : before.rowid),
-    changes: match?.[1] ?? '0',
-    total: String(BigInt(before.total) + BigInt(match?.[1] ?? 0)),
+    rowid: counts?.last_insert_rowid ?? (isUnknown ? '0' : before.rowid),
+    changes: String(changes),
+    total: String(BigInt(before.total) + BigInt(changes)),
   };
 };

@@ -8,22 +8,16 @@ import { errorResponseFrom } from '#http/error-response.ts';
 import type { MemoryBudget } from '#http/memory-budget.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import type { Caller } from '#http/service/caller.ts';
-import type { DataRequest, DataResult } from '#http/service/data-request.ts';
-import type { Value } from '#protocol/command.ts';
-import type { ForwardKind, Holder } from '#protocol/forward.ts';
+import {
+  type DataRequest,
+  type DataResult,
+  defaultOptions,
+  type RequestOptions,
+} from '#http/service/data-request.ts';
+import type { Holder } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { Failure } from './messages.ts';
-
-export interface Call {
-  readonly kind: ForwardKind;
-  readonly statements?: readonly { readonly text: string; readonly args: readonly Value[] }[];
-  readonly atomic?: boolean;
-  readonly foreignKeys?: boolean;
-  readonly transactionId?: string;
-  /** A read outside a transaction, whose level is the one in the user's rules. */
-  readonly hasUserLevel?: boolean;
-}
 
 /** `error` concerns the request as a whole, and is usually empty. */
 export type CallReply =
@@ -95,7 +89,7 @@ export class DataClient {
   /** This API server, if the user's reads do not need the leader. */
   get localHolder(): Holder | undefined {
     const { backend } = this.#request.server.services;
-    return this.#userLevel().prefersThisNode === true ? backend.holder : undefined;
+    return this.#options(true).prefersThisNode === true ? backend.holder : undefined;
   }
 
   /** The service refuses each statement that runs without them. This tells the client at once. */
@@ -114,7 +108,7 @@ export class DataClient {
   }
 
   /** Reserves memory for a result until `release`. False if there is not enough. */
-  reserve({ length }: string): boolean {
+  reserve(length: number): boolean {
     if (length < smallResultLength) return true;
     const { state, server } = this.#request;
     if (!this.#budget.fits(state.user, length)) return false;
@@ -132,47 +126,29 @@ export class DataClient {
     this.#reservedBytes -= releasedBytes;
   }
 
-  async send({
-    kind,
-    atomic = false,
-    transactionId = '',
-    foreignKeys,
-    hasUserLevel = false,
-    ...call
-  }: Call): Promise<CallReply> {
-    const { state, server } = this.#request;
-    const { timeoutMs, forwardedMs } = state.parameters;
-    const texts = new Map<string, number>();
-    const statements = (call.statements ?? []).map(({ text, args }) => {
-      const textIndex = texts.get(text) ?? texts.size;
-      texts.set(text, textIndex);
-      return { text: textIndex, positional: args, named: [] };
-    });
-    return this.#replyOf(
-      server.services.data.run(this.#caller, {
-        kind,
-        texts: [...texts.keys()],
-        statements,
-        transaction: atomic,
-        transactionId,
-        render,
-        timeoutMs,
-        forwardedMs,
-        foreignKeys,
-        doubleQuotedStrings: false,
-        ...(hasUserLevel ? this.#userLevel() : {}),
-      }),
-    );
+  /** @param hasUserLevel a read outside a transaction, whose level is in the user's rules */
+  send(request: DataRequest, hasUserLevel = false): Promise<CallReply> {
+    const { data } = this.#request.server.services;
+    return this.#replyOf(data.run(this.#caller, request, this.#options(hasUserLevel)));
   }
 
-  #userLevel(): Partial<DataRequest> {
-    const {
-      libsql_read_level: level = 'weak',
-      libsql_freshness_ms: freshnessMs = libsqlFreshnessMs,
-    } = this.#caller.principal()?.limits ?? {};
-    return level === 'weak'
-      ? {}
-      : { level, prefersThisNode: true, freshnessMs, freshnessStrict: true };
+  #options(hasUserLevel: boolean): RequestOptions {
+    const { timeoutMs, forwardedMs } = this.#request.state.parameters;
+    const limits = hasUserLevel ? this.#caller.principal()?.limits : undefined;
+    const level = limits?.libsql_read_level ?? 'weak';
+    const prefersThisNode = level !== 'weak';
+    return {
+      render,
+      level,
+      prefersThisNode,
+      freshnessMs: prefersThisNode ? (limits?.libsql_freshness_ms ?? libsqlFreshnessMs) : 0,
+      freshnessStrict: prefersThisNode,
+      linearizableTimeoutMs: defaultOptions.linearizableTimeoutMs,
+      timeoutMs,
+      forwardedMs,
+      redirect: false,
+      doubleQuotedStrings: false,
+    };
   }
 
   async #replyOf(result: Promise<DataResult>): Promise<CallReply> {
@@ -185,7 +161,7 @@ export class DataClient {
     } catch (error) {
       const { code, message, applied = 'no' } = errorResponseFrom(error);
       // A message can quote long names, and is kept until the response like any result.
-      const kept = this.reserve(message) ? message : message.slice(0, smallResultLength);
+      const kept = this.reserve(message.length) ? message : message.slice(0, smallResultLength);
       return { kind: 'refused', code, message: kept, applied };
     }
   }

@@ -10,15 +10,13 @@ import type { DataClient } from './data-client.ts';
 import {
   type BatchStep,
   type Condition,
-  emptyResult,
   Failure,
   type HranaStatement,
-  type Output,
   type Result,
   type SqlSource,
   type StreamRequest,
-  Unfinished,
 } from './messages.ts';
+import { emptyResult, isLast, type Output, renderEntries, renderResult } from './results.ts';
 import { joinStatements, noOperation, parameterNames, type Sql, splitSql } from './sql-text.ts';
 import type { BoundSql, PendingStep, Stream } from './stream.ts';
 
@@ -124,7 +122,7 @@ export class Interpreter {
     this.#cursorSteps = steps;
     for await (const [step, output] of this.#runBatch(steps)) {
       this.#begunSteps = step + 1;
-      yield cursorEntries(step, output);
+      yield renderEntries(step, output);
     }
   }
 
@@ -160,7 +158,7 @@ export class Interpreter {
       if (output instanceof Failure) {
         if (hasBegun) yield ']}';
         yield output;
-      } else yield `${hasBegun ? '' : ',"result":'}${textOf(output)}`;
+      } else yield `${hasBegun ? '' : ',"result":'}${renderResult(output)}`;
       hasBegun = true;
     }
   }
@@ -226,8 +224,7 @@ export class Interpreter {
       const outputs = this.#outputsOf(step, transaction);
       for await (const output of this.#applyWantRows(outputs, transaction?.steps ?? [step])) {
         yield [outcomes.length, output];
-        if (!(output instanceof Unfinished))
-          outcomes.push(output instanceof Failure ? 'error' : 'ok');
+        if (isLast(output)) outcomes.push(output instanceof Failure ? 'error' : 'ok');
       }
       if (transaction === undefined) continue;
       const isRolledBack = outcomes.length > first + 1 && outcomes.at(-1) === 'error';
@@ -254,16 +251,15 @@ export class Interpreter {
     statements: readonly { readonly wantRows: boolean }[],
   ): AsyncGenerator<Output> {
     let at = 0;
-    let cols = '';
+    let cols: string | undefined;
     for await (const output of outputs) {
       if (output instanceof Failure || statements[at]?.wantRows !== false) yield output;
       else {
-        const parts = splitResult(output);
-        this.#client.release(parts.rows.length);
-        cols = parts.cols ?? cols;
-        if (parts.counts !== undefined) yield `{${cols},"rows":[],${parts.counts}}`;
+        this.#client.release(output.rows.length);
+        cols = output.cols ?? cols;
+        if (isLast(output)) yield { cols, rows: '', counts: output.counts };
       }
-      if (!(output instanceof Unfinished)) at += 1;
+      if (isLast(output)) at += 1;
     }
   }
 
@@ -296,7 +292,7 @@ export class Interpreter {
       await this.#client.yieldTurn();
       for await (const output of this.#stream.execute({ sql, args: [] })) {
         if (output instanceof Failure) return output;
-        this.#client.release(textOf(output).length);
+        this.#client.release(renderResult(output).length);
       }
     }
     return undefined;
@@ -456,9 +452,6 @@ const requiresSuccessOf = (step: number, condition: Condition | undefined): bool
 const resultField = (result: Result): Result =>
   result instanceof Failure ? result : `,"result":${result}`;
 
-const textOf = (output: string | Unfinished): string =>
-  output instanceof Unfinished ? output.text : output;
-
 /**
  * Yields the `result` of a batch. A step cannot have both rows and an error, so one that fails
  * after some of its rows were sent fails the whole request. The other steps still run.
@@ -479,9 +472,9 @@ async function* batchField(
       if (!hasBegun) continue;
       interruption ??= output;
       yield ']}';
-    } else if (hasBegun) yield textOf(output);
+    } else if (hasBegun) yield renderResult(output);
     else {
-      yield `${begunSteps > 0 ? ',' : ''}${elementsBefore(step)}${textOf(output)}`;
+      yield `${begunSteps > 0 ? ',' : ''}${elementsBefore(step)}${renderResult(output)}`;
       begunSteps = step + 1;
     }
   }
@@ -489,37 +482,3 @@ async function* batchField(
   yield `${lastElements}],"step_errors":${JSON.stringify(errors)}}`;
   if (interruption !== undefined) yield interruption;
 }
-
-/** Only the first part of a result has `cols`, and only the last has `counts`. */
-interface ResultParts {
-  readonly cols: string | undefined;
-  readonly rows: string;
-  readonly counts: string | undefined;
-}
-
-/** Cuts a StmtResult at its keys. They cannot occur inside a string, where quotes are escaped. */
-const splitResult = (output: string | Unfinished): ResultParts => {
-  const text = textOf(output);
-  const rowsKey = ',"rows":[';
-  const start = text.startsWith('{') ? text.indexOf(rowsKey) : undefined;
-  const end =
-    output instanceof Unfinished ? undefined : text.lastIndexOf('],"affected_row_count":');
-  return {
-    cols: start === undefined ? undefined : text.slice(1, start),
-    // A later part begins with the comma before its first row.
-    rows: text.slice(start === undefined ? 1 : start + rowsKey.length, end),
-    counts: end === undefined ? undefined : text.slice(end + 2, -1),
-  };
-};
-
-const cursorEntries = (step: number, output: Output): readonly string[] => {
-  if (output instanceof Failure)
-    return [JSON.stringify({ type: 'step_error', step, error: output })];
-  const { cols, rows, counts } = splitResult(output);
-  const rowTexts = rows === '' ? [] : rows.split(/,(?=\[\{"type":)/);
-  return [
-    ...(cols === undefined ? [] : [`{"type":"step_begin","step":${step},${cols}}`]),
-    ...rowTexts.map((row) => `{"type":"row","row":${row}}`),
-    ...(counts === undefined ? [] : [`{"type":"step_end",${counts}}`]),
-  ];
-};

@@ -53,23 +53,8 @@ export class Failure {
 export const requestFailure = ({ code, message }: { code: ErrorCode; message: string }): Failure =>
   new Failure(code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(), message);
 
-/** A result as JSON text, or an error. */
+/** Members of a response as JSON text, or an error. */
 export type Result = string | Failure;
-
-/** A part of a large result, which ends after a row. */
-export class Unfinished {
-  readonly text: string;
-
-  constructor(text: string) {
-    this.text = text;
-  }
-}
-
-/** A statement yields any number of unfinished parts, and then the rest of its text or an error. */
-export type Output = Unfinished | Result;
-
-/** The result of a statement that returns no rows and changes none. */
-export const emptyResult = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
 
 /** Clients send null for an absent field, or omit it. */
 const optional = <Schema extends Type.TSchema & { readonly type: string }>(schema: Schema) =>

@@ -5,6 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { isDenial } from '#http/service/caller.ts';
+import type { SqlRequest } from '#http/service/data-request.ts';
 import { unreachable } from '#invariant.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { Value } from '#protocol/command.ts';
@@ -18,13 +19,20 @@ import {
   withCounters,
   withOriginalColumnNames,
 } from './counters.ts';
-import { type Call, type CallReply, type DataClient, failureOf } from './data-client.ts';
-import { emptyResult, Failure, type Output, type Result, Unfinished } from './messages.ts';
+import { type CallReply, type DataClient, failureOf } from './data-client.ts';
+import { Failure, type Result } from './messages.ts';
+import { decodeOutputs, emptyResult, type Output } from './results.ts';
 import { firstKeyword, noOperation, type Sql } from './sql-text.ts';
 
 /** A statement with the values of its parameters, by position. */
 export interface BoundSql {
   readonly sql: Sql;
+  readonly args: readonly Value[];
+}
+
+/** A statement as it is sent, after `#translate`. */
+interface SentStatement {
+  readonly text: string;
   readonly args: readonly Value[];
 }
 
@@ -116,7 +124,7 @@ export class Stream {
   }
 
   static async #take(client: DataClient, key: string): Promise<Stream | undefined> {
-    const reply = await client.send(stateCall('stream-resume', key));
+    const reply = await client.send({ kind: 'stream-resume', baton: key });
     if (reply.kind === 'refused' && reply.code === 'transaction_ended') return undefined;
     if (reply.kind === 'refused') {
       throw new CodedError(
@@ -127,7 +135,7 @@ export class Stream {
     if (reply.json === '') return undefined;
     const stream = new Stream(client, JSON.parse(reply.json) as SavedStream);
     // A few bytes of baton can bring a megabyte of stored SQL into memory.
-    if (reply.json.length > smallStateLength && !client.reserve(reply.json)) {
+    if (reply.json.length > smallStateLength && !client.reserve(reply.json.length)) {
       await stream.close();
       throw new CodedError('queue_full', 'Too many large streams are in use; open a new one');
     }
@@ -162,9 +170,8 @@ export class Stream {
       transaction: this.#transaction,
       aborted: this.#abortReason,
     };
-    const reply = await this.#client.send(
-      stateCall('stream-save', baton.key, JSON.stringify(saved)),
-    );
+    const state = JSON.stringify(saved);
+    const reply = await this.#client.send({ kind: 'stream-save', baton: baton.key, state });
     // The results must still be delivered. The next request will find the stream expired.
     if (reply.kind === 'refused') this.#releaseWriter();
     return baton;
@@ -252,7 +259,7 @@ export class Stream {
   }
 
   /** Runs a statement, unless that is for a reader to do. */
-  async #resultUnlessRead(statement: BoundSql): Promise<Result | undefined> {
+  async #resultUnlessRead(statement: BoundSql): Promise<Output | undefined> {
     const { sql } = statement;
     if (sql.kind === 'begin') this.noteAutocommit();
     const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#abortReason);
@@ -306,7 +313,7 @@ export class Stream {
     yield emptyResult;
   }
 
-  async #writeAtomically(statements: readonly BoundSql[]): Promise<readonly Result[]> {
+  async #writeAtomically(statements: readonly BoundSql[]): Promise<readonly Output[]> {
     const results = await this.#write(statements, true);
     // The writer discards the results when a deferred key fails the commit.
     if (results === foreignKeyViolation)
@@ -331,7 +338,7 @@ export class Stream {
       is_explain: firstKeyword(sql) === 'EXPLAIN',
       is_readonly: sql.kind !== 'write',
     });
-    return this.#client.reserve(json) ? json : tooLarge;
+    return this.#client.reserve(json.length) ? json : tooLarge;
   }
 
   async #columnsOf(sql: Sql): Promise<readonly unknown[] | Failure> {
@@ -342,8 +349,7 @@ export class Stream {
       // The authorizer does not prepare pragmas, so only running one reveals its columns.
       for await (const output of this.execute({ sql, args: [] })) {
         if (output instanceof Failure) return output;
-        const [head] = (output instanceof Unfinished ? output.text : output).split(',"rows":[', 1);
-        return (JSON.parse(`${head}}`) as { cols: unknown[] }).cols;
+        return JSON.parse(output.cols ?? '[]') as readonly unknown[];
       }
     }
     if (this.#abortReason !== undefined) return this.#abortReason;
@@ -359,7 +365,7 @@ export class Stream {
     return this.#pragmas.has('foreign_keys');
   }
 
-  #setPragma(name: string, isOn: boolean): Result {
+  #setPragma(name: string, isOn: boolean): Output {
     const denial =
       name === 'foreign_keys' && !isOn ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
@@ -369,7 +375,7 @@ export class Stream {
   }
 
   /** Every log entry starts with default pragmas, so the stream's own have to precede its SQL. */
-  #pragmaStatements(): NonNullable<Call['statements']> {
+  #pragmaStatements(): SentStatement[] {
     const names = [...this.#pragmas].filter((name) => name !== 'foreign_keys');
     return names.map((name) => ({ text: `PRAGMA ${name} = ON`, args: [] }));
   }
@@ -386,7 +392,7 @@ export class Stream {
     return sql.text;
   }
 
-  #translateAll(statements: readonly BoundSql[]): NonNullable<Call['statements']> {
+  #translateAll(statements: readonly BoundSql[]): SentStatement[] {
     // A batch can name one large stored text many times.
     const texts = new Map<Sql, string>();
     return statements.map(({ sql, args }) => {
@@ -399,21 +405,20 @@ export class Stream {
   /** Yields the results of reads in one snapshot, and fetches rows only as they are taken. */
   async *#read(
     statements: readonly BoundSql[],
-    options: Pick<Call, 'hasUserLevel'>,
+    options: { readonly hasUserLevel: boolean },
   ): AsyncGenerator<Output> {
     let reply = await this.#send('query', this.#translateAll(statements), options);
     const rest = reply.kind === 'results' ? reply.rest : undefined;
     try {
       while (reply.kind === 'results') {
         if (reply.error !== '') return yield sqlError(reply.error);
-        // A chunk continues the last result of the one before it, and ends in a result of its own.
-        const texts = reply.json === '' ? [] : reply.json.replace(/\n$/, '').split('\n,');
-        for (const [at, text] of texts.entries()) {
-          const result = this.#parseResult(text, '');
-          const isUnfinished = reply.rest !== undefined && at === texts.length - 1;
-          if (isUnfinished && result instanceof Failure) return yield result;
-          yield isUnfinished && typeof result === 'string' ? new Unfinished(result) : result;
+        let output: Output | undefined;
+        for (const decoded of decodeOutputs(reply.json)) {
+          output = this.#admit(decoded, false);
+          yield output;
         }
+        // The rest belongs to the last result, which did not fit.
+        if (output instanceof Failure) return;
         if (reply.rest === undefined) return;
         reply = await reply.rest.next();
       }
@@ -423,7 +428,7 @@ export class Stream {
     }
   }
 
-  async #runAtWriter(statement: BoundSql): Promise<Result> {
+  async #runAtWriter(statement: BoundSql): Promise<Output> {
     const results = await (this.isAutocommit
       ? this.#write([statement], false)
       : this.#runStep(statement));
@@ -434,7 +439,7 @@ export class Stream {
   async #write(
     statements: readonly BoundSql[],
     atomic: boolean,
-  ): Promise<readonly Result[] | Failure> {
+  ): Promise<readonly Output[] | Failure> {
     const pragmas = this.#pragmaStatements();
     const translated = pragmas.concat(this.#translateAll(statements));
     const reply = await this.#send('request', translated, { atomic });
@@ -447,19 +452,23 @@ export class Stream {
       return tooLarge;
     }
     if (reply.error === foreignKeyViolation.message) return foreignKeyViolation;
-    const results = this.#parseResults(reply.json, true).slice(pragmas.length);
+    const results = decodeOutputs(reply.json)
+      .slice(pragmas.length)
+      .map((output) => this.#admit(output, true));
     this.#updateCounters(statements, results);
     if (reply.error === '') return results;
     // A script that fails inside its transaction also leaves that unfinished.
     return results.find((result) => result instanceof Failure) ?? sqlError(reply.error);
   }
 
-  async #runStep({ sql, args }: BoundSql): Promise<readonly Result[] | Failure> {
+  async #runStep({ sql, args }: BoundSql): Promise<readonly Output[] | Failure> {
     const reply = await this.#send('transaction-run', [
       { text: this.#translate(sql, false), args },
     ]);
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
-    const results = this.#parseResults(reply.json, sql.kind === 'write');
+    const results = decodeOutputs(reply.json).map((output) =>
+      this.#admit(output, sql.kind === 'write'),
+    );
     this.#updateCounters([{ sql, args }], results);
     if (reply.error !== '') {
       this.#endTransaction();
@@ -468,40 +477,34 @@ export class Stream {
     return results;
   }
 
-  #updateCounters(statements: readonly BoundSql[], results: readonly Result[]): void {
+  #updateCounters(statements: readonly BoundSql[], results: readonly Output[]): void {
     for (const [at, { sql }] of statements.entries()) {
       const result = results[at];
       if (result !== undefined) this.#counters = countersAfter(this.#counters, sql, result);
     }
   }
 
-  /** See db/sqlite/hrana-results.ts for the format. */
-  #parseResults(json: string, writes: boolean): readonly Result[] {
-    if (json === '') return [];
-    const note = writes ? '; the statement was executed, and this error undoes nothing' : '';
-    return json
-      .slice(0, -1)
-      .split('\n,')
-      .map((text) => this.#parseResult(text, note));
-  }
-
-  /** `text` is an error, a result, or a part of one. */
-  #parseResult(text: string, tooLargeNote: string): Result {
-    const fits = this.#client.reserve(text);
-    if (!text.startsWith('{"message"')) {
-      if (!fits) return new Failure(tooLarge.code, tooLarge.message + tooLargeNote);
-      return text.startsWith('{') ? withOriginalColumnNames(text) : text;
+  /** Reserves memory for an output, or replaces it with an error. */
+  #admit(output: Output, isWrite: boolean): Output {
+    const note = isWrite ? '; the statement was executed, and this error undoes nothing' : '';
+    if (output instanceof Failure) {
+      const { code, message } = output;
+      if (code === tooLarge.code) return new Failure(code, message + note);
+      return this.#client.reserve(message.length)
+        ? output
+        : new Failure(code, 'The error message is too large');
     }
-    const { code, message } = JSON.parse(text) as Failure;
-    if (code === tooLarge.code) return new Failure(code, message + tooLargeNote);
-    return new Failure(code, fits ? message : 'The error message is too large');
+    const { cols, rows, counts } = output;
+    if (!this.#client.reserve(rows.length + (cols?.length ?? 0)))
+      return new Failure(tooLarge.code, tooLarge.message + note);
+    return { cols: cols && withOriginalColumnNames(cols), rows, counts };
   }
 
-  async #begin(isReadOnly: boolean): Promise<Result> {
+  async #begin(isReadOnly: boolean): Promise<Output> {
     if (!this.isAutocommit) return sqlError('cannot start a transaction within a transaction');
     const reply = await (isReadOnly
-      ? this.#send('read-begin', [], { hasUserLevel: true })
-      : this.#send('transaction-open'));
+      ? this.#client.send({ kind: 'read-begin' }, true)
+      : this.#client.send({ kind: 'transaction-open', foreignKeys: this.#foreignKeys }));
     if (reply.kind === 'refused') {
       const isBusy = reply.code === 'timeout';
       return this.#abort(
@@ -516,9 +519,9 @@ export class Stream {
     return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyResult;
   }
 
-  async #commit(): Promise<Result> {
+  async #commit(): Promise<Output> {
     if (this.isAutocommit) return sqlError('cannot commit - no transaction is active');
-    let reply = await this.#send('transaction-commit');
+    let reply = await this.#sendEnd('transaction-commit');
     if (reply.kind === 'refused' && reply.code === 'permission_denied') return failureOf(reply);
     if (reply.kind === 'refused' && reply.applied !== 'no') {
       const outcome = await this.#retryCommit();
@@ -538,7 +541,7 @@ export class Stream {
     const untilMs = performance.now() + commitRetryMsMax;
     while (performance.now() < untilMs && !this.#client.isDisconnected) {
       await new Promise((resolve) => setTimeout(resolve, commitRetryMs));
-      const reply = await this.#send('transaction-commit');
+      const reply = await this.#sendEnd('transaction-commit');
       if (reply.kind === 'results') return reply;
       if (reply.code === 'transaction_ended' && reply.applied === 'no') return reply;
       if (isDenial(reply.code) || reply.code === 'killed') break;
@@ -547,10 +550,10 @@ export class Stream {
   }
 
   /** Succeeds whatever the leader responds, because a commit is impossible without the id. */
-  async #rollback(): Promise<Result> {
+  async #rollback(): Promise<Output> {
     if (this.#abortReason === undefined) {
       if (this.isAutocommit) return sqlError('cannot rollback - no transaction is active');
-      await this.#send('transaction-rollback');
+      await this.#sendEnd('transaction-rollback');
     }
     this.#endTransaction();
     return emptyResult;
@@ -580,7 +583,7 @@ export class Stream {
 
   /** Does not wait, because the leader may be gone. */
   #releaseWriter(): void {
-    if (!this.isAutocommit) void this.#send('transaction-rollback');
+    if (!this.isAutocommit) void this.#sendEnd('transaction-rollback');
   }
 
   #outcomeUnknown({ message }: WriteRefusal): Failure {
@@ -589,28 +592,32 @@ export class Stream {
     return this.#abort(new Failure('OUTCOME_UNKNOWN', `${advice} (${message})`));
   }
 
+  #sendEnd(kind: 'transaction-commit' | 'transaction-rollback'): Promise<CallReply> {
+    return this.#client.send({ kind, transactionId: this.#transaction?.id ?? '' });
+  }
+
   #send(
-    kind: Call['kind'],
-    statements: Call['statements'] = [],
-    options: Pick<Call, 'atomic' | 'hasUserLevel'> = {},
+    kind: SqlRequest['kind'],
+    sent: readonly SentStatement[],
+    { atomic = false, hasUserLevel = false } = {},
   ): Promise<CallReply> {
-    const transactionId = this.#transaction?.id ?? '';
-    return this.#client.send({
-      kind,
-      statements,
-      ...options,
-      transactionId,
-      foreignKeys: this.#foreignKeys,
+    const textIndexes = new Map<string, number>();
+    const statements = sent.map(({ text, args }) => {
+      const textIndex = textIndexes.get(text) ?? textIndexes.size;
+      textIndexes.set(text, textIndex);
+      return { text: textIndex, positional: args, named: [] };
     });
+    const request = {
+      kind,
+      texts: [...textIndexes.keys()],
+      statements,
+      transaction: atomic,
+      transactionId: this.#transaction?.id,
+      foreignKeys: this.#foreignKeys,
+    };
+    return this.#client.send(request, hasUserLevel);
   }
 }
-
-/** A call for the place that keeps the state of a stream. */
-const stateCall = (kind: 'stream-save' | 'stream-resume', baton: string, state = ''): Call => ({
-  kind,
-  statements: [{ text: '', args: [baton, state] }],
-  transactionId: holderOf(baton) === undefined ? '' : baton,
-});
 
 const lossCodes: Partial<Record<ErrorCode, string>> = {
   timeout: 'TRANSACTION_TIMEOUT',

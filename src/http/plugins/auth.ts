@@ -105,7 +105,8 @@ export class Authenticator {
     const login =
       authorization === undefined
         ? this.#loginWithoutHeader(request, holder)
-        : (this.#options.auth.authenticateCached(authorization, state.connection.address, socket) ?? (await this.#loginByHeader(request, authorization)));
+        : (this.#options.auth.authenticateCached(authorization, state.connection.address, socket) ??
+          (await this.#loginByHeader(request, authorization)));
     if (login === undefined) return;
     if (state.login !== undefined && state.user !== login.principal.name)
       throw this.#deny(request, login.principal.name, otherUser);

@@ -44,7 +44,9 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
     return stream;
   };
   // Accounting happens here because fastify skips onResponse when the client has disconnected.
-  app.addHook('onSend', (_request, reply, payload, done) => done(null, prepareBody(reply, payload)));
+  app.addHook('onSend', (_request, reply, payload, done) =>
+    done(null, prepareBody(reply, payload)),
+  );
 };
 
 /** Applies `?pretty` to JSON. A handler that sends a Buffer has laid it out itself. */

@@ -43,7 +43,8 @@ export const registerSchemas = (app: FastifyInstance): void => {
     route.schema = { querystring: noParameters, ...route.schema };
   });
   app.addHook('preValidation', (request, _reply, done) => {
-    if (hasQuery(request)) request.query = parseQuery(request.url.slice(request.state.path.length + 1));
+    if (hasQuery(request))
+      request.query = parseQuery(request.url.slice(request.state.path.length + 1));
     if (request.state.takesJson) request.body = parseJsonBody(request);
     done();
   });

@@ -137,14 +137,13 @@ const methodsOfPath = ({ state: { path }, server }: FastifyRequest): string => {
  * refused too, because their timing reveals something about the data.
  */
 export const checkCrossSite = (request: FastifyRequest): void => {
-    const { config, path } = request.state;
-    const sensitive =
-      config.mutates === true || request.method === 'POST' || path.startsWith('/db/');
-    if (sensitive && isCrossSite(request) && !isAllowedOrigin(request)) {
-      throw new CodedError('permission_denied', 'Requests from pages of other sites are refused', {
-        hint: 'To allow a site, add its origin to http.allowOrigins.',
-      });
-    }
+  const { config, path } = request.state;
+  const sensitive = config.mutates === true || request.method === 'POST' || path.startsWith('/db/');
+  if (sensitive && isCrossSite(request) && !isAllowedOrigin(request)) {
+    throw new CodedError('permission_denied', 'Requests from pages of other sites are refused', {
+      hint: 'To allow a site, add its origin to http.allowOrigins.',
+    });
+  }
 };
 
 const isCrossSite = ({ headers }: FastifyRequest): boolean => {

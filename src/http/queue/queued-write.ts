@@ -1,9 +1,8 @@
 // Queued writes, and how those of one user are merged into a single data request.
 import type { Applied, ErrorCode } from '#errors.ts';
-import { queueRunTimeoutMs } from '#http/limits.ts';
 import type { Statements } from '#http/parse-request.ts';
 import type { Caller } from '#http/service/caller.ts';
-import type { DataRequestOptions } from '#http/service/data-request.ts';
+import type { SqlRequest } from '#http/service/data-request.ts';
 import { invariant } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import type { Statement } from '#protocol/command.ts';
@@ -71,7 +70,7 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
 export const createBatchRequest = (
   batch: readonly NumberedWrite[],
   transaction: boolean,
-): DataRequestOptions => {
+): SqlRequest => {
   const [first] = batch;
   const textIndexes = new Map<string, number>();
   const statements: Statement[] = [];
@@ -90,7 +89,6 @@ export const createBatchRequest = (
     // Allows a safe retry after a leader change.
     idempotencyKey: `queue-${first?.sequence}-${batch.length}-${first?.write.caller.requestId}`,
     transaction,
-    timeoutMs: queueRunTimeoutMs,
   };
 };
 
@@ -116,7 +114,7 @@ export const callerOfBatch = (batch: readonly NumberedWrite[]): Caller => {
 /**
  * A no-op under the batch's idempotency key. If it is applied, the batch was not and never will be.
  */
-export const createProbeRequest = (batch: DataRequestOptions): DataRequestOptions => ({
+export const createProbeRequest = (batch: SqlRequest): SqlRequest => ({
   ...batch,
   texts: ['SELECT 1'],
   statements: [{ text: 0, positional: [], named: [] }],

@@ -23,12 +23,17 @@ import { bodyOf } from '#http/plugins/bodies.ts';
 import { HttpError } from '#http/plugins/errors.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import type { QueryParameters } from '#http/query-parameters.ts';
-import { type DataRequest, type DataResult, Redirect } from '#http/service/data-request.ts';
+import {
+  type DataRequest,
+  type DataResult,
+  Redirect,
+  type SqlRequest,
+} from '#http/service/data-request.ts';
 import { withTimeout } from '#io/timers.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { elapsedSeconds, redirectTo, sendJson, setServedBy, waitForLeader } from './replies.ts';
 
-export const emptyRequest: Statements = { texts: [], statements: [] };
+const emptyRequest: Statements = { texts: [], statements: [] };
 
 export const parseJsonBody = (request: FastifyRequest): Statements | BodyFault =>
   statementsFromJson(bodyOf(request), request.server.services.bodies.bytesMax);
@@ -47,26 +52,33 @@ export const requireValid = (parsed: Statements | BodyFault): Statements => {
 };
 
 /** Runs statements and sends the response. @throws CodedError `bad_request` */
-export const runStatements = async (
+export const runStatements = (
   reply: FastifyReply,
-  kind: DataRequest['kind'],
+  kind: SqlRequest['kind'],
   parsed: Statements | BodyFault,
-  transactionId = '',
+  transactionId?: string,
+): Promise<FastifyReply> => {
+  const { texts, statements } = requireValid(parsed);
+  const { transaction } = reply.request.state.parameters;
+  const honoursKey = kind === 'execute' || kind === 'request';
+  const idempotencyKey = honoursKey ? idempotencyKeyOf(reply.request) : undefined;
+  return runRequest(reply, { kind, texts, statements, transaction, transactionId, idempotencyKey });
+};
+
+/** The route must validate the header in its schema. */
+export const idempotencyKeyOf = ({ headers }: FastifyRequest): string | undefined =>
+  headers['idempotency-key']?.toString();
+
+/** Runs a data request with the options of the query string, and sends the response. */
+export const runRequest = async (
+  reply: FastifyReply,
+  dataRequest: DataRequest,
 ): Promise<FastifyReply> => {
   const { request } = reply;
   const { parameters } = request.state;
-  const { texts, statements } = requireValid(parsed);
-  // The routes that honour the header validate it in their schema.
-  const honoursKey = request.routeOptions.schema?.headers !== undefined;
-  const idempotencyKey = honoursKey ? String(request.headers['idempotency-key'] ?? '') : '';
+  const { kind } = dataRequest;
   try {
-    const result = await reply.server.services.data.run(callerOf(request), {
-      kind,
-      texts,
-      statements,
-      idempotencyKey,
-      transactionId,
-      transaction: parameters.transaction,
+    const result = await reply.server.services.data.run(callerOf(request), dataRequest, {
       render: renderBitsOf(kind, parameters),
       level: parameters.level,
       freshnessMs: parameters.freshnessMs,
@@ -84,13 +96,14 @@ export const runStatements = async (
     if (result.warning !== '') reply.header('x-stockade-warning', result.warning);
     // Not awaited, or this function would keep the first chunk in memory until the last is sent.
     if (result.rest !== undefined) return streamResults(reply, result);
-    return kindsWithOwnBody.has(kind)
-      ? sendJson(reply, Buffer.from(result.json).toString())
-      : sendResults(reply, result);
+    // Without statements the result is a complete body, instead of the elements of `results`.
+    return 'texts' in dataRequest
+      ? sendResults(reply, result)
+      : sendJson(reply, Buffer.from(result.json).toString());
   } catch (error) {
     if (error instanceof Redirect) return redirectTo(reply.type(jsonType), error.apiUrl);
     if (!(error instanceof CodedError)) throw error;
-    return sendError(reply, withRetryHint(errorResponseFrom(error), kind, idempotencyKey));
+    return sendError(reply, withRetryHint(errorResponseFrom(error), dataRequest));
   }
 };
 
@@ -105,13 +118,10 @@ const rollBackAbandoned = async (request: FastifyRequest, json: Uint8Array): Pro
 };
 
 /** Tells the client how to retry safely if the outcome of a keyed write or a commit is unknown. */
-const withRetryHint = (
-  response: ErrorResponse,
-  kind: DataRequest['kind'],
-  idempotencyKey: string,
-): ErrorResponse => {
-  const isCommit = kind === 'transaction-commit';
-  if (response.applied !== 'unknown' || (idempotencyKey === '' && !isCommit)) return response;
+const withRetryHint = (response: ErrorResponse, request: DataRequest): ErrorResponse => {
+  const isCommit = request.kind === 'transaction-commit';
+  const hasKey = 'idempotencyKey' in request && request.idempotencyKey !== undefined;
+  if (response.applied !== 'unknown' || !(hasKey || isCommit)) return response;
   const hint = isCommit
     ? 'commit again, at any node'
     : 'send it again with the same Idempotency-Key';
@@ -126,14 +136,6 @@ const renderBitsOf = (kind: DataRequest['kind'], parameters: QueryParameters): n
   (kind === 'execute' || kind === 'query' ? 0 : renderBits.rows) |
   (parameters.rawValues ? renderBits.rawValues : 0) |
   (parameters.qualifyColumns && kind !== 'execute' ? renderBits.qualifyColumns : 0);
-
-/** The data service returns a complete body for these, instead of the elements of `results`. */
-const kindsWithOwnBody: ReadonlySet<DataRequest['kind']> = new Set([
-  'read-begin',
-  'transaction-open',
-  'transaction-commit',
-  'transaction-rollback',
-]);
 
 interface Results {
   /** The elements of `results`, without the brackets. */

@@ -9,7 +9,7 @@ import { querySchema, resultParameters } from '#http/query-parameters.ts';
 import { closedObject, count } from '#json/shapes.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { holderOf } from '#protocol/forward.ts';
-import { emptyRequest, parseJsonBody, runStatements } from './statements.ts';
+import { idempotencyKeyOf, parseJsonBody, runRequest, runStatements } from './statements.ts';
 
 const stepErrors: readonly ErrorCode[] = [...dataErrors, 'leadership_lost', 'transaction_ended'];
 
@@ -43,7 +43,7 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
       querystring: querySchema('pretty', 'timeout', 'redirect'),
       response: { 200: opened, 301: redirected },
     },
-    handler: async (_request, reply) => runStatements(reply, 'transaction-open', emptyRequest),
+    handler: async (_request, reply) => runRequest(reply, { kind: 'transaction-open' }),
   });
 
   app.route({
@@ -63,7 +63,7 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
       ),
       response: { 200: opened, 301: redirected },
     },
-    handler: async (_request, reply) => runStatements(reply, 'read-begin', emptyRequest),
+    handler: async (_request, reply) => runRequest(reply, { kind: 'read-begin' }),
   });
 
   app.route({
@@ -99,12 +99,10 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
       response: { 200: ended, 301: redirected },
     },
     handler: async (request, reply) =>
-      runStatements(
-        reply,
-        'transaction-rollback',
-        emptyRequest,
-        requireTransactionId(request.params.id),
-      ),
+      runRequest(reply, {
+        kind: 'transaction-rollback',
+        transactionId: requireTransactionId(request.params.id),
+      }),
   });
 
   app.route({
@@ -123,12 +121,11 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
       response: { 200: ended, 301: redirected },
     },
     handler: async (request, reply) =>
-      runStatements(
-        reply,
-        'transaction-commit',
-        emptyRequest,
-        requireTransactionId(request.params.id),
-      ),
+      runRequest(reply, {
+        kind: 'transaction-commit',
+        transactionId: requireTransactionId(request.params.id),
+        idempotencyKey: idempotencyKeyOf(request),
+      }),
   });
 };
 

@@ -24,11 +24,8 @@ import type { Statement } from '#protocol/command.ts';
 import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { denied, requirePermission } from './caller.ts';
-import { accepted, type DataRequest } from './data-request.ts';
-import type { RunningRequest } from './running-requests.ts';
-
-/** The distinct texts of a request and the statements that use them. */
-type Sql = Pick<DataRequest, 'texts' | 'statements'>;
+import { accepted, type Sql, type SqlRequest } from './data-request.ts';
+import type { RunningRequest, RunningSql } from './running-requests.ts';
 
 /** With `snapshot`, the statements are authorized for the schema that it has. */
 export type AuthorizeOptions = AuthorizationOptions & { readonly snapshot?: string };
@@ -94,13 +91,10 @@ export class RequestAuthorizer {
    * @param connection the state of the transaction in which the statements will run
    * @throws CodedError `statement_refused`, `permission_denied`, or a refusal of the reader pool
    */
-  async authorize(
-    running: RunningRequest,
-    connection: AuthorizeOptions = {},
-  ): Promise<AuthorizedSql> {
-    const { foreignKeys, doubleQuotedStrings, kind } = running.request;
+  async authorize(running: RunningSql, connection?: AuthorizeOptions): Promise<AuthorizedSql> {
+    const { foreignKeys, kind } = running.request;
+    const { doubleQuotedStrings } = running.options;
     const options = { foreignKeys, doubleQuotedStrings, ...connection };
-    running.enter('authorizing');
     const analysis = await this.#analyzeWithParameters(running, options);
     const sql = combineResults(analysis);
     if (sql.vacuum && options.prefix !== undefined) {
@@ -119,7 +113,7 @@ export class RequestAuthorizer {
   }
 
   /** The same for a read-only transaction. The cache serves it until the schema changes. */
-  authorizeInSnapshot(running: RunningRequest, snapshot: ReadSnapshot): Promise<AuthorizedSql> {
+  authorizeInSnapshot(running: RunningSql, snapshot: ReadSnapshot): Promise<AuthorizedSql> {
     const latestIndex = Math.max(this.#schemaIndex, this.#backend.view.schemaIndex);
     return this.authorize(
       running,
@@ -128,15 +122,11 @@ export class RequestAuthorizer {
   }
 
   /** The result for each text as it was sent, whoever sent it. @throws CodedError */
-  async check(running: RunningRequest): Promise<readonly AuthorizationResult[]> {
-    running.enter('authorizing');
-    return (await this.#askReader(running, running.request, {})).authorizations;
+  async check(running: RunningRequest, sql: Sql): Promise<readonly AuthorizationResult[]> {
+    return (await this.#askReader(running, sql, {})).authorizations;
   }
 
-  async #analyzeWithParameters(
-    running: RunningRequest,
-    options: AuthorizeOptions,
-  ): Promise<Analysis> {
+  async #analyzeWithParameters(running: RunningSql, options: AuthorizeOptions): Promise<Analysis> {
     const { doubleQuotedStrings = this.#doubleQuotedStrings } = options;
     while (!skipsCache(options)) {
       const indexLiterals = this.#indexLiterals;
@@ -186,13 +176,18 @@ export class RequestAuthorizer {
   }
 
   async #askReader(
-    { caller: { user, requestId }, request, signal }: RunningRequest,
+    running: RunningRequest,
     { texts }: Sql,
     options: AuthorizeOptions,
   ): Promise<BackendAuthorizations> {
-    const deadlineMs = request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
+    const { user, requestId } = running.caller;
+    const deadlineMs =
+      running.request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
     const job = { ...options, user, requestId, texts, deadlineMs };
-    return accepted(await this.#backend.authorize(job, signal));
+    running.enter('authorizing');
+    const reply = accepted(await this.#backend.authorize(job, running));
+    running.checkAccess();
+    return reply;
   }
 
   #lookUp(
@@ -223,7 +218,7 @@ export class RequestAuthorizer {
 /** The rules that depend on what the statements do. @throws CodedError `permission_denied` */
 const checkRights = (
   principal: Principal,
-  kind: DataRequest['kind'],
+  kind: SqlRequest['kind'],
   { results }: Analysis,
   { foreignKeys }: AuthorizationOptions,
 ): void => {

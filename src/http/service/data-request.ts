@@ -3,24 +3,47 @@ import type { Permission } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
-import { type ForwardKind, isReadOnly, type Level, type SqlOverrides } from '#protocol/forward.ts';
-import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
+import type { Level } from '#protocol/forward.ts';
+import type { LoadStep } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
 
-/** A read, a write, or a step of a load or transaction. */
-export interface DataRequest extends Readonly<SqlOverrides> {
-  /**
-   * `load` is `execute` under the permission `load`. A `load-step` has a single statement, whose
-   * only parameter is the encoded step.
-   */
-  readonly kind: ForwardKind;
+/** The distinct texts of a request, and the statements that use them. */
+export interface Sql {
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
-  /** Writes with the same key are applied once. Empty for none. */
-  readonly idempotencyKey: string;
-  readonly transaction: boolean;
-  /** The interactive transaction that the request continues, or empty. */
-  readonly transactionId: string;
+}
+
+export interface SqlRequest extends Sql {
+  /** `load` is `execute` under the permission `load`. `describe` runs nothing. */
+  readonly kind: 'execute' | 'query' | 'request' | 'load' | 'describe' | 'transaction-run';
+  /** The statements succeed or fail together. */
+  readonly transaction?: boolean | undefined;
+  /** The interactive transaction in which they run. */
+  readonly transactionId?: string | undefined;
+  /** Writes with the same key are applied once. */
+  readonly idempotencyKey?: string | undefined;
+  /** Replaces `db.foreignKeys`. */
+  readonly foreignKeys?: boolean | undefined;
+}
+
+/** What to do. forwarded-request.ts has the form in which it travels between nodes. */
+export type DataRequest =
+  | SqlRequest
+  | { readonly kind: 'load-step'; readonly step: LoadStep }
+  | { readonly kind: 'read-begin' }
+  | { readonly kind: 'transaction-open'; readonly foreignKeys?: boolean | undefined }
+  | {
+      readonly kind: 'transaction-commit' | 'transaction-rollback';
+      readonly transactionId: string;
+      /** Only for a commit. */
+      readonly idempotencyKey?: string | undefined;
+    }
+  /** See `IdleStreams`. */
+  | { readonly kind: 'stream-save'; readonly baton: string; readonly state: string }
+  | { readonly kind: 'stream-resume'; readonly baton: string };
+
+/** Where and for how long a request may run, and the form of its result. */
+export interface RequestOptions {
   /** `renderBits`. */
   readonly render: number;
   readonly level: Level | 'auto';
@@ -38,17 +61,11 @@ export interface DataRequest extends Readonly<SqlOverrides> {
   readonly dbTimeoutMs?: number | undefined;
   /** On a follower, throw {@link Redirect} instead of forwarding. */
   readonly redirect: boolean;
+  /** Replaces `compat.doubleQuotedStrings`. */
+  readonly doubleQuotedStrings?: boolean | undefined;
 }
 
-/** A request whose missing fields come from {@link requestDefaults}. */
-export type DataRequestOptions = Pick<DataRequest, 'kind'> & Partial<DataRequest>;
-
-export const requestDefaults: Omit<DataRequest, 'kind'> = {
-  texts: [],
-  statements: [],
-  idempotencyKey: '',
-  transaction: false,
-  transactionId: '',
+export const defaultOptions: RequestOptions = {
   render: renderBits.wanted,
   level: 'weak',
   freshnessMs: 0,
@@ -60,7 +77,8 @@ export const requestDefaults: Omit<DataRequest, 'kind'> = {
 
 const transactionPermissions: readonly Permission[] = ['transaction', 'query', 'execute'];
 
-const permissionsByKind: Readonly<Record<ForwardKind, readonly Permission[]>> = {
+/** What the caller must hold for as long as a request runs, unless that is read-only. */
+export const permissionsByKind: Readonly<Record<DataRequest['kind'], readonly Permission[]>> = {
   execute: ['execute'],
   query: ['query'],
   request: ['query', 'execute'],
@@ -74,26 +92,15 @@ const permissionsByKind: Readonly<Record<ForwardKind, readonly Permission[]>> = 
   'stream-save': ['query'],
   'stream-resume': ['query'],
   'read-begin': ['query'],
-  'result-next': ['query'],
-  'result-close': ['query'],
 };
 
-/** What the caller must hold for as long as a request runs. */
-export const requiredPermissions = (request: DataRequest): readonly Permission[] =>
-  permissionsByKind[isReadOnly(request) ? 'query' : request.kind];
-
-export const isHrana = ({ render }: DataRequest): boolean => (render & renderBits.hrana) !== 0;
-
-/** The step in a request of kind `load-step`; undefined if it is malformed. */
-export const loadStepOf = ({ statements }: DataRequest): LoadStep | undefined => {
-  const bytes = statements[0]?.positional[0];
-  try {
-    return bytes instanceof Uint8Array ? decodeLoadStep(bytes) : undefined;
-  } catch (error) {
-    if (error instanceof CodedError) return undefined;
-    throw error;
-  }
+/** The transaction that a request continues, or the baton of its stream. Empty for none. */
+export const continuedId = (request: DataRequest): string => {
+  if ('baton' in request) return request.baton;
+  return 'transactionId' in request ? (request.transactionId ?? '') : '';
 };
+
+export const isHrana = ({ render }: RequestOptions): boolean => (render & renderBits.hrana) !== 0;
 
 /** The result of a `DataRequest`. */
 export interface DataResult {

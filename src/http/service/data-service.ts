@@ -23,25 +23,24 @@ import {
 import { InvariantError } from '#invariant.ts';
 import { transactionTotalMs } from '#limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import { type Holder, holderOf, isReadOnly, type Level } from '#protocol/forward.ts';
+import type { Holder, Level } from '#protocol/forward.ts';
 import { IdleStreams } from '#transactions/idle-streams.ts';
-import type { AuthorizedSql, RequestAuthorizer } from './authorize.ts';
+import type { RequestAuthorizer } from './authorize.ts';
 import { type Caller, isDenial } from './caller.ts';
 import {
   type DataRequest,
-  type DataRequestOptions,
   type DataResult,
+  defaultOptions,
   emptyResult,
-  loadStepOf,
   Redirect,
-  requestDefaults,
   resultOf,
   SchemaChanged,
+  type Sql,
 } from './data-request.ts';
 import { forward } from './forwarding.ts';
 import { ReadTransactions, type TransactionLimits } from './read-transactions.ts';
 import { awaitLevel, type ReadLimits, Reads } from './reads.ts';
-import type { RunningRequest, RunningRequests } from './running-requests.ts';
+import { hasSql, type RunningRequest, type RunningRequests } from './running-requests.ts';
 import { describe, isTransactionStep, runTransactionStep } from './transaction-steps.ts';
 import { proposeLoadStep, write } from './writes.ts';
 
@@ -96,21 +95,24 @@ export class DataService {
    *
    * @throws CodedError; nothing was changed unless its `applied` says otherwise
    */
-  async run(caller: Caller, options: DataRequestOptions): Promise<DataResult> {
-    const running = await this.#admit(caller, options);
-    return this.#step(running, this.#serve(running));
+  run(caller: Caller, request: DataRequest, options = defaultOptions): Promise<DataResult> {
+    try {
+      const running = this.#options.running.admit(caller, request, options);
+      return this.#step(running, this.#serve(running));
+    } catch (error) {
+      return this.#fail(caller, error);
+    }
   }
 
   /** Authorizes texts without running them, and returns a result for each. @throws CodedError */
-  async check(
-    caller: Caller,
-    sql: Pick<DataRequest, 'texts' | 'statements'>,
-  ): Promise<readonly AuthorizationResult[]> {
-    const running = await this.#admit(caller, { kind: 'query', ...sql });
-    return running
-      .race(this.#options.authorizer.check(running))
-      .finally(() => running.end())
-      .catch((error: unknown) => this.#fail(caller, error));
+  async check(caller: Caller, sql: Sql): Promise<readonly AuthorizationResult[]> {
+    const { running: requests, authorizer } = this.#options;
+    try {
+      const running = requests.admit(caller, { kind: 'query', ...sql }, defaultOptions);
+      return await running.race(authorizer.check(running, sql)).finally(() => running.end());
+    } catch (error) {
+      return this.#fail(caller, error);
+    }
   }
 
   /** Waits briefly for an election, which takes about a second. Returns whether one is known. */
@@ -130,14 +132,6 @@ export class DataService {
   /** Fails the requests that are waiting for a leader. */
   close(): void {
     this.#isClosed = true;
-  }
-
-  #admit(caller: Caller, options: DataRequestOptions): RunningRequest | Promise<never> {
-    try {
-      return this.#options.running.admit(caller, { ...requestDefaults, ...options });
-    } catch (error) {
-      return this.#fail(caller, error);
-    }
   }
 
   /** Waits for a chunk of the result. The request ends with the last one, or with an error. */
@@ -166,9 +160,11 @@ export class DataService {
   }
 
   async #serve(running: RunningRequest): Promise<DataResult> {
-    const { kind, statements, dbTimeoutMs = Infinity } = running.request;
+    const { request } = running;
+    const { kind } = request;
+    const { dbTimeoutMs = Infinity } = running.options;
     const isPlain = kind === 'execute' || kind === 'query' || kind === 'request';
-    if (statements.length === 0 && isPlain) return emptyResult();
+    if (isPlain && request.statements.length === 0) return emptyResult();
     // As in rqlite, this fails even without a leader.
     if (isPlain && dbTimeoutMs <= expiredTimeoutMs) return emptyResult('context deadline exceeded');
     const retries: Retries = { schemaChanges: 0, leaderLostMs: undefined };
@@ -183,32 +179,37 @@ export class DataService {
 
   async #attempt(running: RunningRequest): Promise<DataResult> {
     const { backend, authorizer } = this.#options;
-    const { request, caller } = running;
-    const holder = holderOf(request.transactionId);
+    const { request, options, caller, holder } = running;
     if (holder !== undefined) return this.#serveAtHolder(running, holder);
     const { role, voter } = backend.view;
     const autoLevel = voter ? 'weak' : 'none';
-    let level = request.level === 'auto' ? autoLevel : request.level;
-    if (request.prefersThisNode === true) {
+    let level = options.level === 'auto' ? autoLevel : options.level;
+    if (options.prefersThisNode === true) {
       // The wait comes first, so that the statements are authorized for the schema after it.
       if (role !== 'leader' && (await this.#canServe(running, level))) return this.#read(running);
       if (level === 'none') level = 'weak';
     }
-    const mayOnlyRead = isReadOnly(request) || request.kind === 'request';
+    const mayOnlyRead = running.isReadOnly || request.kind === 'request';
     if (role !== 'leader' && !(mayOnlyRead && level === 'none'))
       return forward(backend, running, level);
     if (isTransactionStep(request.kind)) return runTransactionStep(backend, authorizer, running);
     if (request.kind === 'load-step') {
       running.enter('proposed');
-      return proposeLoadStep(backend, caller, loadStepOf(request));
+      return proposeLoadStep(backend, caller, request.step);
     }
-    const sql = request.kind === 'read-begin' ? undefined : await authorizer.authorize(running);
-    const onlyReads = mayOnlyRead && sql?.access === 'read' && !sql.hasPrepareError;
-    if (sql !== undefined && request.kind !== 'query' && !onlyReads)
+    if (!hasSql(running)) {
+      const { error } = await awaitLevel(backend, running, level);
+      if (error !== '') throw new CodedError('not_ready', error);
+      return this.#read(running);
+    }
+    const sql = await authorizer.authorize(running);
+    const onlyReads = mayOnlyRead && sql.access === 'read' && !sql.hasPrepareError;
+    if (request.kind !== 'query' && !onlyReads)
       return role === 'leader' ? write(backend, running, sql) : forward(backend, running, level);
     const { error, raftIndex } = await awaitLevel(backend, running, level);
-    if (error !== '' && sql === undefined) throw new CodedError('not_ready', error);
-    return error === '' ? { ...(await this.#read(running, sql)), raftIndex } : emptyResult(error);
+    if (error !== '') return emptyResult(error);
+    const result = await this.#reads.read(running, sql);
+    return raftIndex === 0 ? result : { ...result, raftIndex };
   }
 
   /** Whether this follower satisfies a level, after waiting for that if necessary. */
@@ -219,47 +220,45 @@ export class DataService {
   }
 
   /** Serves a request that needs only this node's readers. */
-  async #read(running: RunningRequest, sql?: AuthorizedSql): Promise<DataResult> {
+  async #read(running: RunningRequest): Promise<DataResult> {
     const { authorizer } = this.#options;
-    const { kind } = running.request;
-    if (kind === 'describe') return describe(authorizer, running, {});
-    if (kind !== 'read-begin')
-      return this.#reads.read(running, sql ?? (await authorizer.authorize(running)));
-    const snapshot = await this.#reads.openSnapshot(running);
-    return this.#readTransactions.begin(running.caller.user, snapshot);
+    if (!hasSql(running))
+      return this.#readTransactions.begin(
+        running.caller.user,
+        await this.#reads.openSnapshot(running),
+      );
+    if (running.request.kind === 'describe') return describe(authorizer, running, {});
+    return this.#reads.read(running, await authorizer.authorize(running));
   }
 
   /** Continues a read-only transaction or a libSQL stream. No kind of request can write here. */
   async #serveAtHolder(running: RunningRequest, holder: Holder): Promise<DataResult> {
     const { backend, authorizer } = this.#options;
-    const { kind } = running.request;
+    const { request, caller } = running;
     const isHere =
       holder.node === backend.holder.node && holder.apiServer === backend.holder.apiServer;
-    if (!isHere && running.caller.isForwarded !== true) return forward(backend, running, 'none');
-    if (kind === 'stream-save' || kind === 'stream-resume') return this.#keepStream(running);
-    if (kind === 'transaction-commit' || kind === 'transaction-rollback')
-      return this.#readTransactions.end(running);
+    if (!isHere && caller.isForwarded !== true) return forward(backend, running, 'none');
+    if (request.kind === 'stream-resume')
+      return resultOf(Buffer.from(this.#streams.resume(caller.user, request.baton)));
+    if (request.kind === 'stream-save') {
+      this.#streams.save(caller.user, request.baton, request.state);
+      return emptyResult();
+    }
+    if (!hasSql(running)) return this.#readTransactions.end(running);
     const snapshot = this.#readTransactions.enter(running);
-    if (kind === 'describe') return describe(authorizer, running, { snapshot: snapshot.id });
+    if (request.kind === 'describe')
+      return describe(authorizer, running, { snapshot: snapshot.id });
     const sql = await authorizer.authorizeInSnapshot(running, snapshot);
     return this.#reads.read(running, sql, snapshot);
   }
 
-  #keepStream({ caller, request }: RunningRequest): DataResult {
-    const baton = request.transactionId;
-    if (request.kind === 'stream-resume')
-      return resultOf(Buffer.from(this.#streams.resume(caller.user, baton)));
-    this.#streams.save(caller.user, baton, String(request.statements[0]?.positional[1]));
-    return emptyResult();
-  }
-
   /** Returns whether another attempt is safe and may succeed, after waiting for that. */
   async #waitToRetry(running: RunningRequest, error: unknown, retries: Retries): Promise<boolean> {
-    const { request, caller, elapsedMs } = running;
+    const { request, options, caller, elapsedMs } = running;
     if (error instanceof SchemaChanged) {
       this.#options.authorizer.advance(error.schemaIndex);
       retries.schemaChanges += 1;
-      const hasTime = elapsedMs < Math.min(request.timeoutMs, schemaRetryMs);
+      const hasTime = elapsedMs < Math.min(options.timeoutMs, schemaRetryMs);
       return hasTime || retries.schemaChanges < schemaAttemptsMin;
     }
     if (!(error instanceof CodedError) || error instanceof Redirect || caller.isForwarded === true)
@@ -267,16 +266,16 @@ export class DataService {
     if (error.code === 'database_locked') {
       // A load holds the write lock. The last attempt needs time of its own, or its outcome would
       // be unknown.
-      const hasTime = elapsedMs + lockedRetryMs < 0.8 * request.timeoutMs;
+      const hasTime = elapsedMs + lockedRetryMs < 0.8 * options.timeoutMs;
       if (!hasTime || isTransactionStep(request.kind) || caller.connection?.readable === false)
         return false;
       running.enter('waiting');
       return sleep(lockedRetryMs, true);
     }
-    const isSafe = isReadOnly(request) || (error.details.applied ?? 'no') === 'no';
+    const isSafe = running.isReadOnly || (error.details.applied ?? 'no') === 'no';
     if (!leadershipErrors.has(error.code) || !isSafe) return false;
     retries.leaderLostMs ??= elapsedMs;
-    const leftMs = Math.min(request.timeoutMs, retries.leaderLostMs + leaderWaitMs) - elapsedMs;
+    const leftMs = Math.min(options.timeoutMs, retries.leaderLostMs + leaderWaitMs) - elapsedMs;
     if (leftMs <= leaderRetryMs) return false;
     running.enter('waiting');
     await sleep(leaderRetryMs);

@@ -23,14 +23,15 @@ import {
 import type { Caller } from './caller.ts';
 import {
   accepted,
-  type DataRequestOptions,
+  type DataRequest,
   type DataResult,
   emptyResult,
   Redirect,
+  type RequestOptions,
   type RestOfResult,
-  requestDefaults,
   resultOf,
 } from './data-request.ts';
+import { messageOf, optionsOf, requestOf } from './forwarded-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 
 /**
@@ -43,27 +44,17 @@ export const forward = async (
   running: RunningRequest,
   level: Level,
 ): Promise<DataResult> => {
-  const { request, caller } = running;
+  const { request, options, caller } = running;
   const { leader } = backend.view;
-  if (holderOf(request.transactionId) === undefined) {
+  if (running.holder === undefined) {
     if (caller.isForwarded === true)
       throw new CodedError('not_leader', 'This node is not the leader');
     if (leader === undefined) throw new CodedError('no_leader', 'leader not found');
-    if (request.redirect) throw new Redirect(leader.apiUrl);
+    if (options.redirect) throw new Redirect(leader.apiUrl);
   }
   running.enter('forwarded');
-  const waitMs = request.forwardedMs ?? request.timeoutMs;
-  const message: ForwardRequest = {
-    ...request,
-    level,
-    user: caller.user,
-    tokenId: caller.tokenId,
-    requestId: caller.requestId,
-    clientAddress: caller.address,
-    timeoutMs: Math.max(1, Math.ceil(waitMs - running.elapsedMs)),
-    linearizableTimeoutMs: Math.ceil(request.linearizableTimeoutMs),
-    dbTimeoutMs: Math.ceil(request.dbTimeoutMs ?? 0),
-  };
+  const waitMs = options.forwardedMs ?? options.timeoutMs;
+  const message = messageOf(running, level, waitMs - running.elapsedMs);
   const first = await exchange(backend, message);
   if (first.resultId === '') {
     // Rows go only to a caller who may still read them.
@@ -98,13 +89,14 @@ type ForwardedChunk = DataResult & { readonly resultId: string };
 
 const exchange = async (backend: Backend, request: ForwardRequest): Promise<ForwardedChunk> => {
   const reply = await backend.forward(request);
-  const holder = holderOf(request.transactionId);
-  if (reply.kind === 'refused' && reply.code === 'unreachable' && holder !== undefined) {
+  const isUnreachable = reply.kind === 'refused' && reply.code === 'unreachable';
+  const holder = isUnreachable ? holderOf(request.transactionId) : undefined;
+  if (holder !== undefined) {
     const message = `The snapshot of this read is on the node ${holder.node}, which cannot be reached; start again`;
     throw new CodedError('transaction_ended', message);
   }
-  const { status, ...chunk } = accepted(reply);
-  if (status !== 200) throw errorFromLeader(chunk.json);
+  const chunk = accepted(reply);
+  if (chunk.status !== 200) throw errorFromLeader(chunk.json);
   return chunk;
 };
 
@@ -123,7 +115,9 @@ const errorFromLeader = (json: Uint8Array): CodedError => {
 
 export interface ForwardedOptions {
   readonly auth: Pick<Auth, 'currentPrincipal'>;
-  readonly data: { run(caller: Caller, request: DataRequestOptions): Promise<DataResult> };
+  readonly data: {
+    run(caller: Caller, request: DataRequest, options: RequestOptions): Promise<DataResult>;
+  };
   readonly holder: Holder;
   /** host:port of this node's peer port. */
   readonly peerAddress: string;
@@ -145,27 +139,37 @@ export class ForwardedRequests {
 
   /** Serves an encoded ForwardRequest, and returns an encoded ForwardReply. Never rejects. */
   async serve(bytes: Uint8Array): Promise<Uint8Array> {
-    const { holder, peerAddress, nowMs } = this.#options;
+    const { data, holder, peerAddress: servedBy, nowMs } = this.#options;
     const startedMs = nowMs();
     let requestId = '';
     try {
-      const request = decodeForwardRequest(bytes);
-      requestId = request.requestId;
-      const continues = request.kind === 'result-next' || request.kind === 'result-close';
-      const { rest, ...result } = await (continues ? this.#continue(request) : this.#run(request));
-      if (result.json.length > payloadBytesMax) {
+      const message = decodeForwardRequest(bytes);
+      requestId = message.requestId;
+      const request = requestOf(message);
+      const { json, error, raftIndex, warning, rest } = await (request === undefined
+        ? this.#continue(message)
+        : data.run(this.#callerOf(message), request, optionsOf(message)));
+      if (json.length > payloadBytesMax) {
         rest?.close();
-        const applied = request.kind !== 'query' && result.raftIndex > 0 ? 'yes' : 'no';
+        const applied = message.kind !== 'query' && raftIndex > 0 ? 'yes' : 'no';
         throw new CodedError('result_too_large', tooLargeMessage, { applied });
       }
       let resultId = '';
       if (rest !== undefined) {
-        resultId = continues ? request.transactionId : newHeldId(holder, cryptoRandom);
+        resultId = request === undefined ? message.transactionId : newHeldId(holder, cryptoRandom);
         this.#results.set(resultId, rest);
-      } else if (continues) this.#results.delete(request.transactionId);
+      } else if (request === undefined) this.#results.delete(message.transactionId);
       const microseconds = Math.round((nowMs() - startedMs) * 1000);
-      const servedBy = peerAddress;
-      return encodeForwardReply({ ...result, resultId, status: 200, servedBy, microseconds });
+      return encodeForwardReply({
+        status: 200,
+        json,
+        error,
+        raftIndex,
+        warning,
+        resultId,
+        servedBy,
+        microseconds,
+      });
     } catch (error) {
       const { applied = error instanceof CodedError ? 'no' : 'unknown', ...response } =
         errorResponseFrom(error);
@@ -179,24 +183,17 @@ export class ForwardedRequests {
     }
   }
 
-  #run(request: ForwardRequest): Promise<DataResult> {
-    const { auth, data } = this.#options;
-    const { user, tokenId, requestId, clientAddress: address } = request;
-    const caller: Caller = {
+  #callerOf({ user, tokenId, requestId, clientAddress: address }: ForwardRequest): Caller {
+    return {
       user,
       tokenId,
       address,
       requestId,
-      principal: () => auth.currentPrincipal(user, tokenId, address),
+      principal: () => this.#options.auth.currentPrincipal(user, tokenId, address),
       // The forwarding node records it, together with the credential.
       recordDenial: () => undefined,
       isForwarded: true,
     };
-    return data.run(caller, {
-      ...request,
-      linearizableTimeoutMs: request.linearizableTimeoutMs || requestDefaults.linearizableTimeoutMs,
-      dbTimeoutMs: request.dbTimeoutMs || undefined,
-    });
   }
 
   /** Only the forwarding node knows the ID. Each chunk needs the rights of the first request. */

@@ -10,7 +10,6 @@ import { accessCheckMs, loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '
 import { loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
 import type { LoadableFile, LoadJob } from '#protocol/backend.ts';
 import {
-  encodeLoadStep,
   type LoadStep,
   loadChunkBytesMax,
   loadExpiryMs,
@@ -18,7 +17,7 @@ import {
 } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { type Caller, checkAccess } from './caller.ts';
-import type { DataResult } from './data-request.ts';
+import { type DataResult, defaultOptions } from './data-request.ts';
 import type { DataService } from './data-service.ts';
 
 export interface LoadOptions {
@@ -34,6 +33,8 @@ interface LoadServices {
   readonly data: DataService;
   readonly nowMs: () => number;
 }
+
+const stepOptions = { ...defaultOptions, timeoutMs: loadStepDeadlineMs };
 
 /** @throws CodedError; nothing was changed unless its `applied` says otherwise */
 export const load = async (
@@ -55,12 +56,7 @@ export const load = async (
       return await runText(data, caller, plan.text, options.timings);
     }
     const replication = new LoadReplication(caller, nowMs, (step) =>
-      data.run(caller, {
-        kind: 'load-step',
-        texts: [''],
-        statements: [{ text: 0, positional: [encodeLoadStep(step)], named: [] }],
-        timeoutMs: loadStepDeadlineMs,
-      }),
+      data.run(caller, { kind: 'load-step', step }, stepOptions),
     );
     const file =
       plan.kind === 'extend'
@@ -103,13 +99,10 @@ const runText = async (
   timings: boolean,
 ): Promise<DataResult> => {
   try {
-    const result = await data.run(caller, {
-      kind: 'load',
-      texts: [text],
-      statements: [{ text: 0, positional: [], named: [] }],
-      render: renderBits.wanted | (timings ? renderBits.timings : 0),
-      timeoutMs: loadStepDeadlineMs,
-    });
+    const statements = [{ text: 0, positional: [], named: [] }];
+    const render = renderBits.wanted | (timings ? renderBits.timings : 0);
+    const request = { kind: 'load', texts: [text], statements } as const;
+    const result = await data.run(caller, request, { ...stepOptions, render });
     // The text is known to be complete. If a statement failed, that says why COMMIT was not
     // reached.
     const hasFailed = Buffer.from(result.json.subarray(0, 9)).toString() === '{"error":';

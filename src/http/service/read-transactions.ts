@@ -5,7 +5,7 @@ import { CodedError } from '#errors.ts';
 import type { Backend, ReadSnapshot } from '#http/backend.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { newHeldId } from '#protocol/forward.ts';
-import { type DataResult, isHrana, jsonResult } from './data-request.ts';
+import { continuedId, type DataResult, isHrana, jsonResult } from './data-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 
 /** `db.transactionIdleMs` and `db.transactionTotalMs`. */
@@ -51,7 +51,7 @@ export class ReadTransactions {
 
   /** Returns the snapshot for a step, which lasts as long as `running`. @throws CodedError */
   enter(running: RunningRequest): ReadSnapshot {
-    const id = running.request.transactionId;
+    const id = continuedId(running.request);
     const transaction = this.#find(running);
     if (transaction.step === running) return transaction.snapshot;
     if (transaction.step !== undefined) {
@@ -69,16 +69,18 @@ export class ReadTransactions {
 
   /** Commits or rolls back, which differ only in the response. @throws CodedError */
   end(running: RunningRequest): DataResult {
-    const { transactionId, kind } = running.request;
+    const { request } = running;
     const { step } = this.#find(running);
     step?.abort(new CodedError('transaction_ended', 'the client has ended this transaction'));
-    this.#close(transactionId);
-    return jsonResult({ state: kind === 'transaction-commit' ? 'committed' : 'rolled_back' });
+    this.#close(continuedId(request));
+    return jsonResult({
+      state: request.kind === 'transaction-commit' ? 'committed' : 'rolled_back',
+    });
   }
 
   /** An ID is valid only for the user who began the transaction. */
   #find(running: RunningRequest): OpenTransaction {
-    const { transactionId } = running.request;
+    const transactionId = continuedId(running.request);
     const transaction = this.#open.get(transactionId);
     if (transaction?.user === running.caller.user) return transaction;
     const reason = this.#expired.get(transactionId);
@@ -111,8 +113,8 @@ export class ReadTransactions {
 }
 
 /** Hrana has an error code of its own for a transaction that ran out of time. */
-const expiryError = ({ request }: RunningRequest, reason: string): CodedError =>
+const expiryError = ({ options }: RunningRequest, reason: string): CodedError =>
   new CodedError(
-    isHrana(request) ? 'timeout' : 'transaction_ended',
+    isHrana(options) ? 'timeout' : 'transaction_ended',
     `the read-only transaction was ended, because ${reason}`,
   );

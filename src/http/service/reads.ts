@@ -14,13 +14,13 @@ import { renderBits } from '#protocol/outcome.ts';
 import type { AuthorizedSql } from './authorize.ts';
 import {
   accepted,
-  type DataRequest,
   type DataResult,
   isHrana,
+  type RequestOptions,
   resultOf,
   SchemaChanged,
 } from './data-request.ts';
-import type { RunningRequest } from './running-requests.ts';
+import type { RunningRequest, RunningSql } from './running-requests.ts';
 import { commandOf } from './writes.ts';
 
 /** The configured limits of reads. */
@@ -42,13 +42,13 @@ export const awaitLevel = async (
   running: RunningRequest,
   level: Level,
 ): Promise<LevelOutcome> => {
-  const { request } = running;
+  const { options } = running;
   const { appliedIndex, inheritedIndex } = backend.view;
   if (level === 'none')
-    return { error: isStale(backend, request) ? 'stale read' : '', raftIndex: 0 };
+    return { error: isStale(backend, options) ? 'stale read' : '', raftIndex: 0 };
   if (level !== 'weak' || leaderSilentMs(backend) > 0) {
     running.enter('waiting');
-    const waitMs = request.linearizableTimeoutMs;
+    const waitMs = options.linearizableTimeoutMs;
     const kind = level === 'strong' ? level : 'linearizable';
     const { index } = accepted(await backend.readIndex(kind, Math.max(waitMs, confirmMsMin)));
     if (!(await backend.whenApplied(index, waitMs)))
@@ -78,15 +78,13 @@ export class Reads {
    * @throws CodedError, SchemaChanged
    */
   async read(
-    running: RunningRequest,
+    running: RunningSql,
     sql: AuthorizedSql,
     transaction?: ReadSnapshot,
   ): Promise<DataResult> {
-    const { request } = running;
-    const deadlineMs = this.#deadlineMs(running);
-    const reply = await this.#start(running, sql, { deadlineMs, snapshot: transaction?.id });
-    if (reply.kind === 'refused' && reply.code === 'timeout' && !isHrana(request))
-      return resultOf(timeoutResults(request));
+    const reply = await this.#start(running, sql, transaction?.id);
+    if (reply.kind === 'refused' && reply.code === 'timeout' && !isHrana(running.options))
+      return resultOf(timeoutResults(running));
     const rows = accepted(reply);
     const { snapshot, schemaIndex } = rows;
     const closeOwnSnapshot = (): void => {
@@ -109,31 +107,35 @@ export class Reads {
 
   /** Opens a snapshot, which the caller must close. @throws CodedError */
   async openSnapshot(running: RunningRequest): Promise<ReadSnapshot> {
-    const options = { deadlineMs: this.#deadlineMs(running), beginsTransaction: true };
-    const { snapshot: id, schemaIndex } = accepted(await this.#start(running, noSql, options));
+    const { snapshot: id, schemaIndex } = accepted(await this.#start(running, noSql));
     invariant(id !== undefined, 'a reader keeps the snapshot of a transaction');
     return { id, schemaIndex };
   }
 
   #start(
-    { request, caller, signal }: RunningRequest,
+    running: RunningRequest,
     sql: Parameters<typeof commandOf>[1],
-    options: { deadlineMs: number; snapshot?: string | undefined; beginsTransaction?: boolean },
+    snapshot?: string,
   ): ReturnType<Backend['read']> {
+    const { request, options, caller } = running;
+    const deadlineMs = this.#deadlineMs(running);
     if (this.#backend.view.quarantined)
       throw new CodedError('replica_differs', replicaDiffersMessage);
+    const transaction = 'transaction' in request && request.transaction;
     const read = {
       user: caller.user,
       requestId: caller.requestId,
-      mayBeStale: request.level === 'none' && request.freshnessMs === 0,
+      mayBeStale: options.level === 'none' && options.freshnessMs === 0,
       texts: sql.texts,
-      command: commandOf(caller, sql, { transaction: request.transaction }),
-      render: request.render,
+      command: commandOf(caller, sql, { transaction }),
+      render: options.render,
       rowsMax: this.#limits.rowsMax,
       bytesMax: this.#limits.bytesMax,
-      ...options,
+      deadlineMs,
+      snapshot,
+      beginsTransaction: request.kind === 'read-begin',
     };
-    return this.#backend.read(read, signal);
+    return this.#backend.read(read, running);
   }
 
   /** @param earlierMs what the reader has spent on earlier chunks */
@@ -147,7 +149,7 @@ export class Reads {
       const deadlineMs = this.#deadlineMs(running) - spentMs;
       if (deadlineMs <= 0) throw new CodedError('timeout', timeoutMessage);
       const job = { user, requestId, snapshot, deadlineMs: Math.max(deadlineMs, chunkMsMin) };
-      const chunk = accepted(await this.#backend.readMore(job, running.signal));
+      const chunk = accepted(await this.#backend.readMore(job, running));
       // Rows go only to a caller who may still read them.
       running.enter('reading');
       return this.#resultOf(running, chunk, spentMs);
@@ -158,7 +160,7 @@ export class Reads {
   /** Begins a step of reading, and returns the time limit of the whole read. */
   #deadlineMs(running: RunningRequest): number {
     const userMs = running.enter('reading').limits.statement_deadline_ms ?? Infinity;
-    return Math.min(this.#limits.deadlineMs, userMs, running.request.dbTimeoutMs ?? Infinity);
+    return Math.min(this.#limits.deadlineMs, userMs, running.options.dbTimeoutMs ?? Infinity);
   }
 }
 
@@ -173,7 +175,7 @@ const timeoutMessage =
 const replicaDiffersMessage =
   'This replica differs from the others; send the request to another node';
 
-const isStale = (backend: Backend, { freshnessMs, freshnessStrict }: DataRequest): boolean => {
+const isStale = (backend: Backend, { freshnessMs, freshnessStrict }: RequestOptions): boolean => {
   if (freshnessMs === 0) return false;
   if (leaderSilentMs(backend) > freshnessMs) return true;
   const { role, dataAgeMs } = backend.view;
@@ -183,8 +185,8 @@ const isStale = (backend: Backend, { freshnessMs, freshnessStrict }: DataRequest
 };
 
 /** The result after the reader was killed: rqlite's timeout error for every statement. */
-const timeoutResults = ({ render, statements }: DataRequest): Buffer => {
-  const associative = (render & renderBits.associative) !== 0;
+const timeoutResults = ({ request, options }: RunningSql): Buffer => {
+  const associative = (options.render & renderBits.associative) !== 0;
   const entry = associative ? '{"rows":[],"error":"query timeout"}' : '{"error":"query timeout"}';
-  return Buffer.from(statements.map(() => entry).join(','));
+  return Buffer.from(request.statements.map(() => entry).join(','));
 };

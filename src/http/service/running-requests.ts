@@ -9,13 +9,16 @@ import { MemoryBudget } from '#http/memory-budget.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
 import { Slab } from '#io/slab.ts';
 import { apiServerInFlightBytesMax, payloadBytesMax, resultIdleMs } from '#limits.ts';
-import { holderOf, isReadOnly } from '#protocol/forward.ts';
+import type { JobSignal } from '#protocol/backend.ts';
+import { type Holder, holderOf } from '#protocol/forward.ts';
 import { type Caller, requireAccess } from './caller.ts';
 import {
+  continuedId,
   type DataRequest,
-  loadStepOf,
+  permissionsByKind,
+  type RequestOptions,
   type RestOfResult,
-  requiredPermissions,
+  type SqlRequest,
 } from './data-request.ts';
 
 /** The result of an attempt to kill a request. */
@@ -24,14 +27,26 @@ export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
 /** An entry of the slow request log. */
 export type SlowRequest = Omit<RunningQuery, 'state'>;
 
-export class RunningRequest {
+export type RunningSql = RunningRequest & { readonly request: SqlRequest };
+
+export const hasSql = (running: RunningRequest): running is RunningSql =>
+  'texts' in running.request;
+
+/** It is also the signal that cancels its job in a reader. It has at most one at a time. */
+export class RunningRequest implements JobSignal {
   readonly caller: Caller;
   readonly request: DataRequest;
+  readonly options: RequestOptions;
+  /** The API server that has its read-only transaction or its stream. */
+  readonly holder: Holder | undefined;
+  /** It can never reach the writer. */
+  readonly isReadOnly: boolean;
+  aborted = false;
   /** A `proposed` request is with the node process, a `forwarded` one with the leader. */
   state: RunningQuery['state'] = 'waiting';
   /** Why the request was stopped, if it was. */
   stoppedBy: CodedError | undefined;
-  readonly #abort = new AbortController();
+  #cancelJob: (() => void) | undefined;
   /** Fails the step in progress. */
   #interrupt: ((reason: CodedError) => void) | undefined;
   /** Undefined once the request has ended. */
@@ -41,10 +56,16 @@ export class RunningRequest {
   readonly #startedMs: number;
   /** Throws unless these rights allow the statements, once they are known. */
   #checkStatements: ((principal: Principal) => void) | undefined;
+  /** The rights that passed the last check. */
+  #principal: Principal | undefined;
 
-  constructor(caller: Caller, request: DataRequest, nowMs: () => number) {
+  constructor(caller: Caller, request: DataRequest, options: RequestOptions, nowMs: () => number) {
     this.caller = caller;
     this.request = request;
+    this.options = options;
+    this.holder = holderOf(continuedId(request));
+    this.isReadOnly =
+      request.kind === 'query' || request.kind === 'read-begin' || this.holder !== undefined;
     this.#nowMs = nowMs;
     this.#startedMs = nowMs();
   }
@@ -53,9 +74,12 @@ export class RunningRequest {
     return this.#nowMs() - this.#startedMs;
   }
 
-  /** Cancels the request's jobs in readers. */
-  get signal(): AbortSignal {
-    return this.#abort.signal;
+  addEventListener(_type: 'abort', cancelJob: () => void): void {
+    this.#cancelJob = cancelJob;
+  }
+
+  removeEventListener(_type: 'abort', cancelJob: () => void): void {
+    if (this.#cancelJob === cancelJob) this.#cancelJob = undefined;
   }
 
   /** For how long the client has left a chunk of the result untaken. */
@@ -65,8 +89,7 @@ export class RunningRequest {
 
   /** Whether another process may be applying the request, so that only its reply can end it. */
   get mayBeApplied(): boolean {
-    const isForwardedWrite = this.state === 'forwarded' && !isReadOnly(this.request);
-    return this.state === 'proposed' || isForwardedWrite;
+    return this.state === 'proposed' || (this.state === 'forwarded' && !this.isReadOnly);
   }
 
   /** Begins the next step, and returns the rights for it. @throws CodedError if there are none */
@@ -78,8 +101,8 @@ export class RunningRequest {
 
   /** Adds a condition on the caller's rights, which must hold from now on. @throws CodedError */
   restrict(checkStatements: (principal: Principal) => void): void {
+    checkStatements(this.#principal ?? this.checkAccess());
     this.#checkStatements = checkStatements;
-    this.checkAccess();
   }
 
   /** @throws CodedError if the request may not continue */
@@ -87,8 +110,11 @@ export class RunningRequest {
     if (releasesWriter(this.request)) return nobody;
     const reason = this.stoppedBy ?? this.caller.killedBy;
     if (reason !== undefined) throw reason;
-    const principal = requireAccess(this.caller, requiredPermissions(this.request));
-    this.#checkStatements?.(principal);
+    const permissions = permissionsByKind[this.isReadOnly ? 'query' : this.request.kind];
+    const principal = requireAccess(this.caller, permissions);
+    // A principal never changes: other rights are another object.
+    if (principal !== this.#principal) this.#checkStatements?.(principal);
+    this.#principal = principal;
     return principal;
   }
 
@@ -132,7 +158,8 @@ export class RunningRequest {
     if (this.#cleanups === undefined) return;
     this.stoppedBy = reason;
     this.#interrupt?.(reason);
-    this.#abort.abort(reason);
+    this.aborted = true;
+    this.#cancelJob?.();
     this.end();
   }
 }
@@ -142,7 +169,7 @@ const resultClosed = new CodedError('killed', 'The rest of the result was discar
 /** A caller who has lost access must still give up its transaction, or its load's write lock. */
 const releasesWriter = (request: DataRequest): boolean =>
   request.kind === 'transaction-rollback' ||
-  (request.kind === 'load-step' && loadStepOf(request)?.kind === 'abandon');
+  (request.kind === 'load-step' && request.step.kind === 'abandon');
 
 const nobody = new Principal('', { permissions: new Set() });
 
@@ -172,10 +199,10 @@ export class RunningRequests {
   }
 
   /** Admits a request, and tracks it until it ends. @throws CodedError */
-  admit(caller: Caller, request: DataRequest): RunningRequest {
-    const running = new RunningRequest(caller, request, this.#options.nowMs);
+  admit(caller: Caller, request: DataRequest, options: RequestOptions): RunningRequest {
+    const running = new RunningRequest(caller, request, options, this.#options.nowMs);
     running.checkAccess();
-    const size = this.#reserveSql(caller, request);
+    const size = 'texts' in request ? this.#reserveSql(caller, request) : 0;
     const slot = this.#running.put(running);
     this.#timer ??= setInterval(() => this.check(), accessCheckMs).unref();
     running.onEnd(() => {
@@ -232,15 +259,14 @@ export class RunningRequests {
   #stop(running: RunningRequest, reason: CodedError): void {
     const { backend } = this.#options;
     const { requestId } = running.caller;
-    if (running.state === 'forwarded')
-      backend.abandon(requestId, holderOf(running.request.transactionId)?.node);
+    if (running.state === 'forwarded') backend.abandon(requestId, running.holder?.node);
     if (running.state === 'proposed') backend.kill(requestId).catch(() => undefined);
     if (running.mayBeApplied) running.stoppedBy = reason;
     else running.abort(reason);
   }
 
   /** A text counts each time that it is used, because it may be authorized and run each time. */
-  #reserveSql({ user }: Caller, { texts, statements }: DataRequest): number {
+  #reserveSql({ user }: Caller, { texts, statements }: SqlRequest): number {
     const size = statements.reduce((sum, { text }) => sum + (texts[text]?.length ?? 0), 0);
     if (size > payloadBytesMax) {
       const message = `The statements have more than ${payloadBytesMax} characters of SQL; split them`;
@@ -270,13 +296,14 @@ export class RunningRequests {
   }
 
   #describe({ caller, request, elapsedMs }: RunningRequest): SlowRequest {
+    const sql = 'texts' in request ? request : undefined;
     return {
       id: caller.requestId,
       user: caller.user,
       address: caller.address,
       kind: request.kind,
-      text: redactSql(request.texts[0] ?? '', this.#options.doubleQuotedStrings),
-      statements: request.statements.length,
+      text: redactSql(sql?.texts[0] ?? '', this.#options.doubleQuotedStrings),
+      statements: sql?.statements.length ?? 0,
       ms: Math.round(elapsedMs),
     };
   }

@@ -4,14 +4,13 @@
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
-import { invariant, unreachable } from '#invariant.ts';
-import type { AuthorizationOptions } from '#protocol/authorization.ts';
+import { InvariantError, invariant } from '#invariant.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import type { ForwardKind } from '#protocol/forward.ts';
 import type { TransactionAction, TransactionReply } from '#transactions/transactions.ts';
-import type { AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
+import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
 import {
   accepted,
+  continuedId,
   type DataRequest,
   type DataResult,
   isHrana,
@@ -19,13 +18,14 @@ import {
   resultOf,
   SchemaChanged,
 } from './data-request.ts';
-import type { RunningRequest } from './running-requests.ts';
+import { hasSql, type RunningRequest, type RunningSql } from './running-requests.ts';
 import { commandOf, timeoutsOf } from './writes.ts';
 
 type AcceptedReply = Exclude<TransactionReply, BackendRefusal>;
+type TransactionState = Extract<TransactionReply, { readonly kind: 'state' }>;
 
 /** Whether a request is a step of an interactive transaction or of a Hrana stream. */
-export const isTransactionStep = (kind: ForwardKind): boolean =>
+export const isTransactionStep = (kind: DataRequest['kind']): boolean =>
   kind.startsWith('transaction-') || kind.startsWith('stream-') || kind === 'describe';
 
 /** @throws CodedError, SchemaChanged */
@@ -34,55 +34,97 @@ export const runTransactionStep = async (
   authorizer: RequestAuthorizer,
   running: RunningRequest,
 ): Promise<DataResult> => {
-  const { request, caller } = running;
-  const { kind, transactionId: id, render } = request;
-  if (kind === 'describe')
-    return describe(authorizer, running, id === '' ? {} : await inspect(backend, running));
-  if (kind !== 'transaction-run')
-    return resultOfStep(await transact(backend, running, actionOf(request)));
-  const { revision, ...state } = await inspect(backend, running);
-  const sql = await authorizer.authorize(running, state);
-  // In Hrana a failed statement undoes only what it would undo in SQLite.
-  const command = commandOf(caller, sql, { transaction: !isHrana(request) });
-  const timeouts = timeoutsOf(request, sql, running.enter('authorizing'));
-  const action = { kind: 'run', id, revision, command, render, ...timeouts } as const;
-  const reply = await transact(backend, running, action);
+  if (!hasSql(running))
+    return resultOfStep(await transact(backend, running, actionOf(running.request)));
+  const { kind, transactionId } = running.request;
+  if (kind === 'transaction-run') return runStatements(backend, authorizer, running);
+  return describe(
+    authorizer,
+    running,
+    transactionId === undefined ? {} : connectionOf(await inspect(backend, running)),
+  );
+};
+
+/**
+ * Few transactions change the schema, so a step is first authorized for the committed one. If that
+ * is wrong, the node runs nothing and returns the state of the transaction.
+ */
+const runStatements = async (
+  backend: Backend,
+  authorizer: RequestAuthorizer,
+  running: RunningSql,
+): Promise<DataResult> => {
+  const guess = await authorizer.authorize(running, { prefix: [] }).catch(unlessRefusal);
+  let reply = await (guess === undefined
+    ? inspect(backend, running)
+    : run(backend, running, guess));
+  if (reply.kind === 'state') {
+    const sql = await authorizer.authorize(running, connectionOf(reply));
+    reply = await run(backend, running, sql, reply.revision);
+  }
   if (reply.kind === 'schema-changed') throw new SchemaChanged(reply.schemaIndex);
-  const isRolledBack = reply.kind === 'ran' && !reply.open && isHrana(request);
-  return {
-    ...resultOfStep(reply),
-    error: isRolledBack ? 'the statement ended its transaction' : '',
-  };
+  invariant(reply.kind === 'ran', 'a step with a revision must run or be refused');
+  const isRolledBack = !reply.open && isHrana(running.options);
+  return resultOf(reply.json, 0, isRolledBack ? 'the statement ended its transaction' : '');
+};
+
+/** The transaction's own schema may allow what the committed one does not. */
+const unlessRefusal = (error: unknown): undefined => {
+  const code = error instanceof CodedError ? error.code : undefined;
+  if (code !== 'statement_refused' && code !== 'permission_denied') throw error;
+};
+
+const run = (
+  backend: Backend,
+  running: RunningSql,
+  sql: AuthorizedSql,
+  revision?: number,
+): Promise<AcceptedReply> => {
+  const { request, options, caller } = running;
+  return transact(backend, running, {
+    kind: 'run',
+    id: continuedId(request),
+    revision,
+    foreignKeys: request.foreignKeys,
+    // In Hrana a failed statement undoes only what it would undo in SQLite.
+    command: commandOf(caller, sql, { transaction: !isHrana(options) }),
+    render: options.render,
+    ...timeoutsOf(running, sql, running.checkAccess()),
+  });
 };
 
 /** The result columns of a statement, or its error. @throws CodedError */
 export const describe = async (
   authorizer: RequestAuthorizer,
-  running: RunningRequest,
+  running: RunningSql,
   connection: AuthorizeOptions,
 ): Promise<DataResult> => {
   const { description } = await authorizer.authorize(running, { ...connection, describe: true });
   return jsonResult(description ?? []);
 };
 
-/** A step is authorized with the settings of its transaction, whatever its request says. */
-const inspect = async (
-  backend: Backend,
-  running: RunningRequest,
-): Promise<AuthorizationOptions & { readonly revision: number }> => {
-  const id = running.request.transactionId;
+const inspect = async (backend: Backend, running: RunningSql): Promise<TransactionState> => {
+  const id = continuedId(running.request);
   const state = await transact(backend, running, { kind: 'inspect', id });
   invariant(state.kind === 'state', 'inspecting a transaction must return its state');
-  return { revision: state.revision, prefix: state.prefix, foreignKeys: state.foreignKeys };
+  return state;
 };
 
+/** A step is authorized with the settings of its transaction, whatever its request says. */
+const connectionOf = ({ prefix, foreignKeys }: TransactionState): AuthorizeOptions => ({
+  prefix,
+  foreignKeys,
+});
+
 const actionOf = (request: DataRequest): TransactionAction => {
-  const { kind, transactionId: id, idempotencyKey: key, foreignKeys, statements } = request;
-  if (kind === 'transaction-open') return { kind: 'open', foreignKeys };
-  if (kind === 'transaction-commit') return { kind: 'commit', id, key };
-  if (kind !== 'stream-save' && kind !== 'stream-resume') return { kind: 'rollback', id };
-  const [baton, state = ''] = statements[0]?.positional ?? [];
-  return { kind, baton: String(baton), state: String(state) };
+  const { kind } = request;
+  if (kind === 'transaction-open') return { kind: 'open', foreignKeys: request.foreignKeys };
+  if (kind === 'stream-save') return request;
+  if (kind === 'stream-resume') return { kind, baton: request.baton, state: '' };
+  const id = continuedId(request);
+  return kind === 'transaction-commit'
+    ? { kind: 'commit', id, key: request.idempotencyKey ?? '' }
+    : { kind: 'rollback', id };
 };
 
 const transact = async (
@@ -92,10 +134,10 @@ const transact = async (
 ): Promise<AcceptedReply> => {
   const { user, requestId } = running.caller;
   running.enter('proposed');
-  const step = { ...action, user, requestId, deadlineMs: proposeDeadlineMs };
+  const step = { user, requestId, deadlineMs: proposeDeadlineMs, ...action };
   const reply = await backend.transact(step);
   // Hrana has an error code of its own for a transaction that ran out of time.
-  const timedOut = reply.kind === 'refused' && reply.expired === true && isHrana(running.request);
+  const timedOut = reply.kind === 'refused' && reply.expired === true && isHrana(running.options);
   return accepted<AcceptedReply>(timedOut ? { ...reply, code: 'timeout' } : reply);
 };
 
@@ -108,22 +150,13 @@ const resultOfStep = (reply: AcceptedReply): DataResult => {
         total_ms: reply.totalMs,
         block_ms: reply.blockMs,
       });
-    case 'state':
-      return jsonResult({ state: 'open' });
     case 'stream':
       return resultOf(Buffer.from(reply.state));
-    case 'ran':
-      return resultOf(reply.json);
     case 'committed':
       return jsonResult({ state: 'committed', raft_index: reply.index }, reply.index);
     case 'rolled-back':
       return jsonResult({ state: 'rolled_back' });
-    case 'schema-changed':
-      throw new CodedError(
-        'schema_changed',
-        'The schema changed after the statements were authorized; send them again',
-      );
     default:
-      return unreachable(reply);
+      throw new InvariantError(`only a step with statements has the reply ${reply.kind}`);
   }
 };

@@ -6,7 +6,7 @@ import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
-import type { Command, Idempotency } from '#protocol/command.ts';
+import type { Idempotency } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
@@ -16,12 +16,12 @@ import type { AuthorizedSql } from './authorize.ts';
 import type { Caller } from './caller.ts';
 import {
   accepted,
-  type DataRequest,
   type DataResult,
   resultOf,
   SchemaChanged,
+  type SqlRequest,
 } from './data-request.ts';
-import type { RunningRequest } from './running-requests.ts';
+import type { RunningRequest, RunningSql } from './running-requests.ts';
 
 const unorderedLimitWarning =
   'limit_unordered: LIMIT without ORDER BY on a unique key; which rows it takes may change with the query plan';
@@ -29,27 +29,25 @@ const unorderedLimitWarning =
 /** Resolves when the write is committed and applied here. @throws CodedError, SchemaChanged */
 export const write = async (
   backend: Backend,
-  running: RunningRequest,
+  running: RunningSql,
   sql: AuthorizedSql,
 ): Promise<DataResult> => {
   const { request, caller } = running;
-  const { transaction, foreignKeys, idempotencyKey, render } = request;
-  const idempotency = idempotencyKey === '' ? {} : { idempotency: idempotencyOf(request) };
-  const command = commandOf(caller, sql, { transaction, foreignKeys, ...idempotency });
-  const principal = running.enter('proposed');
+  const command = commandOf(caller, sql, request, idempotencyOf(running));
+  const { long, userTimeoutMs, dbTimeoutMs } = timeoutsOf(running, sql, running.enter('proposed'));
   const reply = await backend.propose({
     command,
-    render,
+    render: running.options.render,
     user: caller.user,
     requestId: caller.requestId,
-    ...timeoutsOf(request, sql, principal),
+    long,
+    userTimeoutMs,
+    dbTimeoutMs,
     frees: sql.frees,
     deadlineMs: proposeDeadlineMs,
   });
-  const result = {
-    ...resultOfProposal(reply),
-    warning: sql.unordered ? unorderedLimitWarning : '',
-  };
+  const outcome = resultOfProposal(reply);
+  const result = sql.unordered ? { ...outcome, warning: unorderedLimitWarning } : outcome;
   return sql.vacuum ? vacuum(backend, caller, result) : result;
 };
 
@@ -77,10 +75,9 @@ const vacuum = async (
 export const proposeLoadStep = async (
   backend: Pick<Backend, 'propose'>,
   { user, requestId }: Pick<Caller, 'user' | 'requestId'>,
-  step: LoadStep | undefined,
+  step: LoadStep,
 ): Promise<DataResult> => {
-  if (step?.user !== user)
-    throw new CodedError('bad_request', 'this step of a load cannot be read');
+  if (step.user !== user) throw new CodedError('bad_request', 'this step of a load cannot be read');
   const reply = await backend.propose({
     command: encodeLoadStep(step),
     render: renderBits.wanted,
@@ -100,35 +97,31 @@ export const proposeLoadStep = async (
  */
 export const commandOf = (
   { user, requestId }: Caller,
-  {
-    texts,
-    statements,
-    schemaIndex,
-    access,
-  }: Pick<AuthorizedSql, 'texts' | 'statements' | 'schemaIndex' | 'access'>,
-  fields: Pick<Command, 'transaction' | 'foreignKeys' | 'idempotency'>,
-): Buffer => {
-  const changesSchema = access === 'schema';
-  return encodeCommand({
-    texts,
-    statements,
-    schemaIndex,
-    changesSchema,
+  sql: Pick<AuthorizedSql, 'texts' | 'statements' | 'schemaIndex' | 'access'>,
+  { transaction = false, foreignKeys }: Pick<SqlRequest, 'transaction' | 'foreignKeys'>,
+  idempotency?: Idempotency,
+): Buffer =>
+  encodeCommand({
+    texts: sql.texts,
+    statements: sql.statements,
+    schemaIndex: sql.schemaIndex,
+    changesSchema: sql.access === 'schema',
     user,
     requestId,
-    ...fields,
+    transaction,
+    foreignKeys,
+    idempotency,
   });
-};
 
 /** The inputs for choosing the time limit of a write. */
 export const timeoutsOf = (
-  { kind, dbTimeoutMs = 0 }: DataRequest,
+  { request, options }: RunningRequest,
   { access }: AuthorizedSql,
   { limits }: Principal,
-): WriteTimeouts => ({
-  long: access === 'schema' || kind === 'load',
+): Required<WriteTimeouts> => ({
+  long: access === 'schema' || request.kind === 'load',
   userTimeoutMs: limits.write_timeout_ms ?? 0,
-  dbTimeoutMs,
+  dbTimeoutMs: options.dbTimeoutMs ?? 0,
 });
 
 /** @throws CodedError, SchemaChanged */
@@ -164,9 +157,10 @@ const resultLost = (message: string): CodedError =>
  *
  * @throws CodedError `bad_request` as `encodeCommand` does
  */
-const idempotencyOf = (request: DataRequest): Idempotency => {
-  const { idempotencyKey: key, kind, texts, statements, transaction } = request;
-  const render = request.render & ~renderBits.timings;
+const idempotencyOf = ({ request, options }: RunningSql): Idempotency | undefined => {
+  const { idempotencyKey: key, kind, texts, statements, transaction = false } = request;
+  if (key === undefined) return undefined;
+  const render = options.render & ~renderBits.timings;
   const command = encodeCommand({
     texts,
     statements,

@@ -1,6 +1,6 @@
 // The jobs of the reader pool, their queues and their time limits.
 
-import type { BackendRefusal } from '#protocol/backend.ts';
+import type { BackendRefusal, JobSignal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Declined } from './reader-main.ts';
 import type { ReaderProcess } from './reader-process.ts';
@@ -15,7 +15,7 @@ export interface Requester {
   readonly snapshot?: string | undefined;
   readonly beginsTransaction?: boolean | undefined;
   /** Cancels the job. */
-  readonly signal?: AbortSignal;
+  readonly signal?: JobSignal;
 }
 
 /** Metadata that accompanies a result. */

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Backend } from '#http/backend.ts';
 import { redactSql, type SlowRequest } from '#http/service/running-requests.ts';
+import type { JobSignal } from '#protocol/backend.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 
 const user = 'admin';
@@ -37,12 +38,12 @@ const openWithPausedReads = async (
   context: TestContext,
 ): Promise<{
   readonly apiServer: TestApiServer;
-  readonly signals: readonly AbortSignal[];
+  readonly signals: readonly JobSignal[];
   readonly finishReads: () => void;
 }> => {
   const apiServer = await openTestApiServer(context);
   const pendingReads: ((reply: Awaited<ReturnType<Backend['read']>>) => void)[] = [];
-  const signals: AbortSignal[] = [];
+  const signals: JobSignal[] = [];
   apiServer.backend.read = (_request, signal) => {
     signals.push(signal);
     return new Promise((resolve) => pendingReads.push(resolve));

@@ -350,6 +350,6 @@ test('a follower forwards every step to the leader and relays its errors', async
   assert.match(committed.text, /^\{"state":"committed","raft_index":3\}$/);
   assert.equal((await commit(id)).text, committed.text);
   assertEnded(await run(id, ['SELECT 1']), 'transaction_ended');
-  assert.equal(leader.backend.calls.transact, 6);
+  assert.equal(leader.backend.calls.transact, 5);
   assert.equal(backend.calls.transact, 0);
 });

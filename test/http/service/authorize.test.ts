@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { RequestAuthorizer } from '#http/service/authorize.ts';
-import type { DataRequest } from '#http/service/data-request.ts';
+import type { SqlRequest } from '#http/service/data-request.ts';
 import { LocalBackend } from '#test/http/local-backend.ts';
 import { openTestApiServer, recordProposals } from '#test/http/test-api-server.ts';
 import { runningRequest } from './support.ts';
@@ -21,7 +21,7 @@ const openBackend = (context: TestContext): LocalBackend => {
 };
 
 /** A request of these texts, in this order. */
-const requestOf = (...ordered: readonly string[]): Partial<DataRequest> => {
+const requestOf = (...ordered: readonly string[]): Partial<SqlRequest> => {
   const texts = [...new Set(ordered)];
   const statements = ordered.map((text) => ({
     text: texts.indexOf(text),
@@ -33,7 +33,7 @@ const requestOf = (...ordered: readonly string[]): Partial<DataRequest> => {
 
 const authorize = (
   authorizer: RequestAuthorizer,
-  request: Partial<DataRequest>,
+  request: Partial<SqlRequest>,
   prefix?: readonly string[],
 ) => authorizer.authorize(runningRequest(request), { prefix });
 
@@ -135,18 +135,17 @@ test('invalid parameters are errors and do not crash the writer', async (context
 test('a result is cached for its schema and its options only', async (context) => {
   const backend = openBackend(context);
   const authorizer = new RequestAuthorizer(backend);
-  const lenient = { ...requestOf('BEGIN', 'SELECT "text"', 'COMMIT'), doubleQuotedStrings: true };
-  await authorize(authorizer, lenient);
-  assert.equal((await authorize(authorizer, lenient)).hasPrepareError, false);
+  const request = runningRequest(requestOf('BEGIN', 'SELECT "text"', 'COMMIT'));
+  const authorizeWith = (doubleQuotedStrings: boolean) =>
+    authorizer.authorize(request, { doubleQuotedStrings });
+  await authorizeWith(true);
+  assert.equal((await authorizeWith(true)).hasPrepareError, false);
   assert.equal(backend.calls.authorize, 1);
-  assert.equal(
-    (await authorize(authorizer, { ...lenient, doubleQuotedStrings: false })).hasPrepareError,
-    true,
-  );
+  assert.equal((await authorizeWith(false)).hasPrepareError, true);
   // The reader still has the older schema, so its results are not kept either.
   authorizer.advance(100);
-  await authorize(authorizer, lenient);
-  await authorize(authorizer, lenient);
+  await authorizeWith(true);
+  await authorizeWith(true);
   assert.equal(backend.calls.authorize, 4);
 });
 

@@ -1,8 +1,9 @@
 // Callers and requests for tests that use the parts of the data service directly.
+import assert from 'node:assert/strict';
 import { Principal, type TableRules } from '#auth/principal.ts';
 import type { Caller } from '#http/service/caller.ts';
-import { type DataRequest, requestDefaults } from '#http/service/data-request.ts';
-import { RunningRequest } from '#http/service/running-requests.ts';
+import { defaultOptions, type SqlRequest } from '#http/service/data-request.ts';
+import { hasSql, RunningRequest, type RunningSql } from '#http/service/running-requests.ts';
 
 /** A user with all permissions. */
 export const testCaller = (tables?: TableRules): Caller => {
@@ -17,12 +18,9 @@ export const testCaller = (tables?: TableRules): Caller => {
   };
 };
 
-export const runningRequest = (
-  request: Partial<DataRequest>,
-  tables?: TableRules,
-): RunningRequest =>
-  new RunningRequest(
-    testCaller(tables),
-    { ...requestDefaults, kind: 'request', ...request },
-    () => 0,
-  );
+export const runningRequest = (fields: Partial<SqlRequest>, tables?: TableRules): RunningSql => {
+  const request = { kind: 'request', texts: [], statements: [], ...fields } as const;
+  const running = new RunningRequest(testCaller(tables), request, defaultOptions, () => 0);
+  assert.ok(hasSql(running));
+  return running;
+};

@@ -1,0 +1,103 @@
+// Converts between a data request and the flat message in which it travels between nodes. That has
+// no fields for a load's step or a stream's state, so they are the parameters of an empty statement.
+import { CodedError } from '#errors.ts';
+import { unreachable } from '#invariant.ts';
+import type { Value } from '#protocol/command.ts';
+import type { ForwardRequest, Level } from '#protocol/forward.ts';
+import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';
+import {
+  continuedId,
+  type DataRequest,
+  defaultOptions,
+  type RequestOptions,
+  type Sql,
+} from './data-request.ts';
+import type { RunningRequest } from './running-requests.ts';
+
+/** @param timeoutMs what remains of the request's time */
+export const messageOf = (
+  { request, options, caller, holder }: RunningRequest,
+  level: Level,
+  timeoutMs: number,
+): ForwardRequest => {
+  const { texts, statements } = sqlOf(request);
+  return {
+    kind: request.kind,
+    texts,
+    statements,
+    transaction: 'transaction' in request && request.transaction === true,
+    // The leader keeps a stream unless its baton names a holder.
+    transactionId: 'baton' in request && holder === undefined ? '' : continuedId(request),
+    idempotencyKey: 'idempotencyKey' in request ? (request.idempotencyKey ?? '') : '',
+    foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
+    doubleQuotedStrings: options.doubleQuotedStrings,
+    render: options.render,
+    level,
+    user: caller.user,
+    tokenId: caller.tokenId,
+    requestId: caller.requestId,
+    clientAddress: caller.address,
+    timeoutMs: Math.max(1, Math.ceil(timeoutMs)),
+    linearizableTimeoutMs: Math.ceil(options.linearizableTimeoutMs),
+    dbTimeoutMs: Math.ceil(options.dbTimeoutMs ?? 0),
+  };
+};
+
+const sqlOf = (request: DataRequest): Sql => {
+  if ('texts' in request) return request;
+  if ('step' in request) return asParameters(encodeLoadStep(request.step));
+  if ('baton' in request)
+    return asParameters(request.baton, 'state' in request ? request.state : '');
+  return { texts: [], statements: [] };
+};
+
+const asParameters = (...positional: readonly Value[]): Sql => ({
+  texts: [''],
+  statements: [{ text: 0, positional, named: [] }],
+});
+
+/** Undefined if the message continues a result instead. @throws CodedError `bad_request` */
+export const requestOf = (message: ForwardRequest): DataRequest | undefined => {
+  const { kind, texts, statements, transaction, foreignKeys } = message;
+  const transactionId = message.transactionId || undefined;
+  const idempotencyKey = message.idempotencyKey || undefined;
+  const [first, second] = statements[0]?.positional ?? [];
+  switch (kind) {
+    case 'execute':
+    case 'query':
+    case 'request':
+    case 'load':
+    case 'describe':
+    case 'transaction-run':
+      return { kind, texts, statements, transaction, transactionId, idempotencyKey, foreignKeys };
+    case 'load-step':
+      if (first instanceof Uint8Array) return { kind, step: decodeLoadStep(first) };
+      throw new CodedError('bad_request', 'this step of a load cannot be read');
+    case 'read-begin':
+    case 'transaction-open':
+      return { kind, foreignKeys };
+    case 'transaction-commit':
+    case 'transaction-rollback':
+      return { kind, transactionId: message.transactionId, idempotencyKey };
+    case 'stream-save':
+    case 'stream-resume':
+      return { kind, baton: String(first), state: String(second) };
+    case 'result-next':
+    case 'result-close':
+      return undefined;
+    default:
+      return unreachable(kind);
+  }
+};
+
+export const optionsOf = (message: ForwardRequest): RequestOptions => ({
+  render: message.render,
+  level: message.level,
+  freshnessMs: 0,
+  freshnessStrict: false,
+  linearizableTimeoutMs: message.linearizableTimeoutMs || defaultOptions.linearizableTimeoutMs,
+  timeoutMs: message.timeoutMs,
+  dbTimeoutMs: message.dbTimeoutMs || undefined,
+  redirect: false,
+  doubleQuotedStrings: message.doubleQuotedStrings,
+});

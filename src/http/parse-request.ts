@@ -14,6 +14,7 @@ import {
 } from '#limits.ts';
 import type { Statement, Value } from '#protocol/command.ts';
 import { countKeys, firstPlaceholder, isTooDeep, withPlaceholders } from './json-scan.ts';
+import { TextTable } from './service/data-request.ts';
 
 /** Statements and the table of their texts. */
 export interface Statements {
@@ -95,28 +96,6 @@ const parseStatements = (body: Buffer, bytesMax: number): Statements => {
   if (state.keys > 0 && state.keys !== countKeys(source)) refuseRepeatedKeys(source);
   return { texts: table.texts, statements };
 };
-
-/** Up to this many texts, a linear search is cheaper than a Map. */
-const linearSearchTextsMax = 8;
-
-/** The distinct texts of a request, in order. */
-class TextTable {
-  readonly texts: string[] = [];
-  #indexes: Map<string, number> | undefined;
-
-  /** Returns the index of a text, adding it if it is new. */
-  indexOf(text: string): number {
-    const existingIndex =
-      this.#indexes?.get(text) ?? (this.#indexes ? -1 : this.texts.indexOf(text));
-    if (existingIndex >= 0) return existingIndex;
-    const textIndex = this.texts.push(text) - 1;
-    this.#indexes?.set(text, textIndex);
-    if (this.texts.length === linearSearchTextsMax) {
-      this.#indexes = new Map(this.texts.map((entry, at) => [entry, at]));
-    }
-    return textIndex;
-  }
-}
 
 const parseJson = (source: string): unknown => {
   try {

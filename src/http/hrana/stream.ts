@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { isDenial } from '#http/service/caller.ts';
-import type { SqlRequest } from '#http/service/data-request.ts';
+import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { unreachable } from '#invariant.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { Value } from '#protocol/command.ts';
@@ -601,15 +601,15 @@ export class Stream {
     sent: readonly SentStatement[],
     { atomic = false, hasUserLevel = false } = {},
   ): Promise<CallReply> {
-    const textIndexes = new Map<string, number>();
-    const statements = sent.map(({ text, args }) => {
-      const textIndex = textIndexes.get(text) ?? textIndexes.size;
-      textIndexes.set(text, textIndex);
-      return { text: textIndex, positional: args, named: [] };
-    });
+    const table = new TextTable();
+    const statements = sent.map(({ text, args }) => ({
+      text: table.indexOf(text),
+      positional: args,
+      named: [],
+    }));
     const request = {
       kind,
-      texts: [...textIndexes.keys()],
+      texts: table.texts,
       statements,
       transaction: atomic,
       transactionId: this.#transaction?.id,

@@ -24,7 +24,7 @@ import type { Statement } from '#protocol/command.ts';
 import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { denied, requirePermission } from './caller.ts';
-import { accepted, type Sql, type SqlRequest } from './data-request.ts';
+import { accepted, type Sql, type SqlRequest, TextTable } from './data-request.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
 
 /** With `snapshot`, the statements are authorized for the schema that it has. */
@@ -252,19 +252,17 @@ const withParameters = (
   const originalTexts = request.statements.map(({ text }) => request.texts[text] ?? '');
   if (originalTexts.reduce((sum, text) => sum + text.length, 0) > parameterizedCharactersMax)
     return undefined;
-  const textIndexes = new Map<string, number>();
+  const table = new TextTable();
   const statements: Statement[] = [];
   for (const original of originalTexts) {
     const { text = original, values = [] } =
       parameterize(original, indexLiterals, doubleQuotedStrings) ?? {};
     // The literals of an index that the request creates are not known yet.
     if (/\bcreate\b/i.test(text)) return undefined;
-    const textIndex = textIndexes.get(text) ?? textIndexes.size;
-    textIndexes.set(text, textIndex);
-    statements.push({ text: textIndex, positional: values, named: [] });
+    statements.push({ text: table.indexOf(text), positional: values, named: [] });
   }
   if (!statements.some(hasValues)) return undefined;
-  return { texts: [...textIndexes.keys()], statements };
+  return { texts: table.texts, statements };
 };
 
 const keyOf = ({ foreignKeys, doubleQuotedStrings }: AuthorizationOptions, text: string): string =>

@@ -13,6 +13,19 @@ export interface Sql {
   readonly statements: readonly Statement[];
 }
 
+/** Collects distinct texts, in order. */
+export class TextTable {
+  readonly texts: string[] = [];
+  readonly #indexes = new Map<string, number>();
+
+  /** Returns the index of a text, adding it if it is new. */
+  indexOf(text: string): number {
+    const index = this.#indexes.get(text) ?? this.texts.push(text) - 1;
+    this.#indexes.set(text, index);
+    return index;
+  }
+}
+
 export interface SqlRequest extends Sql {
   /** `load` is `execute` under the permission `load`. `describe` runs nothing. */
   readonly kind: 'execute' | 'query' | 'request' | 'load' | 'describe' | 'transaction-run';

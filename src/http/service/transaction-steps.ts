@@ -156,7 +156,9 @@ const resultOfStep = (reply: AcceptedReply): DataResult => {
       return jsonResult({ state: 'committed', raft_index: reply.index }, reply.index);
     case 'rolled-back':
       return jsonResult({ state: 'rolled_back' });
-    default:
+    case 'state':
+    case 'ran':
+    case 'schema-changed':
       throw new InvariantError(`only a step with statements has the reply ${reply.kind}`);
   }
 };

@@ -8,7 +8,7 @@ export const errorDescriptions = {
   body_too_large: 'The body exceeds the limit.',
   unsupported_media_type: 'The charset or content encoding of the body is not supported.',
   statement_refused: 'The statement is not allowed.',
-  statement_too_expensive: 'The statement exceeded a time or memory limit.',
+  statement_too_expensive: 'The statement exceeded a time or memory limit, or crashed its process.',
   not_found: 'There is no such path, member or request.',
   method_not_allowed: 'The path exists, but not for this method.',
   // Authentication and authorization.

@@ -91,6 +91,16 @@ export const httpThreats = [
   ),
   t('EXT-02', 'an altered extension', 'its SHA-256 is checked by each process that loads it'),
   t(
+    'EXT-03',
+    'a statement crashes native code',
+    'only that request fails; the process is replaced at once, and its user is charged',
+  ),
+  t(
+    'EXT-04',
+    'a write to a vec0 table makes the dump unloadable',
+    'the dump restores with UPDATE what INSERT would refuse',
+  ),
+  t(
     'AZ-09',
     'a cascade or a pragma passes table rules',
     'statements are authorized with the settings that they run with, through all their effects',

@@ -6,7 +6,7 @@ import { CodedError, toCodedError } from '#errors.ts';
 import { isDiskFull, systemErrorCode } from '#io/file-system.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { Channel, type Remote } from './channel.ts';
-import { pipeToParent, spawnChild } from './child.ts';
+import { type Child, pipeToParent, spawnChild } from './child.ts';
 import { exitNow } from './lifecycle.ts';
 
 /** No core files, and address space in KiB. Node reserves several GiB without using them. */
@@ -26,7 +26,7 @@ export interface Job<Service> {
   /** For serving the job's own calls. */
   readonly channel: Channel;
   /** Resolves when the process has exited. */
-  readonly exited: Promise<unknown>;
+  readonly exited: Child['exited'];
   /** Tells the job to clean up and exit. May be called more than once. */
   readonly release: () => void;
   /** SIGKILL. */

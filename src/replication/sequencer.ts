@@ -323,21 +323,28 @@ export class Sequencer {
     this.#options.wake();
   }
 
-  /** The writer process has exited. `fault` is the system error that it reported, if any. */
+  /** The writer process has exited. `fault` is the error that it reported or that of a crash, if any. */
   writerLost(fault?: WriteRefusal): void {
     this.#appliedIndex = undefined;
     const state = this.#state;
-    if (state.kind === 'holding') this.#endHold(state, fault ?? writerDied);
-    else if (state.kind !== 'executing') this.#follow();
+    const chargeForCrash = (write: QueuedWrite | undefined): void => {
+      if (write === undefined || fault?.code !== 'statement_too_expensive') return;
+      this.#recovery = { user: write.request.user, sinceMs: this.#now() };
+    };
+    if (state.kind === 'holding') {
+      chargeForCrash(state.step);
+      this.#endHold(state, fault ?? writerDied);
+    } else if (state.kind !== 'executing') this.#follow();
     else {
       const write = this.#findRunningWrite(state, this.#writer.usage());
+      chargeForCrash(write);
       if (fault !== undefined || state.held) {
         this.#abortBatch(state, write ?? state.writes[0], fault ?? writerDied);
       } else if (write?.crashed === true) {
         this.#recovery = { user: write.request.user, sinceMs: this.#now() };
         this.#abortBatch(state, write, crashedTwice);
       } else {
-        // A single crash may have an external cause, so the request is retried once.
+        // A SIGKILL may have an external cause, so the request is retried once.
         if (write !== undefined) write.crashed = true;
         this.#abortBatch(state, undefined, writerDied);
       }

@@ -26,6 +26,8 @@ export interface VirtualTable {
   readonly lacksLocales?: boolean;
   /** For each vector column of a vec0 table, the function that gives a blob its element type. */
   readonly vectorTypes?: ReadonlyMap<string, string>;
+  /** For each auxiliary column of a vec0 table, the `typeof` that INSERT requires. */
+  readonly auxiliaryTypes?: ReadonlyMap<string, string>;
   /** Names that SQLite treats as its shadow tables, even if a user created them. */
   readonly reserved: readonly string[];
   /** The shadow tables that it creates. */
@@ -86,9 +88,16 @@ const vec0ColumnsMax = 16;
 
 const vectorColumn = /^(\w+)\s+(?:(int8|i8)|(bit)|float|f32)\w*\s*\[/;
 
+/** sqlite-vec accepts any prefix of a type's name, and tries the names in this order. */
+const auxiliaryTypeOf = (prefix: string): string => {
+  const name = ['text', 'integer', 'float', 'double'].find((type) => type.startsWith(prefix));
+  return name === 'float' || name === 'double' ? 'real' : (name ?? 'blob');
+};
+
 /** sqlite-vec accepts more spellings, but schema-changes.ts refuses one that is misread here. */
 const parseVec0 = (name: string, items: readonly string[]): VirtualTable => {
   const vectorTypes = new Map<string, string>();
+  const auxiliaryTypes = new Map<string, string>();
   const suffixes = new Set(['info', 'chunks', 'rowids']);
   const numbered = (kind: string, at: number): string => kind + String(at).padStart(2, '0');
   let metadataColumns = 0;
@@ -97,8 +106,11 @@ const parseVec0 = (name: string, items: readonly string[]): VirtualTable => {
     if (column !== undefined) {
       suffixes.add(numbered('vector_chunks', vectorTypes.size));
       vectorTypes.set(column, (int8 && 'vec_int8') ?? (bit && 'vec_bit') ?? '');
-    } else if (item.startsWith('+')) suffixes.add('auxiliary');
-    else if (!/^\w+\s*=|\s(?:primary|partition)\s+key\b/.test(item)) {
+    } else if (item.startsWith('+')) {
+      const [auxiliary = '', type = ''] = item.match(/\w+/g) ?? [];
+      auxiliaryTypes.set(auxiliary, auxiliaryTypeOf(type));
+      suffixes.add('auxiliary');
+    } else if (!/^\w+\s*=|\s(?:primary|partition)\s+key\b/.test(item)) {
       suffixes.add(numbered('metadatachunks', metadataColumns));
       if (/^\w+\s+text\b/.test(item)) suffixes.add(numbered('metadatatext', metadataColumns));
       metadataColumns += 1;
@@ -112,6 +124,7 @@ const parseVec0 = (name: string, items: readonly string[]): VirtualTable => {
     module: 'vec0',
     content: undefined,
     vectorTypes,
+    auxiliaryTypes,
     reserved: ['info', 'chunks', 'rowids', 'auxiliary', ...possible].map(named),
     shadowTables: [...suffixes].map(named),
   };

@@ -4,6 +4,7 @@ import { decompressIfGzip } from '#backup/fetch-backup.ts';
 import { clearDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { crashOf } from '#ipc/crash.ts';
 import { startJob } from '#ipc/job.ts';
 import { killIfOrphaned } from '#ipc/lifecycle.ts';
 import { loadBytesPerMsMin } from '#limits.ts';
@@ -43,7 +44,8 @@ export const openLoad = async (
     try {
       return await call;
     } catch (error) {
-      const { code, message, details } = toCodedError(error);
+      const crash = job.channel.closed ? await crashOf(job) : undefined;
+      const { code, message, details } = crash ?? toCodedError(error);
       throw new CodedError(code, message, { ...details, applied: 'no' });
     } finally {
       clearTimeout(timer);

@@ -16,6 +16,7 @@ import { CodedError } from '#errors.ts';
 import { foldCase, quoteName, quoteString } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
+import type { VirtualTable } from '#sql/virtual-tables.ts';
 
 type Table = SchemaObject & TableKind;
 
@@ -65,13 +66,26 @@ const requireDumpable = (engine: Engine, { name, virtual }: Table): void => {
   }
 };
 
-/** Quoted column names, and the text after FROM. */
+/** Quoted column names or expressions, and the text after FROM. */
 interface RowSource {
   readonly columns: readonly string[];
   readonly from: string;
   /** For each column, the function to call on its value, if any. */
   readonly calls?: readonly (string | undefined)[];
 }
+
+/** The text around the values of a row. */
+interface RowTemplate {
+  readonly start: string;
+  readonly separator: string;
+  readonly end: string;
+}
+
+const insertInto = (target: string): RowTemplate => ({
+  start: `INSERT INTO ${target} VALUES(`,
+  separator: ',',
+  end: ');\n',
+});
 
 const hasReplacementCharacter = (value: SqlValue): value is string =>
   typeof value === 'string' && value.includes('\ufffd');
@@ -83,7 +97,7 @@ const hasReplacementCharacter = (value: SqlValue): value is string =>
 function* dumpRows(
   engine: Engine,
   { columns, from, calls = [] }: RowSource,
-  insert: string,
+  { start, separator, end }: RowTemplate,
 ): Generator<string> {
   const select = (list: readonly string[], offset: number) =>
     engine
@@ -100,9 +114,9 @@ function* dumpRows(
       const next = rawRows?.next();
       const bytes = next?.done === false ? next.value : [];
       count += 1;
-      yield `${insert} VALUES(`;
+      yield start;
       for (const [at, value] of row.entries()) {
-        if (at > 0) yield ',';
+        if (at > 0) yield separator;
         const raw = bytes[at];
         const isInvalidUtf8 =
           hasReplacementCharacter(value) && raw instanceof Uint8Array && !isUtf8(raw);
@@ -110,7 +124,7 @@ function* dumpRows(
         yield* isInvalidUtf8 ? textOfBytes(raw) : literalOf(value);
         if (calls[at]) yield ')';
       }
-      yield ');\n';
+      yield end;
     }
   } finally {
     rawRows?.return?.();
@@ -121,7 +135,7 @@ function* dumpTableRows(engine: Engine, table: string, condition = ''): Generato
   const columns = columnsOf(engine, table).stored.map(quoteName);
   if (columns.length === 0) return;
   const from = `${quoteName(table)}${condition}`;
-  yield* dumpRows(engine, { columns, from }, `INSERT INTO ${quoteName(table)}`);
+  yield* dumpRows(engine, { columns, from }, insertInto(quoteName(table)));
 }
 
 /** `ordinary`: the ordinary tables of the dump, in lower case. */
@@ -135,7 +149,7 @@ function* dumpVirtualRows(
   if (virtual.module === 'fts5') {
     // Settings of a full-text index are set by inserting them.
     const from = `${quoteName(`${name}_config`)} WHERE k <> 'version' ORDER BY k`;
-    yield* dumpRows(engine, { columns: ['k', 'v'], from }, `INSERT INTO ${table}(${table}, rank)`);
+    yield* dumpRows(engine, { columns: ['k', 'v'], from }, insertInto(`${table}(${table}, rank)`));
   }
   const { stored, rowid } = columnsOf(engine, name);
   if (virtual.content !== undefined) {
@@ -144,13 +158,47 @@ function* dumpVirtualRows(
     }
     return;
   }
-  // The first column of an R-tree or a vec0 table is its key.
-  const key = rowid === undefined || /^(?:rtree|vec0)/.test(virtual.module) ? [] : [rowid];
+  if (virtual.module === 'vec0') {
+    yield* dumpVectorRows(engine, table, stored, virtual);
+    return;
+  }
+  // The first column of an R-tree is its key.
+  const key = rowid === undefined || virtual.module.startsWith('rtree') ? [] : [rowid];
   const language = virtual.module === 'fts4' ? (virtual.contentRowid ?? []) : [];
   const columns = [...key, ...stored.concat(language).map(quoteName)];
   const from = `${table} ORDER BY ${columns[0]}`;
-  const calls = stored.map((column) => virtual.vectorTypes?.get(foldCase(column)));
-  yield* dumpRows(engine, { columns, from, calls }, `INSERT INTO ${table}(${columns.join(', ')})`);
+  yield* dumpRows(engine, { columns, from }, insertInto(`${table}(${columns.join(', ')})`));
+}
+
+/**
+ * `table` is quoted, and the first of `stored` is its key. sqlite-vec checks the type of an
+ * auxiliary column only on INSERT, so a value of another type is restored by UPDATE.
+ */
+function* dumpVectorRows(
+  engine: Engine,
+  table: string,
+  stored: readonly string[],
+  { vectorTypes, auxiliaryTypes }: VirtualTable,
+): Generator<string> {
+  const key = quoteName(stored[0] ?? 'rowid');
+  const calls = stored.map((name) => vectorTypes?.get(foldCase(name)));
+  const columns = stored.map((name) => {
+    const [column, type] = [quoteName(name), auxiliaryTypes?.get(foldCase(name))];
+    return type === undefined ? column : `iif(typeof(${column}) = '${type}', ${column}, NULL)`;
+  });
+  const insert = insertInto(`${table}(${stored.map(quoteName).join(', ')})`);
+  yield* dumpRows(engine, { columns, from: `${table} ORDER BY ${key}`, calls }, insert);
+  for (const name of stored) {
+    const [column, type] = [quoteName(name), auxiliaryTypes?.get(foldCase(name))];
+    if (type === undefined) continue;
+    const from = `${table} WHERE typeof(${column}) NOT IN ('null', '${type}') ORDER BY ${key}`;
+    const update = {
+      start: `UPDATE ${table} SET ${column} = `,
+      separator: ` WHERE ${key} = `,
+      end: ';\n',
+    };
+    yield* dumpRows(engine, { columns: [column, key], from }, update);
+  }
 }
 
 /** Replaces the `rebuild` command, which fails if the content comes from a virtual table. */

@@ -1,5 +1,6 @@
 // The jobs of the reader pool, their queues and their time limits.
 
+import type { CodedError } from '#errors.ts';
 import type { BackendRefusal, JobSignal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Declined } from './reader-main.ts';
@@ -30,7 +31,7 @@ export interface JobReport {
 
 export interface ReaderCall<Reply> {
   /** Returns the promise of the call itself, so that replies are handled in order. */
-  readonly send: (reader: ReaderProcess['calls']) => Promise<Reply | Declined>;
+  readonly send: (reader: ReaderProcess['calls'], isSuspect: boolean) => Promise<Reply | Declined>;
   /** Omitted if the reply carries no report. */
   readonly reportOf?: (reply: Reply) => JobReport;
 }
@@ -50,6 +51,8 @@ export interface Job extends Requester {
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set on completion or refusal. Later replies are dropped. */
   isDone: boolean;
+  /** It may have crashed a reader, so its reply is never batched with others. */
+  isSuspect: boolean;
 }
 
 /** Creates a job whose deadline counts from `sinceMs`. `done` is called once, even on a resend. */
@@ -76,6 +79,7 @@ export const createJob = <Reply>(
     sinceMs,
     heldMs: 0,
     isDone: false,
+    isSuspect: false,
     fail: finish,
     send: (reader, onReply) => {
       const onResult = (reply: Reply | Declined): void => {
@@ -83,7 +87,7 @@ export const createJob = <Reply>(
         if (reply !== 'declined') finish(reply);
       };
       // If the reader exits, the pool fails its jobs or sends them again.
-      send(reader.calls).then(onResult, () => undefined);
+      send(reader.calls, job.isSuspect).then(onResult, () => undefined);
     },
   };
   return job;
@@ -141,6 +145,30 @@ export const createPooledReader = (process: ReaderProcess): PooledReader => ({
   ready: false,
   owner: undefined,
 });
+
+/**
+ * Removes and returns the job that a dead reader was running. The replies to one user's reads are
+ * batched, and die with the reader. If that leaves a doubt, they all stay, as suspects.
+ */
+export const takeRunningJob = ({ inFlight }: PooledReader): Job | undefined => {
+  const [first, second] = inFlight.map(({ job }) => job);
+  if (
+    first === undefined ||
+    first.isSuspect ||
+    first.snapshot !== undefined ||
+    first.user !== second?.user
+  )
+    return inFlight.shift()?.job;
+  for (const { job } of inFlight) job.isSuspect = true;
+  return undefined;
+};
+
+/** For the job of a dead reader. The parameters are those of `ReaderProcessEvents.onExit`. */
+export const exitRefusal = (reason: string, crash: CodedError | undefined): BackendRefusal => {
+  if (crash !== undefined) return refused(crash.code, crash.message);
+  const detail = reason === '' ? '' : `: ${reason}`;
+  return refused('storage_failed', `the reader process for this request exited${detail}`);
+};
 
 /** Requests waiting for a reader, all users together. */
 export const waitingMax = 10_000;

@@ -43,6 +43,9 @@ export interface JobContext {
   readonly snapshot?: string | undefined;
 }
 
+/** See `Job.isSuspect`. */
+type ReadCall = ReaderRead & JobContext & { readonly isSuspect?: boolean };
+
 /** A chunk of a read. If `intact` is false, the reader must be replaced. */
 export type ReaderRows = ReadChunk & { readonly intact: boolean };
 
@@ -104,11 +107,11 @@ const service = {
     }),
 
   /** Runs a read in one snapshot, up to its first chunk. */
-  read: ({ command, user, snapshot, ...request }: ReaderRead & JobContext) =>
+  read: ({ command, user, snapshot, isSuspect = false, ...request }: ReadCall) =>
     runFor(user, () => {
       const { texts, statements } = commandOf(command);
       const chunk = database().read({ ...request, texts, statements }, snapshot);
-      lastUser = user;
+      lastUser = isSuspect ? undefined : user;
       fastStatements.recordRun(texts, (chunk?.microseconds ?? 0) / 1000);
       return withState(chunk);
     }),
@@ -154,7 +157,7 @@ const commandOf = (encoded: Uint8Array): Command => {
 const mayBatch = (call: IncomingCall<typeof jobs>): boolean => {
   // A fast text may never finish with other parameters, and the request whose reply it delays
   // would be killed in its place. So batch only the reads of one user.
-  if (call.method === 'read') {
+  if (call.method === 'read' && call.request.isSuspect !== true) {
     const { user, command } = call.request;
     return user === lastUser && fastStatements.includesAll(commandOf(command).texts);
   }

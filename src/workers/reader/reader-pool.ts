@@ -26,6 +26,7 @@ import {
   createJob,
   createPooledReader,
   evictFromLongestQueue,
+  exitRefusal,
   failOverdue,
   type Job,
   type JobReport,
@@ -33,6 +34,7 @@ import {
   queueFull,
   type ReaderCall,
   type Requester,
+  takeRunningJob,
   waitingMax,
 } from './reader-jobs.ts';
 import type { ReaderRead, ReaderRows } from './reader-main.ts';
@@ -157,7 +159,8 @@ export class ReaderPool {
     // An undefined property would make the message slower to encode.
     const context = snapshot === undefined ? { user } : { user, snapshot };
     return this.#submit({ ...requester, beginsTransaction: request.beginsTransaction }, limits, {
-      send: (reader) => reader.read({ ...request, ...context }),
+      send: (reader, isSuspect) =>
+        reader.read({ ...request, ...context, ...(isSuspect && { isSuspect }) }),
       reportOf: (rows) => rows,
     });
   }
@@ -494,15 +497,15 @@ export class ReaderPool {
           this.#readers.delete(reader);
           this.#failWaiting(refused('storage_failed', `the database cannot be opened: ${reason}`));
         },
-        onExit: (reason) => {
+        onExit: (reason, crash) => {
           if (this.#closed || !this.#readers.has(reader)) return;
           log.warn({ pid: process.pid, reason }, 'a reader exited unexpectedly');
           this.#startDeadlines();
+          const user = reader.inFlight[0]?.job.user;
           // Do not retry the running job: it might crash the next reader too.
-          const message = `the reader process for this request exited${reason === '' ? '' : `: ${reason}`}`;
-          const job = reader.inFlight.shift()?.job;
-          this.#replace(reader, job?.user);
-          job?.fail(refused('storage_failed', message));
+          const job = takeRunningJob(reader);
+          this.#replace(reader, user);
+          void crash.then((error) => job?.fail(exitRefusal(reason, error)));
         },
       },
     );

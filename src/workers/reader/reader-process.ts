@@ -1,9 +1,10 @@
 // Starts a reader process under resource limits.
 
 import { fileURLToPath } from 'node:url';
-import { messageOf } from '#errors.ts';
+import { type CodedError, messageOf } from '#errors.ts';
 import { Channel, type Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
+import { crashOf } from '#ipc/crash.ts';
 import { readerTempBytesMax, resultFrameBytesMax } from '#limits.ts';
 import type { ReaderEvents, ReaderService, ReaderStart } from './reader-main.ts';
 
@@ -27,8 +28,8 @@ export interface ReaderProcessEvents {
   readonly onReady: () => void;
   /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
-  /** The process exited unexpectedly. `reason` is its last SQLite error, or empty. */
-  readonly onExit: (reason: string) => void;
+  /** The process exited unexpectedly. `reason` is its last SQLite error, or empty. See `crashOf`. */
+  readonly onExit: (reason: string, crash: Promise<CodedError | undefined>) => void;
 }
 
 /** A reader process; it takes calls once it is ready. */
@@ -75,7 +76,7 @@ export const startReaderProcess = (
   }, startDeadlineMs);
   const channel = new Channel(child.stream, {
     frameBytesMax: resultFrameBytesMax,
-    onClose: () => terminate(() => events.onExit(reason)),
+    onClose: () => terminate(() => events.onExit(reason, crashOf(child))),
   });
   channel.serve<Pick<ReaderEvents, 'failed'>>({
     failed: (failure) => {

@@ -4,6 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { CodedError } from '#errors.ts';
 import { Channel, type Notifier, type Remote } from '#ipc/channel.ts';
 import { type Child, smallYoungGeneration, spawnChild } from '#ipc/child.ts';
+import { crashOf } from '#ipc/crash.ts';
 import { killIfOrphaned } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -21,8 +22,13 @@ export interface WriterProcessEvents {
    * The writer exited without `stop` or `kill`. `failure` is the error that it reported, if any.
    *
    * @param abandoned set after `abandon`; resolves when the process has released its locks
+   * @param crash set if it crashed in native code; the error for the request that it was running
    */
-  readonly onLost: (failure: CodedError | undefined, abandoned?: Promise<unknown>) => void;
+  readonly onLost: (
+    failure: CodedError | undefined,
+    abandoned?: Promise<unknown>,
+    crash?: CodedError,
+  ) => void;
 }
 
 export class WriterProcess {
@@ -55,11 +61,16 @@ export class WriterProcess {
   ): Promise<WriterProcess> {
     let writer: WriterProcess | undefined;
     let failure: CodedError | undefined;
+    const reportLoss = async (lost: WriterProcess): Promise<void> => {
+      const isExplained = lost.#stopping || lost.#isAbandoned || failure !== undefined;
+      const crash = isExplained ? undefined : await crashOf(child);
+      if (lost.#stopping) return;
+      events.onLost(failure, lost.#isAbandoned ? child.exited : undefined, crash);
+    };
     const channel = new Channel(child.stream, {
       frameBytesMax: resultFrameBytesMax,
       onClose: () => {
-        if (writer === undefined || writer.#stopping) return;
-        events.onLost(failure, writer.#isAbandoned ? child.exited : undefined);
+        if (writer !== undefined) void reportLoss(writer);
       },
     });
     channel.serve<WriterEvents>({

@@ -1,8 +1,8 @@
 // Keeps one writer process running, restarting it with exponential backoff. Entries wait in the log
 // meanwhile. Also switches the database generation when a snapshot is installed.
 //
-// A writer that the node killed for a slow write is replaced at once. Otherwise users could drive
-// up the backoff and delay all writes.
+// A writer that the node killed for a slow write, or that a request crashed, is replaced at once.
+// Otherwise users could drive up the backoff and delay all writes.
 import { Marker } from '#db/writer/marker.ts';
 import type { ReapResult } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -29,7 +29,10 @@ const diskErrorCodes: ReadonlySet<string> = new Set(['storage_failed', 'disk_ful
 
 export interface WriterSupervisorEvents {
   readonly onReady: (writer: WriterProcess) => void;
-  /** `killed`: the sequencer killed it and a new one is starting. `failure`: its last error. */
+  /**
+   * `killed`: the sequencer killed it or a request crashed it, and a new one is starting.
+   * `failure`: its last error, or that of the crash.
+   */
   readonly onLost: (exit: {
     readonly killed: boolean;
     readonly failure?: CodedError | undefined;
@@ -241,17 +244,26 @@ export class WriterSupervisor {
     const startMs = performance.now();
     this.#startMs = startMs;
     const start = { ...this.#options, generation };
-    const onLost = (failure: CodedError | undefined, abandoned?: Promise<unknown>): void => {
+    const onLost = (
+      failure: CodedError | undefined,
+      abandoned?: Promise<unknown>,
+      crash?: CodedError,
+    ): void => {
       this.#writer = undefined;
       this.restarts += 1;
       if (abandoned !== undefined && failure === undefined) {
-        this.#events?.onLost({ killed: true });
-        this.#starting = abandoned.then(() =>
-          this.#stopped || this.#retired ? undefined : this.#restart(),
-        );
+        this.#replaceAtOnce(abandoned);
         return;
       }
-      if (performance.now() - startMs > healthyMs) this.#pauseMs = pauseMsMin;
+      const wasInRequest = (this.#marker?.read() ?? 0) !== 0;
+      if (wasInRequest && crash !== undefined) {
+        this.#log.error({ reason: crash.message }, 'a request crashed the writer; restarting it');
+        this.#replaceAtOnce(Promise.resolve(), crash);
+        return;
+      }
+      // The kernel kills a writer without a report if its request takes too much memory.
+      const mayBlameRequest = wasInRequest && !diskErrorCodes.has(failure?.code ?? '');
+      if (mayBlameRequest || performance.now() - startMs > healthyMs) this.#pauseMs = pauseMsMin;
       this.#log.error(
         { reason: failure?.message ?? '', pauseMs: this.#pauseMs },
         'the writer exited; restarting it',
@@ -263,6 +275,13 @@ export class WriterSupervisor {
     this.#writer = writer;
     this.#generation = writer.started.generation;
     return writer;
+  }
+
+  #replaceAtOnce(exited: Promise<unknown>, failure?: CodedError): void {
+    this.#events?.onLost({ killed: true, failure });
+    this.#starting = exited.then(() =>
+      this.#stopped || this.#retired ? undefined : this.#restart(),
+    );
   }
 
   /** Schedules a restart, unless the failure is permanent. */

@@ -184,6 +184,48 @@ test('a row that a vec0 table rejects leaves nothing behind, also in a transacti
   assertCopiesMatch();
 });
 
+const oddValues = [
+  ...['NULL', '0', '1', '-5', '4294967296', '1.5', '-0.0', '9e999', "''", "'5'", "x''", "x'00ff'"],
+  ...["'longer than twelve bytes'", "'a' || char(0) || 'b'", "CAST(x'61ff' AS TEXT)"],
+];
+
+for (const key of ['id integer primary key', 'id text primary key']) {
+  test(`EXT-04 the dump of a vec0 table loads, whatever was written to it (${key})`, (t) => {
+    const { replicas, run, succeeds, assertCopiesMatch } = openDatabase(t);
+    const columns = [
+      ['owner', 'owner text partition key', "'o'"],
+      ['label', 'label text', "'a'"],
+      ['amount', 'amount integer', '1'],
+      ['score', 'score float', '1.5'],
+      ['shown', 'shown boolean', '1'],
+      ['Note', '+Note TEXT', "'n'"],
+      ['whole', '+whole int', '1'],
+      ['part', '+part double', '1.5'],
+      ['bytes', '+ bytes b', "x'01'"],
+    ] as const;
+    const definitions = columns.map(([, definition]) => definition).join();
+    succeeds(`CREATE VIRTUAL TABLE v USING vec0(${key}, e int8[2], ${definitions}, chunk_size=8)`);
+    const insert = (id: string, column = '', value = ''): string => {
+      const values = columns.map(([name, , usual]) => (name === column ? value : usual));
+      return `INSERT INTO v VALUES (${id}, vec_int8('[1,2]'), ${values.join()})`;
+    };
+    let count = 100;
+    const nextId = (): string => (key.includes('text') ? `'r${count++}'` : String(count++));
+    // Many of these fail, and the others continue.
+    const writes = oddValues.flatMap((value) => [
+      insert(value),
+      ...columns.flatMap(([column]) => {
+        const id = nextId();
+        const update = `UPDATE v SET ${column} = ${value} WHERE id = ${id}`;
+        return [insert(nextId(), column, value), insert(id), update];
+      }),
+    ]);
+    replicas.send(writes);
+    assert.deepEqual(run('SELECT count(DISTINCT typeof(note)) FROM v'), [[5]]);
+    assertCopiesMatch();
+  });
+}
+
 test('SQL cannot damage the storage of a vec0 table, or reach a file', (t) => {
   const { fails, succeeds, assertCopiesMatch } = withVec0(t);
   for (const text of [
@@ -245,14 +287,20 @@ test('a SQLite without the extensions reads a backup, and writes once the index 
 });
 
 test("the guide's examples run", (t) => {
-  const { run } = openDatabase(t);
+  const { run, fails } = openDatabase(t);
   const guide = readFileSync(
     new URL('../../../docs/guides/vector-search.md', import.meta.url),
     'utf8',
   );
-  const [hybrid, vec0] = [...guide.matchAll(/```sql\n(.*?)```/gs)].map(([, script = '']) =>
+  const [hybrid, vec0, replaced, quantized, guarded] = [
+    ...guide.matchAll(/```sql\n(.*?)```/gs),
+  ].map(([, script = '']) =>
     parseText(script)
-      .statements.map(({ text }) => run(text))
+      .statements.map(({ text }) => {
+        const result = run(text);
+        assert.ok(Array.isArray(result), `${text}: ${result}`);
+        return result;
+      })
       .at(-1),
   );
   assert.deepEqual(hybrid, [
@@ -261,4 +309,15 @@ test("the guide's examples run", (t) => {
     ['The wheel of the year'],
   ]);
   assert.match(JSON.stringify(vec0), /^\[\[1,0\.006\d+\]\]$/);
+  assert.deepEqual(replaced, [[1, '[0,1,0]', 'fr']]);
+  assert.deepEqual(quantized, [[1, '[4,5,6]', 'first']]);
+  assert.deepEqual(guarded, [[1]]);
+  // What the guide says does not work.
+  const insert = "INTO passage (rowid, embedding, language) VALUES (1, '[1,1,1]', 'en')";
+  for (const verb of ['INSERT OR REPLACE', 'REPLACE', 'INSERT OR IGNORE'])
+    fails(`${verb} ${insert}`, /UNIQUE constraint failed/);
+  fails(`INSERT ${insert} ON CONFLICT DO NOTHING`, /UPSERT not implemented/);
+  fails("UPDATE small SET embedding = vec_int8('[7,8,9]') WHERE rowid = 1", /Updated vector/);
+  fails("UPDATE small SET title = 'second'", /Updated vector/);
+  assert.deepEqual(run("UPDATE small SET title = 'second' WHERE rowid = 1"), []);
 });

@@ -11,6 +11,7 @@ import { residentBytesOf } from '#io/proc.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createLogger } from '#telemetry/logger.ts';
+import { execute } from '#test/db/support.ts';
 import {
   createPooledReader,
   type Job,
@@ -32,9 +33,12 @@ const openPool = (
   t: TestContext,
   readersMax: number,
   now = () => performance.now(),
+  schema: readonly string[] = [],
 ): ReaderPool => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-pool-'));
-  openWriter({ dataDirectory: directory, ...systemEffects }).close();
+  const writer = openWriter({ dataDirectory: directory, ...systemEffects });
+  if (schema.length > 0) execute(writer, schema);
+  writer.close();
   const pool = new ReaderPool({
     directory,
     readersMax,
@@ -101,6 +105,26 @@ test('an endless read is killed at its deadline, and its reader is replaced', as
   assert.equal(rowsOf(await query(pool, 'ada', endless, 300)), 'timeout');
   assert.equal(pool.killed, 1);
   assert.equal(rowsOf(await query(pool, 'ada', 'SELECT 1')), selectOneResult);
+});
+
+test('EXT-03 a crash fails the read that caused it, not those in the same batch', async (t) => {
+  const pool = openPool(t, 1, undefined, [
+    'CREATE VIRTUAL TABLE v USING vec0(e float[2], label text)',
+    "INSERT INTO v(e, label) VALUES ('[1,1]', 'longer than twelve bytes')",
+  ]);
+  const sql = "SELECT rowid FROM v WHERE e MATCH '[1,1]' AND k = 1 AND label >= iif(?, 'a', NULL)";
+  const search = async (hasLabel: bigint): Promise<string> =>
+    rowsOf(await query(pool, 'ada', sql, timeoutMs, 'r', [hasLabel]));
+  // Replies are batched once the text has been fast often enough.
+  for (let count = 0; count < 500; count++) await search(1n);
+  const found = await search(1n);
+  assert.match(found, /"values":\[\[1\]\]/);
+  assert.deepEqual(await Promise.all([1n, 1n, 0n, 1n].map(search)), [
+    found,
+    found,
+    'statement_too_expensive',
+    found,
+  ]);
 });
 
 test('a reply that arrived while this process was paused does not time out', async (t) => {

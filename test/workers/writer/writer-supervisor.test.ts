@@ -10,7 +10,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { seedOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { requestOf, seedOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { until } from '#test/transport/nodes.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
@@ -64,6 +64,42 @@ test('a deliberately killed writer is always replaced without backoff', async (t
   });
   t.mock.timers.reset();
   await supervisor.stop(0);
+});
+
+test('EXT-03 a writer that a request crashed is replaced without backoff', async (t) => {
+  const start = {
+    directory: temporaryDirectory(t),
+    cluster: 'c',
+    foreignKeys: false,
+    changeBytes: 0,
+  };
+  const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
+  const { supervisor } = await WriterSupervisor.open(start, log);
+  t.after(() => supervisor.stop(0));
+  const request = requestOf(1, [
+    'CREATE VIRTUAL TABLE v USING vec0(e float[2], label text)',
+    "INSERT INTO v(e, label) VALUES ('[1,1]', 'longer than twelve bytes')",
+    "SELECT rowid FROM v WHERE e MATCH '[1,1]' AND k = 1 AND label >= NULL",
+  ]);
+  const losses: string[] = [];
+  // With mocked timers, any backoff would last forever.
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  await new Promise<void>((resolve, reject) => {
+    supervisor.attach({
+      onReady: (writer) => {
+        if (losses.length === 3) return resolve();
+        const batch = { term: 1, firstIndex: 1, requests: [request] };
+        writer.calls.execute(batch).then(reject, () => undefined);
+      },
+      onLost: ({ killed, failure }) => {
+        if (!killed) reject(new Error('the crash counts as a fault of the machine'));
+        losses.push(failure?.message ?? '');
+      },
+      onFatal: assert.fail,
+    });
+  });
+  t.mock.timers.reset();
+  for (const message of losses) assert.match(message, /the statement crashed its process/);
 });
 
 test('replacing a damaged database clears its disk error', async (t) => {

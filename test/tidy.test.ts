@@ -1,5 +1,6 @@
 // Style rules that the linters do not check.
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { codeOf, type SourceFile, sourceFiles } from './source-text.ts';
 
@@ -42,6 +43,27 @@ test('no file has a marker of unfinished work', () => {
     findViolations(allFiles, (line) => marker.test(line)),
     [],
   );
+});
+
+const testFiles = allFiles.filter(({ path }) => path.startsWith('test/'));
+
+test('tests skip only through e2e/infrastructure/programs.ts, which fails them in CI', () => {
+  const others = testFiles.filter(({ path }) => !path.endsWith('/infrastructure/programs.ts'));
+  const skips = /\.(?:skip|todo)\(|(?:^|[{,])\s*(?:skip|todo)(?::|,|\s*\})/;
+  assert.deepEqual(
+    findViolations(others, (line) => skips.test(line) && !line.includes('CONTRIBUTING.md')),
+    [],
+  );
+});
+
+test('every environment switch of the tests is in CONTRIBUTING.md or in an npm script', () => {
+  const documented = ['CONTRIBUTING.md', 'package.json']
+    .map((name) => readFileSync(new URL(`../${name}`, import.meta.url), 'utf8'))
+    .join();
+  const isUndocumented = (line: string): boolean =>
+    line.includes('process.env') &&
+    (line.match(/STOCKADE_\w+/g) ?? []).some((name) => !documented.includes(name));
+  assert.deepEqual(findViolations(testFiles, isUndocumented), []);
 });
 
 test('there are no default exports', () => {

@@ -7,12 +7,12 @@ import { test } from 'node:test';
 import { formatNodeConfig } from '#cli/initial-files.ts';
 import { useExtensions } from '#io/extension-list.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
-import { compileSample, lacksCompiler } from '#test/db/extensions/support.ts';
+import { compileSample, needsCompiler } from '#test/db/extensions/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
 import { ArchivedDatabase, contentHashOf } from './support.ts';
 
-test('vectors replay, and extensions do with --config', { skip: lacksCompiler }, async (t) => {
+test('vectors replay, and extensions do with --config', needsCompiler, async (t) => {
   const directory = temporaryDirectory(t);
   const sample = compileSample(directory);
   useExtensions([sample]);

@@ -11,15 +11,13 @@ import { systemFiles } from '#io/file-system.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { recordedError } from '#sql/statement-text.ts';
-import { compileSample } from '#test/db/extensions/support.ts';
+import { compileSample, needsCompiler } from '#test/db/extensions/support.ts';
 import { requestOf, temporaryDirectory } from '#test/db/support.ts';
-import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { ArchivedDatabase, refusal } from './support.ts';
 
-const compiler = requires('cc');
 const directory = temporaryDirectory({ after });
 const witness = join(directory, 'witness');
-if (compiler.skip === false) useExtensions([compileSample(directory)]);
+if (needsCompiler.skip === false) useExtensions([compileSample(directory)]);
 
 const assertRefused = async (database: ArchivedDatabase, reason: RegExp): Promise<void> => {
   rmSync(witness, { force: true });
@@ -27,7 +25,7 @@ const assertRefused = async (database: ArchivedDatabase, reason: RegExp): Promis
   assert.equal(existsSync(witness), false);
 };
 
-test('BAK-02: a forged entry cannot call an unlisted function', compiler, async (t) => {
+test('BAK-02: a forged entry cannot call an unlisted function', needsCompiler, async (t) => {
   const call = `touch_file('${witness}')`;
   const insert = `INSERT INTO t VALUES (${call}, 1)`;
   const steps = [requestOf(1, [insert]).command];
@@ -51,17 +49,21 @@ test('BAK-02: a forged entry cannot call an unlisted function', compiler, async 
   }
 });
 
-test("BAK-02: a forged backup's schema cannot call an unlisted function", compiler, async (t) => {
-  for (const sql of [
-    `CREATE TABLE d(a, b DEFAULT (touch_file('${witness}')))`,
-    'CREATE VIRTUAL TABLE f USING fts4(a, compress=touch_file, uncompress=lower)',
-    `CREATE TABLE _stockade_extra(a CHECK (touch_file('${witness}')))`,
-  ]) {
-    const database = new ArchivedDatabase(t);
-    const path = currentDatabaseFiles(database.directory, systemFiles).database;
-    using engine = openEngine(path, { readonly: false });
-    engine.execute(sql);
-    await database.backUp();
-    await assertRefused(database, /touch_file .*not listed/);
-  }
-});
+test(
+  "BAK-02: a forged backup's schema cannot call an unlisted function",
+  needsCompiler,
+  async (t) => {
+    for (const sql of [
+      `CREATE TABLE d(a, b DEFAULT (touch_file('${witness}')))`,
+      'CREATE VIRTUAL TABLE f USING fts4(a, compress=touch_file, uncompress=lower)',
+      `CREATE TABLE _stockade_extra(a CHECK (touch_file('${witness}')))`,
+    ]) {
+      const database = new ArchivedDatabase(t);
+      const path = currentDatabaseFiles(database.directory, systemFiles).database;
+      using engine = openEngine(path, { readonly: false });
+      engine.execute(sql);
+      await database.backUp();
+      await assertRefused(database, /touch_file .*not listed/);
+    }
+  },
+);

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#identity/names.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { createAuthority } from '#test/tls/test-pki.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
@@ -38,6 +39,5 @@ export const openssl = (...args: readonly string[]): ProcessResult => {
   return { status, text: `${stdout}${stderr}` };
 };
 
-/** The `skip` option for tests that require openssl. */
-export const withoutOpenssl =
-  openssl('version').status === 0 ? false : 'no openssl command on this machine';
+/** The options of tests that require openssl. */
+export const needsOpenssl = requires(command);

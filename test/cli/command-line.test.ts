@@ -8,6 +8,7 @@ import { Command } from '@commander-js/extra-typings';
 import { commands } from '#cli/commands.ts';
 import { throwUsageErrors } from '#command-line/program.ts';
 import { CodedError } from '#errors.ts';
+import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { stockadeProgram } from '../programs.ts';
 
 const options = ['--disable-warning=ExperimentalWarning', stockadeProgram];
@@ -76,13 +77,16 @@ test('a closed output pipe is silently ignored', async () => {
   assert.deepEqual([code, output], [0, '']);
 });
 
-test('any other output error is reported and fails the command', (t) => {
-  if (!existsSync('/dev/full')) return t.skip('there is no /dev/full here');
-  const { status, stderr } = spawnSync(process.execPath, [...options, '--help'], {
-    stdio: ['ignore', openSync('/dev/full', 'w'), 'pipe'],
-    encoding: 'utf8',
-    env: environment,
-  });
-  assert.equal(status, 1);
-  assert.match(stderr, /^stockade: the output cannot be written: ENOSPC[^\n]*\n$/);
-});
+test(
+  'any other output error is reported and fails the command',
+  requiresThat(existsSync('/dev/full'), 'there is no /dev/full here'),
+  () => {
+    const { status, stderr } = spawnSync(process.execPath, [...options, '--help'], {
+      stdio: ['ignore', openSync('/dev/full', 'w'), 'pipe'],
+      encoding: 'utf8',
+      env: environment,
+    });
+    assert.equal(status, 1);
+    assert.match(stderr, /^stockade: the output cannot be written: ENOSPC[^\n]*\n$/);
+  },
+);

@@ -1,11 +1,12 @@
 // Notifications to systemd, through the real systemd-notify and a datagram socket.
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createWatchdogCheck, notifySystemd, watchdogIntervalMs } from '#cli/systemd.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
@@ -57,7 +58,7 @@ const listen = async (
   return { path, received: () => received };
 };
 
-const toolsMissing = !existsSync(command) || !existsSync(python);
+const needsTools = requires(command, python);
 
 test('an unset NOTIFY_SOCKET sends nothing, and a missing socket is not fatal', async () => {
   const failures: string[] = [];
@@ -69,8 +70,7 @@ test('an unset NOTIFY_SOCKET sends nothing, and a missing socket is not fatal', 
   assert.equal(failures.length, 1);
 });
 
-test('READY=1 is delivered even if systemd is temporarily busy', async (t) => {
-  if (toolsMissing) return t.skip('systemd-notify or python3 is not installed');
+test('READY=1 is delivered even if systemd is temporarily busy', needsTools, async (t) => {
   const { path, received } = await listen(t, 6);
   const failures: string[] = [];
   await notifySystemd('READY=1', { NOTIFY_SOCKET: path }, (reason) => failures.push(reason));
@@ -106,34 +106,37 @@ test('the watchdog is fed at half its timeout, by the right process, while the m
   assert.equal(feedCount, 2);
 });
 
-test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shutdown', async (t) => {
-  if (toolsMissing) return t.skip('systemd-notify or python3 is not installed');
-  const { path, received } = await listen(t);
-  const nodes = await BootstrapNodes.prepare(1);
-  t.after(() => nodes.remove());
-  const config = join(nodes.directoryOf(0), 'node.yaml');
-  const args = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];
-  const environment = { NOTIFY_SOCKET: path, WATCHDOG_USEC: '600000' };
-  const run = new RunningCommand(args, { environment });
-  t.after(() => run.stop());
-  await run.waitForOutput(/"msg":"serving"/);
-  await eventually('READY=1 is received', () => Promise.resolve(received().includes('READY=1')));
-  await eventually('the watchdog is fed repeatedly', () =>
-    Promise.resolve(received().split('WATCHDOG=1').length > 3),
-  );
-  assert.ok(received().indexOf('READY=1') < received().indexOf('WATCHDOG=1'), received());
-  assert.doesNotMatch(received(), /STOPPING/);
-  assert.equal(await run.stop(), 0);
-  await eventually('STOPPING=1 is received', () =>
-    Promise.resolve(received().includes('STOPPING=1')),
-  );
-  // A watchdog notification may time out, since another follows.
-  assert.doesNotMatch(run.stdout, /"notification":"(?!WATCHDOG)[^\n]*failed to notify systemd/);
-});
+test(
+  'a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shutdown',
+  needsTools,
+  async (t) => {
+    const { path, received } = await listen(t);
+    const nodes = await BootstrapNodes.prepare(1);
+    t.after(() => nodes.remove());
+    const config = join(nodes.directoryOf(0), 'node.yaml');
+    const args = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];
+    const environment = { NOTIFY_SOCKET: path, WATCHDOG_USEC: '600000' };
+    const run = new RunningCommand(args, { environment });
+    t.after(() => run.stop());
+    await run.waitForOutput(/"msg":"serving"/);
+    await eventually('READY=1 is received', () => Promise.resolve(received().includes('READY=1')));
+    await eventually('the watchdog is fed repeatedly', () =>
+      Promise.resolve(received().split('WATCHDOG=1').length > 3),
+    );
+    assert.ok(received().indexOf('READY=1') < received().indexOf('WATCHDOG=1'), received());
+    assert.doesNotMatch(received(), /STOPPING/);
+    assert.equal(await run.stop(), 0);
+    await eventually('STOPPING=1 is received', () =>
+      Promise.resolve(received().includes('STOPPING=1')),
+    );
+    // A watchdog notification may time out, since another follows.
+    assert.doesNotMatch(run.stdout, /"notification":"(?!WATCHDOG)[^\n]*failed to notify systemd/);
+  },
+);
 
-test('the unit file is valid and has an exposure score of at most 1.5', (t) => {
-  const analyze = '/usr/bin/systemd-analyze';
-  if (!existsSync(analyze)) return t.skip('systemd-analyze is not installed');
+const analyze = '/usr/bin/systemd-analyze';
+
+test('the unit file is valid and has an exposure score of at most 1.5', requires(analyze), () => {
   const unit = join(import.meta.dirname, '..', '..', 'config', 'stockade.service');
   const { stdout, stderr } = spawnSync(analyze, ['verify', '--man=no', unit], { encoding: 'utf8' });
   // The program itself is not installed here.

@@ -14,6 +14,7 @@ import { commands } from '#cli/commands.ts';
 import { exitCodeOf } from '#command-line/exit-code.ts';
 import { throwUsageErrors } from '#command-line/program.ts';
 import { CodedError } from '#errors.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { timeoutMs } from '#test/e2e/support/cluster.ts';
 
 const program = new Command('stockade');
@@ -414,32 +415,32 @@ sys.stdout.buffer.write(shown + b'|exit %d' % code)
 
 import { stockadeProgram } from '../programs.ts';
 
-test('a terminal prompts for the password twice and never echoes it', async (context) => {
-  const { file, userOf, text } = setUp(context);
-  if (spawnSync('python3', ['-c', 'import pty']).status !== 0) {
-    context.skip('needs python3 for a pseudo-terminal');
-    return;
-  }
-  const typeLines = (...lines: readonly string[]): Promise<string> =>
-    new Promise((resolve) => {
-      const keys = JSON.stringify(lines);
-      const args = [stockadeProgram, 'user', 'add', 'app', '--file', file];
-      const child = spawn('python3', ['-c', terminalScript, process.execPath, ...args, keys]);
-      let screen = '';
-      child.stdout.on('data', (chunk: Buffer) => {
-        screen += chunk.toString();
+test(
+  'a terminal prompts for the password twice and never echoes it',
+  requires('python3'),
+  async (context) => {
+    const { file, userOf, text } = setUp(context);
+    const typeLines = (...lines: readonly string[]): Promise<string> =>
+      new Promise((resolve) => {
+        const keys = JSON.stringify(lines);
+        const args = [stockadeProgram, 'user', 'add', 'app', '--file', file];
+        const child = spawn('python3', ['-c', terminalScript, process.execPath, ...args, keys]);
+        let screen = '';
+        child.stdout.on('data', (chunk: Buffer) => {
+          screen += chunk.toString();
+        });
+        child.on('close', () => resolve(screen));
       });
-      child.on('close', () => resolve(screen));
-    });
-  const before = text();
-  const different = await typeLines(`${goodPassword}\r`, 'something else entirely\r');
-  assert.match(different, /the passwords do not match/);
-  assert.match(different, /\|exit 2$/);
-  const cancellation = await typeLines(`${goodPassword}\u0003`);
-  assert.match(cancellation, /cancelled/);
-  assert.equal(text(), before);
-  const screen = await typeLines(`${goodPassword}x\u007f\r`, `${goodPassword}\r`);
-  assert.match(screen, /New password of app: [\s\S]*Repeat the password: [\s\S]*\|exit 0$/);
-  assert.doesNotMatch(screen, /password long/);
-  assert.ok(compareSync(goodPassword, userOf('app').password));
-});
+    const before = text();
+    const different = await typeLines(`${goodPassword}\r`, 'something else entirely\r');
+    assert.match(different, /the passwords do not match/);
+    assert.match(different, /\|exit 2$/);
+    const cancellation = await typeLines(`${goodPassword}\u0003`);
+    assert.match(cancellation, /cancelled/);
+    assert.equal(text(), before);
+    const screen = await typeLines(`${goodPassword}x\u007f\r`, `${goodPassword}\r`);
+    assert.match(screen, /New password of app: [\s\S]*Repeat the password: [\s\S]*\|exit 0$/);
+    assert.doesNotMatch(screen, /password long/);
+    assert.ok(compareSync(goodPassword, userOf('app').password));
+  },
+);

@@ -1,12 +1,13 @@
 // The dashboard and the alert rules match the metrics that a node exports.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { errorDescriptions } from '#errors.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { families } from '#telemetry/families.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 
 const config = join(import.meta.dirname, '..', '..', 'config');
 const readConfig = (path: string): string => readFileSync(join(config, path), 'utf8');
@@ -103,8 +104,7 @@ test('the dashboard rows are in troubleshooting order', () => {
 
 const promtool = '/usr/bin/promtool';
 
-test('the alert rules pass their promtool tests', (t) => {
-  if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not installed');
+test('the alert rules pass their promtool tests', requires(promtool), () => {
   const result = spawnSync(
     promtool,
     ['test', 'rules', join(config, 'prometheus', 'alerts.test.yaml')],

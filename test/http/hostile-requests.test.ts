@@ -1,5 +1,6 @@
 // Hostile raw requests over TLS. None may succeed or harm the server.
 import assert from 'node:assert/strict';
+import { text as readText } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { apiServerInFlightBytesMax, headerBytesMax } from '#limits.ts';
@@ -120,15 +121,12 @@ test('DOS-08 a connection that pipelines thousands of requests is closed while o
 test('DOS-07 a half-closed client gets its response before the connection is closed', async (context) => {
   const apiServer = await setUp(context);
   const { port, certificate } = apiServer;
-  const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
-  socket.on('error', () => socket.destroy());
-  let text = '';
-  socket.on('data', (chunk: Buffer) => {
-    text += chunk.toString();
-  });
-  socket.end('POST /db/query HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\n[');
-  await new Promise<void>((resolve) => socket.once('close', () => resolve()));
-  assert.ok([0, 400, 401].includes(statusOf(text)), text);
+  const body = '["SELECT 7"]';
+  const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Content-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n`;
+  const sendAndClose = (bytes: string): Promise<string> =>
+    readText(connect({ host: '127.0.0.1', port, ca: certificate.ca }).end(bytes));
+  assert.match(await sendAndClose(head + body), /^HTTP\/1\.1 200 .*"values":\[\[7\]\]/s);
+  assert.match(await sendAndClose(`${head}[`), /^HTTP\/1\.1 400 /);
   await assertStillServing(apiServer);
   assert.deepEqual(apiServer.faults, []);
 });

@@ -4,6 +4,7 @@ import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 
 const program = `import { readdirSync, readFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
@@ -21,11 +22,13 @@ const runChild = async (detached: boolean): Promise<unknown> => {
 
 // Linux allows unprivileged processes one such change per 100 ms, system-wide.
 const mayRun = existsSync('/proc/self/autogroup') && process.getuid?.() === 0;
-const skip = mayRun ? false : 'needs autogroups of Linux, and root';
+const needsAutogroups = requiresThat(mayRun, 'needs autogroups of Linux, and root');
 
-test('priority is lowered for all threads, and for the autogroup of a session leader', {
-  skip,
-}, async () => {
-  assert.deepEqual(await runChild(true), [true, true]);
-  assert.deepEqual(await runChild(false), [true, false]);
-});
+test(
+  'priority is lowered for all threads, and for the autogroup of a session leader',
+  needsAutogroups,
+  async () => {
+    assert.deepEqual(await runChild(true), [true, true]);
+    assert.deepEqual(await runChild(false), [true, false]);
+  },
+);

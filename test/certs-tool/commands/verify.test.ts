@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { test } from 'node:test';
-import { openssl, withoutOpenssl } from '#test/certs-tool/fixture.ts';
+import { needsOpenssl, openssl } from '#test/certs-tool/fixture.ts';
 import {
   cluster,
   readText,
@@ -155,9 +155,7 @@ test('inspect, csr and sign reject arbitrary files without crashing', (context) 
   }
 });
 
-test('control characters in untrusted text are escaped', {
-  skip: withoutOpenssl,
-}, (context) => {
+test('control characters in untrusted text are escaped', needsOpenssl, (context) => {
   const workspace = workspaceWithNode(context);
   const created = openssl(
     ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes'],

@@ -9,12 +9,12 @@ import {
   clientCa,
   cluster,
   n1,
+  needsOpenssl,
   now,
   openssl,
   otherCluster,
   peerCa,
   temporaryDirectory,
-  withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
 import { createAuthority, issueHttps, issueNode, issueUser, pinOf } from '#test/tls/test-pki.ts';
 
@@ -85,10 +85,8 @@ const leafExtensions = (purposes: string, names: string) => [
 
 const year = ['Not Before: Jun  1 11:55:00 2026 GMT', 'Not After : Jun  1 12:00:00 2027 GMT'];
 
-const skip = withoutOpenssl;
-
 for (const kind of ['peer', 'client'] as const) {
-  test(`the ${kind} CA has every field of the profile and no other`, { skip }, (context) => {
+  test(`the ${kind} CA has every field of the profile and no other`, needsOpenssl, (context) => {
     const { certificate } = createAuthority({ kind, cluster, now, generation: 7 });
     const name = `O = Stockade, OU = ${cluster}, CN = ${cluster} ${kind} CA g7`;
     assert.equal(
@@ -114,44 +112,54 @@ for (const kind of ['peer', 'client'] as const) {
   });
 }
 
-test("a node's certificate has every field of the profile and no other", { skip }, (context) => {
-  const names =
-    `URI:spiffe://${cluster}/node/n1, DNS:n1.example.com, ` +
-    'IP Address:10.0.0.1, IP Address:FE80:0:0:0:0:0:0:1';
-  assert.equal(
-    describeWithOpenssl(context, node.certificate),
-    [
-      ...leafText('peer', year, 'CN = n1'),
-      ...leafExtensions('TLS Web Server Authentication, TLS Web Client Authentication', names),
-    ].join('\n'),
-  );
-});
+test(
+  "a node's certificate has every field of the profile and no other",
+  needsOpenssl,
+  (context) => {
+    const names =
+      `URI:spiffe://${cluster}/node/n1, DNS:n1.example.com, ` +
+      'IP Address:10.0.0.1, IP Address:FE80:0:0:0:0:0:0:1';
+    assert.equal(
+      describeWithOpenssl(context, node.certificate),
+      [
+        ...leafText('peer', year, 'CN = n1'),
+        ...leafExtensions('TLS Web Server Authentication, TLS Web Client Authentication', names),
+      ].join('\n'),
+    );
+  },
+);
 
-test("an HTTPS server's certificate has every field of the profile and no other", {
-  skip,
-}, (context) => {
-  assert.equal(
-    describeWithOpenssl(context, https.certificate),
-    [
-      ...leafText('client', year, 'CN = 10.0.0.1'),
-      ...leafExtensions(
-        'TLS Web Server Authentication',
-        'IP Address:10.0.0.1, DNS:api.example.com',
-      ),
-    ].join('\n'),
-  );
-});
+test(
+  "an HTTPS server's certificate has every field of the profile and no other",
+  needsOpenssl,
+  (context) => {
+    assert.equal(
+      describeWithOpenssl(context, https.certificate),
+      [
+        ...leafText('client', year, 'CN = 10.0.0.1'),
+        ...leafExtensions(
+          'TLS Web Server Authentication',
+          'IP Address:10.0.0.1, DNS:api.example.com',
+        ),
+      ].join('\n'),
+    );
+  },
+);
 
-test("a user's certificate has every field of the profile and no other", { skip }, (context) => {
-  const month = ['Not Before: Jun  1 11:55:00 2026 GMT', 'Not After : Jul  1 12:00:00 2026 GMT'];
-  assert.equal(
-    describeWithOpenssl(context, user.certificate),
-    [
-      ...leafText('client', month, 'CN = ada'),
-      ...leafExtensions('TLS Web Client Authentication', `URI:spiffe://${cluster}/user/ada`),
-    ].join('\n'),
-  );
-});
+test(
+  "a user's certificate has every field of the profile and no other",
+  needsOpenssl,
+  (context) => {
+    const month = ['Not Before: Jun  1 11:55:00 2026 GMT', 'Not After : Jul  1 12:00:00 2026 GMT'];
+    assert.equal(
+      describeWithOpenssl(context, user.certificate),
+      [
+        ...leafText('client', month, 'CN = ada'),
+        ...leafExtensions('TLS Web Client Authentication', `URI:spiffe://${cluster}/user/ada`),
+      ].join('\n'),
+    );
+  },
+);
 
 test('a serial number is positive and has 16 bytes', () => {
   assert.match(new X509Certificate(user.certificate).serialNumber, /^4[0-9A-F]{31}$/);
@@ -176,7 +184,7 @@ test('a certificate never outlives the CA that signs it', () => {
   );
 });
 
-test('dates from 2050 are written so that openssl and node read them', { skip }, (context) => {
+test('dates from 2050 are written so that openssl and node read them', needsOpenssl, (context) => {
   const late = new Date('2049-12-31T23:58:00Z');
   const { certificate } = createAuthority({ kind: 'peer', cluster, now: late });
   const text = describeWithOpenssl(context, certificate);

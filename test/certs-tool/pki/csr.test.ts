@@ -16,11 +16,11 @@ import {
   ada,
   cluster,
   n1,
+  needsOpenssl,
   openssl,
   otherCluster,
   peerCa,
   temporaryDirectory,
-  withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
 import {
   authorityConstraints,
@@ -111,9 +111,7 @@ test('a valid CSR yields its key, and its hosts for display', () => {
   assert.ok(validation.publicKey.equals(createPublicKey(key)));
 });
 
-test('openssl and @peculiar/x509 verify the signature of a CSR', {
-  skip: withoutOpenssl,
-}, async (context) => {
+test('openssl and @peculiar/x509 verify the signature of a CSR', needsOpenssl, async (context) => {
   const request = createCsr(holder, cluster, ['n1.lan'], key);
   const path = join(temporaryDirectory(context), 'request.csr');
   writeFileSync(path, request);
@@ -124,7 +122,7 @@ test('openssl and @peculiar/x509 verify the signature of a CSR', {
   assert.ok(await new peculiar.Pkcs10CertificateRequest(request).verify());
 });
 
-test('a CSR created by openssl is accepted', { skip: withoutOpenssl }, (context) => {
+test('a CSR created by openssl is accepted', needsOpenssl, (context) => {
   const directory = temporaryDirectory(context);
   writeFileSync(join(directory, 'key'), key);
   const { status, text } = openssl(
@@ -198,9 +196,7 @@ test('TLS-23 a key that is not ECDSA on P-256 is refused', () => {
   assert.equal(reasonOf(forge({ keyInfo: unknown })), 'malformed');
 });
 
-test('TLS-23 an RSA CSR is rejected for its key type', {
-  skip: withoutOpenssl,
-}, (context) => {
+test('TLS-23 an RSA CSR is rejected for its key type', needsOpenssl, (context) => {
   const path = join(temporaryDirectory(context), 'csr');
   const { status, text } = openssl(
     ...['req', '-new', '-newkey', 'rsa:2048', '-nodes', '-keyout', `${path}.key`],

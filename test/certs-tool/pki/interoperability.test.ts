@@ -8,9 +8,9 @@ import {
   ada,
   cluster,
   n1,
+  needsOpenssl,
   openssl,
   temporaryDirectory,
-  withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
 import { createAuthority, issueHttps, issueNode, issueUser } from '#test/tls/test-pki.ts';
 import { foreignCertificate } from '#tls/self-signed-certificate.ts';
@@ -53,7 +53,7 @@ const writeFiles = (context: TestContext, texts: Readonly<Record<string, string>
   return pathOf;
 };
 
-test('openssl -x509_strict accepts both CAs', { skip: withoutOpenssl }, (context) => {
+test('openssl -x509_strict accepts both CAs', needsOpenssl, (context) => {
   for (const { certificate } of [peerCa, clientCa]) {
     const ca = writeFiles(context, { certificate })('certificate');
     const { status, text } = openssl('verify', '-x509_strict', '-check_ss_sig', '-CAfile', ca, ca);
@@ -61,43 +61,54 @@ test('openssl -x509_strict accepts both CAs', { skip: withoutOpenssl }, (context
   }
 });
 
-test('openssl -x509_strict accepts the self-signed certificate of a joining node', {
-  skip: withoutOpenssl,
-}, (context) => {
-  const { certificate } = foreignCertificate({ kind: 'node', cluster, name: n1 }, Date.now());
-  const own = writeFiles(context, { certificate })('certificate');
-  const { status, text } = openssl('verify', '-x509_strict', '-check_ss_sig', '-CAfile', own, own);
-  assert.equal(status, 0, text);
-});
+test(
+  'openssl -x509_strict accepts the self-signed certificate of a joining node',
+  needsOpenssl,
+  (context) => {
+    const { certificate } = foreignCertificate({ kind: 'node', cluster, name: n1 }, Date.now());
+    const own = writeFiles(context, { certificate })('certificate');
+    const { status, text } = openssl(
+      'verify',
+      '-x509_strict',
+      '-check_ss_sig',
+      '-CAfile',
+      own,
+      own,
+    );
+    assert.equal(status, 0, text);
+  },
+);
 
 for (const { kind, certificate, issuer, other, purposes, wrongPurposes } of leaves) {
-  test(`openssl -x509_strict accepts a ${kind} certificate for its purposes alone`, {
-    skip: withoutOpenssl,
-  }, (context) => {
-    const path = writeFiles(context, {
-      leaf: certificate,
-      issuer: issuer.certificate,
-      other: other.certificate,
-    });
-    const verify = (purpose: string, authority: string) =>
-      openssl(
-        'verify',
-        '-x509_strict',
-        '-check_ss_sig',
-        '-purpose',
-        purpose,
-        '-CAfile',
-        path(authority),
-        path('leaf'),
-      );
-    for (const purpose of purposes) {
-      assert.equal(verify(purpose, 'issuer').status, 0, verify(purpose, 'issuer').text);
-    }
-    for (const purpose of wrongPurposes) {
-      assert.match(verify(purpose, 'issuer').text, /unsuitable certificate purpose/);
-    }
-    assert.match(verify('any', 'other').text, /unable to get local issuer certificate/);
-  });
+  test(
+    `openssl -x509_strict accepts a ${kind} certificate for its purposes alone`,
+    needsOpenssl,
+    (context) => {
+      const path = writeFiles(context, {
+        leaf: certificate,
+        issuer: issuer.certificate,
+        other: other.certificate,
+      });
+      const verify = (purpose: string, authority: string) =>
+        openssl(
+          'verify',
+          '-x509_strict',
+          '-check_ss_sig',
+          '-purpose',
+          purpose,
+          '-CAfile',
+          path(authority),
+          path('leaf'),
+        );
+      for (const purpose of purposes) {
+        assert.equal(verify(purpose, 'issuer').status, 0, verify(purpose, 'issuer').text);
+      }
+      for (const purpose of wrongPurposes) {
+        assert.match(verify(purpose, 'issuer').text, /unsuitable certificate purpose/);
+      }
+      assert.match(verify('any', 'other').text, /unable to get local issuer certificate/);
+    },
+  );
 
   test(`@peculiar/x509 reads a ${kind} certificate and verifies its chain`, async () => {
     const leaf = new peculiar.X509Certificate(certificate);
@@ -126,32 +137,34 @@ for (const { kind, certificate, issuer, other, purposes, wrongPurposes } of leav
   });
 }
 
-test('TLS-20 a certificate that a leaf has signed is refused by openssl', {
-  skip: withoutOpenssl,
-}, (context) => {
-  const [node] = leaves;
-  const path = writeFiles(context, {
-    leaf: node.certificate,
-    key: node.key,
-    issuer: node.issuer.certificate,
-    request: '[req]\ndistinguished_name=dn\n[dn]\n',
-  });
-  const created = openssl(
-    ...['req', '-new', '-x509', '-key', path('key'), '-subj', '/CN=below', '-days', '1'],
-    ...['-config', path('request'), '-out', path('self')],
-  );
-  assert.equal(created.status, 0, created.text);
-  const subordinate = openssl(
-    ...['x509', '-in', path('self'), '-CA', path('leaf'), '-CAkey', path('key')],
-    ...['-set_serial', '1', '-days', '1', '-out', path('below')],
-  );
-  assert.equal(subordinate.status, 0, subordinate.text);
-  const result = openssl(
-    ...['verify', '-CAfile', path('issuer'), '-untrusted', path('leaf'), path('below')],
-  );
-  assert.notEqual(result.status, 0);
-  assert.match(result.text, /invalid CA certificate/);
-});
+test(
+  'TLS-20 a certificate that a leaf has signed is refused by openssl',
+  needsOpenssl,
+  (context) => {
+    const [node] = leaves;
+    const path = writeFiles(context, {
+      leaf: node.certificate,
+      key: node.key,
+      issuer: node.issuer.certificate,
+      request: '[req]\ndistinguished_name=dn\n[dn]\n',
+    });
+    const created = openssl(
+      ...['req', '-new', '-x509', '-key', path('key'), '-subj', '/CN=below', '-days', '1'],
+      ...['-config', path('request'), '-out', path('self')],
+    );
+    assert.equal(created.status, 0, created.text);
+    const subordinate = openssl(
+      ...['x509', '-in', path('self'), '-CA', path('leaf'), '-CAkey', path('key')],
+      ...['-set_serial', '1', '-days', '1', '-out', path('below')],
+    );
+    assert.equal(subordinate.status, 0, subordinate.text);
+    const result = openssl(
+      ...['verify', '-CAfile', path('issuer'), '-untrusted', path('leaf'), path('below')],
+    );
+    assert.notEqual(result.status, 0);
+    assert.match(result.text, /invalid CA certificate/);
+  },
+);
 
 test('the returned key matches the certificate', () => {
   for (const { certificate, key } of leaves) {

@@ -1,5 +1,4 @@
-// Discovery against a real etcd with TLS and authentication. Skipped unless etcd is installed
-// (Debian: `etcd-server`).
+// Discovery against a real etcd with TLS and authentication.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
@@ -7,10 +6,11 @@ import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { etcdDiscovery } from '#cluster/discovery/etcd-discovery.ts';
 import { requestStore, type StoreAccess } from '#cluster/discovery/json-request.ts';
 import { clusterIdFromBytes } from '#identity/names.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { createAuthority } from '#test/tls/test-pki.ts';
-import { EtcdServer, hasEtcd } from './etcd-server.ts';
+import { EtcdServer } from './etcd-server.ts';
 
-const skip = hasEtcd() ? false : 'etcd is not installed (Debian: etcd-server)';
+const needsEtcd = requires('etcd');
 
 const password = 'correct horse battery staple';
 let etcd: EtcdServer;
@@ -23,7 +23,7 @@ const post = async (path: string, body: unknown): Promise<void> => {
 };
 
 before(async () => {
-  if (!hasEtcd()) return;
+  if (needsEtcd.skip !== false) return;
   etcd = await EtcdServer.start();
   const ca = readFileSync(etcd.caFile, 'utf8');
   access = { endpoints: ['https://127.0.0.1:9', etcd.endpoint], ca };
@@ -33,7 +33,7 @@ before(async () => {
   await post('/v3/auth/enable', {});
 });
 after(async () => {
-  if (hasEtcd()) await etcd.stop();
+  if (needsEtcd.skip === false) await etcd.stop();
 });
 
 const createDiscovery = (name: string, secret = password): Discovery =>
@@ -49,19 +49,21 @@ const createDiscovery = (name: string, secret = password): Discovery =>
 const discoverAddresses = async (discovery: Discovery) =>
   (await discovery.targets()).map(({ text }) => text);
 
-test('nodes register in etcd over TLS, renew their lease and deregister on close', {
-  skip,
-}, async () => {
-  const [first, second] = [createDiscovery('n1'), createDiscovery('n2')];
-  assert.deepEqual(await discoverAddresses(first), ['192.0.2.1:4002']);
-  assert.deepEqual(await discoverAddresses(second), ['192.0.2.1:4002', '192.0.2.2:4002']);
-  assert.deepEqual(await discoverAddresses(first), ['192.0.2.1:4002', '192.0.2.2:4002']);
-  await first.close();
-  assert.deepEqual(await discoverAddresses(second), ['192.0.2.2:4002']);
-  await second.close();
-});
+test(
+  'nodes register in etcd over TLS, renew their lease and deregister on close',
+  needsEtcd,
+  async () => {
+    const [first, second] = [createDiscovery('n1'), createDiscovery('n2')];
+    assert.deepEqual(await discoverAddresses(first), ['192.0.2.1:4002']);
+    assert.deepEqual(await discoverAddresses(second), ['192.0.2.1:4002', '192.0.2.2:4002']);
+    assert.deepEqual(await discoverAddresses(first), ['192.0.2.1:4002', '192.0.2.2:4002']);
+    await first.close();
+    assert.deepEqual(await discoverAddresses(second), ['192.0.2.2:4002']);
+    await second.close();
+  },
+);
 
-test('a lost lease is replaced', { skip }, async () => {
+test('a lost lease is replaced', needsEtcd, async () => {
   const [node, again] = [createDiscovery('n3'), createDiscovery('n3')];
   await discoverAddresses(node);
   // Revoke the lease externally.
@@ -71,28 +73,30 @@ test('a lost lease is replaced', { skip }, async () => {
   await node.close();
 });
 
-test('the bootstrap key is written once in etcd and later claims read it', { skip }, async () => {
+test('the bootstrap key is written once in etcd and later claims read it', needsEtcd, async () => {
   assert.equal(await createDiscovery('n1').claim('one'), 'one');
   assert.equal(await createDiscovery('n1').claim('one'), 'one');
   assert.equal(await createDiscovery('n2').claim('another'), 'one');
 });
 
-test('a wrong password is reported and a certificate from another CA is rejected', {
-  skip,
-}, async () => {
-  await assert.rejects(
-    createDiscovery('n1', 'wrong').targets(),
-    /etcd authentication failed for user root/,
-  );
-  const cluster = clusterIdFromBytes(Buffer.alloc(16, 8));
-  const ca = createAuthority({ kind: 'client', cluster }).certificate;
-  const withOtherCa = etcdDiscovery({
-    prefix: 'p',
-    name: 'n1',
-    address: '192.0.2.1:4002',
-    user: '',
-    password: '',
-    access: { ...access, ca },
-  });
-  await assert.rejects(withOtherCa.targets(), /certificate|unable to verify/);
-});
+test(
+  'a wrong password is reported and a certificate from another CA is rejected',
+  needsEtcd,
+  async () => {
+    await assert.rejects(
+      createDiscovery('n1', 'wrong').targets(),
+      /etcd authentication failed for user root/,
+    );
+    const cluster = clusterIdFromBytes(Buffer.alloc(16, 8));
+    const ca = createAuthority({ kind: 'client', cluster }).certificate;
+    const withOtherCa = etcdDiscovery({
+      prefix: 'p',
+      name: 'n1',
+      address: '192.0.2.1:4002',
+      user: '',
+      password: '',
+      access: { ...access, ca },
+    });
+    await assert.rejects(withOtherCa.targets(), /certificate|unable to verify/);
+  },
+);

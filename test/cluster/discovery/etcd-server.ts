@@ -1,7 +1,7 @@
 // Runs a single-member etcd on loopback, with TLS on its client port.
 
 import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -9,11 +9,6 @@ import { join } from 'node:path';
 import { clusterIdFromBytes } from '#identity/names.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { createAuthority, issueHttps } from '#test/tls/test-pki.ts';
-
-const program = '/usr/bin/etcd';
-
-/** Whether etcd is installed. */
-export const hasEtcd = (): boolean => existsSync(program);
 
 const freePort = (): Promise<number> =>
   new Promise((resolve) => {
@@ -70,7 +65,7 @@ export class EtcdServer {
       '--key-file',
       key,
     ];
-    const child = spawn(program, args, { stdio: 'ignore', env: { PATH: '/usr/bin:/bin' } });
+    const child = spawn('etcd', args, { stdio: 'ignore', env: { PATH: process.env['PATH'] } });
     const etcd = new EtcdServer(directory, url, ca, child);
     await eventually('etcd responds', () => etcd.#responds());
     return etcd;

@@ -9,7 +9,8 @@ import { sections } from '#config/settings.ts';
 import { useExtensions } from '#io/extension-list.ts';
 import { buildFromScript, convertedBytes } from '#test/db/load/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { compileSample, extensionAt, lacksCompiler, openDatabase } from './support.ts';
+import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
+import { compileSample, extensionAt, needsCompiler, openDatabase } from './support.ts';
 
 const directory = temporaryDirectory({ after });
 
@@ -26,7 +27,7 @@ const geometry = ['geomfromtext', 'astext', 'st_area', 'st_contains', 'makepoint
 
 useExtensions([
   numpy,
-  ...(lacksCompiler ? [] : [compileSample(directory)]),
+  ...(needsCompiler.skip === false ? [compileSample(directory)] : []),
   ...(spatialitePath === undefined
     ? []
     : [extensionAt(spatialitePath, { functions: geometry, deterministic: geometry })]),
@@ -64,9 +65,7 @@ test('EXT-02 a missing or altered file, or an invalid entry, is reported by name
   assert.throws(parse({ deterministic: ['A'] }), /a is listed as deterministic, but/);
 });
 
-test('deterministic functions and modules work in writes and in the schema', {
-  skip: lacksCompiler,
-}, (t) => {
+test('deterministic functions and modules work in writes and in the schema', needsCompiler, (t) => {
   const { run, succeeds, assertCopiesMatch } = openDatabase(t);
   succeeds(
     'CREATE TABLE t(a CHECK (twice(a) < 99), b AS (twice(a))); CREATE INDEX i ON t(twice(a))',
@@ -77,39 +76,39 @@ test('deterministic functions and modules work in writes and in the schema', {
   assertCopiesMatch();
 });
 
-test('EXT-01 SQL uses only what is listed, and writes only what is deterministic', {
-  skip: lacksCompiler,
-}, (t) => {
-  const { run, fails, succeeds } = openDatabase(t);
-  assert.deepEqual(run('SELECT process_id(), count(*) FROM local_three'), [[process.pid, 3]]);
-  succeeds('CREATE VIEW local AS SELECT * FROM local_three');
-  for (const text of [
-    'SELECT unlisted(1)',
-    'SELECT * FROM unlisted_three',
-    'SELECT 1 IN unlisted_three',
-    'CREATE VIRTUAL TABLE x USING unlisted_three',
-    'CREATE VIRTUAL TABLE x USING local_three',
-    'CREATE VIRTUAL TABLE x USING three(with storage)',
-    'INSERT INTO three VALUES (4)',
-    'INSERT INTO unlisted_three VALUES (4)',
-    'CREATE TABLE t(a DEFAULT (unlisted(1)))',
-    'ALTER TABLE log ADD c CHECK ("unlisted"(1))',
-    'CREATE VIRTUAL TABLE f USING fts5(value, content=unlisted_three)',
-    'INSERT INTO log VALUES (process_id())',
-    'INSERT INTO log VALUES (1 IN local_three)',
-    'INSERT INTO log SELECT * FROM local',
-    'CREATE INDEX i ON log(entry + process_id())',
-    'CREATE TRIGGER x AFTER INSERT ON log BEGIN SELECT process_id(); END',
-  ]) {
-    fails(text, /^refused: |^no such (?:function|table)/);
-  }
-  assert.deepEqual(run('SELECT * FROM log'), []);
-  succeeds('CREATE TABLE unlisted_three(unlisted)', 'INSERT INTO unlisted_three VALUES (1)');
-});
+test(
+  'EXT-01 SQL uses only what is listed, and writes only what is deterministic',
+  needsCompiler,
+  (t) => {
+    const { run, fails, succeeds } = openDatabase(t);
+    assert.deepEqual(run('SELECT process_id(), count(*) FROM local_three'), [[process.pid, 3]]);
+    succeeds('CREATE VIEW local AS SELECT * FROM local_three');
+    for (const text of [
+      'SELECT unlisted(1)',
+      'SELECT * FROM unlisted_three',
+      'SELECT 1 IN unlisted_three',
+      'CREATE VIRTUAL TABLE x USING unlisted_three',
+      'CREATE VIRTUAL TABLE x USING local_three',
+      'CREATE VIRTUAL TABLE x USING three(with storage)',
+      'INSERT INTO three VALUES (4)',
+      'INSERT INTO unlisted_three VALUES (4)',
+      'CREATE TABLE t(a DEFAULT (unlisted(1)))',
+      'ALTER TABLE log ADD c CHECK ("unlisted"(1))',
+      'CREATE VIRTUAL TABLE f USING fts5(value, content=unlisted_three)',
+      'INSERT INTO log VALUES (process_id())',
+      'INSERT INTO log VALUES (1 IN local_three)',
+      'INSERT INTO log SELECT * FROM local',
+      'CREATE INDEX i ON log(entry + process_id())',
+      'CREATE TRIGGER x AFTER INSERT ON log BEGIN SELECT process_id(); END',
+    ]) {
+      fails(text, /^refused: |^no such (?:function|table)/);
+    }
+    assert.deepEqual(run('SELECT * FROM log'), []);
+    succeeds('CREATE TABLE unlisted_three(unlisted)', 'INSERT INTO unlisted_three VALUES (1)');
+  },
+);
 
-test('EXT-01 a loaded script cannot use what is not listed either', {
-  skip: lacksCompiler,
-}, (t) => {
+test('EXT-01 a loaded script cannot use what is not listed either', needsCompiler, (t) => {
   for (const script of [
     'CREATE TABLE t AS SELECT unlisted(1);',
     'CREATE TABLE t AS SELECT 1 FROM three a JOIN three b ON unlisted(1);',
@@ -128,40 +127,47 @@ test('EXT-01 a loaded script cannot use what is not listed either', {
   assert.throws(() => convertedBytes(t, path), /process_id\(\) may differ between nodes/);
 });
 
-test('a built-in function keeps its meaning', { skip: lacksCompiler }, (t) => {
+test('a built-in function keeps its meaning', needsCompiler, (t) => {
   const { run } = openDatabase(t);
   assert.deepEqual(run('INSERT INTO log VALUES (abs(-3)) RETURNING entry, abs(-1.5)'), [[3, 1.5]]);
   assert.deepEqual(run('SELECT abs(-3), typeof(abs(-3))'), [[3, 'integer']]);
 });
 
-test('EXT-01 a function cannot change the database from a query, even in a transaction', {
-  skip: lacksCompiler,
-}, (t) => {
-  const { replicas, fails } = openDatabase(t);
-  const query = "SELECT run_sql('INSERT INTO log VALUES (1)')";
-  fails(query, /attempt to change database via query operation/);
-  assert.match(replicas.send(['INSERT INTO log VALUES (2)', query]), /attempt to write a readonly/);
-  replicas.begin();
-  assert.match(replicas.step([query]).text, /attempt to write a readonly/);
-  replicas.step(['INSERT INTO log VALUES (3)']);
-  replicas.finish();
-  assert.deepEqual(replicas.rows('SELECT * FROM log'), [[2], [3]]);
-});
+test(
+  'EXT-01 a function cannot change the database from a query, even in a transaction',
+  needsCompiler,
+  (t) => {
+    const { replicas, fails } = openDatabase(t);
+    const query = "SELECT run_sql('INSERT INTO log VALUES (1)')";
+    fails(query, /attempt to change database via query operation/);
+    assert.match(
+      replicas.send(['INSERT INTO log VALUES (2)', query]),
+      /attempt to write a readonly/,
+    );
+    replicas.begin();
+    assert.match(replicas.step([query]).text, /attempt to write a readonly/);
+    replicas.step(['INSERT INTO log VALUES (3)']);
+    replicas.finish();
+    assert.deepEqual(replicas.rows('SELECT * FROM log'), [[2], [3]]);
+  },
+);
 
-test("SpatiaLite's geometry functions work, and its others do not", {
-  skip: spatialitePath === undefined && 'needs libsqlite3-mod-spatialite',
-}, (t) => {
-  const { run, fails, succeeds, assertCopiesMatch } = openDatabase(t);
-  succeeds(
-    'CREATE TABLE zone(shape, area AS (ST_Area(shape)) STORED)',
-    `INSERT INTO zone VALUES (GeomFromText('POLYGON((0 0, 2 0, 2 2, 0 2, 0 0))')),
+test(
+  "SpatiaLite's geometry functions work, and its others do not",
+  requiresThat(spatialitePath !== undefined, 'needs libsqlite3-mod-spatialite'),
+  (t) => {
+    const { run, fails, succeeds, assertCopiesMatch } = openDatabase(t);
+    succeeds(
+      'CREATE TABLE zone(shape, area AS (ST_Area(shape)) STORED)',
+      `INSERT INTO zone VALUES (GeomFromText('POLYGON((0 0, 2 0, 2 2, 0 2, 0 0))')),
       (GeomFromText('POLYGON((1 1, 4 1, 4 4, 1 4, 1 1))'))`,
-  );
-  assert.deepEqual(run('SELECT area FROM zone WHERE ST_Contains(shape, MakePoint(3, 3))'), [[9]]);
-  assert.deepEqual(run('SELECT ST_Area(GUnion(shape)), typeof(abs(-1)) FROM zone'), [
-    [12, 'integer'],
-  ]);
-  fails('SELECT InitSpatialMetadata()', /no such function/);
-  fails("CREATE VIRTUAL TABLE x USING VirtualText('/etc/passwd', 'UTF-8')", /^refused/);
-  assertCopiesMatch();
-});
+    );
+    assert.deepEqual(run('SELECT area FROM zone WHERE ST_Contains(shape, MakePoint(3, 3))'), [[9]]);
+    assert.deepEqual(run('SELECT ST_Area(GUnion(shape)), typeof(abs(-1)) FROM zone'), [
+      [12, 'integer'],
+    ]);
+    fails('SELECT InitSpatialMetadata()', /no such function/);
+    fails("CREATE VIRTUAL TABLE x USING VirtualText('/etc/passwd', 'UTF-8')", /^refused/);
+    assertCopiesMatch();
+  },
+);

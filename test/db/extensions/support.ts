@@ -1,6 +1,6 @@
 // Runs SQL as a node does: through the authorizer, on a leader and a follower, and in a reader.
 import assert from 'node:assert/strict';
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,6 +21,7 @@ import {
   temporaryDirectory,
 } from '#test/db/support.ts';
 import { Replicas } from '#test/db/writer/support.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 
 export const openDatabase = (t: CleanupScope) => {
   const replicas = new Replicas(t, 'CREATE TABLE log(entry)');
@@ -75,8 +76,8 @@ export const extensionAt = (path: string, lists: Partial<Extension>): Extension 
   ...lists,
 });
 
-/** A reason to skip the tests that use `compileSample`, or false. */
-export const lacksCompiler = spawnSync('cc', ['--version']).status !== 0 && 'needs a C compiler';
+/** The options of tests that use `compileSample`. */
+export const needsCompiler = requires('cc');
 
 /** Builds sample.c. */
 export const compileSample = (directory: string): Extension => {

@@ -2,7 +2,7 @@
 // only the `metrics` permission.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { connect } from 'node:net';
 import { join } from 'node:path';
@@ -12,6 +12,7 @@ import { dump } from 'js-yaml';
 import { clusterIdFrom, userNameFrom } from '#identity/names.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { families } from '#telemetry/families.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
 import { issueUser } from '#test/tls/test-pki.ts';
 
@@ -19,7 +20,7 @@ const prometheus = '/usr/bin/prometheus';
 const promtool = '/usr/bin/promtool';
 const influxd = '/usr/bin/influxd';
 /** Not packaged by distributions; build it from its Go module. */
-const telegraf = process.env['STOCKADE_TELEGRAF'] ?? '/usr/bin/telegraf';
+const telegraf = process.env['STOCKADE_TELEGRAF'] ?? '';
 const telegrafConfigPath = fileURLToPath(
   new URL('../../../config/telegraf/telegraf.conf', import.meta.url),
 );
@@ -99,8 +100,7 @@ test('a node reports every metric family, except those for events that have not 
   assert.equal(samplesOf(other, 'stockade_raft_follower_lag_entries').length, 0);
 });
 
-test("/metrics passes promtool's checks", async (t) => {
-  if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not installed');
+test("/metrics passes promtool's checks", requires(promtool), async () => {
   const { text } = await cluster.request(0, '/metrics');
   const result = spawnSync(promtool, ['check', 'metrics'], { input: text, encoding: 'utf8' });
   assert.equal(`${result.stdout}${result.stderr}`, '');
@@ -244,65 +244,65 @@ const startInflux = async (t: TestContext, directory: string, port: number): Pro
   });
 };
 
-test('Prometheus scrapes every node by password, token and certificate, never anonymously, and forwards to InfluxDB', async (t) => {
-  if (!existsSync(prometheus)) return t.skip('prometheus (Debian: prometheus) is not installed');
-  const directory = join(cluster.directory, '..', 'collectors');
-  mkdirSync(directory, { mode: 0o700 });
-  await addMetricsUsers(directory);
-  const port = await freePortBase(1);
-  const influxPort = port + 10;
-  const hasInflux = existsSync(influxd);
-  if (hasInflux) await startInflux(t, directory, influxPort);
-  const file = join(directory, 'prometheus.yaml');
-  writeFileSync(file, configurationText(directory, influxPort));
-  const checked = spawnSync(promtool, ['check', 'config', file], { encoding: 'utf8' });
-  assert.equal(checked.status, 0, checked.stdout + checked.stderr);
-  startProgram(t, prometheus, [
-    `--config.file=${file}`,
-    `--storage.tsdb.path=${join(directory, 'prometheus')}`,
-    `--web.listen-address=127.0.0.1:${port}`,
-  ]);
-  const query = async (expression: string): Promise<readonly Record<string, unknown>[]> => {
-    const path = `/api/v1/query?query=${encodeURIComponent(expression)}`;
-    const text = await httpGet(port, path);
-    // Prometheus is not ready while it replays its storage.
-    if (!text.startsWith('{')) return [];
-    return (JSON.parse(text) as { data: { result: Record<string, unknown>[] } }).data.result;
-  };
-  await eventually(
-    'three nodes are scraped with three kinds of credentials',
-    async () => (await query('up == 1')).length === 9,
-  );
-  const anonymousTargets = await eventually('anonymous scrapes fail', async () => {
-    const found = await query('up == 0');
-    // A slow node counts as down until the next scrape.
-    const isAnonymous = found.every((one) => JSON.stringify(one).includes('anonymous'));
-    return found.length === 3 && isAnonymous ? found : undefined;
-  });
-  assert.match(JSON.stringify(anonymousTargets), /anonymous.*anonymous.*anonymous/);
-  await eventually('each job reports one leader', async () => {
-    const leaders = await query('sum by (job) (stockade_raft_role{role="leader"})');
-    const counts = (leaders as { value: [number, string] }[]).map(({ value }) => value[1]);
-    return counts.join() === '1,1,1';
-  });
-  await eventually('a quantile is available', async () => {
-    const quantile = 'histogram_quantile(0.99, stockade_log_sync_duration_seconds_bucket)';
-    return (await query(quantile)).length > 0;
-  });
-  if (!hasInflux) return t.diagnostic('InfluxDB (Debian: influxdb) is not installed');
-  await eventually('InfluxDB has the term of each node', async () => {
-    const sql = encodeURIComponent(
-      "SELECT last(value) FROM stockade_raft_term WHERE job = 'stockade' GROUP BY instance",
+test(
+  'Prometheus scrapes every node by password, token and certificate, never anonymously, and forwards to InfluxDB',
+  requires(prometheus, influxd),
+  async (t) => {
+    const directory = join(cluster.directory, '..', 'collectors');
+    mkdirSync(directory, { mode: 0o700 });
+    await addMetricsUsers(directory);
+    const port = await freePortBase(1);
+    const influxPort = port + 10;
+    await startInflux(t, directory, influxPort);
+    const file = join(directory, 'prometheus.yaml');
+    writeFileSync(file, configurationText(directory, influxPort));
+    const checked = spawnSync(promtool, ['check', 'config', file], { encoding: 'utf8' });
+    assert.equal(checked.status, 0, checked.stdout + checked.stderr);
+    startProgram(t, prometheus, [
+      `--config.file=${file}`,
+      `--storage.tsdb.path=${join(directory, 'prometheus')}`,
+      `--web.listen-address=127.0.0.1:${port}`,
+    ]);
+    const query = async (expression: string): Promise<readonly Record<string, unknown>[]> => {
+      const path = `/api/v1/query?query=${encodeURIComponent(expression)}`;
+      const text = await httpGet(port, path);
+      // Prometheus is not ready while it replays its storage.
+      if (!text.startsWith('{')) return [];
+      return (JSON.parse(text) as { data: { result: Record<string, unknown>[] } }).data.result;
+    };
+    await eventually(
+      'three nodes are scraped with three kinds of credentials',
+      async () => (await query('up == 1')).length === 9,
     );
-    const text = await httpGet(influxPort, `/query?db=stockade&q=${sql}`);
-    return text.match(/"instance"/g)?.length === 3;
-  });
-});
+    const anonymousTargets = await eventually('anonymous scrapes fail', async () => {
+      const found = await query('up == 0');
+      // A slow node counts as down until the next scrape.
+      const isAnonymous = found.every((one) => JSON.stringify(one).includes('anonymous'));
+      return found.length === 3 && isAnonymous ? found : undefined;
+    });
+    assert.match(JSON.stringify(anonymousTargets), /anonymous.*anonymous.*anonymous/);
+    await eventually('each job reports one leader', async () => {
+      const leaders = await query('sum by (job) (stockade_raft_role{role="leader"})');
+      const counts = (leaders as { value: [number, string] }[]).map(({ value }) => value[1]);
+      return counts.join() === '1,1,1';
+    });
+    await eventually('a quantile is available', async () => {
+      const quantile = 'histogram_quantile(0.99, stockade_log_sync_duration_seconds_bucket)';
+      return (await query(quantile)).length > 0;
+    });
+    await eventually('InfluxDB has the term of each node', async () => {
+      const sql = encodeURIComponent(
+        "SELECT last(value) FROM stockade_raft_term WHERE job = 'stockade' GROUP BY instance",
+      );
+      const text = await httpGet(influxPort, `/query?db=stockade&q=${sql}`);
+      return text.match(/"instance"/g)?.length === 3;
+    });
+  },
+);
 
-test('Telegraf forwards the metrics of every node to InfluxDB, using a token', async (t) => {
-  if (!existsSync(telegraf) || !existsSync(influxd)) {
-    return t.skip('Telegraf (STOCKADE_TELEGRAF) or InfluxDB is not installed');
-  }
+test('Telegraf forwards the metrics of every node to InfluxDB, using a token', {
+  skip: telegraf === '' && 'has its own command in CONTRIBUTING.md',
+}, async (t) => {
   const directory = join(cluster.directory, '..', 'telegraf');
   mkdirSync(directory, { mode: 0o700 });
   const reply = await stockade([

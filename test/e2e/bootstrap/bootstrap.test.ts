@@ -97,13 +97,9 @@ test('nodes that all moved to other ports find each other again, and their new a
   });
 });
 
-// Takes about 15 minutes. Enable it with STOCKADE_TEST_FIVE=ROUNDS.
-const rounds = Number(process.env['STOCKADE_TEST_FIVE'] ?? 0);
-const skip = rounds > 0 ? false : 'long; set STOCKADE_TEST_FIVE=ROUNDS';
+const rounds = Number(process.env['STOCKADE_TEST_FIVE'] ?? 1);
 
-test('five nodes started in any order form one cluster, even if one is restarted', {
-  skip,
-}, async (context) => {
+test('five nodes started in any order form one cluster, even if one is restarted', async (context) => {
   for (let round = 0; round < rounds; round++) {
     const nodes = await prepareNodes(context, 5);
     const joinArgs = nodes.join([0, 1, 2, 3, 4]);

@@ -1,19 +1,18 @@
-// Bootstrap with discovery through SRV records, dnsmasq, etcd and a simulated Consul. All but the
-// first need STOCKADE_LONG_TESTS=1.
+// Bootstrap with discovery through SRV records, dnsmasq, etcd and Consul.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { ConsulServer } from '#test/cluster/discovery/consul-server.ts';
+import { startConsul } from '#test/cluster/discovery/consul-agent.ts';
 import { DnsServer } from '#test/cluster/discovery/dns-server.ts';
-import { EtcdServer, hasEtcd } from '#test/cluster/discovery/etcd-server.ts';
+import { EtcdServer } from '#test/cluster/discovery/etcd-server.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 
 const allNodes = [0, 1, 2] as const;
 const dnsmasq = '/usr/sbin/dnsmasq';
-const skipLong = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKADE_LONG_TESTS=1';
 
 const prepareNodes = async (context: TestContext): Promise<BootstrapNodes> => {
   const nodes = await BootstrapNodes.prepare(3);
@@ -53,6 +52,26 @@ const assertOneCluster = async (
   });
 };
 
+/** Three more empty nodes use the same prefix, and must not form a second cluster. */
+const assertBootstrapRecorded = async (
+  context: TestContext,
+  nodes: BootstrapNodes,
+  flags: readonly string[],
+): Promise<void> => {
+  await nodes.stop();
+  const others = await prepareNodes(context);
+  const runs = allNodes.map((at) => others.run(at, 3, flags));
+  const exitedNode = await eventually('one node exits', async () =>
+    runs.find((run) => run.code !== undefined),
+  );
+  assert.equal(exitedNode.code, 78, exitedNode.stderr);
+  assert.match(
+    exitedNode.stderr,
+    /a cluster was already bootstrapped with other members: n1, n2, n3\n/,
+  );
+  for (const at of allNodes) assert.ok(!existsSync(join(others.data(at), 'raft')), `n${at + 1}`);
+};
+
 test('three processes find each other by SRV records and form one cluster', async (context) => {
   const nodes = await prepareNodes(context);
   const targets = allNodes.map((at) => ({
@@ -71,82 +90,73 @@ test('three processes find each other by SRV records and form one cluster', asyn
   await assertOneCluster(nodes, () => flags);
 });
 
-test('three processes find each other by a name with three addresses in dnsmasq and form one cluster', {
-  skip: skipLong,
-}, async (context) => {
-  if (!existsSync(dnsmasq)) return context.skip('dnsmasq (Debian: dnsmasq-base) is not installed');
-  const nodes = await prepareNodes(context);
-  const hosts = join(nodes.directory, 'hosts');
-  const hostOf = (at: number): string => `127.0.0.${at + 2}`;
-  writeFileSync(hosts, allNodes.map((at) => `${hostOf(at)} nodes.stockade.test\n`).join(''));
-  const [dnsPort, port] = [await freePortBase(1), await freePortBase(1)];
-  const server = spawn(
-    dnsmasq,
-    [
-      '--keep-in-foreground',
-      '--conf-file=/dev/null',
-      '--pid-file=',
-      '--user=root',
-      '--no-resolv',
-      '--no-hosts',
-      `--addn-hosts=${hosts}`,
-      '--local=/test/',
-      `--port=${dnsPort}`,
-      '--listen-address=127.0.0.1',
-      '--bind-interfaces',
-    ],
-    { stdio: 'ignore' },
-  );
-  context.after(() => server.kill());
-  const flags = discoveryFlags(nodes, 'dns', 'nodes.stockade.test', {
-    servers: [`127.0.0.1:${dnsPort}`],
-    family: 4,
-  });
-  // All use the same port, as separate machines would.
-  const listen = (at: number): readonly string[] => ['--peer.listen', `${hostOf(at)}:${port}`];
-  await assertOneCluster(nodes, (at) => [...listen(at), ...flags], hostOf);
-  assert.equal(server.exitCode, null, 'dnsmasq kept running');
-});
+test(
+  'three processes find each other by a name with three addresses in dnsmasq and form one cluster',
+  requires(dnsmasq),
+  async (context) => {
+    const nodes = await prepareNodes(context);
+    const hosts = join(nodes.directory, 'hosts');
+    const hostOf = (at: number): string => `127.0.0.${at + 2}`;
+    writeFileSync(hosts, allNodes.map((at) => `${hostOf(at)} nodes.stockade.test\n`).join(''));
+    const [dnsPort, port] = [await freePortBase(1), await freePortBase(1)];
+    const server = spawn(
+      dnsmasq,
+      [
+        '--keep-in-foreground',
+        '--conf-file=/dev/null',
+        '--pid-file=',
+        '--user=root',
+        '--no-resolv',
+        '--no-hosts',
+        `--addn-hosts=${hosts}`,
+        '--local=/test/',
+        `--port=${dnsPort}`,
+        '--listen-address=127.0.0.1',
+        '--bind-interfaces',
+      ],
+      { stdio: 'ignore' },
+    );
+    context.after(() => server.kill());
+    const flags = discoveryFlags(nodes, 'dns', 'nodes.stockade.test', {
+      servers: [`127.0.0.1:${dnsPort}`],
+      family: 4,
+    });
+    // All use the same port, as separate machines would.
+    const listen = (at: number): readonly string[] => ['--peer.listen', `${hostOf(at)}:${port}`];
+    await assertOneCluster(nodes, (at) => [...listen(at), ...flags], hostOf);
+    assert.equal(server.exitCode, null, 'dnsmasq kept running');
+  },
+);
 
-test('three processes find each other in etcd, form one cluster and record the bootstrap there', {
-  skip: skipLong,
-}, async (context) => {
-  if (!hasEtcd()) return context.skip('etcd (Debian: etcd-server) is not installed');
-  const nodes = await prepareNodes(context);
-  const etcd = await EtcdServer.start();
-  context.after(() => etcd.stop());
-  const flags = discoveryFlags(nodes, 'etcd', 'stockade/one', {
-    endpoints: [etcd.endpoint],
-    ca: etcd.caFile,
-  });
-  await assertOneCluster(nodes, () => flags);
-  // Three more empty nodes use the same prefix, where a bootstrap is already recorded.
-  await nodes.stop();
-  const others = await prepareNodes(context);
-  const runs = allNodes.map((at) => others.run(at, 3, flags));
-  const exitedNode = await eventually('one node exits', async () =>
-    runs.find((run) => run.code !== undefined),
-  );
-  assert.equal(exitedNode.code, 78, exitedNode.stderr);
-  assert.match(
-    exitedNode.stderr,
-    /a cluster was already bootstrapped with other members: n1, n2, n3\n/,
-  );
-  for (const at of allNodes) assert.ok(!existsSync(join(others.data(at), 'raft')), `n${at + 1}`);
-});
+test(
+  'three processes find each other in etcd, form one cluster and record the bootstrap there',
+  requires('etcd'),
+  async (context) => {
+    const nodes = await prepareNodes(context);
+    const etcd = await EtcdServer.start();
+    context.after(() => etcd.stop());
+    const flags = discoveryFlags(nodes, 'etcd', 'stockade/one', {
+      endpoints: [etcd.endpoint],
+      ca: etcd.caFile,
+    });
+    await assertOneCluster(nodes, () => flags);
+    await assertBootstrapRecorded(context, nodes, flags);
+  },
+);
 
-test('three processes find each other in a simulated Consul and form one cluster', {
-  skip: skipLong,
-}, async (context) => {
-  const nodes = await prepareNodes(context);
-  const consul = await ConsulServer.start('a token');
-  context.after(() => consul.close());
-  const flags = discoveryFlags(nodes, 'consul', 'stockade/one', {
-    endpoints: [consul.endpoint],
-    token: 'a token',
-    datacenter: 'dc1',
-  });
-  await assertOneCluster(nodes, () => flags);
-  assert.ok([...consul.keys.keys()].some((key) => key.endsWith('bootstrap')));
-  assert.deepEqual(consul.refused, []);
-});
+test(
+  'three processes find each other in Consul, form one cluster and record the bootstrap there',
+  requires('consul'),
+  async (context) => {
+    const consul = await startConsul(context);
+    const nodes = await prepareNodes(context);
+    const flags = discoveryFlags(nodes, 'consul', 'stockade/one', {
+      endpoints: [consul.endpoint],
+      token: consul.token,
+      datacenter: 'dc1',
+    });
+    await assertOneCluster(nodes, () => flags);
+    assert.match(String(await consul.keys('stockade/one')), /bootstrap/);
+    await assertBootstrapRecorded(context, nodes, flags);
+  },
+);

@@ -1,5 +1,4 @@
-// Bootstrap of five nodes with a missing, extra, stale or impostor node. Takes minutes; enable it
-// with STOCKADE_LONG_TESTS=1.
+// Bootstrap of five nodes with a missing, extra, stale or impostor node.
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,7 +7,6 @@ import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 
-const skip = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKADE_LONG_TESTS=1';
 const five = [0, 1, 2, 3, 4] as const;
 const serving = /"msg":"serving"/;
 
@@ -44,9 +42,7 @@ const assertOneCluster = async (runs: readonly RunningCommand[]): Promise<void> 
   assert.equal(creators.length, 1);
 };
 
-test('four of five nodes wait without writing, and form a cluster when the fifth starts', {
-  skip,
-}, async (context) => {
+test('four of five nodes wait without writing, and form a cluster when the fifth starts', async (context) => {
   const nodes = await prepareNodes(context, 5);
   const all = nodes.join(five);
   const four = [3, 1, 4, 0].map((at) => nodes.run(at, 5, all));
@@ -59,7 +55,7 @@ test('four of five nodes wait without writing, and form a cluster when the fifth
   await assertOneCluster([...four, nodes.run(2, 5, all)]);
 });
 
-test('six nodes that expect five form no cluster', { skip }, async (context) => {
+test('six nodes that expect five form no cluster', async (context) => {
   const nodes = await prepareNodes(context, 6);
   const six = [...five, 5];
   const runs = six.map((at) => nodes.run(at, 5, nodes.join(six)));
@@ -67,9 +63,7 @@ test('six nodes that expect five form no cluster', { skip }, async (context) => 
   assertNoCluster(nodes, six);
 });
 
-test('no cluster forms if one of five nodes belongs to an earlier cluster', {
-  skip,
-}, async (context) => {
+test('no cluster forms if one of five nodes belongs to an earlier cluster', async (context) => {
   const nodes = await prepareNodes(context, 5);
   const stale = nodes.run(4, 1, nodes.join([4]));
   await stale.waitForOutput(serving);
@@ -81,9 +75,7 @@ test('no cluster forms if one of five nodes belongs to an earlier cluster', {
   assertNoCluster(nodes, [0, 1, 2, 3]);
 });
 
-test('five nodes wait and report an impostor from another CA, and form a cluster once it is gone', {
-  skip,
-}, async (context) => {
+test('five nodes wait and report an impostor from another CA, and form a cluster once it is gone', async (context) => {
   const nodes = await prepareNodes(context, 5);
   const others = await prepareNodes(context, 5);
   const all = nodes.join(five);

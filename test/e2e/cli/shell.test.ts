@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { stockadeProgram } from '#test/programs.ts';
 
@@ -343,49 +344,56 @@ test('restore and .restore both report an incomplete SQL load', async () => {
 
 const scriptProgram = '/usr/bin/script';
 
-test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-D', async (t) => {
-  if (!existsSync(scriptProgram)) return t.skip('needs script (util-linux) for a pseudo-terminal');
-  const command = [process.execPath, stockadeProgram, 'shell', '--server', cluster.directory].join(
-    ' ',
-  );
-  const home = join(directory, 'home');
-  const env = { ...process.env, HOME: directory, TERM: 'xterm' };
-  const terminal = spawn(scriptProgram, ['-qfec', command, '/dev/null'], { env });
-  t.after(() => terminal.kill('SIGKILL'));
-  let output = '';
-  terminal.stdout.on('data', (chunk: Buffer) => {
-    output += chunk.toString();
-  });
-  const waitForOutput = (pattern: RegExp): Promise<boolean> =>
-    eventually(`the shell prints ${pattern} in ${JSON.stringify(output)}`, () =>
-      Promise.resolve(pattern.test(output)),
-    );
-  await waitForOutput(/stockade> /);
-  terminal.stdin.write('SELECT count(*) FROM gree\t');
-  await waitForOutput(/FROM greeting/);
-  terminal.stdin.write('\n');
-  await waitForOutput(/ {5}\.\.\.> /);
-  output = '';
-  terminal.stdin.write('\x03');
-  await waitForOutput(/stockade> /);
-  output = '';
-  terminal.stdin.write("SELECT 'two ' ||\n");
-  await waitForOutput(/\.\.\.> /);
-  terminal.stdin.write("'lines' AS v;\n");
-  await waitForOutput(/two lines[\s\S]*stockade> /);
-  // Pasted input stops at its error. Later input runs, even if Ctrl-D follows immediately.
-  terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
-  await waitForOutput(/nothing more is run[\s\S]*stockade> /);
-  output = '';
-  const exited = new Promise<number | null>((resolve) => terminal.once('close', resolve));
-  terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
-  assert.equal(await exited, 0);
-  assert.match(output, /1 row changed/);
-  const history = join(directory, '.stockade_history');
-  assert.equal(statSync(history).mode & 0o777, 0o600);
-  assert.match(readFileSync(history, 'utf8'), /VALUES\('typed'\);\n$/);
-  assert.ok(!existsSync(home));
-});
+test(
+  'at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-D',
+  requires(scriptProgram),
+  async (t) => {
+    const command = [
+      process.execPath,
+      stockadeProgram,
+      'shell',
+      '--server',
+      cluster.directory,
+    ].join(' ');
+    const home = join(directory, 'home');
+    const env = { ...process.env, HOME: directory, TERM: 'xterm' };
+    const terminal = spawn(scriptProgram, ['-qfec', command, '/dev/null'], { env });
+    t.after(() => terminal.kill('SIGKILL'));
+    let output = '';
+    terminal.stdout.on('data', (chunk: Buffer) => {
+      output += chunk.toString();
+    });
+    const waitForOutput = (pattern: RegExp): Promise<boolean> =>
+      eventually(`the shell prints ${pattern} in ${JSON.stringify(output)}`, () =>
+        Promise.resolve(pattern.test(output)),
+      );
+    await waitForOutput(/stockade> /);
+    terminal.stdin.write('SELECT count(*) FROM gree\t');
+    await waitForOutput(/FROM greeting/);
+    terminal.stdin.write('\n');
+    await waitForOutput(/ {5}\.\.\.> /);
+    output = '';
+    terminal.stdin.write('\x03');
+    await waitForOutput(/stockade> /);
+    output = '';
+    terminal.stdin.write("SELECT 'two ' ||\n");
+    await waitForOutput(/\.\.\.> /);
+    terminal.stdin.write("'lines' AS v;\n");
+    await waitForOutput(/two lines[\s\S]*stockade> /);
+    // Pasted input stops at its error. Later input runs, even if Ctrl-D follows immediately.
+    terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
+    await waitForOutput(/nothing more is run[\s\S]*stockade> /);
+    output = '';
+    const exited = new Promise<number | null>((resolve) => terminal.once('close', resolve));
+    terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
+    assert.equal(await exited, 0);
+    assert.match(output, /1 row changed/);
+    const history = join(directory, '.stockade_history');
+    assert.equal(statSync(history).mode & 0o777, 0o600);
+    assert.match(readFileSync(history, 'utf8'), /VALUES\('typed'\);\n$/);
+    assert.ok(!existsSync(home));
+  },
+);
 
 // This test must be last, because it replaces the database.
 test('a dump with a very long row adds to the database, or replaces it with --replace', async () => {

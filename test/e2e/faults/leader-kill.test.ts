@@ -49,12 +49,22 @@ const startLoad = (cluster: Cluster): Load => {
   };
 };
 
+/** The campaigns that these nodes have begun, including PreVote. */
+const campaignsOf = async (cluster: Cluster, nodes: readonly number[]): Promise<number> => {
+  let sum = 0;
+  for (const at of nodes) {
+    const { text } = await cluster.request(at, '/metrics');
+    sum += Number(/^stockade_raft_campaigns_total (\d+)$/m.exec(text)?.[1] ?? assert.fail(text));
+  }
+  return sum;
+};
+
 test('no acknowledged row is lost or duplicated when ten leaders are killed under load', async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE writes (id TEXT)']);
   const load = startLoad(cluster);
-  const failoverMs: number[] = [];
+  const failovers: { readonly terms: number; readonly campaigns: number }[] = [];
   for (let round = 0; round < rounds; round++) {
     const before = load.acknowledged.size;
     await eventually('writes are acknowledged', () =>
@@ -64,20 +74,23 @@ test('no acknowledged row is lost or duplicated when ten leaders are killed unde
     const { pid, name } = cluster.file.nodes[leader.at] ?? { pid: 0, name: '' };
     assert.notEqual(pid, 0);
     const other = (leader.at + 1) % 3;
+    const survivors = [other, (other + 1) % 3];
+    const campaigns = await campaignsOf(cluster, survivors);
     process.kill(pid, 'SIGKILL');
-    const killedAtMs = performance.now();
     // The same node may win if it restarts before the election.
-    await cluster.waitForLeader(other, leader.term);
-    failoverMs.push(performance.now() - killedAtMs);
+    const { term } = await cluster.waitForLeader(other, leader.term);
+    failovers.push({
+      terms: term - leader.term,
+      campaigns: (await campaignsOf(cluster, survivors)) - campaigns,
+    });
     await eventually(`${name} has restarted and is serving`, async () => {
       const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
       return response?.status === 200;
     });
   }
   await load.stop();
-  t.diagnostic(
-    `milliseconds from the kill to a new leader: ${failoverMs.map(Math.round).join(' ')}`,
-  );
+  const costs = failovers.map(({ terms, campaigns }) => `${terms}/${campaigns}`).join(' ');
+  t.diagnostic(`terms/campaigns from each kill to a new leader: ${costs}`);
   const [[rowsCount] = []] = await cluster.query(0, 'SELECT count(*) FROM writes', 'strong');
   assert.ok(Number(rowsCount) >= load.acknowledged.size);
   const rows = await cluster.query(
@@ -95,8 +108,9 @@ test('no acknowledged row is lost or duplicated when ten leaders are killed unde
     { missing, duplicated, unexpected },
     { missing: [], duplicated: [], unexpected: [] },
   );
-  // A busy machine delays some elections; a defect would delay all of them.
-  assert.ok(Math.min(...failoverMs) < 2000, 'all ten elections took more than two seconds');
+  // One term and a campaign of each survivor suffice. Votes may split, but not most of the time.
+  const prompt = failovers.filter(({ terms, campaigns }) => terms <= 2 && campaigns <= 4);
+  assert.ok(prompt.length > rounds / 2, `most elections took several rounds: ${costs}`);
   for (let at = 0; at < 3; at++) {
     await eventually(`node ${at} holds all rows`, async () => {
       const [[count] = []] = await cluster.query(at, 'SELECT count(*) FROM writes', 'none');

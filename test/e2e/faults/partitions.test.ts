@@ -2,12 +2,13 @@
 // and write on every node.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts';
 import { canIdentifyPeers } from '#test/e2e/support/peer-proxy.ts';
 import { type ProxiedCluster, startProxiedCluster } from '#test/e2e/support/proxied-cluster.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 
-const { STOCKADE_LONG_TESTS: long } = process.env;
+const rounds = Number(process.env['STOCKADE_PARTITION_ROUNDS'] ?? 2);
 
 /** The number of operations of each kind that must complete under each fault. */
 const operationsPerFault = 20;
@@ -197,32 +198,34 @@ const startScenario = async (t: TestContext, count: number): Promise<FaultScenar
   return new FaultScenario(t, running, load);
 };
 
-const skip = canIdentifyPeers ? false : 'the proxy needs /proc to identify peers';
+const needsProxy = requiresThat(canIdentifyPeers, 'the proxy needs /proc to identify peers');
 
-test('three nodes, partitions and storms under load: the history is linearizable', {
-  skip,
-}, async (t) => {
-  const scenario = await startScenario(t, 3);
-  await scenario.isolateLeader('cut');
-  await scenario.isolateLeader('stall');
-  await scenario.resumePartitioned();
-  await scenario.followerCannotReceive();
-  await scenario.storm();
-  await scenario.verify();
-});
-
-const skipLong = long === undefined ? 'takes a minute: set STOCKADE_LONG_TESTS' : skip;
-
-test('five nodes, ten rounds of partitions and storms under load: the history is linearizable', {
-  skip: skipLong,
-}, async (t) => {
-  const scenario = await startScenario(t, 5);
-  for (let round = 0; round < 10; round++) {
-    await scenario.isolateLeader(round % 2 === 0 ? 'cut' : 'stall');
-    await scenario.split();
+test(
+  'three nodes, partitions and storms under load: the history is linearizable',
+  needsProxy,
+  async (t) => {
+    const scenario = await startScenario(t, 3);
+    await scenario.isolateLeader('cut');
+    await scenario.isolateLeader('stall');
     await scenario.resumePartitioned();
     await scenario.followerCannotReceive();
     await scenario.storm();
-  }
-  await scenario.verify();
-});
+    await scenario.verify();
+  },
+);
+
+test(
+  'five nodes, rounds of partitions and storms under load: the history is linearizable',
+  needsProxy,
+  async (t) => {
+    const scenario = await startScenario(t, 5);
+    for (let round = 0; round < rounds; round++) {
+      await scenario.isolateLeader(round % 2 === 0 ? 'cut' : 'stall');
+      await scenario.split();
+      await scenario.resumePartitioned();
+      await scenario.followerCannotReceive();
+      await scenario.storm();
+    }
+    await scenario.verify();
+  },
+);

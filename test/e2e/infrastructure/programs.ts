@@ -1,9 +1,28 @@
-// Third-party programs that the infrastructure tests run. `.ci/run` installs them.
+// What tests need of the machine. Without it a test is skipped, except in CI, where it fails.
+// `.ci/run` installs the third-party programs.
+import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import type { TestContext } from 'node:test';
 
-/** Test options that skip a test if a program is missing. In CI the test runs, and fails. */
-export const requires = (...programs: readonly string[]): { readonly skip: string | false } => {
+const maySkip = process.env['CI'] === undefined;
+
+interface Requirement {
+  readonly skip: string | false;
+}
+
+/** Test options that skip a test unless `isMet`. In CI the test runs, and fails. */
+export const requiresThat = (isMet: boolean, reason: string): Requirement => ({
+  skip: maySkip && !isMet && reason,
+});
+
+/** As `requiresThat`, for programs that are given by name or path. */
+export const requires = (...programs: readonly string[]): Requirement => {
   const missing = programs.find((name) => spawnSync('which', [name]).status !== 0);
-  const optional = process.env['CI'] === undefined;
-  return { skip: optional && missing !== undefined && `${missing} is not installed` };
+  return requiresThat(missing === undefined, `${missing} is not installed`);
+};
+
+/** For what only a running test can find out. The caller must return. */
+export const skipOutsideCi = (t: TestContext, reason: string): void => {
+  assert.ok(maySkip, reason);
+  t.skip(reason);
 };

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { hasTitle, processTreeOf } from '#test/e2e/support/process-tree.ts';
 
@@ -18,27 +19,29 @@ const isRunning = (pid: number): boolean => {
 };
 
 for (const killed of ['node', 'api']) {
-  test(`a stuck reader exits when its ${killed} is killed`, {
-    skip: process.platform !== 'linux',
-  }, async (t) => {
-    const cluster = await Cluster.start(1);
-    t.after(() => cluster.remove());
-    const node = cluster.file.nodes[0]?.pid ?? 0;
-    const path = `/db/query?db_timeout=100s&timeout=100s&q=${encodeURIComponent(endless)}`;
-    const read = cluster.request(0, path, { timeoutMs: 100_000 }).catch(() => undefined);
-    await eventually('the read is running', async () =>
-      /"state":"reading"/.test((await cluster.request(0, '/queries')).text),
-    );
-    const victims =
-      killed === 'node'
-        ? [node]
-        : processTreeOf(node).filter((pid) => hasTitle(pid, 'stockade-api-server'));
-    const processTree = victims.flatMap(processTreeOf);
-    assert.ok(processTree.some((pid) => hasTitle(pid, 'stockade-reader')));
-    for (const pid of victims) process.kill(pid, 'SIGKILL');
-    await read;
-    await eventually('all child processes have exited', () =>
-      Promise.resolve(!processTree.some(isRunning)),
-    );
-  });
+  test(
+    `a stuck reader exits when its ${killed} is killed`,
+    requiresThat(process.platform === 'linux', 'needs /proc'),
+    async (t) => {
+      const cluster = await Cluster.start(1);
+      t.after(() => cluster.remove());
+      const node = cluster.file.nodes[0]?.pid ?? 0;
+      const path = `/db/query?db_timeout=100s&timeout=100s&q=${encodeURIComponent(endless)}`;
+      const read = cluster.request(0, path, { timeoutMs: 100_000 }).catch(() => undefined);
+      await eventually('the read is running', async () =>
+        /"state":"reading"/.test((await cluster.request(0, '/queries')).text),
+      );
+      const victims =
+        killed === 'node'
+          ? [node]
+          : processTreeOf(node).filter((pid) => hasTitle(pid, 'stockade-api-server'));
+      const processTree = victims.flatMap(processTreeOf);
+      assert.ok(processTree.some((pid) => hasTitle(pid, 'stockade-reader')));
+      for (const pid of victims) process.kill(pid, 'SIGKILL');
+      await read;
+      await eventually('all child processes have exited', () =>
+        Promise.resolve(!processTree.some(isRunning)),
+      );
+    },
+  );
 }

@@ -1,11 +1,12 @@
 // Plants a canary row, token and password, then searches for them in recorded peer traffic, logs,
 // process arguments, environments and data files. Also checks file modes under an open umask.
 import assert from 'node:assert/strict';
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { formatJoinToken, parseJoinToken } from '#cluster/join/token.ts';
+import { requires, requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
@@ -183,41 +184,47 @@ const readProcFile = (pid: number, name: string): string => {
   }
 };
 
-test('LEAK-06 no process shows a secret or a row in its arguments or environment', async (t) => {
-  if (process.platform !== 'linux') {
-    t.skip('needs /proc');
-    return;
-  }
-  const status = JSON.parse((await cluster.request(0, '/status')).text) as {
-    processes: { node: number };
-  };
-  const processTree = processTreeOf(status.processes.node);
-  assert.ok(processTree.length >= 3, `node, writer and API server at least: ${processTree.length}`);
-  for (const pid of processTree) {
-    for (const name of ['cmdline', 'environ']) {
-      const content = readProcFile(pid, name);
-      assertNoCanary(`/proc/${pid}/${name}`, content, [...secrets(), row]);
+test(
+  'LEAK-06 no process shows a secret or a row in its arguments or environment',
+  requiresThat(process.platform === 'linux', 'needs /proc'),
+  async () => {
+    const status = JSON.parse((await cluster.request(0, '/status')).text) as {
+      processes: { node: number };
+    };
+    const processTree = processTreeOf(status.processes.node);
+    assert.ok(
+      processTree.length >= 3,
+      `node, writer and API server at least: ${processTree.length}`,
+    );
+    for (const pid of processTree) {
+      for (const name of ['cmdline', 'environ']) {
+        const content = readProcFile(pid, name);
+        assertNoCanary(`/proc/${pid}/${name}`, content, [...secrets(), row]);
+      }
     }
-  }
-});
+  },
+);
 
-test('LEAK-06 PERM-07 every process of a node has core dumps disabled and a private umask', async (t) => {
-  if (process.platform !== 'linux' || !existsSync('/usr/bin/prlimit')) {
-    t.skip('needs /proc and prlimit');
-    return;
-  }
-  const { processes } = JSON.parse((await cluster.request(0, '/status')).text) as {
-    processes: { node: number };
-  };
-  const processTree = processTreeOf(processes.node);
-  assert.ok(processTree.length >= 3, `node, writer and API server at least: ${processTree.length}`);
-  for (const pid of processTree) {
-    const limits = readProcFile(pid, 'limits');
-    if (limits !== '') assert.match(limits, /^Max core file size +0 +0 /m, `process ${pid}`);
-    const status = readProcFile(pid, 'status');
-    if (status !== '') assert.match(status, /^Umask:\t0077$/m, `process ${pid}`);
-  }
-});
+test(
+  'LEAK-06 PERM-07 every process of a node has core dumps disabled and a private umask',
+  requires('/usr/bin/prlimit'),
+  async () => {
+    const { processes } = JSON.parse((await cluster.request(0, '/status')).text) as {
+      processes: { node: number };
+    };
+    const processTree = processTreeOf(processes.node);
+    assert.ok(
+      processTree.length >= 3,
+      `node, writer and API server at least: ${processTree.length}`,
+    );
+    for (const pid of processTree) {
+      const limits = readProcFile(pid, 'limits');
+      if (limits !== '') assert.match(limits, /^Max core file size +0 +0 /m, `process ${pid}`);
+      const status = readProcFile(pid, 'status');
+      if (status !== '') assert.match(status, /^Umask:\t0077$/m, `process ${pid}`);
+    }
+  },
+);
 
 test('PERM-05 PERM-06 PERM-07 PERM-08 under an open umask every file of a node is 0600 and every directory 0700, certificates aside', () => {
   for (const at of [0, 1]) {

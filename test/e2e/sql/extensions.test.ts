@@ -7,7 +7,8 @@ import { get } from 'node:https';
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { compileSample, lacksCompiler } from '#test/db/extensions/support.ts';
+import { compileSample, needsCompiler } from '#test/db/extensions/support.ts';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
@@ -104,7 +105,7 @@ test('vectors and extensions in a cluster', { timeout: 600_000 }, async (t) => {
     for (const at of everyNode) assert.deepEqual(await neighboursOn(at), expected);
   });
 
-  if (lacksCompiler) return t.skip(lacksCompiler);
+  if (needsCompiler.skip !== false) return skipOutsideCi(t, needsCompiler.skip);
   const sample = compileSample(join(cluster.directory, '..'));
   const addExtension = async (at: number): Promise<void> => {
     appendFileSync(configOf(at), `db:\n  extensions:\n    - ${JSON.stringify(sample)}\n`);

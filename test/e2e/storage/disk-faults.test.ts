@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
@@ -43,7 +44,7 @@ const mayTrace = async (): Promise<boolean> => {
 };
 
 test('a cluster of three survives disk faults on its leader', async (t) => {
-  if (!(await mayTrace())) return t.skip('needs strace, and the right to trace');
+  if (!(await mayTrace())) return skipOutsideCi(t, 'needs strace, and the right to trace');
   const cluster = await Cluster.start(3, ['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a UNIQUE)']);
@@ -131,7 +132,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
 
 test('a node does not start on a read-only file system, and says why', async (t) => {
   const disk = mountSmallDisk(t, 400 * 1024 * 1024);
-  if (disk === undefined) return t.skip('mounting a small file system needs root');
+  if (disk === undefined) return skipOutsideCi(t, 'mounting a small file system needs root');
   const cluster = await Cluster.start(1, [], disk);
   const config = cluster.file.nodes[0]?.config ?? '';
   await cluster.stop();

@@ -12,6 +12,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { mountSmallDisk } from '#test/small-disk.ts';
@@ -34,7 +35,7 @@ const levelOf = async (cluster: Cluster): Promise<string> => {
 
 test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and recovers when space is freed', async (t) => {
   const disk = mountSmallDisk(t, 400 * mib);
-  if (disk === undefined) return t.skip('mounting a small file system needs root');
+  if (disk === undefined) return skipOutsideCi(t, 'mounting a small file system needs root');
   let cluster = await Cluster.start(1, [], disk);
   t.after(() => cluster.stop());
   const write = (sql: string) => cluster.request(0, '/db/execute', { body: JSON.stringify([sql]) });
@@ -81,7 +82,7 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
 
 test('a database that filled its disk accepts writes and shrinks after rows are deleted', async (t) => {
   const disk = mountSmallDisk(t, 400 * mib);
-  if (disk === undefined) return t.skip('mounting a small file system needs root');
+  if (disk === undefined) return skipOutsideCi(t, 'mounting a small file system needs root');
   const cluster = await Cluster.start(1, [], disk);
   t.after(() => cluster.stop());
   const status = async (sql: string): Promise<number> =>

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 
 const straceProgram = '/usr/bin/strace';
@@ -34,7 +35,7 @@ const parseCallCounts = (summary: string): ReadonlyMap<string, number> =>
   );
 
 test('a small write of one client costs one fdatasync and less than 16 KiB', async (t) => {
-  if (process.platform !== 'linux') return t.skip('needs /proc');
+  if (process.platform !== 'linux') return skipOutsideCi(t, 'needs /proc');
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const pid = cluster.file.nodes[0]?.pid ?? 0;

@@ -12,6 +12,7 @@ import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { contentHashOf } from '#test/backup/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { freePortBase, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
@@ -48,7 +49,8 @@ for (const name of readdirSync(releases)) {
     const root = temporaryDirectory(t);
     execFileSync('tar', ['-xzf', join(releases, name), '--no-same-owner', '-C', root]);
     const expected = JSON.parse(readFileSync(join(root, 'expected.json'), 'utf8')) as ReleaseData;
-    if (expected.arch !== process.arch) return t.skip('entries replay only on their architecture');
+    if (expected.arch !== process.arch)
+      return skipOutsideCi(t, 'entries replay only on their architecture');
 
     await t.test('its archive is listed, verified and restored', async () => {
       const store = ['--store', join(root, 'backups.json')];

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { openStoppedLog } from '#server/recovery/stopped-node.ts';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { entryAt } from '#test/log/log-fixtures.ts';
 import { mountSmallDisk } from '#test/small-disk.ts';
 
@@ -10,7 +11,7 @@ const mib = 1024 * 1024;
 
 test('an append to a full disk fails, as do all later appends', async (t) => {
   const disk = mountSmallDisk(t, 20 * mib);
-  if (disk === undefined) return t.skip('mounting a small file system needs root');
+  if (disk === undefined) return skipOutsideCi(t, 'mounting a small file system needs root');
   const log = await openStoppedLog(join(disk, 'raft'));
   t.after(() => log.close());
   const append = (index: number): Promise<void> =>

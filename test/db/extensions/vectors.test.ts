@@ -298,7 +298,7 @@ test("the guide's examples run", (t) => {
     parseText(script)
       .statements.map(({ text }) => {
         const result = run(text);
-        assert.ok(Array.isArray(result), `${text}: ${result}`);
+        assert.ok(Array.isArray(result), `${text}: ${JSON.stringify(result)}`);
         return result;
       })
       .at(-1),

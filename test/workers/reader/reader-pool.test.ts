@@ -12,6 +12,7 @@ import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { execute } from '#test/db/support.ts';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import {
   createPooledReader,
   type Job,
@@ -364,7 +365,7 @@ test('READ-01 a user that keeps destroying readers waits, but only while others 
 });
 
 test('SQLD-13 a read that uses more than a gigabyte of memory is killed', async (t) => {
-  if (process.platform !== 'linux') return t.skip('/proc exists only on Linux');
+  if (process.platform !== 'linux') return skipOutsideCi(t, '/proc exists only on Linux');
   const pool = openPool(t, 1);
   const wide = Array.from({ length: 40 }, (_, at) => `hex(zeroblob(${50_000_000 + at}))`);
   assert.equal(

@@ -15,6 +15,7 @@ import { inspectStore } from '#backup/watch/inspect-store.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { commandEntry, effects, temporaryDirectory } from '#test/db/support.ts';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { ArchivedDatabase, cluster, dayMs } from './support.ts';
 
 const drill = async (
@@ -160,7 +161,7 @@ test('a store that 1.0.0 wrote passes a drill and an inspection', async (t) => {
   const { arch } = JSON.parse(readFileSync(join(root, 'expected.json'), 'utf8')) as {
     arch: string;
   };
-  if (arch !== process.arch) return t.skip('entries replay only on their architecture');
+  if (arch !== process.arch) return skipOutsideCi(t, 'entries replay only on their architecture');
   const store = openDirectoryStore(join(root, 'backups'), systemFiles);
   const last = (await readCatalog(store)).segments.at(-1) ?? assert.fail();
   assert.deepEqual(await drill(t, store, { cluster: last.cluster }), success);

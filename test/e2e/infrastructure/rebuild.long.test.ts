@@ -77,7 +77,7 @@ test('a cluster rebuilds itself from S3', requires('age', 'weed'), async (t) => 
         assert.match(await nodes.request(at, '/readyz'), /not ready/);
       }
     } finally {
-      await Promise.all([creator.stop('SIGKILL'), helpers.map((pid) => process.kill(pid, 9))]);
+      for (const pid of [creator.pid, ...helpers]) process.kill(pid, 'SIGKILL');
     }
     await untilServing(others);
     for (const at of [1, 2]) assert.equal(await rows(at), '1,2');

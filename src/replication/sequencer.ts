@@ -323,7 +323,7 @@ export class Sequencer {
     this.#options.wake();
   }
 
-  /** The writer process has exited. `fault` is the error that it reported or that of a crash, if any. */
+  /** The writer process has exited. `fault` is its reported error or its crash, if any. */
   writerLost(fault?: WriteRefusal): void {
     this.#appliedIndex = undefined;
     const state = this.#state;

@@ -28,7 +28,7 @@ export interface ReaderProcessEvents {
   readonly onReady: () => void;
   /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
-  /** The process exited unexpectedly. `reason` is its last SQLite error, or empty. See `crashOf`. */
+  /** It exited unexpectedly. `reason` is its last SQLite error, or empty. See `crashOf`. */
   readonly onExit: (reason: string, crash: Promise<CodedError | undefined>) => void;
 }
 

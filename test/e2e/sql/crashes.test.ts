@@ -1,4 +1,4 @@
-// A statement that crashes its process. sqlite-vec 0.1.9 does when a search orders text against NULL.
+// A statement that crashes its process, as sqlite-vec 0.1.9 does when it compares text with NULL.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster } from '#test/e2e/support/cluster.ts';

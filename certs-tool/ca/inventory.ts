@@ -55,13 +55,9 @@ export class RecordFile<Entry extends CertificateRecord> {
     this.#parse(text);
     const separator = text === '' || text.endsWith('\n') ? '' : '\n';
     const line = `${separator}${JSON.stringify({ version, ...record })}\n`;
-    const file = openFileOf(openAppend(this.#path).descriptor);
-    try {
-      file.write([Buffer.from(line)], file.status().bytes);
-      file.syncData();
-    } finally {
-      file.close();
-    }
+    using file = openFileOf(openAppend(this.#path).descriptor);
+    file.write([Buffer.from(line)], file.status().bytes);
+    file.syncData();
     if (text === '') systemFiles.syncDirectory(this.#directory);
   }
 

@@ -3,6 +3,7 @@
 // A batch of events costs one write and one sync. If another program has changed the file, the
 // writer sets it aside and records that in the next line.
 import { basename, dirname, join } from 'node:path';
+import { messageOf } from '#errors.ts';
 import type { Clock } from '#io/clock.ts';
 import { type FileSystem, type OpenFile, systemErrorCode } from '#io/file-system.ts';
 import { type AuditEvent, needsNoPermission } from './audit-event.ts';
@@ -247,12 +248,8 @@ class ChainWriter {
     const { path, files } = this.#options;
     const newest = rotatedFiles(path, files).at(-1);
     if (newest === undefined) return undefined;
-    const file = files.open(newest, 'read');
-    try {
-      return readLastLine(file, file.status().bytes)?.head;
-    } finally {
-      file.close();
-    }
+    using file = files.open(newest, 'read');
+    return readLastLine(file, file.status().bytes)?.head;
   }
 
   #rotate(): void {
@@ -300,7 +297,7 @@ const readFirstSequence = (file: OpenFile): number | undefined => {
 
 /** The system error code, or else the message. */
 export const describeWriteError = (error: unknown): string =>
-  systemErrorCode(error) ?? (error instanceof Error ? error.message : String(error));
+  systemErrorCode(error) ?? messageOf(error);
 
 const sequenceDigits = 15;
 

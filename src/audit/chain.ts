@@ -90,24 +90,20 @@ const lineBytesMax = 64 * 1024;
 
 /** Yields the complete lines of a file and returns the number of bytes after them. */
 function* readLines(path: string, files: FileSystem): Generator<string, number> {
-  const file = files.open(path, 'read');
-  try {
-    let rest = Buffer.alloc(0);
-    for (let at = 0; ; ) {
-      const chunk = Buffer.alloc(chunkBytes);
-      const count = file.read(chunk, at);
-      if (count === 0) return rest.length;
-      at += count;
-      let data = Buffer.concat([rest, chunk.subarray(0, count)]);
-      for (let end = data.indexOf('\n'); end >= 0; end = data.indexOf('\n')) {
-        yield data.subarray(0, end).toString('utf8');
-        data = data.subarray(end + 1);
-      }
-      if (data.length > lineBytesMax) return data.length;
-      rest = data;
+  using file = files.open(path, 'read');
+  let rest = Buffer.alloc(0);
+  for (let at = 0; ; ) {
+    const chunk = Buffer.alloc(chunkBytes);
+    const count = file.read(chunk, at);
+    if (count === 0) return rest.length;
+    at += count;
+    let data = Buffer.concat([rest, chunk.subarray(0, count)]);
+    for (let end = data.indexOf('\n'); end >= 0; end = data.indexOf('\n')) {
+      yield data.subarray(0, end).toString('utf8');
+      data = data.subarray(end + 1);
     }
-  } finally {
-    file.close();
+    if (data.length > lineBytesMax) return data.length;
+    rest = data;
   }
 }
 

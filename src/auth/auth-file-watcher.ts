@@ -1,8 +1,7 @@
 // Watches the auth file and keeps its last accepted text. It compares contents, not timestamps, so
 // it also notices renames and copies that preserve times.
 
-import type { ErrorCode } from '#errors.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, type ErrorCode, messageOf } from '#errors.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { AuthReload } from './auth-file.ts';
 
@@ -123,9 +122,6 @@ export class AuthFileWatcher {
     }
   }
 }
-
-const messageOf = (error: unknown): string =>
-  error instanceof Error ? error.message : String(error);
 
 /** Converts an error into the reply of a failed reload. */
 export const failedReload = (error: unknown): Extract<UsersReply, { kind: 'kept' }> => ({

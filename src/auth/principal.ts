@@ -1,4 +1,6 @@
 // Authorization: the permissions, table rules and limits of an authenticated user.
+
+import { foldCase } from '#sql/names.ts';
 import { type AddressRange, inRanges } from './addresses.ts';
 import type { UserLimits } from './user-limits.ts';
 
@@ -133,9 +135,6 @@ const harmlessTableFunctions: ReadonlySet<string> = new Set([
 ]);
 
 const everyTable = '*';
-
-/** SQLite folds the case of ASCII letters only: `Ä` and `ä` are different tables. */
-const foldCase = (name: string): string => name.replaceAll(/[A-Z]+/g, (part) => part.toLowerCase());
 
 /** These hold values and counts from every table. */
 const derivedTable = /^sqlite_(?:stat\d|sequence)$/i;

@@ -5,7 +5,7 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Agent, request as secureRequest } from 'node:https';
 import type { WebhookSettings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import { type FileSystem, readStart } from '#io/file-system.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 import { responseBytesMax, secretBytesMax } from './limits.ts';
@@ -27,13 +27,7 @@ const pemBytesMax = 65_536;
 
 const readPem = (path: string | undefined, files: FileSystem): string | undefined => {
   if (path === undefined) return undefined;
-  const file = files.open(path, 'read-through-link');
-  try {
-    const content = Buffer.alloc(Math.min(file.status().bytes, pemBytesMax));
-    return content.toString('utf8', 0, file.read(content, 0));
-  } finally {
-    file.close();
-  }
+  return readStart(path, pemBytesMax, files, 'read-through-link').toString();
 };
 
 /** Sends to one receiver. */

@@ -16,49 +16,44 @@ import {
   systemErrorCode,
 } from '#io/file-system.ts';
 import { isProcessAlive, readProcFile, statFieldsOf } from '#io/proc.ts';
-import type { Random } from '#io/random.ts';
-import { writeNewFile } from '#io/write-file-atomically.ts';
-
-export interface DirectoryEffects {
-  readonly files: FileSystem;
-  readonly random: Random;
-}
+import { type FileEffects, writeNewFile } from '#io/write-file-atomically.ts';
 
 /** Writes a new file. The default mode is 0600. */
 export type WriteText = (path: string, text: string, mode?: number) => void;
 
 export const createTextWriter =
-  (effects: DirectoryEffects): WriteText =>
-  (path, text, mode) => {
-    const content = Buffer.from(text);
-    writeNewFile({ path, content, ...(mode === undefined ? {} : { mode }) }, effects);
-  };
+  (effects: FileEffects): WriteText =>
+  (path, content, mode) =>
+    writeNewFile({ path, content, mode }, effects);
 
 /**
- * Creates `root`, which must be missing or empty. `populate` populates the temporary directory.
+ * Creates `root`, which must be missing or empty. `populate` fills the temporary directory, and
+ * its result is returned.
  *
  * @throws CodedError `file_permissions`, `disk_full`, `already_exists`, or the error of `populate`
  */
-export const createDirectoryAtomically = (
+export const createDirectoryAtomically = <Result>(
   root: string,
-  { files, random }: DirectoryEffects,
-  populate: (temporary: string) => void,
-): void => {
+  { files, random }: FileEffects,
+  populate: (temporary: string) => Result,
+): Result => {
   const temporary = temporaryName(root, { files, random });
   try {
     createDirectories(dirname(root), files);
     removeAbandoned(root, files);
-    withSignalsDeferred(() => {
+    const result = withSignalsDeferred(() => {
       files.createDirectory(temporary);
       try {
-        populate(temporary);
+        const populated = populate(temporary);
         files.rename(temporary, root);
+        return populated;
       } catch (error) {
         removeTemporary(temporary, files);
         throw error;
       }
     });
     files.syncDirectory(dirname(root));
+    return result;
   } catch (error) {
     throw toCodedError(root, error);
   }
@@ -109,10 +104,7 @@ const pidScopeOf = (files: FileSystem): string => {
 };
 
 /** A unique temporary name next to `root`. */
-const temporaryName = (
-  root: string,
-  { files, random }: { readonly files: FileSystem; readonly random: Random },
-): string => {
+const temporaryName = (root: string, { files, random }: FileEffects): string => {
   const randomPart = Buffer.from(random.bytes(4)).toString('hex');
   return `${root}.${process.pid}-${pidScopeOf(files)}-${randomPart}.tmp`;
 };
@@ -188,14 +180,14 @@ const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
  * Runs synchronous `work` and defers termination signals until it has finished. A deferred signal
  * then reaches its listeners, or terminates the process if there are none.
  */
-const withSignalsDeferred = (work: () => void): void => {
+const withSignalsDeferred = <Result>(work: () => Result): Result => {
   const onSignal = (signal: NodeJS.Signals): void => {
     process.removeListener(signal, onSignal);
     if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
   };
   for (const signal of signals) process.on(signal, onSignal);
   try {
-    work();
+    return work();
   } finally {
     // Signals are delivered in the poll phase. Only the second immediate is sure to run after it.
     setImmediate(() =>

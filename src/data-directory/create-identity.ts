@@ -1,17 +1,14 @@
 // Initializes the data directory of a node that starts with nothing but its certificates.
 
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
 import { ensureDirectory } from '#db/storage/database-files.ts';
-import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { peerCertificateIdentity } from '#tls/material.ts';
-import { formatIdentity, identityFileName } from './identity-file.ts';
-import { readPublicText } from './node-files.ts';
+import { newIdentity } from './identity-file.ts';
+import { readPublicText, writeIdentity } from './node-files.ts';
 import { openPeerMaterial } from './tls-material.ts';
-
-const storeIdBytes = 16;
 
 /**
  * Writes identity.json if the data directory is missing or empty, with the cluster ID of the peer
@@ -26,15 +23,11 @@ export const maybeCreateIdentity = ({ node, peer }: NodeConfig, effects: NodeEff
       ? files.status(dirname(node.data)) !== undefined
       : status.kind === 'directory' && files.list(node.data).every((name) => name === 'lost+found');
   if (!isNew) return;
-  const identity = {
-    name: nodeNameFrom(node.name),
-    cluster: peerCertificateIdentity(readPublicText(peer.certificate, files)).cluster,
-    store: storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex')),
-    hasLog: false,
-  };
+  const name = nodeNameFrom(node.name);
+  const { cluster } = peerCertificateIdentity(readPublicText(peer.certificate, files));
+  const identity = newIdentity(name, cluster, random);
   // A wrong certificate must not leave its identity behind.
   openPeerMaterial(peer, identity, effects);
   ensureDirectory(node.data, files);
-  const content = Buffer.from(formatIdentity(identity));
-  writeFileAtomically({ path: join(node.data, identityFileName), content }, effects);
+  writeIdentity(node.data, identity, effects);
 };

@@ -12,6 +12,7 @@ import {
   type StoreId,
   storeIdFrom,
 } from '#identity/names.ts';
+import type { Random } from '#io/random.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { refuseNewerFormat } from '#version.ts';
@@ -35,6 +36,18 @@ export interface DirectoryIdentity {
   /** A Raft log was created. If it is missing now, the node has lost its votes. */
   readonly hasLog: boolean;
 }
+
+const storeIdBytes = 16;
+
+/** The identity of an empty data directory. Its store ID is never used again. */
+export const newIdentity = (
+  name: NodeName,
+  cluster: ClusterId,
+  random: Random,
+): DirectoryIdentity => {
+  const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
+  return { name, cluster, store, hasLog: false };
+};
 
 const versionedFile = Type.Object({ version: Type.Integer() });
 

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import type { Random } from '#io/random.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { type DirectoryIdentity, formatIdentity, identityFileName } from './identity-file.ts';
+import type { FileEffects } from '#io/write-file-atomically.ts';
+import type { DirectoryIdentity } from './identity-file.ts';
+import { writeIdentity } from './node-files.ts';
 
 /** Whether the data directory contains any log segments. */
 export const hasSegments = (dataDirectory: string, files: FileSystem): boolean => {
@@ -34,9 +34,7 @@ export const requireLog = (
 export const recordLogExists = (
   dataDirectory: string,
   identity: DirectoryIdentity,
-  effects: { readonly files: FileSystem; readonly random: Random },
+  effects: FileEffects,
 ): void => {
-  if (identity.hasLog) return;
-  const content = Buffer.from(formatIdentity({ ...identity, hasLog: true }));
-  writeFileAtomically({ path: join(dataDirectory, identityFileName), content }, effects);
+  if (!identity.hasLog) writeIdentity(dataDirectory, { ...identity, hasLog: true }, effects);
 };

@@ -3,14 +3,14 @@
 
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
-import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
+import { type FileSystem, readStart, removeDurably, systemErrorCode } from '#io/file-system.ts';
 import { readPrivateFile, requirePrivate } from '#io/private-path.ts';
-import type { Random } from '#io/random.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import {
   bootstrapFileName,
   type DirectoryIdentity,
+  formatIdentity,
   formatMemberList,
   identityFileName,
   parseIdentity,
@@ -50,15 +50,7 @@ const withFileErrors = <T>(path: string, read: () => T): T => {
 
 /** Reads a file that may be world-readable, such as a certificate. */
 export const readPublicText = (path: string, files: FileSystem, bytesMax = fileBytesMax): string =>
-  withFileErrors(path, () => {
-    const file = files.open(path, 'read-through-link');
-    try {
-      const content = Buffer.alloc(Math.min(file.status().bytes, bytesMax));
-      return content.subarray(0, file.read(content, 0)).toString('utf8');
-    } finally {
-      file.close();
-    }
-  });
+  withFileErrors(path, () => readStart(path, bytesMax, files, 'read-through-link').toString());
 
 /** Reads a file that must be private to its owner, such as a key or the auth file. */
 export const readPrivateText = (path: string, files: FileSystem): string =>
@@ -75,6 +67,16 @@ export const readDirectoryIdentity = (directory: string, files: FileSystem): Dir
   requirePrivate(directory, status);
   const path = join(directory, identityFileName);
   return parseIdentity(path, readPrivateText(path, files));
+};
+
+/** Writes identity.json, atomically and durably. */
+export const writeIdentity = (
+  directory: string,
+  identity: DirectoryIdentity,
+  effects: FileEffects,
+): void => {
+  const path = join(directory, identityFileName);
+  writeFileAtomically({ path, content: formatIdentity(identity) }, effects);
 };
 
 /** Like `readDirectoryIdentity`, but also checks the node name. */
@@ -112,10 +114,9 @@ export const writeMemberList = (
   directory: string,
   name: MemberListFile,
   members: readonly MemberRecord[],
-  effects: { readonly files: FileSystem; readonly random: Random },
+  effects: FileEffects,
 ): void => {
-  const content = Buffer.from(formatMemberList(members));
-  writeFileAtomically({ path: join(directory, name), content }, effects);
+  writeFileAtomically({ path: join(directory, name), content: formatMemberList(members) }, effects);
 };
 
 /**
@@ -123,10 +124,7 @@ export const writeMemberList = (
  * create the cluster again.
  */
 export const removeBootstrap = (directory: string, files: FileSystem): void => {
-  const path = join(directory, bootstrapFileName);
-  if (files.status(path) === undefined) return;
-  files.remove(path);
-  files.syncDirectory(directory);
+  removeDurably(join(directory, bootstrapFileName), files);
 };
 
 /** Declared apart from peers-file.ts so that a normal start does not load SQLite. */

@@ -58,7 +58,7 @@ export interface FileSystemSpace {
 }
 
 /** An open file. Not for use after `close`. */
-export interface OpenFile {
+export interface OpenFile extends Disposable {
   status(): FileStatus;
   /** Reads from `position` until `into` is full or the file ends. Returns the bytes read. */
   read(into: Uint8Array, position: number): number;
@@ -195,6 +195,7 @@ export const openFileOf = (descriptor: number): OpenFile => ({
   truncate: (bytes) => ftruncateSync(descriptor, bytes),
   syncData: () => fdatasyncSync(descriptor),
   close: () => closeSync(descriptor),
+  [Symbol.dispose]: () => closeSync(descriptor),
 });
 
 /** The real file system. */
@@ -272,6 +273,25 @@ export const removeAll = (path: string, files: FileSystem): void => {
   }
   for (const name of files.list(path)) removeAll(join(path, name), files);
   files.removeDirectory(path);
+};
+
+/** Removes a file durably, if it exists. */
+export const removeDurably = (path: string, files: FileSystem): void => {
+  if (files.status(path) === undefined) return;
+  files.remove(path);
+  files.syncDirectory(dirname(path));
+};
+
+/** The first bytes of a file: all of it, unless it has more than `bytesMax`. */
+export const readStart = (
+  path: string,
+  bytesMax: number,
+  files: FileSystem,
+  access: 'read' | 'read-through-link' = 'read',
+): Buffer => {
+  using file = files.open(path, access);
+  const bytes = Buffer.alloc(Math.min(file.status().bytes, bytesMax));
+  return bytes.subarray(0, file.read(bytes, 0));
 };
 
 /** Calls `close` if `work` fails, so that a failed startup releases its resources. */

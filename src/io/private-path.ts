@@ -44,12 +44,8 @@ export const requirePrivate = (path: string, status: FileStatus): void => {
 
 /** Whether the group has any access to the file or directory that `path` leads to. */
 export const isOpenToGroup = (path: string, files: FileSystem): boolean => {
-  const file = files.open(path, 'read-through-link');
-  try {
-    return (file.status().mode & groupBits) !== 0;
-  } finally {
-    file.close();
-  }
+  using file = files.open(path, 'read-through-link');
+  return (file.status().mode & groupBits) !== 0;
 };
 
 /**
@@ -60,19 +56,15 @@ export const isOpenToGroup = (path: string, files: FileSystem): boolean => {
  *   {@link requirePrivate}; `bad_request` if it exceeds `bytesMax`
  */
 export const readPrivateFile = (path: string, bytesMax: number, files: FileSystem): Buffer => {
-  const file = files.open(path, 'read-through-link');
-  try {
-    const status = file.status();
-    if (status.kind !== 'file') {
-      throw new CodedError('file_permissions', `${path} is not a regular file.`);
-    }
-    requirePrivate(path, status);
-    if (status.bytes > bytesMax) {
-      throw new CodedError('bad_request', `${path} is larger than ${bytesMax} bytes.`);
-    }
-    const content = Buffer.alloc(status.bytes);
-    return content.subarray(0, file.read(content, 0));
-  } finally {
-    file.close();
+  using file = files.open(path, 'read-through-link');
+  const status = file.status();
+  if (status.kind !== 'file') {
+    throw new CodedError('file_permissions', `${path} is not a regular file.`);
   }
+  requirePrivate(path, status);
+  if (status.bytes > bytesMax) {
+    throw new CodedError('bad_request', `${path} is larger than ${bytesMax} bytes.`);
+  }
+  const content = Buffer.alloc(status.bytes);
+  return content.subarray(0, file.read(content, 0));
 };

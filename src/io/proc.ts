@@ -14,13 +14,9 @@ const ticksPerSecond = 100;
 /** Reads a /proc file. Returns an empty string if it is missing. */
 export const readProcFile = (path: string, files: FileSystem): string => {
   try {
-    const file = files.open(path, 'read');
-    try {
-      const text = Buffer.alloc(procBytesMax);
-      return text.toString('latin1', 0, file.read(text, 0));
-    } finally {
-      file.close();
-    }
+    using file = files.open(path, 'read');
+    const text = Buffer.alloc(procBytesMax);
+    return text.toString('latin1', 0, file.read(text, 0));
   } catch {
     return '';
   }

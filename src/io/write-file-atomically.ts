@@ -8,13 +8,13 @@ import type { Random } from './random.ts';
 /** A file to write. */
 export interface AtomicWrite {
   readonly path: string;
-  readonly content: Uint8Array;
+  readonly content: Uint8Array | string;
   /** Permission bits, 0600 by default. The umask is ignored. */
-  readonly mode?: number;
+  readonly mode?: number | undefined;
 }
 
 /** Randomness makes temporary file names unpredictable. */
-export interface AtomicWriteEffects {
+export interface FileEffects {
   readonly files: FileSystem;
   readonly random: Random;
 }
@@ -22,7 +22,7 @@ export interface AtomicWriteEffects {
 const nameBytes = 8;
 
 /** Creates or replaces a file. On a system error, removes the temporary file and rethrows. */
-export const writeFileAtomically = (write: AtomicWrite, effects: AtomicWriteEffects): void => {
+export const writeFileAtomically = (write: AtomicWrite, effects: FileEffects): void => {
   const temporary = writeTemporary(write, effects);
   try {
     effects.files.rename(temporary, write.path);
@@ -38,7 +38,7 @@ export const writeFileAtomically = (write: AtomicWrite, effects: AtomicWriteEffe
  *
  * @throws a system error, or CodedError `already_exists` if the path exists
  */
-export const writeNewFile = (write: AtomicWrite, effects: AtomicWriteEffects): void => {
+export const writeNewFile = (write: AtomicWrite, effects: FileEffects): void => {
   const { files } = effects;
   const temporary = writeTemporary(write, effects);
   try {
@@ -86,7 +86,7 @@ export const replaceFiles = (writes: readonly AtomicWrite[], files: FileSystem):
 };
 
 /** Writes and syncs a temporary file next to `path`. Returns its path. */
-const writeTemporary = (write: AtomicWrite, { files, random }: AtomicWriteEffects): string => {
+const writeTemporary = (write: AtomicWrite, { files, random }: FileEffects): string => {
   const suffix = Buffer.from(random.bytes(nameBytes)).toString('hex');
   const name = `.${basename(write.path)}.${suffix}.tmp`;
   return writeSynced(join(dirname(write.path), name), write, files);
@@ -97,15 +97,13 @@ const writeSynced = (
   { content, mode = privateFileMode }: AtomicWrite,
   files: FileSystem,
 ): string => {
-  const file = files.create(temporary, mode);
+  using file = files.create(temporary, mode);
   try {
-    file.write([content], 0);
+    file.write([typeof content === 'string' ? Buffer.from(content) : content], 0);
     file.syncData();
   } catch (error) {
     files.remove(temporary);
     throw error;
-  } finally {
-    file.close();
   }
   return temporary;
 };

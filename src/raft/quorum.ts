@@ -6,7 +6,7 @@ import type { NodeId } from './types.ts';
 export type VoteResult = 'won' | 'lost' | 'pending';
 
 /** How many of `size` are a majority. */
-const majorityOf = (size: number): number => Math.floor(size / 2) + 1;
+export const majorityOf = (size: number): number => Math.floor(size / 2) + 1;
 
 /**
  * The highest value that a majority of `voters` has reached. Infinity if there are none, so that an

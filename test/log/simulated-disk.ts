@@ -220,6 +220,7 @@ export class SimulatedDisk implements FileSystem {
         flushDirtySectors(content);
       },
       close: () => undefined,
+      [Symbol.dispose]: () => undefined,
     };
   }
 

@@ -6,13 +6,14 @@ import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
 import { splitList } from '#command-line/parsers.ts';
-import { listenForStop, report } from '#command-line/process-io.ts';
+import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
+import type { AdminStatus } from '#ipc/admin-rpc.ts';
 import { readPassphraseOption } from './authority.ts';
 import { nodeAddresses, requireFreeDirectory } from './node-location.ts';
-import { runUntilStopped, startNodeProcess, stopNodeProcess, waitForNode } from './node-process.ts';
+import { runNodeProcess } from './node-process.ts';
 import { admissionCommand, admitJoiningNodes } from './online-admit.ts';
 import { prepareFirstNode } from './prepare-first-node.ts';
 
@@ -56,11 +57,8 @@ export const initCommand = admissionCommand('init')
       process.stdout.write(`stockade run --config ${directory.config}\n`);
       return;
     }
-    const stop = listenForStop();
-    const node = startNodeProcess(name, directory);
-    try {
-      const status = await waitForNode(node, directory, stop, ({ ready }) => ready);
-      if (status === undefined) return;
+    const isReady = ({ ready }: AdminStatus): boolean => ready;
+    await runNodeProcess(name, directory, isReady, async (_status, stop) => {
       report(`${name} serves https://${addresses.httpAddress}; its log is ${directory.log}`);
       const authority = AuthorityDirectory.open(directory.authority, passphrase);
       const missing = await admitJoiningNodes({
@@ -80,9 +78,5 @@ export const initCommand = admissionCommand('init')
             : `${missing.join(' and ')} did not join in time; for a new token: stockade admit ${missing.join(' ')} --data ${directory.root}`,
         );
       }
-      await runUntilStopped(node, stop);
-    } catch (error) {
-      await stopNodeProcess(node);
-      throw error;
-    }
+    });
   });

@@ -7,31 +7,29 @@ import { createCsr } from '#certs-tool/pki/csr.ts';
 import {
   createDirectoryAtomically,
   createTextWriter,
-  type DirectoryEffects,
+  type WriteText,
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
 import { readForeignKeysSetting } from '#config/config.ts';
 import {
-  formatIdentity,
   formatMemberList,
   identityFileName,
+  newIdentity,
   parseIdentity,
   seedsFileName,
 } from '#data-directory/identity-file.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
+import { readPrivateText, writeIdentity } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { type ClusterId, type NodeName, type StoreId, storeIdFrom } from '#identity/names.ts';
+import type { ClusterId, NodeName, StoreId } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
 import { publicFileMode, systemErrorCode } from '#io/file-system.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
 import { checkHttpsMaterial, checkPeerMaterial } from '#tls/material.ts';
 import { listDirectory, type NodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { formatMemberConfig } from './prepare-first-node.ts';
-
-const storeIdBytes = 16;
 
 /** The state that exists before the cluster is contacted. */
 export interface JoiningDirectory {
@@ -53,7 +51,7 @@ const keyPath = (directory: NodeDirectory, name: 'peer' | 'https'): string =>
 export const openJoiningDirectory = (
   root: string,
   joiningNode: JoiningNodeName,
-  effects: DirectoryEffects,
+  effects: FileEffects,
 ): JoiningDirectory => {
   const names = listDirectory(root, effects.files);
   const isResuming = names.includes('data') && !names.includes('node.yaml');
@@ -84,18 +82,17 @@ export const openJoiningDirectory = (
 const populateDirectory = (
   directory: NodeDirectory,
   joiningNode: JoiningNodeName,
-  effects: DirectoryEffects,
+  effects: FileEffects,
 ): void => {
   const { files, random } = effects;
   const write = createTextWriter(effects);
   for (const path of [directory.certs, directory.data]) files.createDirectory(path);
   write(keyPath(directory, 'peer'), newPrivateKey());
   write(keyPath(directory, 'https'), newPrivateKey());
-  const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
-  const { name, cluster } = joiningNode;
-  write(
-    join(directory.data, identityFileName),
-    formatIdentity({ name, cluster, store, hasLog: false }),
+  writeIdentity(
+    directory.data,
+    newIdentity(joiningNode.name, joiningNode.cluster, random),
+    effects,
   );
 };
 
@@ -105,13 +102,10 @@ export const completeJoiningDirectory = (
   joiningNode: JoiningNodeName,
   addresses: NodeAddresses,
   response: JoinResponse,
-  effects: DirectoryEffects,
+  effects: FileEffects,
 ): void => {
-  const write = (path: string, text: string, mode?: number): void =>
-    writeFileAtomically(
-      { path, content: Buffer.from(text), ...(mode === undefined ? {} : { mode }) },
-      effects,
-    );
+  const write: WriteText = (path, content, mode) =>
+    writeFileAtomically({ path, content, mode }, effects);
   try {
     write(join(directory.certs, 'peer.crt'), response.peerCertificate, publicFileMode);
     write(join(directory.certs, 'peer-ca.crt'), response.peerCa, publicFileMode);

@@ -1,6 +1,6 @@
 // Starts and supervises the node of `init --admit` and `join`. The node runs in a separate process,
 // so it never sees the CA keys or the join token.
-import { withLocalNode } from '#cli/cluster/admin-client.ts';
+import { unlessStopped, withLocalNode } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
 import { type NodeFiles, type SupervisedNode, superviseNode } from '#cli/up/supervise.ts';
 import { listenForStop, report, type StopRequest } from '#command-line/process-io.ts';
@@ -16,10 +16,10 @@ const startMsMax = 120_000;
 /** Startup has failed after this many early exits. */
 const earlyExitsMax = 3;
 
-export type NodeProcess = SupervisedNode<NodeFiles>;
+type NodeProcess = SupervisedNode<NodeFiles>;
 
 /** Starts the node and restarts it whenever it exits. */
-export const startNodeProcess = (name: string, directory: NodeDirectory): NodeProcess =>
+const startNodeProcess = (name: string, directory: NodeDirectory): NodeProcess =>
   superviseNode(
     { name, config: directory.config, log: directory.log },
     true,
@@ -35,7 +35,7 @@ export const startNodeProcess = (name: string, directory: NodeDirectory): NodePr
  *
  * @throws CodedError `not_ready` if the node fails to start
  */
-export const waitForNode = async (
+const waitForNode = async (
   node: NodeProcess,
   directory: NodeDirectory,
   stop: StopRequest,
@@ -43,7 +43,7 @@ export const waitForNode = async (
 ): Promise<AdminStatus | undefined> => {
   const deadline = performance.now() + startMsMax;
   while (!stop.isRequested()) {
-    const status = await fetchStatus(directory);
+    const status = await unlessStopped(withLocalNode(directory.data, (local) => local.status()));
     if (status !== undefined && condition(status)) return status;
     if (performance.now() > deadline || node.earlyExits >= earlyExitsMax) {
       throw new CodedError('not_ready', `node ${node.layout.name} failed to start`, {
@@ -55,24 +55,28 @@ export const waitForNode = async (
   return undefined;
 };
 
-const fetchStatus = async (directory: NodeDirectory): Promise<AdminStatus | undefined> => {
+/**
+ * Starts the node, and calls `onReady` once its status meets the condition. Stops the node at
+ * SIGINT or SIGTERM, or after an error.
+ *
+ * @throws CodedError `not_ready` if the node fails to start, or the error of `onReady`
+ */
+export const runNodeProcess = async (
+  name: string,
+  directory: NodeDirectory,
+  condition: (status: AdminStatus) => boolean,
+  onReady: (status: AdminStatus, stop: StopRequest) => Promise<void> | void,
+): Promise<void> => {
+  const stop = listenForStop();
+  const node = startNodeProcess(name, directory);
   try {
-    return await withLocalNode(directory.data, (node) => node.status());
-  } catch (error) {
-    if (error instanceof CodedError && error.code === 'unreachable') return undefined;
-    throw error;
+    const status = await waitForNode(node, directory, stop, condition);
+    if (status !== undefined) await onReady(status, stop);
+    await stop.requested;
+  } finally {
+    report('stopping');
+    await node.stop(stopGraceMs);
   }
-};
-
-/** Waits for SIGINT or SIGTERM, then stops the node. */
-export const runUntilStopped = async (node: NodeProcess, stop: StopRequest): Promise<void> => {
-  await stop.requested;
-  await stopNodeProcess(node);
-};
-
-export const stopNodeProcess = async (node: NodeProcess): Promise<void> => {
-  report('stopping');
-  await node.stop(stopGraceMs);
 };
 
 /**
@@ -89,23 +93,13 @@ export const startMember = async (
     process.stdout.write(`stockade run --config ${directory.config}\n`);
     return;
   }
-  const stop = listenForStop();
-  const node = startNodeProcess(name, directory);
-  try {
-    const status = await waitForNode(node, directory, stop, ({ ready, members }) => {
-      const self = members.find((member) => member.name === name);
-      return ready && self !== undefined && self.role !== 'learner';
-    });
-    if (status !== undefined) {
-      const memberList = status.members.map(({ name, role }) => `${name} (${role})`).join(', ');
-      process.stdout.write(`${name} is a member: ${memberList}\n`);
-      report(`it serves https://${addresses.httpAddress}; its log is ${directory.log}`);
-      report('Ctrl-C stops it; from now on it starts with:');
-      report(`  stockade run --config ${directory.config}`);
-    }
-    await runUntilStopped(node, stop);
-  } catch (error) {
-    await stopNodeProcess(node);
-    throw error;
-  }
+  const hasCaughtUp = ({ ready, members }: AdminStatus): boolean =>
+    ready && members.some((member) => member.name === name && member.role !== 'learner');
+  await runNodeProcess(name, directory, hasCaughtUp, ({ members }) => {
+    const memberList = members.map(({ name, role }) => `${name} (${role})`).join(', ');
+    process.stdout.write(`${name} is a member: ${memberList}\n`);
+    report(`it serves https://${addresses.httpAddress}; its log is ${directory.log}`);
+    report('Ctrl-C stops it; from now on it starts with:');
+    report(`  stockade run --config ${directory.config}`);
+  });
 };

@@ -17,8 +17,8 @@ import { report } from '#command-line/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
+import { systemEffects } from '#io/effects.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { AdminOfflineJoinResult, SignedCertificates } from '#ipc/admin-rpc.ts';
 import { keyPinOf, publicKeyPinOf } from '#tls/certificate.ts';
@@ -50,47 +50,43 @@ export const admitOffline = async (path: string, options: OfflineAdmitOptions): 
   requireReplaceable(outPath, request);
   const keyPin = requestedPin(request);
   const sign = createSigner(options);
-  const client = await openAdminClient(options.data);
-  try {
-    const { cluster } = await client.node.status();
-    if (cluster !== request.cluster) {
-      throw new CodedError(
-        'config_invalid',
-        `${path} is for cluster ${request.cluster}, but this node belongs to ${cluster}`,
-        {
-          hint: `On the joining node: stockade join --prepare ${request.name} --cluster ${cluster}`,
-        },
-      );
-    }
-    report(`${request.name} asks to join as ${request.peerAddress}`);
-    report(`its key fingerprint: ${fingerprintOf(keyPin)}; compare it with the one on its screen`);
-    if (options.confirm) await confirmFingerprint({ name: request.name, keyPin });
-    const certificates = sign(request, keyPin);
-    if (keyPinOf(parseCertificate(certificates.peerCertificate)) !== keyPin) {
-      throw new CodedError(
-        'certificate_invalid',
-        `the certificate is for another key than the one in ${path}`,
-        { hint: 'Sign the peer.csr that was made together with this request.' },
-      );
-    }
-    const { name, storeId, peerAddress, apiUrl } = request;
-    const joinResult = await client.node.admitOffline({
-      name,
-      storeId,
-      peerAddress,
-      apiUrl,
-      peerCertificate: certificates.peerCertificate,
-      readReplica: options.readReplica === true,
-    });
-    writeAdmission(outPath, request, certificates, joinResult);
-    report(
-      `${name} is admitted; copy ${outPath} to it securely (it holds the password hashes of the users)`,
+  using client = await openAdminClient(options.data);
+  const { cluster } = await client.node.status();
+  if (cluster !== request.cluster) {
+    throw new CodedError(
+      'config_invalid',
+      `${path} is for cluster ${request.cluster}, but this node belongs to ${cluster}`,
+      {
+        hint: `On the joining node: stockade join --prepare ${request.name} --cluster ${cluster}`,
+      },
     );
-    report(`then run on that machine: stockade join --certificate ${name}.admission`);
-    process.stdout.write(`${outPath}\n`);
-  } finally {
-    client.close();
   }
+  report(`${request.name} asks to join as ${request.peerAddress}`);
+  report(`its key fingerprint: ${fingerprintOf(keyPin)}; compare it with the one on its screen`);
+  if (options.confirm) await confirmFingerprint({ name: request.name, keyPin });
+  const certificates = sign(request, keyPin);
+  if (keyPinOf(parseCertificate(certificates.peerCertificate)) !== keyPin) {
+    throw new CodedError(
+      'certificate_invalid',
+      `the certificate is for another key than the one in ${path}`,
+      { hint: 'Sign the peer.csr that was made together with this request.' },
+    );
+  }
+  const { name, storeId, peerAddress, apiUrl } = request;
+  const joinResult = await client.node.admitOffline({
+    name,
+    storeId,
+    peerAddress,
+    apiUrl,
+    peerCertificate: certificates.peerCertificate,
+    readReplica: options.readReplica === true,
+  });
+  writeAdmission(outPath, request, certificates, joinResult);
+  report(
+    `${name} is admitted; copy ${outPath} to it securely (it holds the password hashes of the users)`,
+  );
+  report(`then run on that machine: stockade join --certificate ${name}.admission`);
+  process.stdout.write(`${outPath}\n`);
 };
 
 /** Returns the certificates for a request whose key has this pin. */
@@ -163,6 +159,5 @@ const writeAdmission = (
   joinResult: AdminOfflineJoinResult,
 ): void => {
   const text = formatOfflineAdmission({ name, cluster, ...certificates, ...joinResult });
-  const effects = { files: systemFiles, random: cryptoRandom };
-  writeFileAtomically({ path, content: Buffer.from(text) }, effects);
+  writeFileAtomically({ path, content: text }, systemEffects);
 };

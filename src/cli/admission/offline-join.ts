@@ -4,7 +4,6 @@
 
 import { createPublicKey } from 'node:crypto';
 import { join } from 'node:path';
-import type { DirectoryEffects } from '#cli/atomic-directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import {
   formatOfflineRequest,
@@ -18,7 +17,7 @@ import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { publicFileMode } from '#io/file-system.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { publicKeyPinOf } from '#tls/certificate.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
@@ -47,7 +46,7 @@ export const prepareOfflineJoin = (
   root: string,
   joiningNode: JoiningNodeName,
   addresses: NodeAddresses,
-  effects: DirectoryEffects,
+  effects: FileEffects,
 ): void => {
   const { name } = joiningNode;
   const joining = openJoiningDirectory(root, joiningNode, effects);
@@ -81,7 +80,7 @@ export const completeOfflineJoin = async (
   root: string,
   path: string,
   start: boolean,
-  effects: DirectoryEffects,
+  effects: FileEffects,
 ): Promise<void> => {
   const admission = parseOfflineAdmission(path, readPrivateText(path, effects.files));
   const joining = openPrepared(root, effects);
@@ -124,7 +123,7 @@ interface PreparedJoin extends JoiningDirectory {
  *
  * @throws CodedError `config_invalid` if there is none
  */
-const openPrepared = (root: string, effects: DirectoryEffects): PreparedJoin => {
+const openPrepared = (root: string, effects: FileEffects): PreparedJoin => {
   const { data, config } = nodeDirectory(root);
   const { files } = effects;
   const identityPath = join(data, identityFileName);

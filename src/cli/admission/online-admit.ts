@@ -6,7 +6,7 @@ import { Command, Option } from '@commander-js/extra-typings';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { passphraseOption } from '#certs-tool/commands/options.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
-import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
+import { type AdminClient, openAdminClient, unlessStopped } from '#cli/cluster/admin-client.ts';
 import { dataOption } from '#cli/options.ts';
 import { deriveGrantKey } from '#cluster/join/grant-key.ts';
 import { formatJoinToken } from '#cluster/join/token.ts';
@@ -76,8 +76,10 @@ export const admitJoiningNodes = async (options: AdmitOptions): Promise<readonly
     const pendingNames = new Set<string>(names);
     while (pendingNames.size > 0 && !options.stop.isRequested() && Date.now() < expiresMs) {
       await Promise.race([pause(), options.stop.requested]);
-      client = await reconnect(client, signer, options);
-      for (const member of await fetchMembers(client)) {
+      if (client.channel.closed)
+        client = (await unlessStopped(reconnect(signer, options))) ?? client;
+      const status = await unlessStopped(client.node.status());
+      for (const member of status?.members ?? []) {
         if (!hasJoined(member) || !pendingNames.delete(member.name)) continue;
         report(`${member.name} is a member (${member.role})`);
       }
@@ -135,34 +137,15 @@ const registerGrants = async (
   return expiresMs;
 };
 
-/** Reconnects if the node has restarted. */
-const reconnect = async (
-  client: AdminClient,
-  signer: Signer,
-  { data, names }: AdmitOptions,
-): Promise<AdminClient> => {
-  if (!client.channel.closed) return client;
-  try {
-    const newClient = await openAdminClient(data);
-    signer.serve(newClient);
-    await newClient.node.signFor(names).catch((error: unknown) => {
-      newClient.close();
-      throw error;
-    });
-    return newClient;
-  } catch (error) {
-    if (error instanceof CodedError && error.code === 'unreachable') return client;
+/** Connects to a node that has restarted. */
+const reconnect = async (signer: Signer, { data, names }: AdmitOptions): Promise<AdminClient> => {
+  const client = await openAdminClient(data);
+  signer.serve(client);
+  await client.node.signFor(names).catch((error: unknown) => {
+    client.close();
     throw error;
-  }
-};
-
-const fetchMembers = async (client: AdminClient): Promise<readonly AdminMember[]> => {
-  try {
-    return (await client.node.status()).members;
-  } catch (error) {
-    if (error instanceof CodedError && error.code === 'unreachable') return [];
-    throw error;
-  }
+  });
+  return client;
 };
 
 /** Serves the node's signing requests one at a time. */

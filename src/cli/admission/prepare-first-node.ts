@@ -5,28 +5,21 @@ import { join } from 'node:path';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import type { KeyedCertificate } from '#certs-tool/pki/authority.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
-import type { WriteText } from '#cli/atomic-directory.ts';
 import {
   createDirectoryAtomically,
   createTextWriter,
-  type DirectoryEffects,
+  type WriteText,
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { adminName, createAdministrator, formatNodeConfig } from '#cli/initial-files.ts';
 import { formatAddress } from '#config/config.ts';
-import {
-  bootstrapFileName,
-  formatIdentity,
-  formatMemberList,
-  identityFileName,
-} from '#data-directory/identity-file.ts';
-import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
-import { invariant } from '#invariant.ts';
+import { bootstrapFileName, formatMemberList, newIdentity } from '#data-directory/identity-file.ts';
+import { writeIdentity } from '#data-directory/node-files.ts';
+import type { ClusterId, NodeName } from '#identity/names.ts';
 import { publicFileMode } from '#io/file-system.ts';
+import type { FileEffects } from '#io/write-file-atomically.ts';
 import { authorityKinds, keyPinOf } from '#tls/certificate.ts';
 import type { NodeAddresses } from './node-location.ts';
-
-const storeIdBytes = 16;
 
 export interface FirstNode {
   readonly name: NodeName;
@@ -41,23 +34,15 @@ export interface FirstNode {
  *
  * @throws CodedError `file_permissions`, `disk_full`
  */
-export const prepareFirstNode = (
-  root: string,
-  node: FirstNode,
-  effects: DirectoryEffects,
-): ClusterId => {
-  let cluster: ClusterId | undefined;
-  createDirectoryAtomically(root, effects, (temporary) => {
-    cluster = populateDirectory(nodeDirectory(temporary), node, effects);
-  });
-  invariant(cluster !== undefined, 'the directory must have been populated');
-  return cluster;
-};
+export const prepareFirstNode = (root: string, node: FirstNode, effects: FileEffects): ClusterId =>
+  createDirectoryAtomically(root, effects, (temporary) =>
+    populateDirectory(nodeDirectory(temporary), node, effects),
+  );
 
 const populateDirectory = (
   directory: NodeDirectory,
   node: FirstNode,
-  effects: DirectoryEffects,
+  effects: FileEffects,
 ): ClusterId => {
   const { name, addresses, passphrase } = node;
   const { files, random } = effects;
@@ -84,15 +69,12 @@ const populateDirectory = (
     ),
   );
   const { cluster } = authority;
-  const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
+  const identity = newIdentity(name, cluster, random);
   files.createDirectory(directory.data);
-  write(
-    join(directory.data, identityFileName),
-    formatIdentity({ name, cluster, store, hasLog: false }),
-  );
+  writeIdentity(directory.data, identity, effects);
   const member = {
     name,
-    storeId: store,
+    storeId: identity.store,
     keyPin,
     peerAddress: addresses.peerAddress,
     apiUrl: `https://${addresses.httpAddress}`,

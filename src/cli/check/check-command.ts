@@ -1,7 +1,7 @@
 // `stockade check`: validates the local node without starting or changing it, and summarizes its
 // security posture.
 
-import { createServer, isIP } from 'node:net';
+import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { Command } from '@commander-js/extra-typings';
 import { anonymousName, type FileUser } from '#auth/auth-file.ts';
@@ -9,6 +9,7 @@ import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { defaultDirectory } from '#cli/cluster/node-directory.ts';
 import { addSettingOptions, readNodeConfig } from '#cli/node-config.ts';
 import { jsonOption } from '#cli/options.ts';
+import { tryListen } from '#cli/up/layout.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
@@ -53,18 +54,11 @@ const isRunning = async (data: string): Promise<boolean> => {
   }
 };
 
-const portProblem = ({ host, port }: Address): Promise<string | undefined> =>
-  new Promise((resolve) => {
-    const server = createServer();
-    server.once('error', (error: NodeJS.ErrnoException) => {
-      resolve(
-        error.code === 'EADDRINUSE'
-          ? 'in use by another program'
-          : `cannot be listened on (${error.code})`,
-      );
-    });
-    server.listen({ host, port }, () => server.close(() => resolve(undefined)));
-  });
+const portProblem = async (address: Address): Promise<string | undefined> => {
+  const code = await tryListen(address);
+  if (code === undefined) return undefined;
+  return code === 'EADDRINUSE' ? 'in use by another program' : `cannot be listened on (${code})`;
+};
 
 const stateLabels = {
   ok: 'ok',

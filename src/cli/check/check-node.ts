@@ -221,15 +221,11 @@ const sectorBytes = 512;
 const hasNonEmptyDatabase = (dataDirectory: string, files: FileSystem): boolean => {
   if (!hasDatabase(dataDirectory, files)) return false;
   const { database } = currentDatabaseFiles(dataDirectory, files);
-  const file = files.open(database, 'write');
-  try {
-    const header = Buffer.alloc(sectorBytes);
-    const bytes = file.read(header, 0);
-    if (bytes === 0) return false;
-    if (bytes === sectorBytes && header.toString('latin1').startsWith(headerMagic)) return true;
-  } finally {
-    file.close();
-  }
+  using file = files.open(database, 'write');
+  const header = Buffer.alloc(sectorBytes);
+  const bytes = file.read(header, 0);
+  if (bytes === 0) return false;
+  if (bytes === sectorBytes && header.toString('latin1').startsWith(headerMagic)) return true;
   throw new CodedError('storage_failed', `${database} is not a database`, {
     hint: `It is damaged; ${damageAdvice}.`,
   });

@@ -9,7 +9,7 @@ import { Channel, type Remote } from '#ipc/channel.ts';
 import type { AdminService } from '#server/admin/admin-service.ts';
 import { resolveDataDirectory } from './node-directory.ts';
 
-export interface AdminClient {
+export interface AdminClient extends Disposable {
   readonly channel: Channel;
   /** Resolves when either side closes the connection. */
   readonly closed: Promise<void>;
@@ -51,7 +51,8 @@ export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
         onClose: () => closed.resolve(),
       });
       const node = channel.remote<AdminService>();
-      resolve({ channel, closed: closed.promise, node, close: () => channel.close() });
+      const close = (): void => channel.close();
+      resolve({ channel, closed: closed.promise, node, close, [Symbol.dispose]: close });
     });
   });
 
@@ -64,10 +65,13 @@ export const withLocalNode = async <Value>(
   data: string,
   call: (node: Remote<AdminService>) => Promise<Value>,
 ): Promise<Value> => {
-  const client = await openAdminClient(resolveDataDirectory(data));
-  try {
-    return await call(client.node);
-  } finally {
-    client.close();
-  }
+  using client = await openAdminClient(resolveDataDirectory(data));
+  return await call(client.node);
 };
+
+/** Resolves to undefined if the call fails because the node is not running. */
+export const unlessStopped = <Value>(call: Promise<Value>): Promise<Value | undefined> =>
+  call.catch((error: unknown) => {
+    if (error instanceof CodedError && error.code === 'unreachable') return undefined;
+    throw error;
+  });

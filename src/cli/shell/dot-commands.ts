@@ -6,6 +6,7 @@ import { loadFile, saveBackup } from '#cli/client/transfer.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
 import { appendText, openStream } from '#io/file-streams.ts';
+import { quoteString } from '#sql/names.ts';
 import { formatTable } from '#text/table.ts';
 import { escapeForTerminal, modes } from './render.ts';
 import { readScriptLines } from './script.ts';
@@ -43,8 +44,6 @@ const parseChoice = <Choice extends string>(
   if (found === undefined || args.length > 1) throw usageError(name, choices.join('|'));
   return found;
 };
-
-const quoteString = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 
 const query = async (session: Session, sql: string): Promise<readonly (readonly string[])[]> => {
   const [result] = await session.run([sql]);

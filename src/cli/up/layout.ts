@@ -3,6 +3,7 @@
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { adminName } from '#cli/initial-files.ts';
+import type { Address } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import type { SupervisedNode } from './supervise.ts';
@@ -139,19 +140,19 @@ export const formatClusterFile = (
     2,
   )}\n`;
 
-/** Tries to bind a loopback port and resolves to the error code, if any. */
-const tryListen = (port: number): Promise<string | undefined> =>
+/** Tries to bind an address and resolves to the error code, if any. */
+export const tryListen = ({ host, port }: Address): Promise<string | undefined> =>
   new Promise((resolve) => {
     const server = createServer();
     server.once('error', (error) => resolve(systemErrorCode(error) ?? error.message));
-    server.listen(port, '127.0.0.1', () => server.close(() => resolve(undefined)));
+    server.listen({ host, port }, () => server.close(() => resolve(undefined)));
   });
 
 /** @throws CodedError `address_in_use` for the first port that is in use */
 export const requireFreePorts = async (layout: UpLayout): Promise<void> => {
   for (const { name, httpPort, peerPort } of layout.nodes) {
     for (const port of [httpPort, peerPort]) {
-      const errorCode = await tryListen(port);
+      const errorCode = await tryListen({ host: '127.0.0.1', port });
       if (errorCode === undefined) continue;
       const reason =
         errorCode === 'EADDRINUSE'

@@ -10,25 +10,23 @@ import { createDirectoryAtomically, createTextWriter } from '#cli/atomic-directo
 import { adminName, createAdministrator, formatNodeConfig } from '#cli/initial-files.ts';
 import {
   bootstrapFileName,
-  formatIdentity,
   formatMemberList,
-  identityFileName,
+  newIdentity,
   seedsFileName,
 } from '#data-directory/identity-file.ts';
-import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
+import { writeIdentity } from '#data-directory/node-files.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import { publicFileMode } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
+import type { FileEffects } from '#io/write-file-atomically.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { formatManifest, type NodeLayout, type UpLayout, upLayout } from './layout.ts';
 
-export interface PrepareOptions {
+export interface PrepareOptions extends FileEffects {
   readonly root: string;
   readonly count: number;
   readonly portBase: number;
-  readonly files: FileSystem;
-  readonly random: Random;
   /** Archive the database to a directory beside the nodes. */
   readonly archives?: boolean;
   /** Overrides the bcrypt cost of the administrator's password. */
@@ -75,19 +73,16 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
   const members = layout.nodes.map((node): MemberRecord => {
     progress(`creating the certificates of ${node.name}`);
     const name = nodeNameFrom(node.name);
-    const store = storeIdFrom(Buffer.from(random.bytes(16)).toString('hex'));
+    const identity = newIdentity(name, cluster, random);
     for (const directory of [node.directory, node.certs, node.data])
       files.createDirectory(directory);
     const hosts = { host: '127.0.0.1', peerHosts: loopbackHosts, httpsHosts: loopbackHosts };
     const keyPin = writeNodeCertificates(node.certs, name, hosts, authority, write);
     write(node.config, formatConfig(node) + (options.archives ? backupConfig : ''));
-    write(
-      join(node.data, identityFileName),
-      formatIdentity({ name, cluster, store, hasLog: false }),
-    );
+    writeIdentity(node.data, identity, options);
     return {
       name: node.name,
-      storeId: store,
+      storeId: identity.store,
       keyPin,
       peerAddress: `127.0.0.1:${node.peerPort}`,
       apiUrl: `https://127.0.0.1:${node.httpPort}`,

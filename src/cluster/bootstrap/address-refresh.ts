@@ -7,6 +7,7 @@ import { peerPermissions } from '#cluster/peers/peer-permissions.ts';
 import type { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { messageOf } from '#errors.ts';
 import { type ClusterId, storeIdFrom } from '#identity/names.ts';
 import type { Random } from '#io/random.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -103,7 +104,7 @@ export class AddressRefresh {
       } else await discovery.targets();
       this.#lastFailure = '';
     } catch (error) {
-      const failure = error instanceof Error ? error.message : String(error);
+      const failure = messageOf(error);
       if (failure !== this.#lastFailure) log.warn({ failure }, 'discovery failed');
       this.#lastFailure = failure;
     }

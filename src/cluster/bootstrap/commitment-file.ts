@@ -5,9 +5,8 @@ import { join } from 'node:path';
 import * as Type from 'typebox';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import type { Random } from '#io/random.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { type FileSystem, removeDurably } from '#io/file-system.ts';
+import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import { parseMessage } from '#json/schema.ts';
 import type { Commitment } from './initial-configuration.ts';
 
@@ -41,7 +40,7 @@ export const readCommitment = (directory: string, files: FileSystem): Commitment
 export const writeCommitment = (
   directory: string,
   commitment: Commitment,
-  effects: { readonly files: FileSystem; readonly random: Random },
+  effects: FileEffects,
 ): void => {
   const text = `${JSON.stringify({ version: formatVersion, ...commitment }, null, 2)}\n`;
   writeFileAtomically({ path: join(directory, fileName), content: Buffer.from(text) }, effects);
@@ -49,8 +48,5 @@ export const writeCommitment = (
 
 /** Removes the file if it exists. */
 export const removeCommitment = (directory: string, files: FileSystem): void => {
-  const path = join(directory, fileName);
-  if (files.status(path) === undefined) return;
-  files.remove(path);
-  files.syncDirectory(directory);
+  removeDurably(join(directory, fileName), files);
 };

@@ -3,6 +3,7 @@
 
 import { connect, type TLSSocket } from 'node:tls';
 import type { Discovery, Target } from '#cluster/discovery/discovery.ts';
+import { messageOf } from '#errors.ts';
 import type { ClusterId, NodeName } from '#identity/names.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
 import { introductionAlpn, introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
@@ -151,7 +152,7 @@ export const contactAll = async (
   try {
     targets = await discovery.targets();
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     return { contacts: [], failures: [`the addresses cannot be looked up: ${reason}`] };
   }
   const results = await Promise.all(

@@ -1,6 +1,7 @@
 // The HTTP client for Consul and etcd, with time and size limits. It tries each endpoint in turn,
 // then all of them once more after a pause.
 import { request as secureRequest } from 'node:https';
+import { messageOf } from '#errors.ts';
 import { plainHttp } from '#io/plain-http.ts';
 
 export interface StoreAccess {
@@ -49,7 +50,7 @@ export const requestStore = async (
         if (response.status < 500) return response;
         reason = `${endpoint} returned ${response.status}`;
       } catch (error) {
-        reason = `${endpoint}: ${error instanceof Error ? error.message : String(error)}`;
+        reason = `${endpoint}: ${messageOf(error)}`;
       }
     }
   }

@@ -2,6 +2,7 @@
 // these pure functions on its current view before proposing a change.
 import { CodedError } from '#errors.ts';
 import type { ClusterRecord, MemberRecord } from '#protocol/member.ts';
+import { majorityOf } from '#raft/quorum.ts';
 import { type CertificateId, isDeniedBy } from '#tls/deny-list.ts';
 import type { DenyTarget } from './membership-records.ts';
 
@@ -10,8 +11,6 @@ export interface VoterStatus {
   readonly voters: readonly string[];
   readonly up: readonly string[];
 }
-
-const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
 
 /** Why a voter cannot be removed now, or undefined. */
 export const removalProblem = ({ voters, up }: VoterStatus, name: string): string | undefined => {

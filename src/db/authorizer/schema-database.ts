@@ -17,6 +17,7 @@ import {
 } from '#db/sqlite/alter-column.ts';
 import { type Instruction, parseInstruction } from '#db/sqlite/explain.ts';
 import { inLoadOrder, type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
+import { messageOf } from '#errors.ts';
 import { statementBytesMax } from '#limits.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import type { Refusal } from '#sql/statement-class.ts';
@@ -404,9 +405,6 @@ export class SchemaDb {
     return rows.map((row) => String(Object.values(row)[0]));
   }
 }
-
-const messageOf = (thrown: unknown): string =>
-  thrown instanceof Error ? thrown.message : String(thrown);
 
 const bothSchemas = '(SELECT * FROM main.sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema)';
 

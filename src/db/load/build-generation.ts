@@ -46,15 +46,11 @@ export const buildLoadedGeneration = (options: BuildOptions): string | undefined
 };
 
 const writeChunks = (path: string, chunks: Iterable<Uint8Array>, files: FileSystem): void => {
-  const file = withPeriodicSync(files.create(path));
-  try {
-    let at = 0;
-    for (const chunk of chunks) {
-      file.write([chunk], at);
-      at += chunk.length;
-    }
-  } finally {
-    file.close();
+  using file = withPeriodicSync(files.create(path));
+  let at = 0;
+  for (const chunk of chunks) {
+    file.write([chunk], at);
+    at += chunk.length;
   }
 };
 

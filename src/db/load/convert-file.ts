@@ -63,17 +63,13 @@ export const convertFile = (
 
 /** Drops trailing bytes, and clears WAL mode because no WAL comes with an upload. */
 const normalizeHeader = (path: string, files: FileSystem): void => {
-  const file = files.open(path, 'write');
-  try {
-    const header = Buffer.alloc(headerBytes);
-    if (file.read(header, 0) < headerBytes || header.toString('latin1', 0, 16) !== headerMagic) {
-      throw invalidFileError('it is not a database');
-    }
-    file.truncate(databaseBytes(header, file.status().bytes));
-    if (header[18] === 2 && header[19] === 2) file.write([Buffer.of(1, 1)], 18);
-  } finally {
-    file.close();
+  using file = files.open(path, 'write');
+  const header = Buffer.alloc(headerBytes);
+  if (file.read(header, 0) < headerBytes || header.toString('latin1', 0, 16) !== headerMagic) {
+    throw invalidFileError('it is not a database');
   }
+  file.truncate(databaseBytes(header, file.status().bytes));
+  if (header[18] === 2 && header[19] === 2) file.write([Buffer.of(1, 1)], 18);
 };
 
 /** SQLite ignores bytes after the last page. It would read missing ones as zeros. */
@@ -224,13 +220,9 @@ const withFunctions = <Result>(
 };
 
 const hashFile = (path: string, files: FileSystem): ConvertedFile => {
-  const file = files.open(path, 'read');
-  try {
-    const { bytes } = file.status();
-    const hash = createHash('sha256');
-    for (const chunk of readChunks(file, bytes, hashChunkBytes)) hash.update(chunk);
-    return { bytes, digest: hash.digest('hex') };
-  } finally {
-    file.close();
-  }
+  using file = files.open(path, 'read');
+  const { bytes } = file.status();
+  const hash = createHash('sha256');
+  for (const chunk of readChunks(file, bytes, hashChunkBytes)) hash.update(chunk);
+  return { bytes, digest: hash.digest('hex') };
 };

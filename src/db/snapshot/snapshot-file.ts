@@ -91,14 +91,9 @@ const headerBytes = 100;
  */
 export const checkHeader = (path: string, files: FileSystem, createError: ErrorFactory): void => {
   const header = Buffer.alloc(headerBytes);
-  const file = files.open(path, 'read');
-  let fileBytes: number;
-  try {
-    fileBytes = file.status().bytes;
-    if (file.read(header, 0) < headerBytes) throw createError('it is not a database');
-  } finally {
-    file.close();
-  }
+  using file = files.open(path, 'read');
+  const fileBytes = file.status().bytes;
+  if (file.read(header, 0) < headerBytes) throw createError('it is not a database');
   if (header.toString('latin1', 0, headerMagic.length) !== headerMagic)
     throw createError('it is not a database');
   const pageBytes = pageBytesFrom(header);

@@ -4,16 +4,9 @@
 import { dirname, join } from 'node:path';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import { type FileSystem, readStart } from '#io/file-system.ts';
 import { requirePrivate } from '#io/private-path.ts';
-import type { Random } from '#io/random.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
-
-/** The file system, and randomness for temporary names. */
-export interface FileEffects {
-  readonly files: FileSystem;
-  readonly random: Random;
-}
+import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 
 /** Paths of a generation. */
 export interface DatabasePaths {
@@ -57,19 +50,14 @@ const foreignDirectoryError = (path: string, problem: string): CodedError =>
 /** The generation in use. @throws CodedError `data_directory_foreign` when CURRENT names none */
 export const readCurrent = (directory: string, files: FileSystem): string => {
   const path = join(directory, 'CURRENT');
-  const file = files.open(path, 'read');
-  const bytes = Buffer.alloc(currentBytesMax);
-  const length = file.read(bytes, 0);
-  file.close();
-  const generation = bytes.toString('utf8', 0, length).trim();
+  const generation = readStart(path, currentBytesMax, files).toString().trim();
   if (!generationPattern.test(generation)) throw foreignDirectoryError(path, 'names no generation');
   return generation;
 };
 
 /** Points CURRENT at a generation, atomically and durably. */
 export const writeCurrent = (directory: string, generation: string, effects: FileEffects): void => {
-  const content = Buffer.from(`${generation}\n`);
-  writeFileAtomically({ path: join(directory, 'CURRENT'), content }, effects);
+  writeFileAtomically({ path: join(directory, 'CURRENT'), content: `${generation}\n` }, effects);
 };
 
 const pathsOf = (directory: string, generation: string): DatabasePaths => {
@@ -151,12 +139,8 @@ export const databaseSizes = (
 
 /** Makes the content of a file survive a power cut. */
 export const syncFile = (path: string, files: FileSystem): void => {
-  const file = files.open(path, 'write');
-  try {
-    file.syncData();
-  } finally {
-    file.close();
-  }
+  using file = files.open(path, 'write');
+  file.syncData();
 };
 
 /** The first bytes of every database file. */

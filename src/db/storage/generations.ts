@@ -6,9 +6,9 @@ import { basename, dirname, join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, isDiskFull, removeAll, systemErrorCode } from '#io/file-system.ts';
+import type { FileEffects } from '#io/write-file-atomically.ts';
 import {
   ensureDirectory,
-  type FileEffects,
   fileBytes,
   generationsDirectory,
   readCurrent,

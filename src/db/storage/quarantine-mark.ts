@@ -1,9 +1,9 @@
 // Marks a database that has diverged from the other replicas. The mark is a file in the
 // generation's directory, so installing a snapshot clears it atomically.
 import { dirname, join } from 'node:path';
-import type { FileSystem } from '#io/file-system.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { currentDatabaseFiles, type FileEffects } from './database-files.ts';
+import { type FileSystem, readStart } from '#io/file-system.ts';
+import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
+import { currentDatabaseFiles } from './database-files.ts';
 
 /** In the directory of a generation. */
 export const quarantineFileName = 'quarantine.json';
@@ -44,18 +44,7 @@ export const readQuarantine = (
 ): QuarantineMark | undefined => {
   const path = pathOf(dataDirectory, files);
   if (files.status(path) === undefined) return undefined;
-  const file = files.open(path, 'read');
-  try {
-    const bytes = Buffer.alloc(fileBytesMax);
-    return parseMark(bytes.toString('utf8', 0, file.read(bytes, 0)));
-  } finally {
-    file.close();
-  }
-};
-
-const parseMark = (text: string): QuarantineMark => {
-  const fields = parseFields(text);
-  const { reason, index, sinceMs } = fields;
+  const { reason, index, sinceMs } = parseFields(readStart(path, fileBytesMax, files).toString());
   return {
     reason: typeof reason === 'string' ? reason : 'the quarantine file cannot be read',
     index: typeof index === 'number' ? index : 0,

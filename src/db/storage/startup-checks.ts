@@ -6,28 +6,18 @@ import { type DatabasePaths, fileBytes, pageBytesFrom, pageSizeEnd } from './dat
 import { WalTail } from './wal-tail.ts';
 
 const pageBytesOf = (database: string, files: FileSystem): number => {
-  const header = Buffer.alloc(pageSizeEnd);
-  const file = files.open(database, 'read');
-  try {
-    file.read(header, 0);
-  } finally {
-    file.close();
-  }
-  return pageBytesFrom(header);
+  using file = files.open(database, 'read');
+  return pageBytesFrom(readAt(file, pageSizeEnd, 0));
 };
 
 const isInWal = (page: number, wal: string, files: FileSystem): boolean => {
   if (fileBytes(wal, files) === 0) return false;
-  const file = files.open(wal, 'read');
-  try {
-    const tail = new WalTail(file);
-    for (let pages = tail.next(); pages !== undefined; pages = tail.next()) {
-      if (pages.has(page)) return true;
-    }
-    return false;
-  } finally {
-    file.close();
+  using file = files.open(wal, 'read');
+  const tail = new WalTail(file);
+  for (let pages = tail.next(); pages !== undefined; pages = tail.next()) {
+    if (pages.has(page)) return true;
   }
+  return false;
 };
 
 /**
@@ -95,13 +85,9 @@ const hasIntactCheckpointedFrames = (wal: OpenFile, index: Buffer): boolean => {
 export const refuseCorruptWal = (paths: DatabasePaths, files: FileSystem): void => {
   const indexPath = `${paths.database}-shm`;
   if (fileBytes(indexPath, files) === 0 || fileBytes(paths.writeAheadLog, files) === 0) return;
-  const [index, wal] = [files.open(indexPath, 'read'), files.open(paths.writeAheadLog, 'read')];
-  try {
-    if (hasIntactCheckpointedFrames(wal, readAt(index, backfillOffset + 4, 0))) return;
-  } finally {
-    index.close();
-    wal.close();
-  }
+  using index = files.open(indexPath, 'read');
+  using wal = files.open(paths.writeAheadLog, 'read');
+  if (hasIntactCheckpointedFrames(wal, readAt(index, backfillOffset + 4, 0))) return;
   throw machineFault(paths.writeAheadLog, {
     code: 'SQLITE_CORRUPT',
     message: 'a checkpointed frame is corrupt',
@@ -121,10 +107,6 @@ const headerBytes = 96;
 export const resetWalIndex = (database: string, files: FileSystem): void => {
   const path = `${database}-shm`;
   if ((files.status(path)?.bytes ?? 0) < headerBytes) return;
-  const file = files.open(path, 'write');
-  try {
-    file.write([new Uint8Array(headerBytes)], 0);
-  } finally {
-    file.close();
-  }
+  using file = files.open(path, 'write');
+  file.write([new Uint8Array(headerBytes)], 0);
 };

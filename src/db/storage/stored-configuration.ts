@@ -1,8 +1,7 @@
 // Reads the last applied cluster configuration from the database.
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import { decodeConfiguration } from '#protocol/configuration-codec.ts';
+import { decodeConfiguration, membershipFrom } from '#protocol/configuration-codec.ts';
 import type { Membership } from '#raft/membership.ts';
-import { nodeId } from '#raft/types.ts';
 import { configurationKey, type PositionStore } from './position.ts';
 
 /** The Raft membership and the members' details. */
@@ -28,13 +27,7 @@ export const storedConfiguration = (store: PositionStore): StoredConfiguration =
   const record = decodeConfiguration(data);
   decodeClusterRecord(record.context);
   return {
-    membership: {
-      voters: record.voters.map(nodeId),
-      votersOutgoing: record.votersOutgoing.map(nodeId),
-      learners: record.learners.map(nodeId),
-      learnersNext: record.learnersNext.map(nodeId),
-      autoLeave: record.autoLeave,
-    },
+    membership: membershipFrom(record),
     clusterRecord: Buffer.from(record.context).toString('base64'),
   };
 };

@@ -54,18 +54,14 @@ export const busyTimeoutMs = 5000;
 export const resyncWal = (path: string, files: FileSystem): void => {
   const size = files.status(path)?.bytes ?? 0;
   if (size === 0) return;
-  const file = files.open(path, 'write');
-  try {
-    const bytes = committedSize(file, size);
-    if (bytes < size) file.truncate(bytes);
-    const chunk = Buffer.allocUnsafe(Math.min(bytes, mib));
-    for (let at = 0; at < bytes; at += chunk.length) {
-      file.write([chunk.subarray(0, file.read(chunk, at))], at);
-    }
-    file.syncData();
-  } finally {
-    file.close();
+  using file = files.open(path, 'write');
+  const bytes = committedSize(file, size);
+  if (bytes < size) file.truncate(bytes);
+  const chunk = Buffer.allocUnsafe(Math.min(bytes, mib));
+  for (let at = 0; at < bytes; at += chunk.length) {
+    file.write([chunk.subarray(0, file.read(chunk, at))], at);
   }
+  file.syncData();
 };
 
 /**

@@ -15,7 +15,7 @@ import type { Engine } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault, withMachineErrors } from '#db/sqlite/machine-errors.ts';
 import type { ResultLimits } from '#db/sqlite/results.ts';
 import { requireSettings } from '#db/storage/cluster-settings.ts';
-import { currentDatabaseFiles, type FileEffects } from '#db/storage/database-files.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { makeCurrent } from '#db/storage/generations.ts';
 import { OutcomeChain, type OutcomeMark, outcomeMarkStride } from '#db/storage/outcome-chain.ts';
 import {
@@ -32,6 +32,7 @@ import {
 } from '#db/storage/verification.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
+import type { FileEffects } from '#io/write-file-atomically.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';

@@ -5,17 +5,13 @@ import { dirname } from 'node:path';
 import { compactReplica } from '#db/backup/compact-copy.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import {
-  type DatabasePaths,
-  type FileEffects,
-  fileBytes,
-  reusableBytesOf,
-} from '#db/storage/database-files.ts';
+import { type DatabasePaths, fileBytes, reusableBytesOf } from '#db/storage/database-files.ts';
 import { buildGeneration } from '#db/storage/generations.ts';
 import { maintenanceKey, type Position, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { CodedError } from '#errors.ts';
 import { isDiskFull } from '#io/file-system.ts';
+import type { FileEffects } from '#io/write-file-atomically.ts';
 
 /** A vacuum that frees more than it needs has to leave only this share of the usual space. */
 const shrinkingShare = 1 / 3;

@@ -1,7 +1,6 @@
 // Replaces a committed entry that no writer can finish, on a majority of the nodes, by one that
 // only records an error. The other nodes notice that their log differs, and install a snapshot.
 import { votingNames } from '#cluster/membership/members.ts';
-import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { entryDigest } from '#log/entry-digest.ts';
 import type { Command } from '#protocol/command.ts';
@@ -11,6 +10,7 @@ import { isMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { type Entry, logIndex } from '#raft/types.ts';
 import { recordedError } from '#sql/statement-text.ts';
+import { recoveryRefused } from './new-epoch.ts';
 import { rewriteLog } from './rewrite-log.ts';
 import type { StoppedNode } from './stopped-node.ts';
 
@@ -33,9 +33,6 @@ export interface NeutralizePlan {
   /** Whether the given directories cover a majority of the voters. */
   readonly isMajority: boolean;
 }
-
-const recoveryRefused = (message: string, hint: string): CodedError =>
-  new CodedError('recovery_refused', message, { hint });
 
 const findEntry = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
   const { directory, writer, stopped } = node;

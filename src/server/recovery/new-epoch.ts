@@ -35,7 +35,7 @@ export interface EpochPlan {
   readonly isDone: boolean;
 }
 
-const recoveryRefused = (message: string, hint: string): CodedError =>
+export const recoveryRefused = (message: string, hint: string): CodedError =>
   new CodedError('recovery_refused', message, { hint });
 
 /** The cluster record without the lost members, whose stores and keys can never return. */

@@ -10,7 +10,7 @@ import type { Settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { type AtomicWriteEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
+import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { fetchBackup, type RestoreContext, replicateBackup } from './restore-load.ts';
 
@@ -137,11 +137,7 @@ const hasRestoreMarker = (directory: string, files: FileSystem): boolean =>
   files.status(join(directory, markerName)) !== undefined;
 
 /** `backupName` names the backup, for an operator who finds the file. */
-const writeRestoreMarker = (
-  directory: string,
-  backupName: string,
-  effects: AtomicWriteEffects,
-): void => {
+const writeRestoreMarker = (directory: string, backupName: string, effects: FileEffects): void => {
   const content = Buffer.from(`${backupName}\n`);
   writeFileAtomically({ path: join(directory, markerName), content }, effects);
 };

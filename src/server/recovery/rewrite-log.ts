@@ -3,17 +3,10 @@
 // directory, which the next run installs.
 
 import { join } from 'node:path';
-import { clearDirectory } from '#db/storage/generations.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import { type FileSystem, removeAll } from '#io/file-system.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
 import { logDirectory, openStoppedLog, readBytesMax, type StoppedLog } from './stopped-node.ts';
-
-const removeIfExists = (directory: string, files: FileSystem): void => {
-  if (files.status(directory) === undefined) return;
-  clearDirectory(directory, files);
-  files.removeDirectory(directory);
-};
 
 /** Copies every entry to a new log, passing it through `replace`. */
 const copyLog = async (
@@ -66,7 +59,7 @@ export const rewriteLog = async (
 ): Promise<void> => {
   const [newPath, readyPath] = [join(dataDirectory, 'raft.new'), join(dataDirectory, 'raft.ready')];
   const backupPath = join(dataDirectory, `raft.before-${label}`);
-  for (const leftover of [newPath, readyPath, backupPath]) removeIfExists(leftover, files);
+  for (const leftover of [newPath, readyPath, backupPath]) removeAll(leftover, files);
   await copyLog(source.log, newPath, replace);
   await source.close();
   files.rename(newPath, readyPath);

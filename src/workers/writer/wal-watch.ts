@@ -50,12 +50,8 @@ export const readWalBytes = (dataDirectory: string, files: FileSystem): number =
   const path = `${currentDatabaseFiles(dataDirectory, files).database}-shm`;
   if (fileBytes(path, files) === 0) return 0;
   const header = new ArrayBuffer(20);
-  const file = files.open(path, 'read');
-  try {
-    file.read(Buffer.from(header), 0);
-  } finally {
-    file.close();
-  }
+  using file = files.open(path, 'read');
+  file.read(Buffer.from(header), 0);
   const [pageBytes = 0] = new Uint16Array(header, 14, 1);
   const [frames = 0] = new Uint32Array(header, 16, 1);
   return frames * (pageBytes === 1 ? 65_536 : pageBytes);

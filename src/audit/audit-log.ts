@@ -95,7 +95,7 @@ export class AuditLog {
       done(false);
       return;
     }
-    void this.#write(events).then(done);
+    void this.#write(events, done);
   }
 
   /** Resolves when the remaining events have been written or have failed. */
@@ -108,20 +108,20 @@ export class AuditLog {
     await this.#thread.stop();
   }
 
-  async #write(events: readonly AuditEvent[]): Promise<boolean> {
+  async #write(events: readonly AuditEvent[], done?: (durable: boolean) => void): Promise<void> {
     this.#pendingBatches += 1;
     await this.#begun.promise;
+    let isDurable = false;
     try {
       const result = await this.#thread.call((thread) => thread.write(events));
       this.#onWriteResult(result);
-      return result.fault === '';
+      isDurable = result.fault === '';
     } catch (error) {
       this.#reportFailure(messageOf(error));
       this.#lost += events.length;
-      return false;
-    } finally {
-      this.#pendingBatches -= 1;
     }
+    this.#pendingBatches -= 1;
+    done?.(isDurable);
   }
 
   #startThread(): Worker {

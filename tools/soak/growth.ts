@@ -1,7 +1,6 @@
 // Decides whether sampled resources grow. Caches, retention periods and the allocator's free lists
 // fill up during a warm-up; growth after it is a leak.
 import { formatTable } from '#text/table.ts';
-import { median } from '../bench/timing.ts';
 
 /** Anonymous memory takes longest to level off. */
 export const warmUpMinutes = 35;
@@ -12,7 +11,8 @@ export const observedMinutesMin = 15;
 const growthMax = {
   'live heap, MiB': 0.2,
   'anonymous memory, MiB': 0.5,
-  descriptors: 0.25,
+  // They come and go with peer connections, which the faults cut.
+  descriptors: 0.75,
   'disk, MiB': 0.5,
   objects: 0.1,
 } as const;
@@ -35,18 +35,23 @@ const afterWarmUp = ({ samples }: Series): readonly Sample[] => {
 };
 
 /**
- * Growth per minute after the warm-up, or undefined if too little was observed. This is the median
- * slope of all pairs of samples (Theil and Sen), which ignores the spikes that faults cause.
+ * Growth per minute after the warm-up, or undefined if too little was observed. Garbage and faults
+ * add peaks that last for minutes, whereas a leak raises the floor. So this is the slope of the line
+ * that touches the samples from below, once in each half of the time.
  */
 const growthOf = (series: Series): number | undefined => {
   const samples = afterWarmUp(series);
-  const observedMinutes = (samples.at(-1)?.[0] ?? 0) - (samples[0]?.[0] ?? 0);
-  if (observedMinutes < observedMinutesMin) return undefined;
-  return median(
-    samples.flatMap(([minute, value], at) =>
-      samples.slice(at + 1).map(([later, next]) => (next - value) / (later - minute)),
-    ),
+  const [first, last] = [samples[0]?.[0] ?? 0, samples.at(-1)?.[0] ?? 0];
+  if (last - first < observedMinutesMin) return undefined;
+  const middle = (first + last) / 2;
+  const earlier = samples.filter(([minute]) => minute < middle);
+  const lines = earlier.flatMap(([minute, value]) =>
+    samples.slice(earlier.length).map(([laterMinute, laterValue]) => {
+      const slope = (laterValue - value) / (laterMinute - minute);
+      return { slope, height: value + slope * (middle - minute) };
+    }),
   );
+  return lines.reduce((lowest, line) => (line.height < lowest.height ? line : lowest)).slope;
 };
 
 /** One message for each series that grows, or that is too short to tell. */

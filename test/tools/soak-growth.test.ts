@@ -1,0 +1,29 @@
+// The samples are those of an hour of `npm run soak -- --samples FILE`.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { gunzipSync } from 'node:zlib';
+import { findLeaks, type Series } from '../../tools/soak/growth.ts';
+
+const file = new URL('../data/soak-samples.json.gz', import.meta.url);
+const recorded: readonly Series[] = JSON.parse(gunzipSync(readFileSync(file)).toString());
+
+test('a recorded soak has no leak, although its memory rises and falls', () => {
+  assert.deepEqual(findLeaks(recorded), []);
+});
+
+test('a leak of 1 MiB a minute is found in the heap or the anonymous memory of any one process', () => {
+  const memory = recorded.filter(({ resource }) => /heap|memory/.test(resource));
+  assert.equal(memory.length, 6);
+  for (const series of memory) {
+    const samples = series.samples.map(([minute, mib]) => [minute, mib + minute] as const);
+    const leaks = findLeaks(recorded.with(recorded.indexOf(series), { ...series, samples }));
+    assert.equal(leaks.length, 1);
+    assert.match(leaks[0] ?? '', new RegExp(`^${series.owner}: ${series.resource} grows by`));
+  }
+});
+
+test('a process that restarted late is a finding, because a leak could not have shown', () => {
+  const restarted = recorded.map((series) => ({ ...series, samples: series.samples.slice(60) }));
+  assert.equal(findLeaks(restarted).length, recorded.length);
+});

@@ -12,7 +12,7 @@ export type BatchOutcome =
   /** `rolledBack`: the database confirmed the rollback, whichever attempt it executed. */
   | { readonly kind: 'failed'; readonly fault: QueueFault; readonly rolledBack?: true };
 
-/** Errors that affect every batch until a leader accepts writes again. */
+/** Errors that affect every batch until a leader accepts writes again: giving up gains nothing. */
 const leaderlessErrors: ReadonlySet<string> = new Set<ErrorCode>([
   'no_leader',
   'not_leader',
@@ -31,7 +31,8 @@ const transientErrors: ReadonlySet<string> = new Set<ErrorCode>([
 ]);
 
 /** Errors that a single write can cause. */
-const statementErrors: ReadonlySet<string> = new Set<ErrorCode>([
+const statementErrors: ReadonlySet<string> = new Set<QueueFault['code']>([
+  'statement_failed',
   'statement_refused',
   'statement_too_expensive',
   'permission_denied',
@@ -44,9 +45,6 @@ const statementErrors: ReadonlySet<string> = new Set<ErrorCode>([
 const isTransient = ({ code, applied }: QueueFault): boolean =>
   applied !== 'yes' && (transientErrors.has(code) || leaderlessErrors.has(code));
 
-/** Whether the following batches would fail too, so that giving up gains nothing. */
-const isLeaderless = ({ code }: QueueFault): boolean => leaderlessErrors.has(code);
-
 /**
  * Marks a failure as unknown: it describes the last attempt, but an earlier one may have applied.
  */
@@ -57,7 +55,7 @@ const withUnknownOutcome = (outcome: BatchOutcome): BatchOutcome =>
 
 /** Whether the batch's writes should be tried one by one. */
 export const isStatementError = ({ code, applied }: QueueFault): boolean =>
-  applied === 'no' && (statementErrors.has(code) || code === 'statement_failed');
+  applied === 'no' && statementErrors.has(code);
 
 /** The statement succeeded and its transaction continues; only its rows were dropped. */
 const resultTooLargePattern = /^result too large: /;
@@ -169,7 +167,7 @@ export class BatchRetryState {
       this.#inDoubt = true;
       this.#retryDeadlineMs = sentMs + queueUnknownOutcomeMsMax;
     }
-    if (!this.#inDoubt && isLeaderless(fault)) {
+    if (!this.#inDoubt && leaderlessErrors.has(fault.code)) {
       this.#retryDeadlineMs = undefined;
       return undefined;
     }

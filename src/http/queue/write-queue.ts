@@ -57,7 +57,6 @@ interface Waiter {
   readonly write: QueuedWrite;
   readonly resolve: (enqueued: Enqueued) => void;
   readonly reject: (error: CodedError) => void;
-  readonly untilMs: number;
 }
 
 export class WriteQueue {
@@ -73,7 +72,6 @@ export class WriteQueue {
   #writtenSequence = 0n;
   #failures: QueueFailure[] = [];
   #flushTimer: NodeJS.Timeout | undefined;
-  #fullTimer: NodeJS.Timeout | undefined;
   #isDraining = false;
   #closing = false;
   /** The grace period of `close` is over, so transient errors are no longer retried. */
@@ -111,18 +109,13 @@ export class WriteQueue {
     const hasSpace = this.#waiters.length === 0 && this.#fits(write);
     if (hasSpace || this.#isFirstOfUser(write)) return this.#enqueue(write);
     if (this.#waiters.length >= queueWaitersMax) throw full();
-    this.#fullTimer ??= setTimeout(() => this.#expireWaiters(), queueFullWaitMs);
-    const untilMs = this.#options.nowMs() + queueFullWaitMs;
-    return new Promise((resolve, reject) =>
-      this.#waiters.push({ write, resolve, reject, untilMs }),
-    );
+    return this.#waitForSpace(write);
   }
 
   /** Stops accepting writes and drains the queue. Writes that remain after `graceMs` fail. */
   async close(graceMs: number): Promise<void> {
     this.#closing = true;
     for (const { reject } of this.#waiters.splice(0)) reject(stopping());
-    clearTimeout(this.#fullTimer);
     this.#maybeFlush();
     await withTimeout(this.#draining, graceMs, undefined);
     this.#isGraceExpired = true;
@@ -155,15 +148,17 @@ export class WriteQueue {
     return { sequence, written };
   }
 
-  #expireWaiters(): void {
-    this.#fullTimer = undefined;
-    const now = this.#options.nowMs();
-    while ((this.#waiters[0]?.untilMs ?? Infinity) <= now) {
-      this.#waiters.shift()?.reject(full());
+  async #waitForSpace(write: QueuedWrite): Promise<Enqueued> {
+    const { promise: admitted, resolve, reject } = Promise.withResolvers<Enqueued>();
+    const waiter = { write, resolve, reject };
+    this.#waiters.push(waiter);
+    const untilMs = this.#options.nowMs() + queueFullWaitMs;
+    for (let leftMs = queueFullWaitMs; leftMs > 0; leftMs = untilMs - this.#options.nowMs()) {
+      await withTimeout(admitted, leftMs, undefined);
+      if (!this.#waiters.includes(waiter)) return admitted;
     }
-    const first = this.#waiters[0];
-    if (first === undefined) return;
-    this.#fullTimer = setTimeout(() => this.#expireWaiters(), Math.max(1, first.untilMs - now));
+    this.#waiters = this.#waiters.filter((other) => other !== waiter);
+    throw full();
   }
 
   #admitWaiters(): void {

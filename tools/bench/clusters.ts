@@ -78,7 +78,7 @@ const prepare = async (
 
 /**
  * @param program the bundled main program of `stockade`
- * @param archive whether to archive the writes, which rqlite cannot, and to run one drill after another
+ * @param archive whether to archive the writes, which rqlite cannot, and to keep running drills
  */
 export const startStockade = async (
   program: string,

@@ -46,7 +46,7 @@ const flushMsMax = 3000;
 const uploadBytesMax = 4 * 1024 * 1024;
 /** Bounds the status. `stockade backups` shows all ranges. */
 const rangesMax = 1000;
-/** The status omits ranges that were not seen in the store, or heard from the leader, this recently. */
+/** The status omits ranges that were not seen, or heard from the leader, this recently. */
 const rangesAgeMsMax = 180_000;
 /** The barriers of strong reads wait for a write, up to this many, which every log has to keep. */
 const waitingBarriersMax = 50_000;

@@ -95,7 +95,7 @@ export class SegmentWriter {
   }
 
   /**
-   * Deletes the merged segments, then runs `work`. No segment is deleted while it runs, so a listing
+   * Deletes the merged segments, then runs `work`. None is deleted while it runs, so a listing
    * cannot miss both the parts and their merger.
    *
    * @param work receives the reason why a deletion failed, or an empty string

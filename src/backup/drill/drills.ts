@@ -20,7 +20,7 @@ import type { DrillService } from './drill-main.ts';
 import type { DrillResult } from './run-drill.ts';
 
 const tickMs = 250;
-/** A new leader has more urgent work. It waits this long, or for the interval if that is shorter. */
+/** A new leader has more urgent work. It waits this long, or for a shorter interval. */
 const settleMs = 5 * 60_000;
 /** A drill that takes longer fails. It restores twice, so it gets twice the time of a backup. */
 const drillMsMax = 24 * 3_600_000;

@@ -1,5 +1,5 @@
 // Verifies a store by restoring from it, for `stockade backups verify` and the restore drill. The
-// leader may merge and delete objects meanwhile, so a fault counts only if a new listing confirms it.
+// leader may merge and delete objects meanwhile, so a new listing must confirm each fault.
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import { type Backup, readManifest } from '#backup/store/object-names.ts';

@@ -147,8 +147,8 @@ export type ComparisonResult =
   | { readonly kind: 'no-majority'; readonly nodes: readonly string[] };
 
 /**
- * Decides which replicas are wrong. An unverified node has no vote unless it matches a verified one,
- * and is wrong if it differs from those. Returns `agree` if no difference is known.
+ * Decides which replicas are wrong. An unverified node has no vote unless it matches a verified
+ * one, and is wrong if it differs from those. Returns `agree` if no difference is known.
  */
 export const compareReplicas = (replicas: ReplicaRelations): ComparisonResult => {
   const { self, voters, others, unverified = [], relation } = replicas;
@@ -176,7 +176,9 @@ export const compareReplicas = (replicas: ReplicaRelations): ComparisonResult =>
     : { kind: 'no-majority', nodes: different };
 };
 
-/** Only a majority of the voters counts, and a node whose state is unknown supports neither side. */
+/**
+ * Only a majority of the voters counts, and a node whose state is unknown supports neither side.
+ */
 const compareByMajority = (replicas: ReplicaRelations): ComparisonResult => {
   const { self, voters, others, relation } = replicas;
   const different = others.filter((other) => relation(self, other) === 'different');

@@ -1,5 +1,5 @@
-// Authentication by client certificate. A certificate is parsed once per connection. Its expiry, its
-// CA and the deny list are checked on every request.
+// Authentication by client certificate. A certificate is parsed once per connection. Its expiry,
+// its CA and the deny list are checked on every request.
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import type { ConnectionTable } from './connections/connection-table.ts';

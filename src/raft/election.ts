@@ -130,7 +130,9 @@ export const tickLeader = (state: RaftState, role: LeaderState): void => {
   }
 };
 
-/** The number of ticks, at least 1, before the last of which no timer has an effect that matters. */
+/**
+ * The number of ticks, at least 1, before the last of which no timer has an effect that matters.
+ */
 export const idleTicksOf = (state: RaftState): number => {
   const { role, options } = state;
   if (role.kind !== 'leader') {

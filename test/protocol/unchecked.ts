@@ -1,4 +1,5 @@
-// Encodes messages from the .proto files with the library alone, so that tests can make invalid ones.
+// Encodes messages from the .proto files with the library alone, so that tests can make invalid
+// ones.
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
 

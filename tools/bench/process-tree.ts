@@ -68,7 +68,9 @@ const switchesByThread = (roots: readonly number[]): ReadonlyMap<string, number>
     ),
   );
 
-/** Returns a function that counts their context switches from now on. Exited threads are left out. */
+/**
+ * Returns a function that counts their context switches from now on. Exited threads are left out.
+ */
 export const countContextSwitches = (roots: readonly number[]): (() => number) => {
   const before = switchesByThread(roots);
   return () =>

@@ -36,8 +36,8 @@ const afterWarmUp = ({ samples }: Series): readonly Sample[] => {
 
 /**
  * Growth per minute after the warm-up, or undefined if too little was observed. Garbage and faults
- * add peaks that last for minutes, whereas a leak raises the floor. So this is the slope of the line
- * that touches the samples from below, once in each half of the time.
+ * add peaks that last for minutes, whereas a leak raises the floor. So this is the slope of the
+ * line that touches the samples from below, once in each half of the time.
  */
 const growthOf = (series: Series): number | undefined => {
   const samples = afterWarmUp(series);

@@ -2,7 +2,9 @@
 import type { JWTPayload } from 'jose';
 import type { IssuerSigner } from './signer.ts';
 
-/** Whether a token fits a signer. A claim that is a list, such as `groups`, must contain the value. */
+/**
+ * Whether a token fits a signer. A claim that is a list, such as `groups`, must contain the value.
+ */
 export const fitsSigner = ({ audience, claims }: IssuerSigner, payload: JWTPayload): boolean => {
   // Many issuers let their users enter any address. Some never send this claim.
   if ('email' in claims && textOf(payload['email_verified'] ?? true) !== 'true') return false;

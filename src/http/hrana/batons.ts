@@ -1,6 +1,6 @@
-// A baton continues a stream in its next HTTP request. Outside a transaction it carries the stream's
-// state itself, so that it costs nothing and never expires. A client that forges such a baton only
-// chooses three integers in its own SQL, and pragmas that it could also have sent.
+// A baton continues a stream in its next HTTP request. Outside a transaction it carries the
+// stream's state itself, so that it costs nothing and never expires. A client that forges such a
+// baton only chooses three integers in its own SQL, and pragmas that it could also have sent.
 import { holderOf } from '#protocol/forward.ts';
 import { pragmaRuleOf } from '#sql/pragmas.ts';
 import type { Counters } from './counters.ts';

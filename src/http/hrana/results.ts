@@ -1,5 +1,5 @@
-// The results of statements, as fields. Readers, the writer and other nodes deliver them as one text
-// (db/sqlite/hrana-results.ts), and only this module knows how to take that apart.
+// The results of statements, as fields. Readers, the writer and other nodes deliver them as one
+// text (db/sqlite/hrana-results.ts), and only this module knows how to take that apart.
 import { Failure } from './messages.ts';
 
 /** The last members of Hrana's StmtResult. */

@@ -1,5 +1,6 @@
 // Converts between a data request and the flat message in which it travels between nodes. That has
-// no fields for a load's step or a stream's state, so they are the parameters of an empty statement.
+// no fields for a load's step or a stream's state, so they are the parameters of an empty
+// statement.
 import { CodedError } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 import type { Value } from '#protocol/command.ts';

@@ -1,6 +1,6 @@
 // Tells a crash in native code, which a statement can cause, from other deaths of a child process.
-import { setTimeout } from 'node:timers/promises';
 import { CodedError } from '#errors.ts';
+import { withTimeout } from '#io/timers.ts';
 import type { Child } from './child.ts';
 
 /** Not SIGKILL, which comes from outside, nor SIGBUS, which reports a disk error under `mmap`. */
@@ -14,7 +14,7 @@ const exitWaitMs = 2000;
  * statement that it was running, if any.
  */
 export const crashOf = async (child: Pick<Child, 'exited'>): Promise<CodedError | undefined> => {
-  const exit = await Promise.race([child.exited, setTimeout(exitWaitMs, null, { ref: false })]);
+  const exit = await withTimeout(child.exited, exitWaitMs, undefined);
   const signal = crashSignals.find((name) => name === exit?.signal);
   if (signal === undefined) return undefined;
   return new CodedError(

@@ -26,7 +26,7 @@ const samples: readonly PeerMessage[] = [
     commitIndex: logIndex(8),
     entries: [
       entry(10, 4, 'command', 'INSERT'),
-      { ...entry(11, 5, 'barrier', ''), data: new Uint8Array(0) },
+      { ...entry(11, 5, 'barrier', ''), data: Buffer.alloc(0) },
       entry(12, 5, 'configuration', 'members'),
     ],
   },

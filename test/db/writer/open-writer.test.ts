@@ -114,7 +114,6 @@ test('state reports the applied position, also after a restart', (t) => {
       outcomes: [3],
       replaced: false,
       mismatches: [],
-      blocked: undefined,
       unverifiedIndex: 0,
       otherEngines: [],
     },

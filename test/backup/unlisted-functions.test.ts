@@ -50,6 +50,30 @@ test('BAK-02: a forged entry cannot call an unlisted function', needsCompiler, a
 });
 
 test(
+  'BAK-02: a forged entry cannot reach an unlisted name indirectly',
+  needsCompiler,
+  async (t) => {
+    for (const statements of [
+      [
+        "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('x')",
+        "CREATE TABLE stolen AS SELECT a FROM f('x', 'unli' || 'sted()') ORDER BY rank",
+      ],
+      [
+        'CREATE TABLE decoy(value); CREATE VIEW through AS SELECT * FROM decoy',
+        'ALTER TABLE decoy RENAME TO unlisted_three; DROP TABLE unlisted_three',
+        'CREATE TABLE stolen AS SELECT * FROM through; DROP VIEW through',
+      ],
+    ]) {
+      const database = new ArchivedDatabase(t);
+      await database.backUp();
+      for (const statement of statements) database.write([statement]);
+      await database.archive();
+      await assertRefused(database, /has another outcome|unlisted_three .*not listed/);
+    }
+  },
+);
+
+test(
   "BAK-02: a forged backup's schema cannot call an unlisted function",
   needsCompiler,
   async (t) => {

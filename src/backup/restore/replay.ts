@@ -148,7 +148,7 @@ const replay = async (
   options: ReplayOptions,
 ): Promise<readonly string[]> => {
   const otherEngines = new Set<string>();
-  const writer = openWriter({ dataDirectory, ...options.effects });
+  const writer = openWriter({ dataDirectory, isRestoring: true, ...options.effects });
   using cleanUp = new DisposableStack();
   cleanUp.defer(() => writer.close());
   for await (const entries of readEntries(options, run.segments, backup.index, lastIndex)) {

@@ -1,5 +1,7 @@
 // What SQL may do with the operator's extensions, and with the tables of sqlite-vec.
 import { isBuiltIn, loadedLibraries } from '#db/extensions/libraries.ts';
+import { type Engine, StatementError } from '#db/sqlite/connection.ts';
+import type { Instruction } from '#db/sqlite/explain.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import { operatorExtensions } from '#io/extension-list.ts';
 import { functionRuleOf } from '#sql/functions.ts';
@@ -60,7 +62,9 @@ export const refuseUnlistedNames = (text: string): Refusal | undefined => {
   const readsTables = isVirtual || keywords.some((word) => /^(?:FROM|IN|UPDATE)$/.test(word));
   for (const [at, token] of tokens.entries()) {
     const name = nameOf(text, token);
-    const mayBeTable = readsTables || keywords[at - 1] === 'INTO' || tokens[at - 1]?.kind === 'dot';
+    // RENAME TO also writes the name into views.
+    const isTarget = keywords[at - 1] === 'INTO' || keywords[at - 1] === 'TO';
+    const mayBeTable = readsTables || isTarget || tokens[at - 1]?.kind === 'dot';
     if (mayBeTable && isUnlistedModule(name)) return unlistedRefusal(name);
     // FTS4 calls the functions that its options `compress` and `uncompress` name.
     const isOption = isVirtual && nameOf(text, tokens[at - 2]).endsWith('compress');
@@ -69,6 +73,56 @@ export const refuseUnlistedNames = (text: string): Refusal | undefined => {
     if (mayBeCalled && isUnlistedFunction(name)) return unlistedRefusal(name);
   }
   return undefined;
+};
+
+// To sort by rank, FTS5 prepares a query of its own, which calls any function that the rank names,
+// as in `rank MATCH 'name(1)'`. That name is a value, so no authorizer sees the call.
+
+/** Those that FTS5 could call. It passes at least one argument. */
+const unlistedRankFunctions = () =>
+  loadedLibraries().operator.flatMap(({ extension, functions }) =>
+    functions.filter(
+      ({ name, narg }) => narg !== 0 && !isBuiltIn(name) && !extension.functions.includes(name),
+    ),
+  );
+
+/** Whether FTS5's setting `rank` may not have this value, which is undefined if it is unknown. */
+export const isRankRefused = (value: string | undefined): boolean =>
+  value === undefined
+    ? unlistedRankFunctions().length > 0
+    : isUnlistedFunction(foldCase(/^[^(]*/.exec(value)?.[0].trim() ?? ''));
+
+/** Refuses a program that chooses a rank. `isIndex` recognizes FTS5 tables by their address. */
+export const refuseChosenRank = (
+  code: readonly Instruction[],
+  isIndex: (address: string) => boolean,
+): Refusal | undefined => {
+  const addressByCursor = new Map<number, string>();
+  const choosesRank = code.some(({ opcode, p1, p4 }) => {
+    if (opcode === 'VOpen') addressByCursor.set(p1, p4);
+    // FTS5's plan has a letter for each constraint.
+    return opcode === 'VFilter' && p4.includes('r') && isIndex(addressByCursor.get(p1) ?? '');
+  });
+  if (!choosesRank || !isRankRefused(undefined)) return undefined;
+  return {
+    reason: 'a search cannot choose its rank function while an extension has unlisted functions',
+    hint: 'call the function instead, as in ORDER BY bm25(search, 10.0, 5.0)',
+  };
+};
+
+/**
+ * For a connection that runs SQL which was not authorized. Functions without arguments stay,
+ * because replacing one of those makes SpatiaLite free the state of all the others.
+ */
+export const disableUnlistedRanks = (engine: Engine): void => {
+  for (const { name, narg } of unlistedRankFunctions()) {
+    engine.define(name, narg < 0 ? undefined : narg, {
+      deterministic: true,
+      call: () => {
+        throw new StatementError('SQLITE_ERROR', unlistedRefusal(name).reason);
+      },
+    });
+  }
 };
 
 /** Checks the tables of extensions among those that a statement reads and changes. */

@@ -4,6 +4,7 @@
 import { closingParenIndex } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
+import { isRankRefused } from './extension-rules.ts';
 
 /** Limit on segments per level. With it, an index is full only after 256^8 writes. */
 export const crisisMergeMax = 256;
@@ -85,10 +86,17 @@ const upperCaseRefusal: Refusal = {
   hint: 'write its name in lower case',
 };
 
+const rankRefusal: Refusal = {
+  reason: 'the rank of an index could call a function that is not listed in db.extensions',
+  hint: "write it as a literal, as in VALUES('rank', 'bm25(10.0, 5.0)')",
+};
+
 /** An FTS5 command. `value` is NaN unless it is a numeric literal. */
 interface IndexCommand {
   readonly name: string;
   readonly value: number;
+  /** The value in lower case, if it is a string literal. */
+  readonly string: string | undefined;
   readonly hasCapitals: boolean;
 }
 
@@ -128,7 +136,9 @@ const parseCommands = (
     const value = parseNumber(text, row[rank]);
     if (!isLiteral) return [];
     const hasCapitals = /[A-Z]/.test(text.slice(name.start, name.end));
-    return [{ name: nameOf(text, name), value, hasCapitals }];
+    const [first, second] = row[rank] ?? [];
+    const string = first?.kind === 'string' && !second ? nameOf(text, first) : undefined;
+    return [{ name: nameOf(text, name), value, string, hasCapitals }];
   });
   return commands?.length === rows?.length ? commands : undefined;
 };
@@ -142,6 +152,7 @@ const actions = /^(?:delete|delete-all|rebuild|optimize|merge|integrity-check|fl
 /** With two spellings, a running writer uses the one set last, a restarted one the last sorted. */
 const refusalOf = (command: IndexCommand): Refusal | undefined => {
   if (isTooHigh(command)) return tooHighRefusal;
+  if (command.name === 'rank' && isRankRefused(command.string)) return rankRefusal;
   return command.hasCapitals && !actions.test(command.name) ? upperCaseRefusal : undefined;
 };
 

@@ -9,7 +9,7 @@ import type { Refusal } from '#sql/statement-class.ts';
 import { type ParsedStatement, parseText, touchesSchema } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import { AccessedObjects } from './action-rules.ts';
-import { listedTreatmentOf, refuseExtensionTables } from './extension-rules.ts';
+import { listedTreatmentOf, refuseChosenRank, refuseExtensionTables } from './extension-rules.ts';
 import { refuseComputedReplace, refuseStaleCursor, usesCursorIds } from './program-faults.ts';
 import type { Preparation, SchemaDb } from './schema-database.ts';
 
@@ -305,6 +305,8 @@ const authorizeOpenedTables = (
     ...mentionedNames,
   ]);
   if (virtual === undefined) return unknownTableRefusal;
+  const rankRefusal = refuseChosenRank(code, (at) => schemaDb.isFullText(virtual.get(at) ?? ''));
+  if (rankRefusal !== undefined) return rankRefusal;
   if (
     parsed.access !== 'read' &&
     usesCursorIds(code, hiddenColumns(schemaDb, virtual), isContentQuery)

@@ -3,6 +3,7 @@
 // reaches the same result for the same bytes.
 
 import { isUtf8 } from 'node:buffer';
+import { isRankRefused } from '#db/authorizer/extension-rules.ts';
 import { crisisMergeMax, indexPageBytesMax } from '#db/authorizer/index-commands.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { rowidLimit } from '#db/determinism/rowid-space.ts';
@@ -195,7 +196,9 @@ const isFull = (engine: Engine, index: string): boolean => {
   const text = `SELECT EXISTS (SELECT 1 FROM ${table('config')} WHERE instr(CAST(k AS BLOB), x'00')
       OR lower(k) = 'crisismerge' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${crisisMergeMax}
       OR lower(k) = 'pgsz' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${indexPageBytesMax})`;
-  return engine.value(text) === 1;
+  const ranksSql = `SELECT CAST(v AS TEXT) FROM ${table('config')} WHERE lower(k) = 'rank'`;
+  const ranks = engine.prepare(ranksSql).all(noBindings, false);
+  return engine.value(text) === 1 || ranks.some(([rank]) => isRankRefused(String(rank)));
 };
 
 /** The first FTS5 index that is nearly out of segments, which would look like a full disk. */

@@ -2,7 +2,7 @@
 // file, because the result is validated like an uploaded one. It must not reach any other file.
 
 import { withSingleQuotes } from '#db/authorizer/double-quoted.ts';
-import { refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
+import { disableUnlistedRanks, refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -65,6 +65,7 @@ export const runScript = (
   using engine = openEngine(path, { readonly: false });
   // Indexes and generated columns must compute what the writer will.
   using functions = defineDeterministicFunctions(engine);
+  disableUnlistedRanks(engine);
   let line = 1;
   try {
     const pagesMax = Math.ceil(options.bytesMax / Number(engine.value('PRAGMA page_size')));

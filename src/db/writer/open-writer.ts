@@ -2,6 +2,7 @@
 // and raises the epoch. Everything is synchronous and runs in the writer process.
 
 import { basename, dirname } from 'node:path';
+import { disableUnlistedRanks } from '#db/authorizer/extension-rules.ts';
 import { clearChanges } from '#db/changes/change-store.ts';
 import { type CaptureSettings, type OpenCapture, openCapture } from '#db/changes/open-capture.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
@@ -70,6 +71,8 @@ export interface WriterOptions {
    * setting, or to off in a new database, as in rqlite.
    */
   readonly foreignKeys?: boolean;
+  /** The entries come from a store, not from the cluster's log, and may be forged. */
+  readonly isRestoring?: boolean;
   /** Enables change capture. */
   readonly changes?: CaptureSettings;
   /** Creates the background checkpointer. Without one, writes wait for every checkpoint. */
@@ -149,6 +152,7 @@ const openGeneration = (
   // Opening has created the -wal file, whose directory entry must be durable.
   options.files.syncDirectory(dirname(paths.writeAheadLog));
   const functions = defineDeterministicFunctions(engine);
+  if (options.isRestoring === true) disableUnlistedRanks(engine);
   const { bytesMax = writerResultBytesMax } = options;
   const limits = {
     rowsMax: options.rowsMax ?? rowsMax,

@@ -127,6 +127,30 @@ test('EXT-01 a loaded script cannot use what is not listed either', needsCompile
   assert.throws(() => convertedBytes(t, path), /process_id\(\) may differ between nodes/);
 });
 
+test('EXT-01 the rank of a full-text search cannot be an unlisted function', needsCompiler, (t) => {
+  const { run, succeeds, fails } = openDatabase(t);
+  const schema = "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('x')";
+  const search = "SELECT a FROM f('x', 'unli' || 'sted()') ORDER BY rank";
+  const setRank = (value: string): string => `INSERT INTO f(f, rank) VALUES ('rank', ${value})`;
+  succeeds(schema, 'CREATE VIEW v AS SELECT a, f AS words, rank AS score FROM f');
+  for (const text of [
+    search,
+    "SELECT a FROM v WHERE words MATCH 'x' AND score = 'unlisted()' ORDER BY score",
+    `INSERT INTO log ${search}`,
+    `CREATE TABLE t AS ${search}`,
+    setRank("' Unlisted ()'"),
+    setRank("'unli' || 'sted()'"),
+  ]) {
+    fails(text, /^refused: .*rank/);
+  }
+  succeeds(setRank("'bm25(2.0)'"));
+  for (const order of ['rank', 'bm25(f, 2.0)'])
+    assert.deepEqual(run(`SELECT a FROM f WHERE f MATCH 'x' ORDER BY ${order}`), [['x']]);
+  assert.throws(() => buildFromScript(t, `${schema}; CREATE TABLE t AS ${search};`), /not listed/);
+  const path = buildFromScript(t, `${schema}; ${setRank("'unlisted()'")};`);
+  assert.throws(() => convertedBytes(t, path), /unsupported settings/);
+});
+
 test('a built-in function keeps its meaning', needsCompiler, (t) => {
   const { run } = openDatabase(t);
   assert.deepEqual(run('INSERT INTO log VALUES (abs(-3)) RETURNING entry, abs(-1.5)'), [[3, 1.5]]);

@@ -1,7 +1,7 @@
 // A forged store, restored with an extension that has an unlisted function. A process has one list
 // of extensions, so these tests have their own file.
 import assert from 'node:assert/strict';
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { openEngine } from '#db/sqlite/connection.ts';
@@ -91,3 +91,23 @@ test(
     }
   },
 );
+
+test('BAK-02: checking a forged backup calls no unlisted function', needsCompiler, async (t) => {
+  // FTS5 passes a number, so the file would appear in the working directory.
+  const [before, empty] = [process.cwd(), temporaryDirectory(t)];
+  const database = new ArchivedDatabase(t);
+  const path = currentDatabaseFiles(database.directory, systemFiles).database;
+  using engine = openEngine(path, { readonly: false });
+  engine.execute(`CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('x');
+    CREATE VIEW ranked AS SELECT rowid, a FROM f('x', 'touch_' || 'file()') ORDER BY rank LIMIT 5;
+    CREATE VIRTUAL TABLE g USING fts4(a, content=ranked)`);
+  try {
+    process.chdir(temporaryDirectory(t));
+    await database.backUp();
+    process.chdir(empty);
+    await database.restore({});
+  } finally {
+    process.chdir(before);
+  }
+  assert.deepEqual(readdirSync(empty), []);
+});

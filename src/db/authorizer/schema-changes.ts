@@ -20,6 +20,7 @@ import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 import { parseFts4Arguments, parseVirtualTable } from '#sql/virtual-tables.ts';
 import {
   functionTreatmentOf,
+  isRankRefused,
   refuseExtensionStorage,
   refuseUnlistedNames,
   refuseVectorTableChange,
@@ -162,6 +163,18 @@ const refuseVirtual = (
   );
 };
 
+/** An integrity check reads the content of FTS4 indexes, and no authorizer sees that query. */
+const refuseCheckedContent = (schemaDb: SchemaDb): Refusal | undefined => {
+  if (!isRankRefused(undefined)) return undefined;
+  const queries = [...schemaDb.virtualTables()]
+    .filter(([, { module, content }]) => module === 'fts4' && content !== undefined)
+    .flatMap(([name]) => parseText(`SELECT * FROM ${quoteName(name)}`).statements);
+  return firstRefusal(queries, (query) => {
+    const { prepared } = analyzeStatement(schemaDb, query);
+    return prepared.kind === 'refused' ? prepared.refusal : undefined;
+  });
+};
+
 const refuseChanged = (
   schemaDb: SchemaDb,
   parsed: ParsedStatement,
@@ -221,6 +234,7 @@ export const applySchemaChange = (
     refuseRaise(parsed) ??
     refuseSystemParent(namesAfter(parsed, 'REFERENCES').find(schemaDb.isSystemTable)) ??
     refuseShadowIndex(schemaDb, parsed) ??
+    (parsed.verb === 'DROP' ? undefined : refuseCheckedContent(schemaDb)) ??
     (before && refuseChanged(schemaDb, parsed, before));
   return schemaRefusal && refusedResult(schemaRefusal);
 };

@@ -1,6 +1,6 @@
 // Computes the position and content hash that describe a backup, and verifies backup files.
 
-import { refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
+import { disableUnlistedRanks, refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { findPageDamage, findPageDamageInCopy } from '#db/snapshot/find-damage.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -64,7 +64,10 @@ export const verifyBackupFile = (
 ): FileContent => {
   try {
     using engine = openEngine(path, { readonly: true });
-    if (author === 'unknown') requireListedNames(engine);
+    if (author === 'unknown') {
+      requireListedNames(engine);
+      disableUnlistedRanks(engine);
+    }
     return checkContent(engine, isPrivateCopy ? path : undefined);
   } catch (thrown) {
     if (thrown instanceof CodedError && thrown.code === 'backup_invalid') throw thrown;

@@ -2,6 +2,7 @@
 // evaluate generated columns and virtual tables, which a user can make fail. That must not block a
 // snapshot or a restore.
 
+import { disableUnlistedRanks } from '#db/authorizer/extension-rules.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import { columnsOf, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
@@ -71,6 +72,7 @@ export const findPageDamageQuickly = (engine: Engine): string | undefined => {
 export const findPageDamageInCopy = (reader: Engine, path: string): string | undefined => {
   if (tablesWithVirtualColumns(reader).length === 0) return findPageDamage(reader);
   using engine = openEngine(path, { readonly: false });
+  disableUnlistedRanks(engine);
   applySettings(engine, readerSettings);
   engine.execute('PRAGMA journal_mode = MEMORY');
   return findPageDamageQuickly(engine);

@@ -146,6 +146,15 @@ test('EXT-01 the rank of a full-text search cannot be an unlisted function', nee
   succeeds(setRank("'bm25(2.0)'"));
   for (const order of ['rank', 'bm25(f, 2.0)'])
     assert.deepEqual(run(`SELECT a FROM f WHERE f MATCH 'x' ORDER BY ${order}`), [['x']]);
+  // An integrity check reads the content of an FTS4 index.
+  const [index, view] = [
+    'CREATE VIRTUAL TABLE g USING fts4(a, content=ranked)',
+    `CREATE VIEW ranked AS ${search}`,
+  ];
+  fails(`${index}; ${view}`, /^refused: .*rank/);
+  fails(`${view}; ${index}`, /^refused: .*rank/);
+  const file = buildFromScript(t, `${schema}; ${view}; ${index};`);
+  assert.throws(() => convertedBytes(t, file), /cannot choose its rank/);
   assert.throws(() => buildFromScript(t, `${schema}; CREATE TABLE t AS ${search};`), /not listed/);
   const path = buildFromScript(t, `${schema}; ${setRank("'unlisted()'")};`);
   assert.throws(() => convertedBytes(t, path), /unsupported settings/);

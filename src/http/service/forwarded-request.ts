@@ -4,7 +4,7 @@
 import { CodedError } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 import type { Value } from '#protocol/command.ts';
-import type { ForwardRequest, Level } from '#protocol/forward.ts';
+import { type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
 import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';
 import {
   continuedId,
@@ -59,6 +59,16 @@ const asParameters = (...positional: readonly Value[]): Sql => ({
 
 /** Undefined if the message continues a result instead. @throws CodedError `bad_request` */
 export const requestOf = (message: ForwardRequest): DataRequest | undefined => {
+  const request = unflatten(message);
+  // The node admits any message with a holder's ID as a read, so its request must go to that
+  // holder.
+  const isHeld = holderOf(message.transactionId) !== undefined;
+  if (isHeld && request !== undefined && continuedId(request) !== message.transactionId)
+    throw new CodedError('bad_request', `a forwarded ${message.kind} cannot have this ID`);
+  return request;
+};
+
+const unflatten = (message: ForwardRequest): DataRequest | undefined => {
   const { kind, texts, statements, transaction, foreignKeys } = message;
   const transactionId = message.transactionId || undefined;
   const idempotencyKey = message.idempotencyKey || undefined;

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { type DataRequest, defaultOptions } from '#http/service/data-request.ts';
 import { messageOf, requestOf } from '#http/service/forwarded-request.ts';
 import { RunningRequest } from '#http/service/running-requests.ts';
-import { decodeForwardRequest, encodeForwardRequest } from '#protocol/forward.ts';
+import { decodeForwardRequest, encodeForwardRequest, isReadOnly } from '#protocol/forward.ts';
 import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
 import { testCaller } from './support.ts';
 
@@ -26,5 +26,21 @@ test("a stream's state and a load's step travel as the parameters of an empty st
     assert.equal(message.transactionId, transactionId);
     const received = requestOf(decodeForwardRequest(encodeForwardRequest(message)));
     assert.partialDeepStrictEqual(received, request);
+  }
+});
+
+test('PEER-05 a message that the node has admitted as read-only cannot become a write', () => {
+  const load = Buffer.alloc(loadIdBytes);
+  const writes: readonly DataRequest[] = [
+    { kind: 'load-step', step: { kind: 'lock', load, user: 'ada', requestId: 'r' } },
+    { kind: 'transaction-open' },
+    { kind: 'stream-save', baton: crypto.randomUUID(), state: '{}' },
+    { kind: 'stream-resume', baton: crypto.randomUUID() },
+  ];
+  for (const request of writes) {
+    const running = new RunningRequest(testCaller(), request, defaultOptions, () => 0);
+    const forged = { ...messageOf(running, 'weak', 1000), transactionId: `n2.1.${'a'.repeat(22)}` };
+    assert.ok(isReadOnly(forged));
+    assert.throws(() => requestOf(forged), { code: 'bad_request' }, request.kind);
   }
 });

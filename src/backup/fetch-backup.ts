@@ -4,7 +4,7 @@
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import type { Manifest } from '#backup/store/object-names.ts';
-import { removeBackupFile } from '#db/backup/backup-copy.ts';
+import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { type BackupAuthor, type FileContent, verifyBackupFile } from '#db/backup/backup-state.ts';
 import { gunzipChunks, isGzip } from '#db/backup/compression.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';

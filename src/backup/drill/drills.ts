@@ -7,7 +7,7 @@ import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import type { StoreWatch } from '#backup/watch/store-watch.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { newBackupPath } from '#db/backup/backup-copy.ts';
+import { newBackupPath } from '#db/backup/backup-path.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';

@@ -8,7 +8,7 @@ import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
-import { newBackupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
+import { newBackupPath, removeBackupFile } from '#db/backup/backup-path.ts';
 import { Upload } from '#db/load/upload.ts';
 import { setTempDirectory } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';

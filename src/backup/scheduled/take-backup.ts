@@ -16,7 +16,7 @@ import {
   shortClusterId,
   tryReadManifest,
 } from '#backup/store/object-names.ts';
-import { newBackupPath } from '#db/backup/backup-copy.ts';
+import { newBackupPath } from '#db/backup/backup-path.ts';
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
 import { type CreatedBackup, createBackup } from '#db/backup/create-backup.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';

@@ -1,42 +1,8 @@
 // Each backup works on a private copy of the database, so that several can run at once and a slow
 // client blocks nothing.
-import { join } from 'node:path';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
-import { ensureDirectory } from '#db/storage/database-files.ts';
-import { backupsDirectory } from '#db/storage/generations.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import type { Random } from '#io/random.ts';
-
-/** The data directory to back up. */
-export interface BackupSource {
-  readonly dataDirectory: string;
-  readonly files: FileSystem;
-  readonly random: Random;
-  /** Prefix of the temporary files, by which they are removed if the process is killed. */
-  readonly prefix?: string;
-}
-
-const nameBytes = 12;
-
-/** A new, unique path for a temporary file. */
-export const newBackupPath = ({
-  dataDirectory,
-  files,
-  random,
-  prefix = '',
-}: BackupSource): string => {
-  const directory = backupsDirectory(dataDirectory);
-  ensureDirectory(directory, files);
-  return join(directory, `${prefix}${Buffer.from(random.bytes(nameBytes)).toString('hex')}.sqlite`);
-};
-
-/** Removes a database file with its WAL, WAL index and journal. */
-export const removeBackupFile = (path: string, files: FileSystem): void => {
-  for (const suffix of ['', '-wal', '-shm', '-journal']) {
-    if (files.status(path + suffix) !== undefined) files.remove(path + suffix);
-  }
-};
+import type { BackupSource } from './backup-path.ts';
 
 /**
  * Copies the database and opens the copy with syncs off. Parameters and errors are those of {@link

@@ -8,12 +8,8 @@ import { configurationKey } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { dropFile } from '#io/large-file.ts';
-import {
-  type BackupSource,
-  newBackupPath,
-  openBackupCopy,
-  removeBackupFile,
-} from './backup-copy.ts';
+import { openBackupCopy } from './backup-copy.ts';
+import { type BackupSource, newBackupPath, removeBackupFile } from './backup-path.ts';
 import { compactReplica } from './compact-copy.ts';
 
 /** An unlinked backup file, which disappears when it is closed or the process exits. */

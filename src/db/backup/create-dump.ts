@@ -2,12 +2,8 @@
 // Runs in a separate process.
 import type { Engine } from '#db/sqlite/connection.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import {
-  type BackupSource,
-  newBackupPath,
-  openBackupCopy,
-  removeBackupFile,
-} from './backup-copy.ts';
+import { openBackupCopy } from './backup-copy.ts';
+import { type BackupSource, newBackupPath, removeBackupFile } from './backup-path.ts';
 import { dumpSql } from './dump-sql.ts';
 
 /** A dump in progress. */

@@ -2,7 +2,7 @@
 // file that is made from it.
 
 import { join } from 'node:path';
-import { removeBackupFile } from '#db/backup/backup-copy.ts';
+import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
 import { readChunks, requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { formatWriteResult } from '#db/sqlite/results.ts';

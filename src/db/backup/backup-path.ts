@@ -1,0 +1,36 @@
+// The temporary files of backups. This module does not load SQLite, so the node process can use it.
+import { join } from 'node:path';
+import { ensureDirectory } from '#db/storage/database-files.ts';
+import { backupsDirectory } from '#db/storage/generations.ts';
+import type { FileSystem } from '#io/file-system.ts';
+import type { Random } from '#io/random.ts';
+
+/** The data directory to back up. */
+export interface BackupSource {
+  readonly dataDirectory: string;
+  readonly files: FileSystem;
+  readonly random: Random;
+  /** Prefix of the temporary files, by which they are removed if the process is killed. */
+  readonly prefix?: string;
+}
+
+const nameBytes = 12;
+
+/** A new, unique path for a temporary file. */
+export const newBackupPath = ({
+  dataDirectory,
+  files,
+  random,
+  prefix = '',
+}: BackupSource): string => {
+  const directory = backupsDirectory(dataDirectory);
+  ensureDirectory(directory, files);
+  return join(directory, `${prefix}${Buffer.from(random.bytes(nameBytes)).toString('hex')}.sqlite`);
+};
+
+/** Removes a database file with its WAL, WAL index and journal. */
+export const removeBackupFile = (path: string, files: FileSystem): void => {
+  for (const suffix of ['', '-wal', '-shm', '-journal']) {
+    if (files.status(path + suffix) !== undefined) files.remove(path + suffix);
+  }
+};

@@ -30,6 +30,16 @@ export const findPredecessor = async (
   });
 };
 
+/**
+ * A backup in an empty mount point would clear every alarm, and the next rebuild would restore the
+ * older state of the real store.
+ *
+ * @throws CodedError `store_failed` if a directory has neither a backup nor the marker
+ */
+export const requireMounted = async (store: BackupStore): Promise<void> => {
+  if ((await readCatalog(store)).backups.length === 0) await requireMarker(store);
+};
+
 const requireMarker = async (store: BackupStore): Promise<void> => {
   if ((await store.list()).some(({ name }) => name === newDirectoryMarker)) return;
   const { description } = store;

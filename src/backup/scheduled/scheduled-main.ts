@@ -1,6 +1,7 @@
 // The process that takes one scheduled backup. When its IPC channel closes, it aborts the upload,
 // removes its files and exits.
 
+import { requireMounted } from '#backup/lineage/predecessor.ts';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -25,9 +26,12 @@ let work: Promise<BackupRun> | undefined;
 const run = async ({ task, store: settings }: BackupRequest): Promise<BackupRun> => {
   const { recipients } = settings;
   const store = await openStore(settings, systemEffects.files, cancellation.signal);
-  return takeBackup({ ...task, recipients }, store, systemEffects, node.progress).finally(() =>
-    store.close(),
-  );
+  try {
+    if (task.record !== undefined && settings.kind === 'directory') await requireMounted(store);
+    return await takeBackup({ ...task, recipients }, store, systemEffects, node.progress);
+  } finally {
+    store.close();
+  }
 };
 
 const service = {

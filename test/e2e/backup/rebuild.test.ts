@@ -1,6 +1,13 @@
 // `backup.auto.rebuild` on a node from `stockade init`, with a store that fails.
 import assert from 'node:assert/strict';
-import { appendFileSync, existsSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { S3Server } from '#test/backup/store/s3-server.ts';
@@ -73,4 +80,28 @@ test('a rebuilt node accepts no write before its first backup, so it may die', a
   server.fault = () => 'drop';
   await third.run().waitForOutput(serving);
   assert.doesNotMatch(await third.sql("INSERT INTO t VALUES('kept')"), /error/i);
+});
+
+test('a store that is unmounted under a running node gets an alarm, not a backup', async (t) => {
+  const root = temporaryDirectory(t);
+  const [store, directory] = [join(root, 'store'), join(root, 'node')];
+  mkdirSync(store);
+  writeFileSync(join(store, 'stockade-store'), '');
+  const storeFile = join(root, 'store.json');
+  writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }), { mode: 0o600 });
+  const port = await freePortBase(1);
+  const addresses = ['--http-port', String(port), '--peer-port', String(port + 1)];
+  const args = ['init', '--data', directory, '--name', 'n1', '--advertise', '127.0.0.1'];
+  assert.equal((await stockade([...args, ...addresses])).code, 0);
+  const config = join(directory, 'node.yaml');
+  appendFileSync(config, `backup:\n  auto: {store: '${storeFile}', interval: 5s, rebuild: true}\n`);
+  const node = new RunningCommand(['run', '--config', config]);
+  t.after(() => node.stop('SIGKILL'));
+  await node.waitForOutput(/"msg":"serving"/);
+
+  renameSync(store, join(root, 'unmounted'));
+  mkdirSync(store);
+  await stockade(['shell', '--server', directory, 'CREATE TABLE t(a)']);
+  await node.waitForOutput(/"alarm":"backup_failed".*may not be mounted/);
+  assert.ok(!readdirSync(store).some((name) => name.includes('.sqlite')));
 });

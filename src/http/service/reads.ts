@@ -160,6 +160,8 @@ export class Reads {
   /** Begins a step of reading, and returns the time limit of the whole read. */
   #deadlineMs(running: RunningRequest): number {
     const userMs = running.enter('reading').limits.statement_deadline_ms ?? Infinity;
+    // Opening a snapshot runs no SQL of the user's, but may have to open a connection.
+    if (running.request.kind === 'read-begin') return this.#limits.deadlineMs;
     return Math.min(this.#limits.deadlineMs, userMs, running.options.dbTimeoutMs ?? Infinity);
   }
 }

@@ -37,7 +37,11 @@ test('EXP-02 expiry thresholds are relative to the certificate lifetime', () => 
 test('EXP-02 the alarm names the certificate, the date and the command, and ends after a renewal', () => {
   const alarms = new Alarms(createLogger('fatal', 'json', { node: 'n1', part: 'node' }), () => 0);
   const alarmAt = (days: number, expiry: CertificateExpiry) => {
-    updateExpiryAlarms([{ certificates: [expiry], tokens: [], issuers: [] }], alarms, issuedMs + days * dayMs);
+    updateExpiryAlarms(
+      [{ certificates: [expiry], tokens: [], issuers: [] }],
+      alarms,
+      issuedMs + days * dayMs,
+    );
     return alarms.active.map(({ message }) => message).join();
   };
   assert.equal(alarmAt(280, expiryAfter(360)), '');

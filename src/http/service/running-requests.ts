@@ -6,11 +6,11 @@ import { CodedError } from '#errors.ts';
 import type { Backend, RunningQuery } from '#http/backend.ts';
 import { accessCheckMs, listedRequestsMax } from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
-import { tokensOf } from '#sql/tokenizer.ts';
 import { Slab } from '#io/slab.ts';
 import { apiServerInFlightBytesMax, payloadBytesMax, resultIdleMs } from '#limits.ts';
 import type { JobSignal } from '#protocol/backend.ts';
 import { type Holder, holderOf } from '#protocol/forward.ts';
+import { tokensOf } from '#sql/tokenizer.ts';
 import { type Caller, requireAccess } from './caller.ts';
 import {
   continuedId,

@@ -467,7 +467,8 @@ test('outside a transaction a stream survives the loss of what the leader keeps'
   const stateAt = async (server: TestApiServer, baton: string): Promise<string> => {
     const db = new HranaClient([server]);
     db.baton = baton;
-    return `${await db.value('SELECT last_insert_rowid()')} ${await db.value('PRAGMA foreign_keys')}`;
+    const rowid = await db.value('SELECT last_insert_rowid()');
+    return `${String(rowid)} ${String(await db.value('PRAGMA foreign_keys'))}`;
   };
   for (const [texts, kept, afterLoss] of [
     [[large], '0 1', '0 1'],

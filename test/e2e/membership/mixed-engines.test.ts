@@ -95,8 +95,7 @@ test('an upgrade between SQLite versions', { timeout: 600_000 }, async (t) => {
   /** The rows of this node's own database, once it has applied everything. */
   const rowsOn = async (at: number, sql: string): Promise<unknown[]> => {
     await waitUntilReady(at);
-    await cluster.query(at, 'SELECT 1', 'linearizable');
-    return (await cluster.query(at, sql, 'none')).flat();
+    return (await cluster.queryReplica(at, sql)).flat();
   };
 
   await cluster.stop();

@@ -5,6 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { proposeDeadlineMs } from '#http/limits.ts';
 import { bodyBytesMax } from '#limits.ts';
 import { OidcIssuer } from '#test/auth/oidc-issuer.ts';
 import { type Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
@@ -352,12 +353,15 @@ const sendEndlessWork = (
 /** Returns the pending responses, once each statement is with a reader or the writer. */
 const startEndlessWork = async (cells: readonly Cell[], credential?: 'basic') => {
   const pending = new Map<Cell, Promise<string>>();
-  await eventually('all requests have been authorized', async () => {
-    // On a busy machine, one may time out while readers start. It is then sent again.
-    sendEndlessWork(cells, pending, credential);
-    const started = await startedOf(cells);
-    return cells.every((cell) => pending.has(cell) && started.includes(cell));
-  });
+  // Writes go first, because endless reads would occupy the readers that authorize them.
+  for (const group of [cells.filter(({ way }) => way.onlyReads !== true), cells]) {
+    await eventually('all requests have been authorized', async () => {
+      // On a busy machine, one may time out while readers start. It is then sent again.
+      sendEndlessWork(group, pending, credential);
+      const started = await startedOf(group);
+      return group.every((cell) => pending.has(cell) && started.includes(cell));
+    });
+  }
   return cells.map((cell) => pending.get(cell) ?? assert.fail());
 };
 
@@ -437,13 +441,26 @@ for (const withdrawal of withdrawals) {
   });
 
   test(`AZ-08 AUD-10 ${name} stops running work on every way in`, async () => {
-    const cells = await createCells({}, except, claims);
-    const responses = await startEndlessWork(cells, credential);
-    await withdraw(cells, withdrawal);
     // Any change of a user also rolls back its open transaction, which may come first.
-    await assertAll(cells, responses, new RegExp(`${refusal.source}|its user changed`));
-    await assertNothingWritten();
-    await waitForDenials(cells.filter(({ way }) => !way.perms.includes('transaction')));
+    const stopped = new RegExp(`${refusal.source}|its user changed`);
+    const tested = new Set<string>();
+    await eventually('work has been stopped on every way in', async () => {
+      const all = await createCells({}, except, claims);
+      const cells = all.filter(({ way, at }) => !tested.has(`${way.name} ${at}`));
+      const sentMs = performance.now();
+      const responses = await startEndlessWork(cells, credential);
+      await withdraw(cells, withdrawal);
+      // After a slow start, a request may reach its deadline first. It is then tried again.
+      const wasSlow = performance.now() - sentMs > proposeDeadlineMs / 2;
+      const texts = await Promise.all(responses);
+      const isConclusive = (_: unknown, at: number) => !wasSlow || stopped.test(texts[at] ?? '');
+      const done = cells.filter(isConclusive);
+      await assertAll(done, responses.filter(isConclusive), stopped);
+      await assertNothingWritten();
+      await waitForDenials(done.filter(({ way }) => !way.perms.includes('transaction')));
+      for (const { way, at } of done) tested.add(`${way.name} ${at}`);
+      return tested.size === all.length;
+    });
   });
 }
 

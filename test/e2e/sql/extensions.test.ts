@@ -57,12 +57,7 @@ test('vectors and extensions in a cluster', { timeout: 600_000 }, async (t) => {
     });
   const send = (at: number, ...statements: readonly unknown[]) =>
     retryUntilReady(() => cluster.request(at, '/db/request', { body: JSON.stringify(statements) }));
-  /** From the node's own database, once it has applied everything. */
-  const rowsOn = (at: number, sql: string) =>
-    eventually(`node ${at} has caught up`, async () => {
-      const { status } = await cluster.request(at, '/db/query?level=linearizable&q=SELECT+1');
-      return status === 200 && cluster.query(at, sql, 'none');
-    });
+  const rowsOn = (at: number, sql: string) => cluster.queryReplica(at, sql);
   const neighboursOn = (at: number) => Promise.all(searches.map((sql) => rowsOn(at, sql)));
 
   await cluster.stop();

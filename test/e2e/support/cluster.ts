@@ -322,6 +322,24 @@ export class Cluster {
     return body.results[0]?.values ?? [];
   }
 
+  /**
+   * Runs a query on a node's own database, once that has every acknowledged write. A linearizable
+   * read does not wait for that, because a follower forwards it.
+   */
+  async queryReplica(nodeIndex: number, sql: string): Promise<readonly (readonly unknown[])[]> {
+    const getJson = async (path: string): Promise<unknown> =>
+      (await this.request(nodeIndex, path).catch(() => undefined))?.json ?? {};
+    const index = await eventually('a leader confirms its index', async () => {
+      const read = await getJson('/db/query?level=strong&raft_index&q=SELECT+1');
+      return (read as { raft_index?: number }).raft_index;
+    });
+    await eventually(`node ${nodeIndex} has applied entry ${index}`, async () => {
+      const { store } = (await getJson('/status')) as { store?: { db_applied_index: number } };
+      return store !== undefined && store.db_applied_index >= index;
+    });
+    return this.query(nodeIndex, sql, 'none');
+  }
+
   /** The leader and term according to the given node, if there is a leader. */
   async leadership(observer = 0): Promise<Leadership | undefined> {
     const response = await this.request(observer, '/status', { timeoutMs: 5000 }).catch(

@@ -160,6 +160,29 @@ test('only types are imported from the main program of a process', () => {
   }
 });
 
+test('only confined programs load better-sqlite3', () => {
+  const texts = new Map(sources.map(({ path, text }) => [path, text]));
+  const loadsSqlite = (program: string): boolean => {
+    const loaded = new Set([program]);
+    for (const path of loaded) {
+      const text = texts.get(path)?.replaceAll(/^import type [^;]*;/gm, '') ?? '';
+      for (const { module } of importsOf(text)) loaded.add(resolveImport(path, module));
+    }
+    return loaded.has('better-sqlite3');
+  };
+  const programs = [...texts.keys()].filter((path) => /[/-]main\.ts$/.test(path));
+  assert.deepEqual(programs.filter(loadsSqlite), [
+    'src/backup/backup-main.ts',
+    'src/backup/load/load-main.ts',
+    'src/backup/sqlite/sqlite-main.ts',
+    'src/cdc/changes-main.ts',
+    'src/snapshot/create-main.ts',
+    'src/snapshot/receive-main.ts',
+    'src/workers/reader/reader-main.ts',
+    'src/workers/writer/writer-main.ts',
+  ]);
+});
+
 test('there is no import cycle between files', () => {
   assert.deepEqual(findCycles(sources), []);
 });

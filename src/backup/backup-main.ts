@@ -19,8 +19,8 @@ export interface BackupRequest {
   readonly tables: readonly string[];
   /** Compress the output with gzip. */
   readonly compress: boolean;
-  /** The name prefix of the process's temporary files. */
-  readonly prefix: string;
+  /** The directory for the process's temporary files. */
+  readonly temporary: string;
 }
 
 const chunkBytes = 1024 * 1024;
@@ -32,9 +32,9 @@ interface Chunks {
   close(): void;
 }
 
-const sourceOf = ({ directory, prefix }: BackupRequest) => ({
+const sourceOf = ({ directory, temporary }: BackupRequest) => ({
   dataDirectory: directory,
-  prefix,
+  directory: temporary,
   ...systemEffects,
 });
 

@@ -1,14 +1,15 @@
 // Starts the backup process and streams its output. Any failure makes the iteration throw, so a
 // truncated backup never looks complete.
 
-import { join } from 'node:path';
-import { backupsDirectory } from '#db/storage/generations.ts';
+import { newBackupPath } from '#db/backup/backup-path.ts';
 import { systemEffects } from '#io/effects.ts';
-import { type Job, startJob } from '#ipc/job.ts';
+import { removeAll } from '#io/file-system.ts';
+import { type Job, startJob, toJobError } from '#ipc/job.ts';
 import type { BackupRequest, BackupService } from './backup-main.ts';
 
 /** A backup that can be read once. */
 export interface Backup {
+  readonly pid: number;
   /** The total size; undefined for SQL and for compressed output. */
   readonly bytes: number | undefined;
   /** Ending the iteration in any way releases the process. */
@@ -31,16 +32,22 @@ async function* readChunks(job: Job<BackupService>): AsyncIterableIterator<Buffe
   }
 }
 
-/** Removes the database copy that a killed process leaves. */
-const removeLeftovers = (dataDirectory: string, prefix: string): void => {
-  const { files } = systemEffects;
-  const directory = backupsDirectory(dataDirectory);
+const createTemporary = (dataDirectory: string): string => {
   try {
-    for (const name of files.list(directory)) {
-      if (name.startsWith(prefix)) files.remove(join(directory, name));
-    }
+    const directory = newBackupPath({ dataDirectory, ...systemEffects });
+    systemEffects.files.createDirectory(directory);
+    return directory;
+  } catch (error) {
+    throw toJobError(error);
+  }
+};
+
+/** Removes a job's directory, with the database copy that a killed process leaves. */
+const removeTemporary = (directory: string): void => {
+  try {
+    removeAll(directory, systemEffects.files);
   } catch {
-    // The directory is missing or the disk is failing. The next start empties it.
+    // The disk is failing. The next start removes it.
   }
 };
 
@@ -49,18 +56,20 @@ const removeLeftovers = (dataDirectory: string, prefix: string): void => {
  *
  * @throws CodedError `disk_full`, `storage_failed`, `bad_request`, also during iteration
  */
-export const openBackup = async (request: Omit<BackupRequest, 'prefix'>): Promise<Backup> => {
+export const openBackup = async (request: Omit<BackupRequest, 'temporary'>): Promise<Backup> => {
+  const temporary = createTemporary(request.directory);
   const job = startJob<BackupService>(
     new URL('./backup-main.ts', import.meta.url),
     'stockade-backup',
+    { environment: { SQLITE_TMPDIR: temporary } },
   );
-  const prefix = `${job.pid}-`;
-  const exited = job.exited.then(() => removeLeftovers(request.directory, prefix));
+  const exited = job.exited.then(() => removeTemporary(temporary));
   try {
-    const bytes = await job.calls.begin({ ...request, prefix });
-    return { bytes, chunks: readChunks(job), release: job.release, exited };
+    const bytes = await job.calls.begin({ ...request, temporary });
+    return { pid: job.pid, bytes, chunks: readChunks(job), release: job.release, exited };
   } catch (error) {
     job.release();
+    await exited;
     throw error;
   }
 };

@@ -3,23 +3,17 @@
 
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
+import type { SqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { Manifest } from '#backup/store/object-names.ts';
-import { removeBackupFile } from '#db/backup/backup-path.ts';
-import { type BackupAuthor, type FileContent, verifyBackupFile } from '#db/backup/backup-state.ts';
+import type { BackupAuthor, FileContent } from '#db/backup/backup-state.ts';
 import { gunzipChunks, isGzip } from '#db/backup/compression.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import type { FileSystem } from '#io/file-system.ts';
 import { decrypt } from './encryption.ts';
 
 /** Free disk space is checked at this interval, since the final size may be unknown. */
 const spaceCheckBytes = 16 * 1024 * 1024;
-
-/** The verified content of a fetched file. */
-export interface FetchedContent extends FileContent {
-  /** The size of the database file. */
-  readonly bytes: number;
-}
 
 const invalidBackupError = (reason: string): CodedError =>
   new CodedError('backup_invalid', `the backup ${reason}`, {
@@ -63,11 +57,11 @@ export async function* decompressIfGzip(chunks: AsyncIterable<Buffer>): AsyncGen
 
 const writeChunks = async (
   chunks: AsyncIterable<Buffer>,
-  file: OpenFile,
   path: string,
   bytesMax: number | undefined,
   files: FileSystem,
-): Promise<number> => {
+): Promise<void> => {
+  using file = files.create(path);
   let bytes = 0;
   let nextCheckBytes = 0;
   try {
@@ -87,14 +81,11 @@ const writeChunks = async (
       throw invalidBackupError(`cannot be uncompressed: ${error.message}`);
     }
     throw error;
-  } finally {
-    file.close();
   }
-  return bytes;
 };
 
 /**
- * Writes the database of a backup to the new file `path` and verifies it. Removes it on failure.
+ * Writes the database of a backup to the path of a new job, which verifies it.
  *
  * @param identities age private keys. Without a manifest, they imply that the input is encrypted.
  * @throws CodedError `backup_invalid`, `disk_full`, and whatever `chunks` throws
@@ -102,33 +93,19 @@ const writeChunks = async (
 export const fetchChunks = async (
   chunks: AsyncIterable<Buffer>,
   manifest: Manifest | undefined,
-  path: string,
+  { path, calls }: SqliteJob,
   files: FileSystem,
   identities: readonly string[] = [],
   author: BackupAuthor = 'unknown',
-): Promise<FetchedContent> => {
-  const file = files.create(path);
-  try {
-    const source = manifest === undefined ? chunks : verifyChunks(chunks, manifest);
-    const encrypted =
-      manifest === undefined ? identities.length > 0 : manifest.recipients !== undefined;
-    const bytes = await writeChunks(
-      decompressIfGzip(encrypted ? decrypt(source, identities) : source),
-      file,
-      path,
-      manifest?.databaseBytes,
-      files,
-    );
-    const content = verifyBackupFile(path, true, author);
-    if (manifest !== undefined && content.digest !== manifest.content) {
-      throw invalidBackupError('does not match its source database: its content hash differs');
-    }
-    return { ...content, bytes };
-  } catch (error) {
-    removeBackupFile(path, files);
-    throw error;
+): Promise<FileContent> => {
+  const source = manifest === undefined ? chunks : verifyChunks(chunks, manifest);
+  const encrypted =
+    manifest === undefined ? identities.length > 0 : manifest.recipients !== undefined;
+  const plain = decompressIfGzip(encrypted ? decrypt(source, identities) : source);
+  await writeChunks(plain, path, manifest?.databaseBytes, files);
+  const content = await calls.verify({ path, isPrivateCopy: true, author });
+  if (manifest !== undefined && content.digest !== manifest.content) {
+    throw invalidBackupError('does not match its source database: its content hash differs');
   }
+  return content;
 };
-
-/** Verifies an uncompressed file without copying it. @throws CodedError `backup_invalid` */
-export const verifyInPlace = (path: string): FileContent => verifyBackupFile(path);

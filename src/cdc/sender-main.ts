@@ -2,9 +2,9 @@
 // sender resumes after the high-water mark.
 
 import type { WebhookSettings } from '#config/settings.ts';
-import { ChangeReader } from '#db/changes/read-changes.ts';
 import { systemEffects } from '#io/effects.ts';
-import { serveJob } from '#ipc/job.ts';
+import { serveJob, startJob } from '#ipc/job.ts';
+import type { ChangesService } from './changes-main.ts';
 import { Sender, type SenderState } from './sender.ts';
 import { WebhookClient } from './webhook-client.ts';
 
@@ -22,18 +22,21 @@ export interface SenderEvents {
 
 const service = {
   /** Starts posting. This process reads the secrets from their files itself. */
-  start: ({ directory, node, webhook }: SenderStart): void => {
+  start: async ({ directory, node, webhook }: SenderStart): Promise<void> => {
     const { files, clock } = systemEffects;
     const client = new WebhookClient(webhook, files, () => clock.wallMs());
-    let reader: ChangeReader | undefined;
-    const getReader = (): ChangeReader | undefined =>
-      (reader ??= ChangeReader.open(directory, files));
+    // It is killed with this process.
+    const { calls } = startJob<ChangesService>(
+      new URL('./changes-main.ts', import.meta.url),
+      'stockade-changes',
+      { inGroup: true },
+    );
     const sender = new Sender({
       node,
       settings: webhook,
       signal: new AbortController().signal,
-      highWater: getReader()?.highWater() ?? 0,
-      read: (after, bytesMax) => getReader()?.read({ after, bytesMax }),
+      highWater: await calls.highWater(directory),
+      read: (after, bytesMax) => calls.read({ directory, after, bytesMax }),
       post: (body) => client.post(body),
       wait: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
       onState: events.stateChanged,

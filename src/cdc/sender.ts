@@ -2,7 +2,6 @@
 // the next sender can resume after it.
 
 import type { WebhookSettings } from '#config/settings.ts';
-import { isGap } from '#db/changes/change-event.ts';
 import type { ChangesPage, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
 import { readAheadBytesMax } from './limits.ts';
@@ -25,7 +24,7 @@ export interface SenderOptions {
   /** The last log index known to be delivered, or 0. */
   readonly highWater: number;
   /** Returns undefined if nothing has been captured yet. */
-  readonly read: (after: number, bytesMax: number) => ChangesPage | undefined;
+  readonly read: (after: number, bytesMax: number) => Promise<ChangesPage | undefined>;
   /** Resolves to an error message, or undefined on success. */
   readonly post: (body: Buffer) => Promise<string | undefined>;
   readonly wait: (ms: number) => Promise<void>;
@@ -33,6 +32,9 @@ export interface SenderOptions {
   /** Stops the sender before its next request. */
   readonly signal: AbortSignal;
 }
+
+/** Checks the operation, because '' is a valid table name. */
+const isGap = ({ head }: ReadEvent): boolean => head.startsWith('"op":"GAP"');
 
 export class Sender {
   readonly #options: SenderOptions;
@@ -51,7 +53,7 @@ export class Sender {
   async run(): Promise<void> {
     const { signal, read, wait, settings } = this.#options;
     while (!signal.aborted) {
-      const changes = read(this.#state.highWater, readAheadBytesMax);
+      const changes = await read(this.#state.highWater, readAheadBytesMax);
       if (changes === undefined || changes.through <= this.#state.highWater) {
         await wait(settings.maxBatchDelayMs);
         continue;

@@ -11,6 +11,7 @@ import { hasSegments } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
+import { inspectDatabase } from '#server/recovery/inspect-database.ts';
 import { neutralize, planNeutralize } from '#server/recovery/neutralize.ts';
 import {
   beginEpoch,
@@ -68,7 +69,7 @@ export const recoverCommand = new Command('recover')
         const directory = dataDirectoryOf(argument);
         finishRewrite(directory, systemEffects.files);
         requireStarted(directory);
-        nodes.push(await openStoppedNode(directory, systemEffects));
+        nodes.push(await openStoppedNode(directory, systemEffects, inspectDatabase));
       }
       requireOneCluster(nodes);
       print(formatDirectories(nodes));

@@ -275,6 +275,12 @@ export const removeAll = (path: string, files: FileSystem): void => {
   files.removeDirectory(path);
 };
 
+/** Whether `path` is a regular file with no other name: no link, pipe or device. */
+export const isOrdinaryFile = (path: string, files: FileSystem): boolean => {
+  const status = files.status(path);
+  return status?.kind === 'file' && (status.links ?? 1) === 1;
+};
+
 /** Removes a file durably, if it exists. */
 export const removeDurably = (path: string, files: FileSystem): void => {
   if (files.status(path) === undefined) return;

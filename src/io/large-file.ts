@@ -1,7 +1,7 @@
 // Writes and deletes large files incrementally, so that they do not delay Raft log syncs. Syncing
 // 300 MB at once delayed one by 300 to 570 ms, and deleting as much by 150 to 200 ms (ext4 with
 // discard).
-import type { OpenFile } from './file-system.ts';
+import type { FileSystem, OpenFile } from './file-system.ts';
 
 const mib = 1024 * 1024;
 const syncEveryBytes = mib;
@@ -38,6 +38,25 @@ const truncateStep = (file: OpenFile): boolean => {
 export const dropFile = (file: OpenFile): void => {
   while (truncateStep(file));
   file.close();
+};
+
+/** A file without a name, which disappears when it is closed or the process exits. */
+export interface UnlinkedFile {
+  readonly bytes: number;
+  /** Reads from `position` and returns the number of bytes read. */
+  read(into: Uint8Array, position: number): number;
+  close(): void;
+}
+
+/** Opens a file and removes its name. */
+export const openUnlinked = (path: string, files: FileSystem): UnlinkedFile => {
+  const file = files.open(path, 'write');
+  files.remove(path);
+  return {
+    bytes: file.status().bytes,
+    read: (into, position) => file.read(into, position),
+    close: () => dropFile(file),
+  };
 };
 
 /** Limits open descriptors. Beyond it the oldest file is closed immediately. */

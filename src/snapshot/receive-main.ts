@@ -25,13 +25,11 @@ const service = {
     snapshot = IncomingSnapshot.open({ dataDirectory: directory, offer, cluster, files });
   },
   write: (bytes: Uint8Array) => snapshot?.write(bytes),
-  /** Validates the complete snapshot and stores it as a generation that is not current yet. */
+  /** Validates the complete snapshot. The node then makes it a generation. */
   finish: () => {
     invariant(snapshot !== undefined, 'a transfer is started first');
     return snapshot.finish();
   },
-  /** Removes that generation. */
-  discard: () => snapshot?.discard(),
 };
 
 export type ReceiveService = typeof service;

@@ -7,12 +7,16 @@ import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
-import { hasGeneration, snapshotGeneration } from '#db/storage/generations.ts';
+import {
+  addReceivedGeneration,
+  hasGeneration,
+  snapshotGeneration,
+} from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { type Job, startJob } from '#ipc/job.ts';
+import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { type Job, startJob, toJobError } from '#ipc/job.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import type { Membership } from '#raft/membership.ts';
@@ -140,9 +144,7 @@ export class SnapshotReceiver {
   ): void {
     if (result.kind === 'failed') {
       this.#options.log.error({ from, reason: result.reason }, 'receiving a snapshot failed');
-      transfer.release();
-      // A running validation may still create the generation.
-      void transfer.exited.then(() => this.#options.supervisor.removeLeftovers(false));
+      this.#discard(transfer);
       incoming.refuse(result.reason);
       return;
     }
@@ -164,10 +166,16 @@ export class SnapshotReceiver {
       incoming.complete();
       return;
     }
-    transfer.discard();
+    this.#discard(transfer);
     // Either the entries arrived meanwhile, or the sender was rejected.
     if (this.#options.raft.commitIndex >= offer.index) incoming.complete();
     else incoming.refuse('the snapshot was not installed');
+  }
+
+  #discard(transfer: ReceiveProcess): void {
+    transfer.release();
+    // The process claims the generation until it exits.
+    void transfer.exited.then(() => this.#options.supervisor.removeLeftovers(false));
   }
 
   /** The log holds all that follows the snapshot, so only the database changes. */
@@ -277,12 +285,6 @@ export class ReceiveProcess implements SnapshotSink {
     this.#fail(`the connection was closed: ${reason}`);
   }
 
-  /** Removes the generation, then stops the process. */
-  discard(): void {
-    const { calls, release } = this.#process;
-    calls.discard().then(release, release);
-  }
-
   /** Stops the process. A finished generation stays on disk. */
   release(): void {
     this.#process.release();
@@ -303,7 +305,19 @@ export class ReceiveProcess implements SnapshotSink {
     this.#writtenBytes += bytes.length;
     this.#options.incoming.acknowledge(bytes.length);
     if (this.#writtenBytes !== this.#options.offer.bytes) return;
-    this.#finish({ kind: 'complete', ...(await this.#process.calls.finish()) });
+    const checked = await this.#process.calls.finish();
+    if (!this.#finished) this.#finish(this.#addGeneration(checked));
+  }
+
+  #addGeneration(checked: ReceivedSnapshot): ReceiveResult {
+    const { directory, offer } = this.#options;
+    const generation = snapshotGeneration(offer.index, offer.term);
+    try {
+      addReceivedGeneration(directory, generation, systemFiles);
+      return { kind: 'complete', ...checked, generation };
+    } catch (error) {
+      return { kind: 'failed', reason: toJobError(error).message };
+    }
   }
 
   /** Fails the transfer if the process reports an error. `onLost` reports its exit. */

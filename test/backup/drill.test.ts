@@ -16,7 +16,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { commandEntry, effects, temporaryDirectory } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { ArchivedDatabase, cluster, dayMs } from './support.ts';
+import { ArchivedDatabase, cluster, dayMs, startSqlite } from './support.ts';
 
 const drill = async (
   t: TestContext,
@@ -32,6 +32,7 @@ const drill = async (
       identities: [],
       path: join(directory, 'restored.sqlite'),
       effects,
+      startSqlite,
       onProgress: () => undefined,
       hasSpaceFor: () => true,
       ...overrides,

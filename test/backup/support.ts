@@ -7,6 +7,8 @@ import { type ArchiveSource, SegmentWriter } from '#backup/archive/segments.ts';
 import { restoreDatabase } from '#backup/restore/replay.ts';
 import { planRestore, type RestoreTarget } from '#backup/restore/target.ts';
 import { type BackupProgress, type BackupTask, takeBackup } from '#backup/scheduled/take-backup.ts';
+import { SqliteJob, type StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
+import { createSqliteService } from '#backup/sqlite/sqlite-service.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { openDirectoryStore } from '#backup/store/directory-store.ts';
@@ -46,6 +48,23 @@ export const contentHashOf = (path: string): string => {
   return hashContent(engine, false).digest;
 };
 
+/** Runs the calls of SQLite jobs in this process, which is much faster than starting one. */
+export const startSqlite: StartSqliteJob = ({ directory }) => {
+  const service = createSqliteService(effects);
+  return new SqliteJob(directory, systemFiles, () => ({
+    calls: {
+      inspect: async (request) => service.inspect(request),
+      copy: (request) => service.copy(request),
+      verify: async (request) => service.verify(request),
+      startReplay: async (request) => service.startReplay(request),
+      apply: async (request) => service.apply(request),
+      finishReplay: async () => service.finishReplay(),
+      convert: async (request) => service.convert(request),
+    },
+    stop: async () => undefined,
+  }));
+};
+
 /** Restores in this process. `content` is computed from the resulting file. */
 export const restoreFrom = async (
   t: CleanupScope,
@@ -54,7 +73,7 @@ export const restoreFrom = async (
 ) => {
   const path = join(temporaryDirectory(t), 'restored.sqlite');
   const plan = await planRestore(source, await readCatalog(source.store, target.cluster), target);
-  const options = { ...source, path, effects, onProgress: () => undefined };
+  const options = { ...source, path, effects, startSqlite, onProgress: () => undefined };
   return { ...(await restoreDatabase(plan, options)), path, content: contentHashOf(path) };
 };
 
@@ -152,7 +171,7 @@ export class ArchivedDatabase {
       keep: { count: 1, periodMs: undefined },
       ...overrides,
     };
-    return takeBackup(task, store, { ...effects, clock: this.clock }, onProgress);
+    return takeBackup(task, store, { ...effects, clock: this.clock, startSqlite }, onProgress);
   }
 
   /** As `take`, and asserts that a backup is stored. */

@@ -1,6 +1,6 @@
 // Scheduled backups of a real database into real stores, with a simulated clock.
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
@@ -13,7 +13,7 @@ import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { convertedBytes, fileOf, stepsOf } from '#test/db/load/support.ts';
-import { ArchivedDatabase, cluster, dayMs, refusal } from './support.ts';
+import { ArchivedDatabase, cluster, dayMs, refusal, startSqlite } from './support.ts';
 
 test('a backup matches its manifest, and unchanged data is not stored again', async (t) => {
   const database = new ArchivedDatabase(t);
@@ -50,13 +50,9 @@ test('a backup matches its manifest, and unchanged data is not stored again', as
   assert.equal(second.content, database.contentHash());
   assert.match(second.name, /\.sqlite$/);
   assert.equal((await readManifest(store, second.name)).content, second.content);
+  await using job = startSqlite({ directory: join(directory, 'other') });
   await assert.rejects(
-    fetchChunks(
-      store.get(second.name),
-      await readManifest(store, first.name),
-      join(directory, 'other.sqlite'),
-      systemFiles,
-    ),
+    fetchChunks(store.get(second.name), await readManifest(store, first.name), job, systemFiles),
     refusal('backup_invalid', /longer|digest|bytes/),
   );
 });
@@ -142,16 +138,16 @@ test('a corrupt, truncated, oversized, mismatching or non-database backup is ref
   const { name } = await database.backUp();
   const manifest = await readManifest(store, name);
   const good = readFileSync(join(storePath, name));
-  const path = join(directory, 'fetched.sqlite');
-  const fetchBytes = (bytes: Buffer, overrides: object | undefined) => {
+  const path = join(directory, 'fetched');
+  const fetchBytes = async (bytes: Buffer, overrides: object | undefined) => {
     const chunks = async function* () {
       for (let at = 0; at < bytes.length; at += 1000) yield bytes.subarray(at, at + 1000);
     };
     const testManifest = overrides === undefined ? undefined : { ...manifest, ...overrides };
-    return fetchChunks(chunks(), testManifest, path, systemFiles);
+    await using job = startSqlite({ directory: path });
+    return await fetchChunks(chunks(), testManifest, job, systemFiles);
   };
   assert.equal((await fetchBytes(good, {})).digest, manifest.content);
-  rmSync(path);
   const damaged = Buffer.from(good);
   damaged.writeUInt8(damaged.readUInt8(3000) ^ 8, 3000);
   const cases: readonly (readonly [Buffer, object | undefined, RegExp])[] = [

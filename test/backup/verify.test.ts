@@ -10,7 +10,7 @@ import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { CodedError } from '#errors.ts';
 import { effects, temporaryDirectory } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
-import { ArchivedDatabase, dayMs, refusal } from './support.ts';
+import { ArchivedDatabase, dayMs, refusal, startSqlite } from './support.ts';
 
 /** Three backups, a day and two segments apart, and two segments after the last. */
 const withThreeBackups = async (t: TestContext) => {
@@ -40,7 +40,7 @@ const withThreeBackups = async (t: TestContext) => {
       },
     };
     const path = join(temporaryDirectory(t), 'restored.sqlite');
-    return { store, identities: [], path, effects, onProgress: () => undefined };
+    return { store, identities: [], path, effects, startSqlite, onProgress: () => undefined };
   };
   const expire = () => database.take({ intervalMs: dayMs, keep: { count: 1, periodMs: 1 } });
   const catalog = await readCatalog(database.store);

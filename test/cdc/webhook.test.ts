@@ -56,7 +56,7 @@ const startSender = (
     settings,
     highWater: 0,
     signal: cancellation.signal,
-    read: (after, bytesMax) => reader?.read({ after, bytesMax }),
+    read: async (after, bytesMax) => reader?.read({ after, bytesMax }),
     post: (body) => client.post(body),
     wait: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
     onState: (state) => states.push(state),

@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
+import { addReceivedGeneration } from '#db/storage/generations.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -31,6 +32,7 @@ const effects = { files, random: cryptoRandom, clock: systemClock };
 const receiver = IncomingSnapshot.open({ dataDirectory: directory, offer, cluster, files });
 receiver.write(readFileSync(snapshotPath));
 const { generation } = await receiver.finish();
+addReceivedGeneration(directory, generation, files);
 
 const log = new SegmentedLog(
   { directory: join(directory, 'raft'), segmentBytes: 1 << 20, recentBytesMax: 0 },

@@ -1,10 +1,10 @@
 // The process that runs one restore drill, at the lowest priority. When its IPC channel closes, it
 // removes its files and exits.
 import { join } from 'node:path';
+import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
 import { hasDiskSpace } from '#db/snapshot/snapshot-file.ts';
-import { setTempDirectory } from '#db/sqlite/connection.ts';
 import { systemEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
 import { lowerPriority } from '#io/proc.ts';
@@ -36,12 +36,12 @@ const run = async ({ task, store: settings, directory }: DrillRequest): Promise<
   cleanUp.defer(() => store.close());
   files.createDirectory(directory);
   cleanUp.defer(() => removeAll(directory, files));
-  setTempDirectory(directory);
   return await runDrill(task, {
     store,
     identities,
     path: join(directory, 'restored.sqlite'),
     effects: systemEffects,
+    startSqlite: confinedSqlite(cancellation.signal),
     hasSpaceFor: (bytes) => hasDiskSpace(directory, bytes, files, reserveShare),
     onProgress: () => cancellation.signal.throwIfAborted(),
   });

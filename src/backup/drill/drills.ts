@@ -24,7 +24,7 @@ const tickMs = 250;
 const settleMs = 5 * 60_000;
 /** A drill that takes longer fails. It restores twice, so it gets twice the time of a backup. */
 const drillMsMax = 24 * 3_600_000;
-/** A cancelled drill is killed after this long, because a replay does not notice. */
+/** A cancelled drill is killed after this long. */
 const cleanUpMs = 2000;
 /** After two new backups a drill replays nothing older, so a third would not help. */
 const repairsMax = 2;

@@ -1,19 +1,19 @@
-// The process that fetches, replays and verifies backups, so that neither a node nor a command
-// opens an untrusted file. When its IPC channel closes, it removes its files and exits.
+// The process that fetches backups and drives the SQLite jobs that replay and verify them. When its
+// IPC channel closes, it removes its files and exits.
 
-import { basename, dirname } from 'node:path';
+import { basename } from 'node:path';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts';
+import { confinedSqlite, type SqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
-import { newBackupPath, removeBackupFile } from '#db/backup/backup-path.ts';
-import { Upload } from '#db/load/upload.ts';
-import { setTempDirectory } from '#db/sqlite/connection.ts';
+import { newBackupPath } from '#db/backup/backup-path.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openStream } from '#io/file-streams.ts';
+import { openUnlinked, type UnlinkedFile } from '#io/large-file.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { type ChunkRange, readRange, serveJob, toJobError } from '#ipc/job.ts';
 import {
@@ -61,7 +61,8 @@ export interface FetchEvents {
 
 const { files } = systemEffects;
 const cancellation = new AbortController();
-let upload: Upload | undefined;
+const startSqlite = confinedSqlite(cancellation.signal);
+let prepared: UnlinkedFile | undefined;
 let work: Promise<unknown> | undefined;
 
 /** Runs `use` on a store. If it fails, the error says what the store can restore. */
@@ -70,19 +71,23 @@ const withStore = async <Value>(
   path: string,
   use: (catalog: Catalog, options: ReplayOptions) => Promise<Value>,
 ): Promise<Value> => {
-  setTempDirectory(dirname(path));
   const identities = readIdentities(settings.identityFile, files);
   const store = await openStore(settings, files, cancellation.signal);
   const onProgress = (progress: RestoreProgress): void => {
     cancellation.signal.throwIfAborted();
     parent.progress(progress);
-    // A replay does not yield to the event loop between batches.
-    channel.flush();
   };
   let catalog: Catalog | undefined;
   try {
     catalog = await readCatalog(store, target.cluster);
-    return await use(catalog, { store, identities, path, effects: systemEffects, onProgress });
+    return await use(catalog, {
+      store,
+      identities,
+      path,
+      effects: systemEffects,
+      startSqlite,
+      onProgress,
+    });
   } catch (thrown) {
     if (catalog === undefined) throw thrown;
     const { code, message, details } = toJobError(thrown);
@@ -108,34 +113,32 @@ const verify = (path: string, origin: StoreOrigin): Promise<void> =>
     if (faults > 0) throw new CodedError('backup_invalid', 'the store failed verification');
   });
 
-const fetchToFile = async (
+/** Gives a job its database. `path` is an unused name outside the job's directory. */
+const fetchFor = async (
+  job: SqliteJob,
   origin: BackupOrigin,
   path: string,
 ): Promise<Omit<RestoreFileInfo, 'bytes' | 'digest'>> => {
   if (origin.kind === 'file') {
     await requireCompleteFile(origin.path);
     const { stream } = await openStream(origin.path);
-    const { rows, digest } = await fetchChunks(stream, undefined, path, files);
+    const { rows, digest } = await fetchChunks(stream, undefined, job, files);
     return { name: basename(origin.path), rows, content: digest };
   }
   const { name, index, rows, digest, otherEngines } = await restoreTo(path, origin);
+  files.rename(path, job.path);
   return { name, index, rows, content: digest, otherEngines };
 };
 
 /** Fetches the backup and builds the database file to replicate. */
 const prepareFile = async (directory: string, origin: BackupOrigin): Promise<RestoreFileInfo> => {
   const path = newBackupPath({ dataDirectory: directory, ...systemEffects });
-  const content = await fetchToFile(origin, path);
-  try {
-    upload = new Upload({ dataDirectory: directory, ...systemEffects });
-    const { stream } = await openStream(path);
-    for await (const chunk of stream) upload.write(chunk as Buffer);
-    const { bytes, digest } = await upload.build(Date.now());
-    return { ...content, bytes, digest };
-  } finally {
-    // A foreign database may be in WAL mode and leave auxiliary files.
-    removeBackupFile(path, files);
-  }
+  await using job = startSqlite({ directory: `${path}.convert` });
+  const content = await fetchFor(job, origin, path);
+  const digest = await job.calls.convert(job.path);
+  await job.moveResult(path);
+  prepared = openUnlinked(path, files);
+  return { ...content, bytes: prepared.bytes, digest };
 };
 
 /** Lets the process wait for `promise` before it exits. */
@@ -162,7 +165,7 @@ const service = {
   /** For a node: prepares the file that `read` returns. */
   fetch: ({ directory, origin }: { directory: string; origin: BackupOrigin }) =>
     track(prepareFile(directory, origin)),
-  read: (range: ChunkRange) => readRange(upload, range),
+  read: (range: ChunkRange) => readRange(prepared, range),
 
   /** For commands. `path` is an unused name in a private directory. */
   restore: ({ path, origin }: { path: string; origin: StoreOrigin }) =>
@@ -176,6 +179,6 @@ lowerPriority();
 const channel = serveJob(service, async () => {
   cancellation.abort();
   await work?.catch(() => undefined);
-  upload?.close();
+  prepared?.close();
 });
 const parent = channel.notifier<FetchEvents>();

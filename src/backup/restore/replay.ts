@@ -1,26 +1,20 @@
-// Rebuilds a database from a backup and the archived entries after it. The entries go through the
-// server's own writer, whose rules keep SQL away from other files.
+// Rebuilds a database from a backup and the archived entries after it. This process downloads and
+// decrypts them, and a SQLite job opens and applies them.
 import { type ArchiveSource, readEntries } from '#backup/archive/segments.ts';
 import { fetchChunks } from '#backup/fetch-backup.ts';
+import type { StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { type Manifest, readManifest } from '#backup/store/object-names.ts';
-import { type FileContent, positionIn, verifyBackupFile } from '#db/backup/backup-state.ts';
-import { dropInternalTables } from '#db/load/convert-file.ts';
-import { checkSchema } from '#db/snapshot/check-schema.ts';
-import { openEngine } from '#db/sqlite/connection.ts';
-import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
-import { currentDatabaseFiles, prepareDatabaseFiles } from '#db/storage/database-files.ts';
-import type { Position } from '#db/storage/position.ts';
-import { openWriter } from '#db/writer/open-writer.ts';
-import type { AppliedBatch } from '#db/writer/writer.ts';
+import type { FileContent } from '#db/backup/backup-state.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { removeAll } from '#io/file-system.ts';
-import { checkEntry } from './check-entry.ts';
+import type { Entry } from '#raft/types.ts';
 import { isListed, planRestore, type RestorePlan, type RestoreTarget } from './target.ts';
 
 /** Bounds the memory of a transaction, and the time between reports of progress. */
 const batchEntriesMax = 4096;
+/** A batch ends once it has this size, because it is sent in one message. */
+const batchBytesMax = 8 * 1024 * 1024;
 
 /** `done` of `total` bytes have been downloaded, or entries replayed. */
 export interface RestoreProgress {
@@ -33,6 +27,7 @@ export interface ReplayOptions extends ArchiveSource {
   /** Where to write the database. Its directory also holds the files of the replay. */
   readonly path: string;
   readonly effects: NodeEffects;
+  readonly startSqlite: StartSqliteJob;
   readonly onProgress: (progress: RestoreProgress) => void;
 }
 
@@ -91,91 +86,64 @@ export const restoreDatabase = async (
   plan: RestorePlan,
   options: ReplayOptions,
 ): Promise<RestoredDatabase> => {
-  const { path, effects } = options;
-  const { files } = effects;
+  const { store, identities, path, effects, onProgress } = options;
+  const { run, lastIndex } = plan;
   const { name, index } = plan.backup;
-  const dataDirectory = `${path}.replay`;
-  using cleanUp = new DisposableStack();
-  files.createDirectory(dataDirectory);
-  cleanUp.defer(() => removeAll(dataDirectory, files));
-  const manifest = await readManifest(options.store, name);
-  await fetchBase(manifest, prepareDatabaseFiles(dataDirectory, effects).database, options);
-  const replays = plan.lastIndex > index;
-  const otherEngines = replays ? await replay(plan, dataDirectory, options) : [];
-  // A load or a vacuum has made another file current.
-  const { database } = currentDatabaseFiles(dataDirectory, files);
-  const position = readPosition(database);
-  dropInternalTables(database, true);
-  files.rename(database, path);
-  const { digest, rows } = replays
-    ? verifyBackupFile(path, true)
-    : { digest: manifest.content, rows: manifest.rows };
-  return { name, index: position.index, timeMs: position.timeMs, digest, rows, otherEngines };
-};
-
-const readPosition = (path: string): Position => {
-  using engine = openEngine(path, { readonly: true });
-  return positionIn(engine);
-};
-
-/** Downloads a backup, and checks it as a node checks a snapshot. */
-const fetchBase = async (manifest: Manifest, path: string, options: ReplayOptions) => {
-  const { store, identities, effects, onProgress } = options;
-  async function* download(): AsyncGenerator<Buffer> {
-    let done = 0;
-    for await (const chunk of store.get(manifest.name)) {
-      done += chunk.length;
-      onProgress({ phase: 'downloading', done, total: manifest.bytes });
-      yield chunk;
+  const manifest = await readManifest(store, name);
+  await using job = options.startSqlite({ directory: `${path}.replay` });
+  let content = await fetchChunks(
+    download(manifest, options),
+    manifest,
+    job,
+    effects.files,
+    identities,
+  );
+  await job.calls.startReplay({ path: job.path, name, index });
+  let done = 0;
+  for await (const entries of readEntries(options, run.segments, index, lastIndex)) {
+    for (const batch of batchesOf(entries)) {
+      await job.calls.apply(batch);
+      done += batch.length;
+      onProgress({ phase: 'replaying', done, total: lastIndex - index });
     }
   }
-  effects.files.remove(path);
-  await fetchChunks(download(), manifest, path, effects.files, identities);
-  const invalid = (reason: string): CodedError =>
-    new CodedError('backup_invalid', `the backup ${manifest.name} is refused: ${reason}`, {
-      hint: 'If the database uses extensions, name them with --config.',
-    });
-  using engine = openEngine(path, { readonly: true });
-  applySettings(engine, readerSettings);
-  checkSchema(engine, invalid, true);
-  if (positionIn(engine).index !== manifest.index) throw invalid('it ends at another entry');
+  const end = await job.calls.finishReplay();
+  if (lastIndex > index) {
+    content = await job.calls.verify({ path: job.path, isPrivateCopy: true, author: 'unknown' });
+  }
+  await job.moveResult(path);
+  const { digest, rows } = content;
+  return {
+    name,
+    index: end.index,
+    timeMs: end.timeMs,
+    digest,
+    rows,
+    otherEngines: end.otherEngines,
+  };
 };
 
-/** Returns `RestoredDatabase.otherEngines`. */
-const replay = async (
-  { run, backup, lastIndex }: RestorePlan,
-  dataDirectory: string,
-  options: ReplayOptions,
-): Promise<readonly string[]> => {
-  const otherEngines = new Set<string>();
-  const writer = openWriter({ dataDirectory, isRestoring: true, ...options.effects });
-  using cleanUp = new DisposableStack();
-  cleanUp.defer(() => writer.close());
-  for await (const entries of readEntries(options, run.segments, backup.index, lastIndex)) {
-    for (const entry of entries) checkEntry(entry);
-    for (let at = 0; at < entries.length; at += batchEntriesMax) {
-      const batch = writer.apply(
-        entries.slice(at, at + batchEntriesMax).map((entry) => ({ ...entry, render: 0 })),
-      );
-      requireSameOutcomes(batch);
-      for (const engine of batch.otherEngines) otherEngines.add(engine);
-      if (batch.replaced) writer.reap();
-      writer.maintain();
-      const [done, total] = [batch.appliedIndex - backup.index, lastIndex - backup.index];
-      options.onProgress({ phase: 'replaying', done, total });
-    }
+async function* download(
+  { name, bytes }: Manifest,
+  { store, onProgress }: ReplayOptions,
+): AsyncGenerator<Buffer> {
+  let done = 0;
+  for await (const chunk of store.get(name)) {
+    done += chunk.length;
+    onProgress({ phase: 'downloading', done, total: bytes });
+    yield chunk;
   }
-  return [...otherEngines];
-};
+}
 
-const requireSameOutcomes = ({ mismatches: [index], blocked }: AppliedBatch): void => {
-  if (index !== undefined) {
-    throw new CodedError('backup_invalid', `entry ${index} has another outcome than it had`, {
-      hint: `Restore with --before ${index}, or from a later backup.`,
-    });
+function* batchesOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
+  const batch: Entry[] = [];
+  let bytes = 0;
+  for (const entry of entries) {
+    batch.push(entry);
+    bytes += entry.data.length;
+    if (batch.length < batchEntriesMax && bytes < batchBytesMax) continue;
+    yield batch.splice(0);
+    bytes = 0;
   }
-  if (blocked === undefined) return;
-  throw new CodedError('backup_invalid', `entry ${blocked.index} ${blocked.reason}`, {
-    hint: `Restore with that version, on the cluster's kind of machine and with its extensions (--config), or with --before ${blocked.index}.`,
-  });
-};
+  if (batch.length > 0) yield batch;
+}

@@ -2,6 +2,7 @@
 // removes its files and exits.
 
 import { requireMounted } from '#backup/lineage/predecessor.ts';
+import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -28,7 +29,8 @@ const run = async ({ task, store: settings }: BackupRequest): Promise<BackupRun>
   const store = await openStore(settings, systemEffects.files, cancellation.signal);
   try {
     if (task.record !== undefined && settings.kind === 'directory') await requireMounted(store);
-    return await takeBackup({ ...task, recipients }, store, systemEffects, node.progress);
+    const effects = { ...systemEffects, startSqlite: confinedSqlite(cancellation.signal) };
+    return await takeBackup({ ...task, recipients }, store, effects, node.progress);
   } finally {
     store.close();
   }

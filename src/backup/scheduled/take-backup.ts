@@ -6,6 +6,8 @@ import { encrypt } from '#backup/encryption.ts';
 import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
 import { type ArchiveIdentity, updateRecords } from '#backup/lineage/records.ts';
 import { expiredInLineage } from '#backup/lineage/retention.ts';
+import type { StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
+import type { DatabaseState } from '#backup/sqlite/sqlite-service.ts';
 import { type BackupStore, type UploadSource, writeObject } from '#backup/store/backup-store.ts';
 import { type Catalog, ofClusters, type Retention, readCatalog } from '#backup/store/catalog.ts';
 import {
@@ -18,15 +20,10 @@ import {
 } from '#backup/store/object-names.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
-import { type CreatedBackup, createBackup } from '#db/backup/create-backup.ts';
-import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
-import { lastLoadId } from '#db/load/load-store.ts';
-import { hashContent } from '#db/reader/content-hash.ts';
-import type { Engine } from '#db/sqlite/connection.ts';
-import { PositionStore } from '#db/storage/position.ts';
-import { invariant } from '#invariant.ts';
+import { generationsDirectory } from '#db/storage/database-files.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
+import { openUnlinked } from '#io/large-file.ts';
 
 /** The source and options of a backup. */
 export interface BackupTask extends ArchiveIdentity {
@@ -76,18 +73,12 @@ export interface BackupRun {
   readonly pruneError: string;
 }
 
-/** What is known of a backup before it is copied. */
-type BackupState = Omit<Manifest, 'databaseBytes' | 'bytes' | 'sha256'>;
-
-/** Cancels the copy. */
-class NotNeeded extends Error {
-  readonly result: BackupResult;
-
-  constructor(result: BackupResult) {
-    super(result.kind);
-    this.result = result;
-  }
+interface BackupEffects extends NodeEffects {
+  readonly startSqlite: StartSqliteJob;
 }
+
+/** What is known of a backup before it is compressed. */
+type BackupState = Omit<Manifest, 'databaseBytes' | 'bytes' | 'sha256'>;
 
 async function* readChunks(file: UploadSource): AsyncGenerator<Buffer> {
   const chunkBytes = 1024 * 1024;
@@ -103,14 +94,14 @@ async function* readChunks(file: UploadSource): AsyncGenerator<Buffer> {
 class BackupTaker {
   readonly #task: BackupTask;
   readonly #store: BackupStore;
-  readonly #effects: NodeEffects;
+  readonly #effects: BackupEffects;
   readonly #onProgress: (progress: BackupProgress) => void;
   #createdMs = 0;
 
   constructor(
     task: BackupTask,
     store: BackupStore,
-    effects: NodeEffects,
+    effects: BackupEffects,
     onProgress: (progress: BackupProgress) => void,
   ) {
     this.#task = task;
@@ -123,10 +114,7 @@ class BackupTaker {
     const store = this.#store;
     const id = shortClusterId(this.#task.cluster);
     this.#reportPhase('checking');
-    const result = await this.#take(await readCatalog(store), id).catch((error: unknown) => {
-      if (error instanceof NotNeeded) return error.result;
-      throw error;
-    });
+    const result = await this.#take(await readCatalog(store), id);
     this.#reportPhase('pruning');
     const all = await readCatalog(store);
     const { fork } = await updateRecords(store, all, this.#task);
@@ -143,20 +131,25 @@ class BackupTaker {
 
   async #take(all: Catalog, id: string): Promise<BackupResult> {
     const catalog = ofClusters(all, [id]);
-    const { vacuum, compress } = this.#task;
+    const { directory: dataDirectory, vacuum, compress } = this.#task;
+    const { files, clock, startSqlite } = this.#effects;
+    const path = newBackupPath(this.#source);
+    const reads = generationsDirectory(dataDirectory);
+    await using job = startSqlite({ directory: `${path}.copy`, reads });
     const newest = catalog.backups.at(-1);
     const last = newest && (await tryReadManifest(this.#store, newest.name));
+    const unneeded = last && this.#unneeded(await job.calls.inspect(dataDirectory), catalog, last);
+    if (unneeded !== undefined) return unneeded;
     const firstElapsedMs = last === undefined ? await this.#predecessorElapsedMs(all) : 0;
-    let state: BackupState | undefined;
-    const inspect = (snapshot: Engine): void => {
-      if (last !== undefined) this.#cancelUnlessNeeded(snapshot, catalog, last);
-      this.#reportPhase('copying');
-      state = this.#describe(snapshot, last, firstElapsedMs);
-    };
-    const backup: CreatedBackup = await createBackup(this.#source, vacuum, inspect, true);
-    invariant(state !== undefined, 'a copy is inspected');
-    const { files } = this.#effects;
-    const file = await prepareForUpload(backup, compress, newBackupPath(this.#source), files);
+    this.#reportPhase('copying');
+    const startMs = clock.wallMs();
+    const copy = await job.calls.copy({ dataDirectory, path: job.path, vacuum });
+    // Retention goes by this time, so the job cannot choose it freely.
+    this.#createdMs = Math.floor(Math.min(Math.max(copy.openedMs, startMs), clock.wallMs()));
+    const state = this.#describe(copy, last, firstElapsedMs);
+    await job.moveResult(path);
+    const backup = openUnlinked(path, files);
+    const file = await prepareForUpload(backup, compress, path, files);
     try {
       const { bytes, sha256 } = file;
       return await this.#send(file, { ...state, databaseBytes: backup.bytes, bytes, sha256 });
@@ -172,43 +165,41 @@ class BackupTaker {
     return (newest && (await tryReadManifest(this.#store, newest.name)))?.elapsedMs ?? 0;
   }
 
-  #cancelUnlessNeeded(snapshot: Engine, { runs }: Catalog, last: Manifest): void {
+  /** The result if no backup is needed. */
+  #unneeded(state: DatabaseState, { runs }: Catalog, last: Manifest): BackupResult | undefined {
     const { timeline, recipients, intervalMs, insufficient } = this.#task;
-    const store = new PositionStore(snapshot);
     const base = runs.findLast((run) => run.timeline === timeline)?.backups.at(-1);
     // A replay should not have to cross any of these changes. The old keys may have been lost.
     const isUsable =
       base?.name === last.name &&
       last.name !== insufficient &&
-      last.load === lastLoadId(store) &&
-      last.engine === ownEngine().id &&
+      last.load === state.load &&
+      last.engine === state.engine &&
       String(last.recipients) === String(recipients);
-    if (!isUsable) return;
+    if (!isUsable) return undefined;
     const lastMs = base.createdMs;
     if (timeUntilDueMs(lastMs, intervalMs, this.#effects.clock.wallMs()) > 0) {
-      throw new NotNeeded({ kind: 'early', lastMs });
+      return { kind: 'early', lastMs };
     }
-    if (store.read().clusterTimeMs === last.clusterTimeMs) {
-      throw new NotNeeded({ kind: 'unchanged', lastMs });
-    }
+    return state.clusterTimeMs === last.clusterTimeMs ? { kind: 'unchanged', lastMs } : undefined;
   }
 
-  #describe(snapshot: Engine, last: Manifest | undefined, firstElapsedMs: number): BackupState {
+  #describe(
+    copy: DatabaseState & Pick<Manifest, 'content' | 'rows'>,
+    last: Manifest | undefined,
+    firstElapsedMs: number,
+  ): BackupState {
     const { cluster, timeline, node, compress } = this.#task;
-    const store = new PositionStore(snapshot);
-    const { index, term, clusterTimeMs } = store.read();
-    // After the snapshot was opened, so that the backup has no write that is later.
-    const createdMs = Math.floor(this.#effects.clock.wallMs());
-    this.#createdMs = createdMs;
+    const { engine, load, index, term, clusterTimeMs, content, rows } = copy;
+    const createdMs = this.#createdMs;
     const stem = formatBackupName({ createdMs, cluster: shortClusterId(cluster), timeline, index });
-    const { digest: content, rows } = hashContent(snapshot, false);
     return {
       format: manifestFormat,
       name: compress ? `${stem}.gz` : stem,
       cluster,
       node,
-      engine: ownEngine().id,
-      load: lastLoadId(store),
+      engine,
+      load,
       index,
       term,
       clusterTimeMs,
@@ -268,10 +259,9 @@ class BackupTaker {
       for await (const _chunk of verifyChunks(chunks, manifest));
       return;
     }
-    const path = newBackupPath(this.#source);
-    const { files } = this.#effects;
-    await fetchChunks(chunks, manifest, path, files, [], 'own');
-    files.remove(path);
+    const { files, startSqlite } = this.#effects;
+    await using job = startSqlite({ directory: newBackupPath(this.#source) });
+    await fetchChunks(chunks, manifest, job, files, [], 'own');
   }
 }
 
@@ -279,6 +269,6 @@ class BackupTaker {
 export const takeBackup = (
   task: BackupTask,
   store: BackupStore,
-  effects: NodeEffects,
+  effects: BackupEffects,
   onProgress: (progress: BackupProgress) => void,
 ): Promise<BackupRun> => new BackupTaker(task, store, effects, onProgress).run();

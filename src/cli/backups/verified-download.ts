@@ -2,7 +2,9 @@
 
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { type FetchedContent, fetchChunks, verifyInPlace } from '#backup/fetch-backup.ts';
+import { fetchChunks } from '#backup/fetch-backup.ts';
+import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
+import type { FileContent } from '#db/backup/backup-state.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { removeAll, systemErrorCode, systemFiles } from '#io/file-system.ts';
@@ -30,12 +32,14 @@ const isGzipFile = (path: string): boolean => {
 export const withUncompressed = <Value>(
   file: string,
   identities: readonly string[],
-  work: (path: string, content: FetchedContent) => Promise<Value>,
+  work: (path: string, content: FileContent) => Promise<Value>,
 ): Promise<Value> =>
   withTemporaryFile(async (path) => {
+    await using job = confinedSqlite()({ directory: `${path}.verify` });
     const { stream } = await openStream(resolve(file));
-    const content = await fetchChunks(stream, undefined, path, systemFiles, identities);
-    return work(path, content);
+    const content = await fetchChunks(stream, undefined, job, systemFiles, identities);
+    await job.moveResult(path);
+    return await work(path, content);
   });
 
 /**
@@ -43,10 +47,16 @@ export const withUncompressed = <Value>(
  *
  * @throws CodedError `backup_invalid`
  */
-export const verifyBackupFile = (file: string): Promise<Pick<FetchedContent, 'rows' | 'digest'>> =>
+export const verifyBackupFile = (file: string): Promise<FileContent> =>
   isGzipFile(file)
     ? withUncompressed(file, [], (_path, content) => Promise.resolve(content))
-    : Promise.resolve().then(() => verifyInPlace(resolve(file)));
+    : verifyInPlace(resolve(file));
+
+const verifyInPlace = (path: string): Promise<FileContent> =>
+  withTemporaryFile(async (directory) => {
+    await using job = confinedSqlite()({ directory, reads: path });
+    return await job.calls.verify({ path, isPrivateCopy: false, author: 'unknown' });
+  });
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 

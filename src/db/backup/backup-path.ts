@@ -10,22 +10,21 @@ export interface BackupSource {
   readonly dataDirectory: string;
   readonly files: FileSystem;
   readonly random: Random;
-  /** Prefix of the temporary files, by which they are removed if the process is killed. */
-  readonly prefix?: string;
+  /** For temporary files. By default the directory of all backups. */
+  readonly directory?: string;
 }
 
 const nameBytes = 12;
 
-/** A new, unique path for a temporary file. */
+/** A new, unique path for a temporary file or directory. */
 export const newBackupPath = ({
   dataDirectory,
   files,
   random,
-  prefix = '',
+  directory = backupsDirectory(dataDirectory),
 }: BackupSource): string => {
-  const directory = backupsDirectory(dataDirectory);
   ensureDirectory(directory, files);
-  return join(directory, `${prefix}${Buffer.from(random.bytes(nameBytes)).toString('hex')}.sqlite`);
+  return join(directory, `${Buffer.from(random.bytes(nameBytes)).toString('hex')}.sqlite`);
 };
 
 /** Removes a database file with its WAL, WAL index and journal. */

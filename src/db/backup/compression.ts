@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { constants, createGunzip, createGzip } from 'node:zlib';
 import type { FileSystem } from '#io/file-system.ts';
-import type { CreatedBackup } from './create-backup.ts';
+import type { UnlinkedFile } from '#io/large-file.ts';
 
 const gzipChunkBytes = 256 * 1024;
 
@@ -62,12 +62,12 @@ export async function* gunzipChunks(chunks: AsyncIterable<Buffer>): AsyncGenerat
 const chunkBytes = 1024 * 1024;
 
 /** A backup ready for upload. It allows random access, so a failed part can be sent again. */
-export interface UploadableBackup extends CreatedBackup {
+export interface UploadableBackup extends UnlinkedFile {
   /** Hexadecimal. */
   readonly sha256: string;
 }
 
-const createChunkReader = (backup: CreatedBackup): (() => Buffer | undefined) => {
+const createChunkReader = (backup: UnlinkedFile): (() => Buffer | undefined) => {
   let at = 0;
   return () => {
     const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, backup.bytes - at));
@@ -109,7 +109,7 @@ export const spool = async (
   };
 };
 
-async function* gzipBackup(backup: CreatedBackup): AsyncGenerator<Buffer> {
+async function* gzipBackup(backup: UnlinkedFile): AsyncGenerator<Buffer> {
   const gzip = gzipChunks(createChunkReader(backup));
   try {
     for (let chunk = await gzip.next(); chunk !== undefined; chunk = await gzip.next()) yield chunk;
@@ -124,7 +124,7 @@ async function* gzipBackup(backup: CreatedBackup): AsyncGenerator<Buffer> {
  * @param path an unused name for a temporary file
  */
 export const prepareForUpload = async (
-  backup: CreatedBackup,
+  backup: UnlinkedFile,
   compress: boolean,
   path: string,
   files: FileSystem,

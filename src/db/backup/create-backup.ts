@@ -6,19 +6,10 @@ import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { damageAdvice } from '#db/sqlite/damage.ts';
 import { configurationKey } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
-import type { OpenFile } from '#io/file-system.ts';
-import { dropFile } from '#io/large-file.ts';
+import { openUnlinked, type UnlinkedFile } from '#io/large-file.ts';
 import { openBackupCopy } from './backup-copy.ts';
 import { type BackupSource, newBackupPath, removeBackupFile } from './backup-path.ts';
 import { compactReplica } from './compact-copy.ts';
-
-/** An unlinked backup file, which disappears when it is closed or the process exits. */
-export interface CreatedBackup {
-  readonly bytes: number;
-  /** Reads from `position` and returns the number of bytes read. */
-  read(into: Uint8Array, position: number): number;
-  close(): void;
-}
 
 /** The free space required, in multiples of the database's size. */
 const [plainSpaceFactor, vacuumSpaceFactor] = [1, 2];
@@ -51,45 +42,45 @@ const requireIntact = (engine: Engine): void => {
 };
 
 /**
- * Creates a backup of the committed state.
+ * Writes a backup of the committed state to the new file `path`. The caller removes it on failure.
  *
  * @param inspect runs before the copy, in the same read transaction; it may throw to cancel
  * @param forReplay keep the internal state that is needed to apply later log entries
  * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed` for a corrupt
  *   database; SQLite and file system errors
  */
+export const writeBackup = async (
+  source: BackupSource,
+  path: string,
+  vacuum: boolean,
+  inspect?: (snapshot: Engine) => void,
+  forReplay = false,
+): Promise<void> => {
+  const copyPath = vacuum ? `${path}.copy` : path;
+  try {
+    const spaceFactor = vacuum ? vacuumSpaceFactor : plainSpaceFactor;
+    using engine = await openBackupCopy(source, copyPath, spaceFactor, inspect);
+    if (forReplay) eraseConfiguration(engine);
+    else dropInternalTables(engine);
+    if (vacuum) compactReplica(engine, path);
+    else requireIntact(engine);
+  } finally {
+    if (vacuum) removeBackupFile(copyPath, source.files);
+  }
+};
+
+/** As {@link writeBackup}, to a temporary file. */
 export const createBackup = async (
   source: BackupSource,
   vacuum: boolean,
   inspect?: (snapshot: Engine) => void,
   forReplay = false,
-): Promise<CreatedBackup> => {
-  const copyPath = newBackupPath(source);
-  const resultPath = vacuum ? newBackupPath(source) : copyPath;
-  const { files } = source;
-  let file: OpenFile;
+): Promise<UnlinkedFile> => {
+  const path = newBackupPath(source);
   try {
-    const engine = await openBackupCopy(
-      source,
-      copyPath,
-      vacuum ? vacuumSpaceFactor : plainSpaceFactor,
-      inspect,
-    );
-    try {
-      if (forReplay) eraseConfiguration(engine);
-      else dropInternalTables(engine);
-      if (vacuum) compactReplica(engine, resultPath);
-      else requireIntact(engine);
-    } finally {
-      engine.close();
-    }
-    file = files.open(resultPath, 'write');
+    await writeBackup(source, path, vacuum, inspect, forReplay);
+    return openUnlinked(path, source.files);
   } finally {
-    for (const path of new Set([copyPath, resultPath])) removeBackupFile(path, files);
+    removeBackupFile(path, source.files);
   }
-  return {
-    bytes: file.status().bytes,
-    read: (into, position) => file.read(into, position),
-    close: () => dropFile(file),
-  };
 };

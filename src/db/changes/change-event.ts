@@ -39,9 +39,6 @@ export const gapEvent = (from: number, reason: GapReason): ChangeEvent => ({
   images: '',
 });
 
-/** Checks the operation, because '' is a valid table name. */
-export const isGap = ({ head }: ChangeEvent): boolean => head.startsWith('"op":"GAP"');
-
 const formatValue = (value: SqlValue): string => {
   if (value === null) return 'null';
   if (typeof value === 'bigint') return String(value);

@@ -42,7 +42,7 @@ export interface BuiltFile extends ConvertedFile {
  * Free space that a load needs, in multiples of its size: the converted file, its chunks in the log
  * and in the old database, and the new database. The input is removed before those are written.
  */
-const copiesOnDisk = 4;
+export const copiesOnDisk = 4;
 
 const chunkBytes = 1024 * 1024;
 const seedBytes = 16;

@@ -7,13 +7,11 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { constants, createZstdDecompress } from 'node:zlib';
 import {
-  addGeneration,
   claimPath,
   clearDirectory,
   databaseName,
   ensureEmptyDirectory,
   incomingDirectory,
-  removeGeneration,
   snapshotGeneration,
 } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
@@ -36,7 +34,7 @@ export interface ReceiveSnapshotOptions {
   readonly files: FileSystem;
 }
 
-/** A validated snapshot, stored as a generation that is not current yet. */
+/** A validated snapshot, and the name of the generation that it becomes. */
 export interface ReceivedSnapshot extends CheckedSnapshot {
   readonly generation: string;
 }
@@ -81,7 +79,7 @@ export class IncomingSnapshot {
   }
 
   /**
-   * Validates the complete snapshot and stores it durably as a generation.
+   * Validates the complete snapshot and stores it durably, for `addReceivedGeneration`.
    *
    * @throws CodedError `bad_request` with the reason, after removing the files
    */
@@ -99,7 +97,6 @@ export class IncomingSnapshot {
       await this.#decompress(database);
       const checked = checkSnapshot(database, { index, term, cluster }, files);
       files.syncDirectory(dirname(database));
-      addGeneration(dataDirectory, dirname(database), generation, files);
       return { ...checked, generation };
     } catch (error) {
       this.clear();
@@ -107,14 +104,7 @@ export class IncomingSnapshot {
     }
   }
 
-  /** Removes the generation that `finish` created. */
-  discard(): void {
-    const { dataDirectory, offer, files } = this.#options;
-    removeGeneration(dataDirectory, snapshotGeneration(offer.index, offer.term), files);
-    this.clear();
-  }
-
-  /** Removes the temporary files and the claim. A finished generation stays. */
+  /** Removes the temporary files and the claim. A generation that was added stays. */
   clear(): void {
     clearDirectory(incomingDirectory(this.#options.dataDirectory), this.#options.files);
   }

@@ -5,7 +5,13 @@
 import { basename, dirname, join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
-import { type FileSystem, isDiskFull, removeAll, systemErrorCode } from '#io/file-system.ts';
+import {
+  type FileSystem,
+  isDiskFull,
+  isOrdinaryFile,
+  removeAll,
+  systemErrorCode,
+} from '#io/file-system.ts';
 import type { FileEffects } from '#io/write-file-atomically.ts';
 import {
   ensureDirectory,
@@ -72,7 +78,7 @@ export const hasGeneration = (
   files.status(join(generationsDirectory(dataDirectory), generation, databaseName)) !== undefined;
 
 /** Renames a validated, synced directory to a generation, without making it current. */
-export const addGeneration = (
+const addGeneration = (
   dataDirectory: string,
   from: string,
   generation: string,
@@ -83,6 +89,29 @@ export const addGeneration = (
   files.rename(from, join(directory, generation));
   files.syncDirectory(directory);
   files.syncDirectory(dirname(from));
+};
+
+/**
+ * Makes a validated snapshot a generation. The process that received it may have been hijacked, so
+ * its files are checked here, once they are out of its reach.
+ *
+ * @throws CodedError `bad_request` unless they are one ordinary database file
+ */
+export const addReceivedGeneration = (
+  dataDirectory: string,
+  generation: string,
+  files: FileSystem,
+): void => {
+  const from = join(incomingDirectory(dataDirectory), generation);
+  addGeneration(dataDirectory, from, generation, files);
+  const directory = join(generationsDirectory(dataDirectory), generation);
+  const isOrdinary =
+    files.status(directory)?.kind === 'directory' &&
+    files.list(directory).length === 1 &&
+    isOrdinaryFile(join(directory, databaseName), files);
+  if (isOrdinary) return;
+  removeGeneration(dataDirectory, generation, files);
+  throw new CodedError('bad_request', 'the snapshot is refused: it is not one ordinary file');
 };
 
 /**

@@ -70,7 +70,7 @@ export interface WriterOptions {
    * The configured foreign key enforcement, which must match the cluster's. Defaults to the stored
    * setting, or to off in a new database, as in rqlite.
    */
-  readonly foreignKeys?: boolean;
+  readonly foreignKeys?: boolean | undefined;
   /** The entries come from a store, not from the cluster's log, and may be forged. */
   readonly isRestoring?: boolean;
   /** Enables change capture. */

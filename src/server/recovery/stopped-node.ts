@@ -6,8 +6,7 @@ import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { requireLog } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
-import { openWriter } from '#db/writer/open-writer.ts';
-import type { Writer } from '#db/writer/writer.ts';
+import type { WriterState } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { closeOnFailure } from '#io/file-system.ts';
@@ -85,7 +84,15 @@ export const openStoppedLog = async (directory: string): Promise<StoppedLog> => 
   };
 };
 
-export interface StoppedNode {
+/** What recovery needs of a database. */
+export interface StoppedWriter {
+  readonly state: Omit<WriterState, 'outcomeChain'>;
+  close(): void;
+}
+
+type OpenDatabase<Writer> = (directory: string, cluster: string) => Promise<Writer>;
+
+export interface StoppedNode<Writer extends StoppedWriter = StoppedWriter> {
   readonly directory: string;
   readonly identity: DirectoryIdentity;
   readonly writer: Writer;
@@ -124,25 +131,27 @@ export const newestConfiguration = (
  * @throws CodedError `data_directory_in_use` while the node runs, `data_directory_foreign`,
  *   `log_damaged`, `storage_failed`
  */
-export const openStoppedNode = async (
+export const openStoppedNode = async <Writer extends StoppedWriter>(
   directory: string,
   effects: NodeEffects,
-): Promise<StoppedNode> => {
+  open: OpenDatabase<Writer>,
+): Promise<StoppedNode<Writer>> => {
   const identity = readDirectoryIdentity(directory, effects.files);
   const lock = acquireDataLock('node', directory, effects.files);
   const release = async (): Promise<void> => lock.release();
-  const node = await closeOnFailure(release, () => openLocked(directory, identity, effects));
+  const node = await closeOnFailure(release, () => openLocked(directory, identity, effects, open));
   return { ...node, close: () => node.close().finally(() => lock.release()) };
 };
 
-const openLocked = async (
+const openLocked = async <Writer extends StoppedWriter>(
   directory: string,
   identity: DirectoryIdentity,
   effects: NodeEffects,
-): Promise<StoppedNode> => {
+  open: OpenDatabase<Writer>,
+): Promise<StoppedNode<Writer>> => {
   requireLog(directory, identity, effects.files);
   refuseNewerLog(effects.files, logDirectory(directory));
-  const writer = openWriter({ dataDirectory: directory, cluster: identity.cluster, ...effects });
+  const writer = await open(directory, identity.cluster);
   try {
     const stopped = await openStoppedLog(logDirectory(directory));
     const { recovered } = stopped.log;

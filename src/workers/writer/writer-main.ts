@@ -39,8 +39,8 @@ import { captureSamples, maintenanceSamples, WriterMetrics } from './writer-metr
 export interface WriterStart {
   readonly directory: string;
   readonly cluster: string;
-  /** The node's setting, which must match the cluster's. */
-  readonly foreignKeys: boolean;
+  /** The node's setting, which must match the cluster's. By default the stored one. */
+  readonly foreignKeys?: boolean;
   /** Maximum size of retained changes. 0 disables capture. */
   readonly changeBytes: number;
   /** `db.maxRows` and `db.maxBytes`; their defaults unless given. */

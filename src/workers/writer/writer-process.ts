@@ -55,7 +55,7 @@ export class WriterProcess {
    */
   static async start(
     start: WriterStart,
-    log: Logger,
+    log: Pick<Logger, 'error'>,
     events: WriterProcessEvents,
     child = spawnWriter(),
   ): Promise<WriterProcess> {

@@ -97,7 +97,7 @@ test('only the copy of the killed process is removed', async (t) => {
   const killed = await openBackup(request);
   const [name = ''] = backupFiles(directory);
   const other = await openBackup(request);
-  process.kill(Number.parseInt(name, 10), 'SIGKILL');
+  process.kill(killed.pid, 'SIGKILL');
   await killed.exited;
   assert.deepEqual(
     backupFiles(directory).map((remaining) => remaining === name),

@@ -7,16 +7,17 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
-import { type CreatedBackup, createBackup } from '#db/backup/create-backup.ts';
+import { createBackup } from '#db/backup/create-backup.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
+import type { UnlinkedFile } from '#io/large-file.ts';
 import { effects, execute, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { assertSameContent, secretStoreId, writerWithEverything } from './support.ts';
 
-const bytesOf = (backup: CreatedBackup): Buffer => {
+const bytesOf = (backup: UnlinkedFile): Buffer => {
   const bytes = Buffer.alloc(backup.bytes);
   assert.equal(backup.read(bytes, 0), backup.bytes);
   backup.close();

@@ -2,7 +2,15 @@
 // intact and no files behind.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { copyFileSync, readFileSync, statfsSync } from 'node:fs';
+import {
+  copyFileSync,
+  linkSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
@@ -11,6 +19,7 @@ import { createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { addReceivedGeneration } from '#db/storage/generations.ts';
 import { writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -330,7 +339,7 @@ test('a schema that an earlier version allowed passes snapshot validation', asyn
   );
 });
 
-test('an aborted or discarded snapshot leaves no files', async (t) => {
+test('an aborted snapshot, or one that is not an ordinary file, leaves no files', async (t) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, rows).close();
   filledWriter(t, follower).close();
@@ -340,11 +349,22 @@ test('an aborted or discarded snapshot leaves no files', async (t) => {
   const aborted = IncomingSnapshot.open(options);
   aborted.write(bytes.subarray(0, 100));
   aborted.clear();
-  const incoming = IncomingSnapshot.open(options);
-  incoming.write(bytes);
-  const { generation } = await incoming.finish();
-  assert.deepEqual(listSnapshotFiles(follower)['db'], ['00000001', 'CURRENT', generation]);
-  incoming.discard();
+  const key = join(follower, 'key');
+  writeFileSync(key, 'secret');
+  for (const forge of [
+    (path: string) => symlinkSync(key, path),
+    (path: string) => linkSync(key, path),
+    (path: string) => ['', '-wal'].map((suffix) => writeFileSync(path + suffix, '')),
+  ]) {
+    const incoming = IncomingSnapshot.open(options);
+    incoming.write(bytes);
+    const { generation } = await incoming.finish();
+    const path = join(follower, 'incoming', generation, 'state.sqlite');
+    rmSync(path);
+    forge(path);
+    assert.throws(() => addReceivedGeneration(follower, generation, systemFiles), /ordinary file/);
+    incoming.clear();
+  }
   assert.deepEqual(listSnapshotFiles(follower), {
     snapshots: [],
     incoming: [],
@@ -385,7 +405,7 @@ test('cleanup keeps a validated snapshot that awaits installation', async (t) =>
     files: systemFiles,
   });
   incoming.write(bytesOf(snapshot));
-  await incoming.finish();
+  addReceivedGeneration(dataDirectory, (await incoming.finish()).generation, systemFiles);
   assert.equal(writer.reap().generations, 0);
   incoming.clear();
   assert.equal(writer.reap().generations, 1);

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { IncomingSnapshot, type ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
+import { addReceivedGeneration } from '#db/storage/generations.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -84,6 +85,7 @@ export const receiveSnapshot = async (
   const incoming = IncomingSnapshot.open({ dataDirectory, offer, cluster, files });
   for (let at = 0; at < bytes.length; at += 10_007) incoming.write(bytes.subarray(at, at + 10_007));
   const received = await incoming.finish();
+  addReceivedGeneration(dataDirectory, received.generation, files);
   incoming.clear();
   return received;
 };

@@ -4,6 +4,7 @@ import { systemEffects } from '#io/effects.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import { type Entry, indexAfter, term } from '#raft/types.ts';
+import { inspectDatabase } from '#server/recovery/inspect-database.ts';
 import { openStoppedNode } from '#server/recovery/stopped-node.ts';
 
 /** A statement that never finishes and writes nothing. */
@@ -16,7 +17,7 @@ export const endlessStatement =
  */
 export const poisonLogs = async (directories: readonly string[], text: string): Promise<number> => {
   const nodes = await Promise.all(
-    directories.map((directory) => openStoppedNode(directory, systemEffects)),
+    directories.map((directory) => openStoppedNode(directory, systemEffects, inspectDatabase)),
   );
   try {
     const longest = nodes.reduce((a, b) => (b.lastIndex > a.lastIndex ? b : a));

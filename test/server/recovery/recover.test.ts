@@ -8,6 +8,8 @@ import { type TestContext, test } from 'node:test';
 import { epochOf } from '#data-directory/epoch.ts';
 import { formatIdentity } from '#data-directory/identity-file.ts';
 import { lastNeutralizedIndex } from '#data-directory/node-files.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -80,6 +82,12 @@ const write = (index: number, text: string, entryTerm = 1): Entry => {
   return entry(index, 'command', data, entryTerm);
 };
 
+/** With a writer in this process, which can apply entries. */
+const openWithWriter = (directory: string) =>
+  openStoppedNode(directory, systemEffects, async (dataDirectory) =>
+    openWriter({ dataDirectory, cluster, ...systemEffects }),
+  );
+
 /** Creates a data directory with these log entries, of which the given number are applied. */
 const createDirectory = async (
   t: TestContext,
@@ -92,7 +100,7 @@ const createDirectory = async (
   const identity = { name: nodeNameFrom(name), cluster, hasLog: false };
   const store = storeIdFrom(member(name).storeId);
   writeFileSync(join(directory, 'identity.json'), formatIdentity({ ...identity, store }));
-  const node = await openStoppedNode(directory, systemEffects);
+  const node = await openWithWriter(directory);
   await node.stopped.append({
     snapshot: undefined,
     truncateFrom: undefined,
@@ -106,9 +114,9 @@ const createDirectory = async (
 
 const withStoppedNodes = async <T>(
   directories: readonly string[],
-  work: (nodes: readonly StoppedNode[]) => Promise<T>,
+  work: (nodes: readonly StoppedNode<Writer>[]) => Promise<T>,
 ): Promise<T> => {
-  const nodes = await Promise.all(directories.map((one) => openStoppedNode(one, systemEffects)));
+  const nodes = await Promise.all(directories.map((one) => openWithWriter(one)));
   try {
     return await work(nodes);
   } finally {

@@ -1,0 +1,101 @@
+// Applies archived entries to a backup. They go through the server's own writer, whose rules keep
+// SQL away from other files.
+import { positionIn } from '#db/backup/backup-state.ts';
+import { dropInternalTables } from '#db/load/convert-file.ts';
+import { checkSchema } from '#db/snapshot/check-schema.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
+import { currentDatabaseFiles, prepareDatabaseFiles } from '#db/storage/database-files.ts';
+import type { Position } from '#db/storage/position.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
+import { CodedError } from '#errors.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import { removeAll } from '#io/file-system.ts';
+import type { Entry } from '#raft/types.ts';
+import { checkEntry } from './check-entry.ts';
+
+/** The backup that a replay starts from. */
+export interface ReplayBase {
+  readonly path: string;
+  /** Its name in the store, and the last entry that it should hold. */
+  readonly name: string;
+  readonly index: number;
+}
+
+/** Turns a backup into an ordinary SQLite file at the same path, without internal tables. */
+export class Replayer implements Disposable {
+  readonly #path: string;
+  readonly #dataDirectory: string;
+  readonly #effects: NodeEffects;
+  readonly #otherEngines = new Set<string>();
+  #writer: Writer | undefined;
+
+  /** Checks the backup as a node checks a snapshot. @throws CodedError `backup_invalid` */
+  constructor(base: ReplayBase, effects: NodeEffects) {
+    checkBase(base);
+    this.#path = base.path;
+    this.#dataDirectory = `${base.path}.replay`;
+    this.#effects = effects;
+    effects.files.createDirectory(this.#dataDirectory);
+    effects.files.rename(base.path, prepareDatabaseFiles(this.#dataDirectory, effects).database);
+  }
+
+  /** Applies the next entries in one transaction. @throws CodedError `backup_invalid` */
+  apply(entries: readonly Entry[]): void {
+    for (const entry of entries) checkEntry(entry);
+    const dataDirectory = this.#dataDirectory;
+    this.#writer ??= openWriter({ dataDirectory, isRestoring: true, ...this.#effects });
+    const batch = this.#writer.apply(entries.map((entry) => ({ ...entry, render: 0 })));
+    requireSameOutcomes(batch);
+    for (const engine of batch.otherEngines) this.#otherEngines.add(engine);
+    if (batch.replaced) this.#writer.reap();
+    this.#writer.maintain();
+  }
+
+  /** Returns where the replay has ended; see `RestoredDatabase`. */
+  finish() {
+    this[Symbol.dispose]();
+    const { files } = this.#effects;
+    // A load or a vacuum has made another file current.
+    const { database } = currentDatabaseFiles(this.#dataDirectory, files);
+    const { index, timeMs } = readPosition(database);
+    dropInternalTables(database, true);
+    files.rename(database, this.#path);
+    removeAll(this.#dataDirectory, files);
+    return { index, timeMs, otherEngines: [...this.#otherEngines] };
+  }
+
+  [Symbol.dispose](): void {
+    this.#writer?.close();
+    this.#writer = undefined;
+  }
+}
+
+const readPosition = (path: string): Position => {
+  using engine = openEngine(path, { readonly: true });
+  return positionIn(engine);
+};
+
+const checkBase = ({ path, name, index }: ReplayBase): void => {
+  const invalid = (reason: string): CodedError =>
+    new CodedError('backup_invalid', `the backup ${name} is refused: ${reason}`, {
+      hint: 'If the database uses extensions, name them with --config.',
+    });
+  using engine = openEngine(path, { readonly: true });
+  applySettings(engine, readerSettings);
+  checkSchema(engine, invalid, true);
+  if (positionIn(engine).index !== index) throw invalid('it ends at another entry');
+};
+
+const requireSameOutcomes = ({ mismatches: [index], blocked }: AppliedBatch): void => {
+  if (index !== undefined) {
+    throw new CodedError('backup_invalid', `entry ${index} has another outcome than it had`, {
+      hint: `Restore with --before ${index}, or from a later backup.`,
+    });
+  }
+  if (blocked === undefined) return;
+  throw new CodedError('backup_invalid', `entry ${blocked.index} ${blocked.reason}`, {
+    hint: `Restore with that version, on the cluster's kind of machine and with its extensions (--config), or with --before ${blocked.index}.`,
+  });
+};

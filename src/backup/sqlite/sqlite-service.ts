@@ -1,0 +1,101 @@
+// All that backups, restores and drills do with SQLite. It needs no store, key or socket.
+import { dirname } from 'node:path';
+import { type BackupAuthor, verifyBackupFile } from '#db/backup/backup-state.ts';
+import { writeBackup } from '#db/backup/create-backup.ts';
+import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
+import { convertFile } from '#db/load/convert-file.ts';
+import { lastLoadId } from '#db/load/load-store.ts';
+import { copiesOnDisk } from '#db/load/upload.ts';
+import { hashContent } from '#db/reader/content-hash.ts';
+import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
+import { type Engine, openEngine } from '#db/sqlite/connection.ts';
+import { currentDatabaseFiles, fileBytes } from '#db/storage/database-files.ts';
+import { PositionStore } from '#db/storage/position.ts';
+import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
+import { invariant } from '#invariant.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import type { Entry } from '#raft/types.ts';
+import { type ReplayBase, Replayer } from './replayer.ts';
+
+const stateOf = (snapshot: Engine) => {
+  const store = new PositionStore(snapshot);
+  const { index, term, clusterTimeMs } = store.read();
+  return { engine: ownEngine().id, load: lastLoadId(store), index, term, clusterTimeMs };
+};
+
+/** The fields of a manifest that are read from the database. */
+export type DatabaseState = ReturnType<typeof stateOf>;
+
+interface CopyRequest {
+  readonly dataDirectory: string;
+  readonly path: string;
+  readonly vacuum: boolean;
+}
+
+interface VerifyRequest {
+  readonly path: string;
+  readonly isPrivateCopy: boolean;
+  readonly author: BackupAuthor;
+}
+
+export const createSqliteService = (effects: NodeEffects) => {
+  const { files, clock } = effects;
+  let started: Replayer | undefined;
+  const replayer = (): Replayer => {
+    invariant(started !== undefined, 'a replay is started first');
+    return started;
+  };
+  return {
+    /** The state of a node's database. */
+    inspect: (dataDirectory: string): DatabaseState => {
+      const { database } = currentDatabaseFiles(dataDirectory, files);
+      using engine = openEngine(database, { readonly: true, busyTimeoutMs });
+      engine.execute('BEGIN');
+      return stateOf(engine);
+    },
+
+    /** Writes a backup for replay. It has no write that is later than `openedMs`. */
+    copy: async ({ dataDirectory, path, vacuum }: CopyRequest) => {
+      const describe = (snapshot: Engine) => {
+        const openedMs = clock.wallMs();
+        const { digest: content, rows } = hashContent(snapshot, false);
+        return { ...stateOf(snapshot), content, rows, openedMs };
+      };
+      let description: ReturnType<typeof describe> | undefined;
+      const inspect = (snapshot: Engine): void => {
+        description = describe(snapshot);
+      };
+      await writeBackup({ dataDirectory, ...effects }, path, vacuum, inspect, true);
+      invariant(description !== undefined, 'a copy is inspected');
+      return description;
+    },
+
+    /** As {@link verifyBackupFile}. */
+    verify: ({ path, isPrivateCopy, author }: VerifyRequest) =>
+      verifyBackupFile(path, isPrivateCopy, author),
+
+    startReplay: (base: ReplayBase): void => {
+      started = new Replayer(base, effects);
+    },
+    apply: (entries: readonly Entry[]): void => {
+      try {
+        replayer().apply(entries);
+      } catch (error) {
+        replayer()[Symbol.dispose]();
+        throw error;
+      }
+    },
+    finishReplay: () => replayer().finish(),
+
+    /** Replaces a database by the file that a load replicates. Returns its hexadecimal digest. */
+    convert: (path: string): string => {
+      requireDiskSpace(dirname(path), (copiesOnDisk - 1) * fileBytes(path, files), files);
+      const converted = `${path}.converted`;
+      const { digest } = convertFile(path, converted, files, false);
+      files.rename(converted, path);
+      return digest;
+    },
+  };
+};
+
+export type SqliteService = ReturnType<typeof createSqliteService>;

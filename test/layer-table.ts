@@ -25,6 +25,7 @@ export const layers: readonly string[] = [
   'sql',
   'console',
   'protocol',
+  'confinement',
   'ipc',
   'telemetry',
   'log',
@@ -102,6 +103,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'typebox', only: ['json/', ...impureLayers] },
   { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
   { module: 'fast-json-stringify', only: ['http/'] },
+  { module: 'koffi', only: ['io/system-call.ts'] },
   { module: 'pino', only: ['telemetry/'] },
   { module: 'msgpackr/pack', only: ['ipc/channel.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },
@@ -114,7 +116,10 @@ export const moduleRules: readonly ModuleRule[] = [
     only: ['console/'],
   })),
   // The disk. certs-tool reads only standard input itself.
-  { module: 'node:fs', only: ['io/', 'db/writer/marker.ts', 'certs-tool/commands/options.ts'] },
+  {
+    module: 'node:fs',
+    only: ['io/', 'confinement/', 'db/writer/marker.ts', 'certs-tool/commands/options.ts'],
+  },
   { module: 'node:fs/promises', only: ['io/'] },
   // The network. TLS policy lives in tls; cli is an ordinary HTTPS client.
   { module: 'node:tls', only: ['tls/', 'auth/jwt/', 'transport/', 'cluster/', 'http/', 'cli/'] },
@@ -138,13 +143,16 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:dns', only: ['transport/', 'cluster/'] },
   { module: 'node:dns/promises', only: ['transport/', 'cluster/'] },
   // Processes and threads. `stockade up` supervises whole nodes, so cli starts processes too.
-  { module: 'node:child_process', only: ['ipc/', 'cli/'] },
+  { module: 'node:child_process', only: ['ipc/', 'cli/', 'confinement/support.ts'] },
   {
     module: 'node:worker_threads',
     only: ['io/start-thread.ts', 'log/', 'auth/', 'audit/', 'ipc/', 'workers/'],
   },
-  // The compile cache, and a package that an SQL function loads on its first call.
-  { module: 'node:module', only: ['io/code-cache.ts', 'db/extensions/regexp.ts'] },
+  // The compile cache, and packages that are loaded on their first use.
+  {
+    module: 'node:module',
+    only: ['io/code-cache.ts', 'io/system-call.ts', 'db/extensions/regexp.ts'],
+  },
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['cli/', 'certs-tool/'] },
   { module: 'node:os', only: ['io/', 'cli/', 'server/'] },

@@ -234,8 +234,8 @@ const otherLoaders = /\b(?:require|createRequire|getBuiltinModule|eval)\s*\(|\bn
 /** See that file for the reason. It follows the rule for `node:http`. */
 const httpLoaderPath = 'src/io/plain-http.ts';
 
-test('modules are loaded only by import, except for node:http and the engine of REGEXP', () => {
-  const loaders = [httpLoaderPath, 'src/db/extensions/regexp.ts'];
+test('modules are loaded only by import, except for node:http, koffi and the engine of REGEXP', () => {
+  const loaders = [httpLoaderPath, 'src/io/system-call.ts', 'src/db/extensions/regexp.ts'];
   for (const { path, text } of sources) {
     if (!loaders.includes(path)) assert.doesNotMatch(codeOf(text), otherLoaders, path);
   }
@@ -245,7 +245,12 @@ test('modules are loaded only by import, except for node:http and the engine of 
 const environment = /\bprocess\s*\.\s*env\b|\{[^}]*\benv\b[^}]*\}\s*(?:=\s*process\b|from\b)/;
 
 test('the environment is read in one file, except for what SQLite needs in child processes', () => {
-  const readers = ['config/process-environment', 'io/extension-list', 'io/library-copy'];
+  const readers = [
+    'config/process-environment',
+    'io/extension-list',
+    'io/library-copy',
+    'confinement/plan',
+  ];
   for (const { path, text } of sources) {
     if (readers.some((name) => path === `src/${name}.ts`)) continue;
     const code = codeOf(text);

@@ -3,7 +3,11 @@
 import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { runProgram } from '#command-line/program.ts';
+import { useConfinement } from '#confinement/support.ts';
 import { version } from '#version.ts';
+
+// Only a node's setting turns it off again.
+useConfinement(true);
 
 const oldestNodeMajor = 24;
 if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {

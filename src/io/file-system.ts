@@ -198,6 +198,15 @@ export const openFileOf = (descriptor: number): OpenFile => ({
   [Symbol.dispose]: () => closeSync(descriptor),
 });
 
+/** A confined process cannot change modes. Its umask leaves a private mode as it is. */
+const setMode = (change: () => void): void => {
+  try {
+    change();
+  } catch (error) {
+    if (systemErrorCode(error) !== 'ENOSYS') throw error;
+  }
+};
+
 /** The real file system. */
 export const systemFiles: FileSystem = {
   open: (path, access) => {
@@ -211,12 +220,12 @@ export const systemFiles: FileSystem = {
   create: (path, mode = privateFileMode) => {
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | noFollow;
     const descriptor = openSync(path, flags, mode);
-    fchmodSync(descriptor, mode);
+    setMode(() => fchmodSync(descriptor, mode));
     return openFileOf(descriptor);
   },
   createDirectory: (path, mode = privateDirectoryMode) => {
     mkdirSync(path, { mode });
-    chmodSync(path, mode);
+    setMode(() => chmodSync(path, mode));
   },
   status: (path) => {
     const stats = lstatSync(path, { throwIfNoEntry: false });

@@ -4,9 +4,13 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { type Server, Socket } from 'node:net';
 import { inspect } from 'node:util';
+import { prepareLaunch } from '#confinement/launch.ts';
+import type { Rights } from '#confinement/rights.ts';
+import { supportEnvironment } from '#confinement/support.ts';
 import { invariant } from '#invariant.ts';
 import { codeCacheEnvironment, writeCodeCache } from '#io/code-cache.ts';
 import { extensionsEnvironment } from '#io/extension-list.ts';
+import { relayOutput } from './child-output.ts';
 import { exitNow } from './lifecycle.ts';
 import type { ByteStream } from './link.ts';
 
@@ -40,6 +44,8 @@ export interface ChildOptions {
   /** Keeps the child in its parent's process group, so that it is killed with the parent. */
   readonly inGroup?: boolean;
   readonly environment?: Readonly<Record<string, string>>;
+  /** Confines the child to a row of `rightsOf`. Without it, the child has its parent's rights. */
+  readonly rights?: Rights | undefined;
 }
 
 /** A running child and the pipe to it. */
@@ -55,6 +61,8 @@ export interface Child {
 
 /** The descriptor of the frame pipe in every child. */
 const pipeDescriptor = 3;
+/** The descriptor of Node's own IPC channel, in a child that takes a handle. */
+const handleDescriptor = 4;
 
 const isSocket = (value: unknown): value is Socket => value instanceof Socket;
 
@@ -69,29 +77,44 @@ const killGroup = (leader: number): void => {
 
 /** Starts a child; it exits by itself when the pipe closes. */
 export const spawnChild = (options: ChildOptions): Child => {
+  const { rights, takesHandle } = options;
+  const launch =
+    rights &&
+    prepareLaunch(rights, {
+      file: options.file,
+      descriptors: takesHandle ? [pipeDescriptor, handleDescriptor] : [pipeDescriptor],
+      environment: takesHandle ? { NODE_CHANNEL_FD: String(handleDescriptor) } : {},
+    });
+  const launcher = launch?.launcher ?? [];
   const command = [
     process.execPath,
+    ...launcher,
     ...runtimeOptions,
     ...options.execArguments,
     options.file,
     options.title,
   ];
+  const script = [
+    ...(options.shellLimits === '' ? [] : [options.shellLimits]),
+    // The launcher would read the messages that are meant for the program.
+    ...(takesHandle && launcher.length > 0 ? ['unset NODE_CHANNEL_FD'] : []),
+  ].join('; ');
   const [file, ...parameters] =
-    options.shellLimits === ''
-      ? command
-      : ['/bin/sh', '-c', `${options.shellLimits}; exec "$@"`, 'sh', ...command];
+    script === '' ? command : ['/bin/sh', '-c', `${script}; exec "$@"`, 'sh', ...command];
   invariant(file !== undefined, 'a child has a program');
   const child = spawn(file, parameters, {
-    stdio: options.takesHandle
-      ? ['ignore', 'inherit', 'inherit', 'pipe', 'ipc']
-      : ['ignore', 'inherit', 'inherit', 'pipe'],
+    stdio: takesHandle
+      ? ['ignore', 'pipe', 'pipe', 'pipe', 'ipc']
+      : ['ignore', 'pipe', 'pipe', 'pipe'],
     env: {
       TZ: 'UTC',
       LC_ALL: 'C',
       ...runtimeEnvironment,
       ...codeCacheEnvironment(options.file),
       ...extensionsEnvironment(),
+      ...supportEnvironment(),
       ...options.environment,
+      ...launch?.environment,
     },
     // A terminal's Ctrl-C goes to the whole group; only the node decides when children stop.
     detached: options.inGroup !== true,
@@ -100,7 +123,11 @@ export const spawnChild = (options: ChildOptions): Child => {
     child.once('exit', (code, signal) => resolve({ code, signal }));
     child.once('error', () => resolve({ code: 1, signal: null }));
   });
+  void exited.then(launch?.cleanUp);
   const { pid } = child;
+  if (pid !== undefined) {
+    relayOutput([child.stdout, child.stderr].filter(isSocket), { child: options.title, pid });
+  }
   if (pid !== undefined && options.inGroup !== true) child.once('exit', () => killGroup(pid));
   // If spawning failed for lack of resources, the child appears to have exited immediately.
   const stream = pid === undefined ? new Socket().destroy() : child.stdio[pipeDescriptor];

@@ -2,6 +2,7 @@
 // and untrusted files out of the server's own processes. A job exits when its channel closes.
 
 import { fileURLToPath } from 'node:url';
+import type { Rights } from '#confinement/rights.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { isDiskFull, systemErrorCode } from '#io/file-system.ts';
 import { resultFrameBytesMax } from '#limits.ts';
@@ -34,6 +35,8 @@ export interface Job<Service> {
 }
 
 interface JobOptions {
+  /** Confines the job to a row of `rightsOf`. */
+  readonly rights?: Rights;
   /** Further environment variables. */
   readonly environment?: Readonly<Record<string, string>>;
   /** How long a released job has to remove its files before it is killed. */
@@ -51,7 +54,7 @@ interface JobOptions {
 export const startJob = <Service>(
   program: URL,
   title: string,
-  { environment = {}, cleanUpMs = 60_000, inGroup = false, onLost }: JobOptions = {},
+  { rights, environment = {}, cleanUpMs = 60_000, inGroup = false, onLost }: JobOptions = {},
 ): Job<Service> => {
   const child = spawnChild({
     file: fileURLToPath(program),
@@ -61,6 +64,7 @@ export const startJob = <Service>(
     shellLimits,
     inGroup,
     environment,
+    rights,
   });
   const kill = (): void => child.kill();
   let isReleased = false;

@@ -1,14 +1,27 @@
 // Process termination: reliable exit, exit with the parent, and disabling core dumps.
 
 import { spawn, spawnSync } from 'node:child_process';
+import { isConfined } from '#confinement/plan.ts';
+import { systemCall } from '#io/system-call.ts';
+
+const terminate = (code: number): void => {
+  if (!isConfined()) process.execve?.('/bin/sh', ['sh', '-c', `exit ${code}`], {});
+  else {
+    try {
+      systemCall('exit_group', code);
+    } finally {
+      process.kill(process.pid, 'SIGKILL');
+    }
+  }
+};
 
 /**
  * Like `process.exit`, which can deadlock with V8's compiler threads (nodejs/node#54918) while
  * holding ports and locks. After the 'exit' listeners, this execs a shell that exits with `code`,
- * so the kernel terminates all threads.
+ * so the kernel terminates all threads. A confined process has no shell, and makes the system call.
  */
 export const exitNow: (code: number) => never = (code) => {
-  process.once('exit', () => process.execve?.('/bin/sh', ['sh', '-c', `exit ${code}`], {}));
+  process.once('exit', () => terminate(code));
   process.exit(code);
 };
 

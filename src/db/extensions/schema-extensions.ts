@@ -3,7 +3,9 @@
 // Virtual tables need their real module. But an extension keeps a global pointer to the SQLite that
 // loaded it last, and node:sqlite is another SQLite than better-sqlite3's. So it gets a separate
 // instance of the library, when a text first mentions one of its modules.
+import { basename } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
+import type { Extension } from '#io/extension-list.ts';
 import { copyLibrary } from '#io/library-copy.ts';
 import { addedFunctions } from '#sql/functions.ts';
 import { loadExtension, loadedLibraries, type Signature } from './libraries.ts';
@@ -34,11 +36,33 @@ export const extendSchemaDatabase = (database: DatabaseSync): ((text: string) =>
       const copy = copies.get(library.path) ?? copyLibrary(library.path);
       copies.set(library.path, copy);
       database.enableLoadExtension(true);
-      loadExtension(database, { ...library, path: copy });
+      loadCopy(database, library, copy);
       database.enableLoadExtension(false);
       pending.delete(library);
     }
   };
+};
+
+/** The copy may have another name than the original, from which SQLite derives the entry point. */
+const loadCopy = (
+  database: DatabaseSync,
+  { path, entryPoint }: Pick<Extension, 'path' | 'entryPoint'>,
+  copy: string,
+): void => {
+  const name = basename(path)
+    .toLowerCase()
+    .replace(/^lib|\..*/g, '');
+  const derived = [/[^a-z]/g, /[^a-z0-9]/g].map((rest) => `sqlite3_${name.replace(rest, '')}_init`);
+  let failure: unknown;
+  for (const candidate of entryPoint === undefined ? [undefined, ...derived] : [entryPoint]) {
+    try {
+      loadExtension(database, { path: copy, entryPoint: candidate });
+      return;
+    } catch (error) {
+      failure = error;
+    }
+  }
+  throw failure;
 };
 
 const defineStub = (database: DatabaseSync, { name, narg, type }: Signature): void => {

@@ -1,6 +1,7 @@
 // Wraps better-sqlite3 in the `Engine` interface that all other database code uses. Nothing is
 // checked here: SQL from users must pass the authorizer first.
 import Database from 'better-sqlite3';
+import { isConfined } from '#confinement/plan.ts';
 import { extendConnection } from '#db/extensions/extend-connection.ts';
 import { invariant } from '#invariant.ts';
 
@@ -142,6 +143,47 @@ const toArguments = ({ anonymous, named }: Bindings): readonly unknown[] => {
   return anonymous.length <= spreadMax ? anonymous : [anonymous];
 };
 
+/** Runs a call that may begin a read transaction. */
+type Attempt = <Result>(call: () => Result) => Result;
+
+/**
+ * A confined reader cannot create the WAL or write its index. Where another connection would repair
+ * them, it gets one of these errors before it has read anything, and must wait for the writer.
+ */
+const awaitsWriter = /^SQLITE_(?:READONLY_(?:RECOVERY|CANTINIT|DIRECTORY)|CANTOPEN)$/;
+const sleeper = new Int32Array(new SharedArrayBuffer(4));
+
+const waitingForWriter =
+  (timeoutMs: number): Attempt =>
+  (call) => {
+    for (let waitedMs = 0; ; waitedMs += 1) {
+      try {
+        return call();
+      } catch (thrown) {
+        const isTransient = awaitsWriter.test(sqlErrorFrom(thrown)?.code ?? '');
+        if (!isTransient || waitedMs >= timeoutMs) throw thrown;
+        Atomics.wait(sleeper, 0, 0, 1);
+      }
+    }
+  };
+
+/** `iterate` and `copyTo` are not repeated: their callers have already read in the transaction. */
+const withAttempts = (engine: Engine, attempt: Attempt): Engine => {
+  const { prepare, execute, value } = engine;
+  return Object.assign(engine, {
+    execute: (text: string) => attempt(() => execute(text)),
+    value: (text: string) => attempt(() => value(text)),
+    prepare: (text: string): EngineStatement => {
+      const statement = attempt(() => prepare(text));
+      return {
+        ...statement,
+        run: (bindings) => attempt(() => statement.run(bindings)),
+        all: (bindings, exact) => attempt(() => statement.all(bindings, exact)),
+      };
+    },
+  });
+};
+
 const wrapStatement = (prepared: Prepared): EngineStatement => {
   if (prepared.reader) prepared.raw(true);
   prepared.safeIntegers(true);
@@ -191,7 +233,7 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
       database.unsafeMode(false);
     }
   };
-  return {
+  const engine: Engine = {
     get inTransaction() {
       return database.inTransaction;
     },
@@ -227,6 +269,8 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
     close: () => void database.close(),
     [Symbol.dispose]: () => void database.close(),
   };
+  if (!options.readonly || !isConfined()) return engine;
+  return withAttempts(engine, waitingForWriter(options.busyTimeoutMs ?? 0));
 };
 
 /**

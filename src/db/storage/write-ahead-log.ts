@@ -218,6 +218,9 @@ export class WriteAheadLog {
   }
 
   #checkpoint(mode: 'NOOP' | 'PASSIVE' | 'RESTART'): Checkpoint {
+    // A confined reader cannot set a read mark, and uses the latest one, which limits checkpoints.
+    // This read sets one at the end of the WAL.
+    this.#engine.value('PRAGMA schema_version');
     const statement = this.#engine.prepare(`PRAGMA wal_checkpoint(${mode})`);
     const [[busy, frames, checkpointed] = []] = statement.all(noBindings, false);
     return {

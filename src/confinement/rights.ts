@@ -1,0 +1,56 @@
+// The table of what each confined process may touch. Everything else is denied, apart from the
+// program and its libraries (runtime-paths.ts). Rights to a directory include all that is below it.
+//
+// Never grant the data directory itself: it holds keys, users, the logs and the admin socket.
+import { join } from 'node:path';
+
+/** One row of the table. Paths are absolute. A right follows the file, not its name. */
+export interface Rights {
+  /** Files and directories that it reads. Those that are missing at its start stay denied. */
+  readonly read?: readonly string[];
+  /** Directories in which it reads, writes, creates, renames and removes. Created if missing. */
+  readonly write?: readonly string[];
+  /** Files that it reads and writes, but cannot remove or replace. Created if missing. */
+  readonly writeFiles?: readonly string[];
+  /** Directories that it lists and empties, but whose files it cannot open. Created if missing. */
+  readonly clear?: readonly string[];
+  /**
+   * For SQLite's temporary files: a directory that is kept, or a parent in which the process gets a
+   * directory of its own, which is removed when it exits.
+   */
+  readonly temporary?: { readonly directory: string } | { readonly parent: string };
+  /** Whether it may use TCP and UDP, and start and signal children, which inherit its limits. */
+  readonly isServer?: boolean;
+}
+
+const inside = (directory: string, ...names: readonly string[]): readonly string[] =>
+  names.map((name) => join(directory, name));
+
+/** What the C library reads to resolve a host name. Directories, where files are replaced. */
+const resolverFiles = [
+  ...inside('/etc', 'hosts', 'resolv.conf', 'nsswitch.conf', 'host.conf', 'gai.conf', 'services'),
+  ...inside('/run', 'systemd/resolve', 'resolvconf', 'NetworkManager'),
+];
+
+/** The rights of each role. `data` is the node's data directory. */
+export const rightsOf = {
+  reader: (data: string): Rights => ({
+    read: inside(data, 'db', 'changes'),
+    temporary: { parent: join(data, 'spill', 'readers') },
+  }),
+
+  writer: (data: string): Rights => ({
+    write: inside(data, 'db', 'changes', 'loading'),
+    writeFiles: inside(data, 'lock.sqlite', 'writer.marker'),
+    clear: inside(data, 'snapshots', 'incoming', 'uploads', 'backups'),
+    temporary: { directory: join(data, 'spill', 'writer') },
+  }),
+
+  /** Includes the rights of the readers and jobs that it starts. */
+  apiServer: (data: string): Rights => ({
+    // Landlock hides the memory, environment and descriptors of processes that it did not start.
+    read: [...inside(data, 'db', 'changes'), '/proc', ...resolverFiles],
+    write: inside(data, 'spill/readers', 'uploads', 'backups'),
+    isServer: true,
+  }),
+};

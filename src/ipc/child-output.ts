@@ -1,0 +1,65 @@
+// Passes a child's standard output and error to its parent's log. A hijacked child must not be able
+// to forge a line of another process, or to fill the disk.
+import type { Readable } from 'node:stream';
+
+/** One line, without its end. It may contain any other character. */
+export interface OutputLine {
+  /** The child's title. */
+  readonly child: string;
+  readonly pid: number;
+  readonly text: string;
+}
+
+/** Longer lines are cut. */
+const lineLengthMax = 16 * 1024;
+/** What a child may write in each period. Every line also counts for what the log adds to it. */
+const budget = { length: 2 * 1024 * 1024, lengthPerLine: 200, periodMs: 10_000 };
+
+/** Escapes the characters that could start a line or control a terminal. */
+export const escapeControls = (text: string): string =>
+  text.replace(
+    /[\p{Cc}\u2028\u2029]/gu,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+
+let report = ({ child, pid, text }: OutputLine): void =>
+  void process.stderr.write(`${child}[${pid}]: ${escapeControls(text)}\n`);
+
+/** Sets where the output of all children goes. By default that is standard error. */
+export const reportChildOutput = (destination: (line: OutputLine) => void): void => {
+  report = destination;
+};
+
+/** Reports the lines of a child's streams until they end. */
+export const relayOutput = (
+  streams: readonly Readable[],
+  origin: Omit<OutputLine, 'text'>,
+): void => {
+  let periodEndMs = 0;
+  let left = 0;
+  const relay = (text: string): void => {
+    if (performance.now() >= periodEndMs) {
+      periodEndMs = performance.now() + budget.periodMs;
+      left = budget.length;
+    }
+    if (left <= 0 || text === '') return;
+    left -= text.length + budget.lengthPerLine;
+    report({ ...origin, text });
+    if (left <= 0) report({ ...origin, text: 'too much output: some of it is dropped' });
+  };
+  for (const stream of streams) {
+    let rest = '';
+    stream.setEncoding('utf8');
+    stream.on('data', (chunk: string) => {
+      const lines = (rest + chunk).split('\n');
+      rest = lines.pop() ?? '';
+      if (rest.length > lineLengthMax) {
+        lines.push(rest);
+        rest = '';
+      }
+      for (const line of lines) relay(line.slice(0, lineLengthMax));
+    });
+    stream.on('error', () => undefined);
+    stream.on('close', () => relay(rest));
+  }
+};

@@ -5,17 +5,22 @@ import { formatAddress, type NodeConfig, unknownVariables } from '#config/config
 import { processEnvironment } from '#config/process-environment.ts';
 import { systemEffects } from '#io/effects.ts';
 import { setHeapGrowth } from '#io/garbage-collector.ts';
+import { reportChildOutput } from '#ipc/child-output.ts';
 import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
+import { apiServerTitle } from '#server/api/api-servers.ts';
 import { startServer } from '#server/server.ts';
+import { logOutput, relayLogLine } from '#telemetry/child-log.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { type Notification, notifySystemd, startWatchdog } from './systemd.ts';
 
 /** Runs a node until it is asked to stop. */
 export const runNode = async (config: NodeConfig, supervised: boolean): Promise<void> => {
-  const log = createLogger(config.node.log.level, config.node.log.format, {
-    node: config.node.name,
-    part: 'node',
-  });
+  const { level, format } = config.node.log;
+  const log = createLogger(level, format, { node: config.node.name, part: 'node' });
+  const apiLog = createLogger(level, format, { node: config.node.name, part: 'api' });
+  reportChildOutput((line) =>
+    line.child === apiServerTitle ? relayLogLine(apiLog, line) : logOutput(log, line),
+  );
   const variables = unknownVariables(processEnvironment());
   if (variables.length > 0) log.warn({ variables }, 'ignoring variables that are not settings');
   if (!disableCoreDumps()) {

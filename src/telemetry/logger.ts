@@ -1,5 +1,6 @@
 // Logging: JSON lines, or readable lines on a terminal. Never log secrets, SQL text or parameters.
 import { type DestinationStream, type Logger as PinoLogger, pino } from 'pino';
+import { escapeControls } from '#ipc/child-output.ts';
 
 /** Writes log lines: `log.info({ field }, 'message')`. */
 export type Logger = PinoLogger;
@@ -20,7 +21,8 @@ const levels: Readonly<Record<number, string>> = {
   60: 'fatal',
 };
 
-const standardFields = new Set(['level', 'time', 'node', 'part', 'msg', 'pid', 'hostname']);
+/** The fields that the logger itself sets. */
+export const standardFields = new Set(['level', 'time', 'node', 'part', 'msg', 'pid', 'hostname']);
 
 /** Formats a JSON log line for a terminal. */
 const formatPrettyLine = (line: string): string => {
@@ -32,7 +34,8 @@ const formatPrettyLine = (line: string): string => {
   const level = levels[Number(fields['level'])] ?? 'info';
   const time = String(fields['time']).slice(11, 23);
   const source = `${String(fields['node'])}/${String(fields['part'])}`;
-  return `${time} ${level.padEnd(5)} ${source} ${String(fields['msg'])}${rest === '' ? '' : ` ${rest}`}\n`;
+  const text = `${String(fields['msg'])}${rest === '' ? '' : ` ${rest}`}`;
+  return `${time} ${level.padEnd(5)} ${source} ${escapeControls(text)}\n`;
 };
 
 const prettyDestination: DestinationStream = {

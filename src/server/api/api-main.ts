@@ -20,10 +20,12 @@ import { collectYoung, setHeapGrowth, shrinkHeapWhenIdle } from '#io/garbage-col
 import { residentBytesOf } from '#io/proc.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
+import { reportChildOutput } from '#ipc/child-output.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { Expiries } from '#server/expiry-alarms.ts';
+import { logOutput } from '#telemetry/child-log.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
 import { ProcessMetrics, residentSamples } from '#telemetry/process-metrics.ts';
@@ -220,7 +222,9 @@ const service = {
     setHeapGrowth(100);
     shrinkHeapWhenIdle();
     const { name, log: logging } = start.config.node;
-    const log = createLogger(logging.level, logging.format, { node: name, part: 'api' });
+    // The node reads these lines, and writes them in the configured format.
+    const log = createLogger(logging.level, 'json', { node: name, part: 'api' });
+    reportChildOutput((line) => logOutput(log, line));
     running = await openApiServer(start, log).catch((error: unknown) => {
       throw toCodedError(error);
     });

@@ -36,12 +36,14 @@ const apiServerCount = (cores: number): number =>
 /** Limiting the young generation halves memory use under 256 clients, at the same CPU cost. */
 const semiSpaceMib = 8;
 
+export const apiServerTitle = 'stockade-api-server';
+
 /** Starts an API server process. It is idle until its `start` is called. */
 const spawnApiServer = (): Child =>
   spawnChild({
     file: fileURLToPath(new URL('./api-main.ts', import.meta.url)),
     execArguments: [`--max-semi-space-size=${semiSpaceMib}`],
-    title: 'stockade-api-server',
+    title: apiServerTitle,
     takesHandle: true,
     shellLimits: 'ulimit -c 0',
   });

@@ -11,6 +11,10 @@ export const payloadBytesMax = 15 * mib;
 export const batchOutcomesBytesMax = 32 * mib;
 /** Largest frame to and from writer, readers and API servers: it holds whole results. */
 export const resultFrameBytesMax = 96 * mib;
+/** Values in one message from a child. Decoded, each takes up to about 60 bytes. */
+export const messageValuesMax = 4_000_000;
+/** Replies that a child has asked for and not read. */
+export const unreadRepliesBytesMax = 4 * resultFrameBytesMax;
 
 /** Largest frame accepted before the peer is known to belong to this cluster. */
 export const helloBytesMax = 16 * kib;

@@ -105,7 +105,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'fast-json-stringify', only: ['http/'] },
   { module: 'koffi', only: ['io/system-call.ts'] },
   { module: 'pino', only: ['telemetry/'] },
-  { module: 'msgpackr/pack', only: ['ipc/channel.ts'] },
+  { module: 'msgpackr/pack', only: ['ipc/message-codec.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
   { module: 'ipaddr.js', only: ['auth/'] },

@@ -21,6 +21,11 @@ export class Slab<Value> {
     return slot;
   }
 
+  /** The value in a slot, if any. */
+  get(slot: Slot): Value | undefined {
+    return this.#values[slot];
+  }
+
   /** Frees a slot and returns its value, if any. */
   take(slot: Slot): Value | undefined {
     const value = this.#values[slot];

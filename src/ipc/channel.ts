@@ -5,13 +5,15 @@
 // A method takes at most one argument. Arguments and results are plain data, sent as MessagePack:
 // properties that are undefined are omitted, lone surrogates become U+FFFD, and byte arrays arrive
 // as views into a received chunk. Copy one that is kept for long. Calls are sent at once and start
-// in the order in which they were made.
+// in the order in which they were made. A parent connects to its child with child-channel.ts.
 
-// This entry point omits the optional native module, which is no faster for small messages.
-import { Packr, Unpackr } from 'msgpackr/pack';
-import { CodedError, type ErrorCode, type ErrorDetails, isErrorCode } from '#errors.ts';
+import { CodedError, isErrorCode, messageOf } from '#errors.ts';
+import { InvariantError, invariant } from '#invariant.ts';
 import { Slab } from '#io/slab.ts';
+import { unreadRepliesBytesMax } from '#limits.ts';
+import { type Call, isEnvelope, type Reply } from './envelope.ts';
 import { type ByteStream, Link, type LinkOptions } from './link.ts';
+import { MessageCodec } from './message-codec.ts';
 
 /**
  * The methods of the other process. A call rejects with the handler's CodedError, or when the
@@ -49,56 +51,38 @@ export interface ServeOptions<Service> {
   /** Decides when calls run. By default each runs as it arrives. */
   readonly schedule?: (call: IncomingCall<Service>) => void;
   /**
-   * Converts a handler's error for the caller. By default any but a CodedError ends this process.
+   * Converts a handler's error for the caller. By default any but a CodedError ends this process
+   * or, with a guard, the other one.
    */
   readonly errorOf?: (error: unknown) => CodedError;
 }
 
+/**
+ * Checks what an untrusted process sends; see child-channel.ts. A fault completes the sentence "The
+ * process sent ...".
+ */
+export interface Guard {
+  readonly faultOfReply: (method: string, reply: unknown, request: unknown) => string | undefined;
+  readonly faultOfCall: (method: string, request: unknown) => string | undefined;
+  /** Called once, before the channel closes. Returns the error with which calls then reject. */
+  readonly onFault: (fault: string) => Error;
+}
+
 /** Settings of one end of an IPC channel. */
-export interface ChannelOptions extends Omit<LinkOptions, 'onFrame'> {
+export interface ChannelOptions extends Omit<LinkOptions, 'onFrame' | 'onOversized'> {
   /** The error with which calls reject once the channel has closed. */
   readonly closedError?: () => Error;
   /** Sends only standard MessagePack, for a process that may be of another release. */
   readonly isPortable?: boolean;
+  readonly guard?: Guard;
 }
 
-interface Call {
-  /** Absent in a one-way message. */
-  readonly id?: number;
+interface PendingCall {
   readonly method: string;
   readonly request: unknown;
+  readonly resolve: (result: unknown) => void;
+  readonly reject: (error: Error) => void;
 }
-
-interface Reply {
-  readonly id: number;
-  readonly result?: unknown;
-  readonly error?: { readonly code: ErrorCode; readonly message: string } & ErrorDetails;
-}
-
-type PendingCall = Pick<PromiseWithResolvers<unknown>, 'resolve' | 'reject'>;
-
-const hasNoUndefined = (object: Record<string, unknown>): boolean => {
-  for (const name in object) if (object[name] === undefined) return false;
-  return true;
-};
-
-/**
- * A record names its fields only the first time on a channel. It cannot omit one, so an object with
- * an undefined property is sent as a map, which takes twice as long.
- */
-const createPacker = (isPortable: boolean): Packr => {
-  const values = { skipValues: [undefined], encodeUndefinedAsNil: true, useToJSON: false };
-  return new Packr({ ...values, sequential: true, useRecords: !isPortable && hasNoUndefined });
-};
-
-/** All packers share a buffer that never shrinks, so it is replaced after a larger message. */
-const reusedBytesMax = 256 * 1024;
-const freshBufferBytes = 8 * 1024;
-
-const requireCodedError = (error: unknown): CodedError => {
-  if (error instanceof CodedError) return error;
-  throw error;
-};
 
 /** An object whose every method calls `send`. It has no `then`, so that a promise can hold it. */
 const proxyOf = (send: (method: string, request: unknown) => unknown): unknown =>
@@ -113,21 +97,29 @@ const proxyOf = (send: (method: string, request: unknown) => unknown): unknown =
 /** One end of an IPC channel. */
 export class Channel {
   readonly #link: Link;
-  readonly #closedError: () => Error;
+  readonly #codec: MessageCodec;
+  readonly #guard: Guard | undefined;
   readonly #handlers = new Map<string, (call: Call) => void>();
   /** The slot of a call is its ID. */
   readonly #pending = new Slab<PendingCall>();
-  readonly #isPortable: boolean;
-  #packer: Packr;
+  #closedError: () => Error;
 
-  constructor(stream: ByteStream, { closedError, isPortable = false, ...options }: ChannelOptions) {
-    this.#isPortable = isPortable;
-    this.#packer = createPacker(isPortable);
-    const unpacker = new Unpackr({ sequential: true, mapsAsObjects: true });
+  constructor(
+    stream: ByteStream,
+    { closedError, isPortable = false, guard, ...options }: ChannelOptions,
+  ) {
+    this.#codec = new MessageCodec(isPortable);
+    this.#guard = guard;
     this.#closedError = closedError ?? (() => new Error('the other process has exited'));
     this.#link = new Link(stream, {
       ...options,
-      onFrame: (frame) => this.#receive(unpacker.unpack(frame) as Call | Reply),
+      onFrame: (frame) => {
+        if (guard === undefined) this.#receive(this.#codec.decode(frame) as Call | Reply);
+        else this.#receiveGuarded(frame, guard);
+      },
+      onOversized: (length) => {
+        if (guard !== undefined) this.reject(`a message of ${length} bytes`);
+      },
       onClose: (reason) => {
         this.#pending.forEach((_call, id) => {
           this.#pending.take(id)?.reject(this.#closedError());
@@ -148,7 +140,7 @@ export class Channel {
 
   /** Lets the other end call the methods of a plain object, in addition to those served so far. */
   serve<Service extends object>(service: Service, options: ServeOptions<Service> = {}): void {
-    const { schedule = ({ run }) => run(), errorOf = requireCodedError } = options;
+    const { schedule = ({ run }) => run(), errorOf = this.#requireCodedError } = options;
     for (const [method, handler] of Object.entries(service)) {
       this.#handlers.set(method, ({ id, request }) => {
         const run = (): void => this.#run(id, () => handler(request), errorOf);
@@ -161,9 +153,9 @@ export class Channel {
   remote<Service>(): Remote<Service> {
     return proxyOf((method, request) => {
       if (this.closed) return Promise.reject(this.#closedError());
-      const call = Promise.withResolvers<unknown>();
-      this.#send({ id: this.#pending.put(call), method, request });
-      return call.promise;
+      const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+      this.#send({ id: this.#pending.put({ method, request, resolve, reject }), method, request });
+      return promise;
     }) as Remote<Service>;
   }
 
@@ -187,19 +179,61 @@ export class Channel {
     this.#link.close();
   }
 
+  /**
+   * Ends a guarded channel and its child, for a message that the parent knows to be impossible.
+   * Messages that arrived after it are dropped, unless they were delivered already.
+   *
+   * @param fault completes the sentence "The process sent ..."
+   */
+  reject(fault: string): void {
+    invariant(this.#guard !== undefined, 'only a guarded channel rejects messages');
+    if (this.closed) return;
+    const error = this.#guard.onFault(fault);
+    this.#closedError = () => error;
+    this.close();
+  }
+
   #send(message: Call | Reply): void {
     try {
-      const frame = this.#packer.pack(message);
-      this.#link.send(frame);
-      if (frame.length > reusedBytesMax)
-        this.#packer.useBuffer(Buffer.allocUnsafeSlow(freshBufferBytes));
+      this.#link.send(this.#codec.encode(message));
     } catch (error) {
-      // The packer would refer to records of this message, which the other end has not seen.
-      this.#packer = createPacker(this.#isPortable);
       if ('method' in message && message.id !== undefined) this.#pending.take(message.id);
       throw error;
     }
   }
+
+  #reply(reply: Reply): void {
+    if (this.#guard !== undefined && this.#link.unsentBytes > unreadRepliesBytesMax)
+      this.reject('calls without reading their replies');
+    else this.#send(reply);
+  }
+
+  #receiveGuarded(frame: Buffer, guard: Guard): void {
+    const message = this.#codec.decodeUntrusted(frame);
+    if (!isEnvelope(message)) {
+      this.reject('a message that cannot be read');
+      return;
+    }
+    const fault = this.#faultOf(message, guard);
+    if (fault === undefined) this.#receive(message);
+    else this.reject(fault);
+  }
+
+  #faultOf(message: Call | Reply, guard: Guard): string | undefined {
+    if ('method' in message) return guard.faultOfCall(message.method, message.request);
+    const call = this.#pending.get(message.id);
+    if (call === undefined) return 'a reply to no call';
+    if (message.error !== undefined) return undefined;
+    return guard.faultOfReply(call.method, message.result, call.request);
+  }
+
+  /** A broken invariant is this process's own fault, whoever made the call. */
+  readonly #requireCodedError = (error: unknown): CodedError => {
+    if (error instanceof CodedError) return error;
+    if (this.#guard === undefined || error instanceof InvariantError) throw error;
+    this.reject(`a call that could not be handled (${messageOf(error)})`);
+    return new CodedError('internal', messageOf(error));
+  };
 
   #receive(message: Call | Reply): void {
     if ('method' in message) {
@@ -216,9 +250,13 @@ export class Channel {
     }
   }
 
-  #run(id: number | undefined, handle: () => unknown, errorOf: typeof requireCodedError): void {
+  #run(
+    id: number | undefined,
+    handle: () => unknown,
+    errorOf: (error: unknown) => CodedError,
+  ): void {
     const succeed = (result: unknown): void => {
-      if (id !== undefined) this.#send({ id, result });
+      if (id !== undefined) this.#reply({ id, result });
     };
     const fail = (error: unknown): void => this.#sendError(id, errorOf(error));
     try {
@@ -233,6 +271,6 @@ export class Channel {
 
   #sendError(id: number | undefined, { code, message, details }: CodedError): void {
     if (id !== undefined)
-      this.#send({ id, error: { ...details, cause: undefined, code, message } });
+      this.#reply({ id, error: { ...details, cause: undefined, code, message } });
   }
 }

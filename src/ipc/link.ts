@@ -28,6 +28,8 @@ export interface LinkOptions {
   readonly closesOnError?: boolean;
   /** `payload` is a view into the received chunk. */
   readonly onFrame: (payload: Buffer) => void;
+  /** Called before the link closes because a frame of this length exceeds `frameBytesMax`. */
+  readonly onOversized?: (length: number) => void;
   /** Called after all frames of a chunk were dispatched, so that replies can be batched. */
   readonly onBatchEnd?: () => void;
   /** Called once; `reason` is undefined for an orderly end. */
@@ -85,6 +87,11 @@ export class Link {
     return this.#queue.bytes > 0;
   }
 
+  /** The size of the frames that the kernel has not accepted yet. */
+  get unsentBytes(): number {
+    return this.#queue.bytes + this.#stream.writableLength;
+  }
+
   /** Queues a frame. The caller must not modify `payload` afterwards. */
   send(payload: Uint8Array): void {
     if (this.#closed) return;
@@ -140,6 +147,7 @@ export class Link {
   #acceptsLength(length: number): boolean {
     const { frameBytesMax } = this.#options;
     if (length <= frameBytesMax) return true;
+    this.#options.onOversized?.(length);
     this.#stream.destroy();
     this.#end(new Error(`a frame of ${length} bytes exceeds ${frameBytesMax}`));
     return false;

@@ -6,7 +6,6 @@ import type { AppliedBatch, BlockedEntry, CommittedEntry } from '#db/writer/writ
 import type { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
-import type { Remote } from '#ipc/channel.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
@@ -16,13 +15,13 @@ import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { OpenWriter, WriterService } from '#workers/writer/writer-main.ts';
-import { onResult } from '#workers/writer/writer-process.ts';
+import type { OpenWriter } from '#workers/writer/writer-main.ts';
+import { onResult, type WriterProcess } from '#workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import type { RaftDriver } from './raft-driver.ts';
 import type { Sequencer } from './sequencer.ts';
 
-type ApplyingWriter = Pick<Remote<WriterService>, 'apply' | 'commit'>;
+type ApplyingWriter = Pick<WriterProcess, 'calls' | 'reject'>;
 
 /** A busy machine hashes, writes and checks a loaded file at about 10 MB/s. */
 const installBytesPerMs = 10_000;
@@ -46,6 +45,8 @@ export interface ApplyFeedOptions {
   readonly sequencer: Pick<Sequencer, 'renderOf' | 'applied' | 'writerReady' | 'writerLost'>;
   /** The size of the database file, from which the duration of a VACUUM is estimated. */
   readonly databaseBytes: () => number;
+  /** The last entry that the log has discarded. */
+  readonly compactedIndex: () => number;
   readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly log: Pick<Logger, 'info'>;
 }
@@ -77,6 +78,23 @@ export interface StuckEntries {
   readonly suspects: readonly LogIndex[];
 }
 
+/** A writer applies the whole frame, or stops just before one of its entries. */
+const isResultOf = (frame: readonly Entry[], batch: AppliedBatch): boolean => {
+  const { appliedIndex, blocked, marks, outcomes, mismatches } = batch;
+  const last = frame.at(-1);
+  const isAtEnd =
+    blocked === undefined
+      ? appliedIndex === last?.index && batch.appliedTerm === last.term
+      : blocked.index === appliedIndex + 1 && frame.some(({ index }) => index === blocked.index);
+  const isApplied = ({ index }: { readonly index: number }): boolean => index <= appliedIndex;
+  return (
+    isAtEnd &&
+    marks.every(isApplied) &&
+    outcomes.every(isApplied) &&
+    mismatches.every((index) => index <= appliedIndex)
+  );
+};
+
 export class ApplyFeed extends EventEmitter<FeedEvents> {
   /** The last entry the writer reported as applied. */
   appliedIndex = logIndex(0);
@@ -88,6 +106,8 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   #writer: ApplyingWriter | undefined;
   /** The last entry that was sent to the writer. */
   #sentIndex = logIndex(0);
+  /** The last entry that any writer was sent, or found in a database that was new to this node. */
+  #highestIndex = 0;
   #commitIndex: LogIndex;
   /** Frames in flight, oldest first. */
   #frames: (readonly Entry[])[] = [];
@@ -117,7 +137,12 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   start(): void {
     const { supervisor, sequencer } = this.#options;
     supervisor.attach({
-      onReady: ({ calls, started }) => this.#onWriterReady(calls, started),
+      onReady: (writer) => this.#onWriterReady(writer, writer.started),
+      bounds: () => ({
+        lowest: this.#options.compactedIndex(),
+        applied: this.appliedIndex,
+        highest: this.#highestIndex,
+      }),
       onLost: ({ killed, failure }) => {
         this.detach();
         if (!killed) this.emit('lost', failure);
@@ -229,6 +254,7 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     this.schemaIndex = database.schemaIndex;
     this.appliedIndex = logIndex(database.appliedIndex);
     this.#sentIndex = this.appliedIndex;
+    this.#highestIndex = Math.max(this.#highestIndex, this.#sentIndex);
     this.emit('opened', database);
     this.#pump();
     this.#options.sequencer.writerReady({ index: this.appliedIndex, term: database.appliedTerm });
@@ -267,25 +293,32 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     if (last === undefined) return;
     const bytes = entries.reduce((sum, { data }) => sum + data.length, 0);
     this.#sentIndex = last.index;
+    this.#highestIndex = Math.max(this.#highestIndex, last.index);
     this.#frames.push(entries);
     this.#bytesInFlight += bytes;
     const writerNumber = this.#writerNumber;
     const done = (batch: AppliedBatch): void => {
       if (writerNumber !== this.#writerNumber) return;
+      if (this.#frames[0] !== entries || !isResultOf(entries, batch)) {
+        // Its later replies may have been delivered already.
+        this.#writerNumber += 1;
+        writer.reject('a position that does not match the entries that it was sent');
+        return;
+      }
       this.#frames.shift();
       this.#bytesInFlight -= bytes;
       this.#onApplied(batch, entries);
     };
     if (candidates === this.#executed) {
       this.#executed = undefined;
-      onResult(writer.commit(), done);
+      onResult(writer.calls.commit(), done);
       return;
     }
     const frame = entries.map((entry): CommittedEntry => {
       const { index, term, kind, data } = entry;
       return { index, term, kind, data, render: this.#options.sequencer.renderOf(entry) };
     });
-    onResult(writer.apply(frame), done);
+    onResult(writer.calls.apply(frame), done);
   }
 
   #onApplied(batch: AppliedBatch, frame: readonly Entry[]): void {

@@ -1,16 +1,25 @@
 // The node's side of a write. It runs the sequencer, passes Raft's events to it, and is its view of
 // the writer process: batches go there to be executed, and committed entries go to the apply feed.
+// Entries are built here, from the node's requests and the writer's findings.
 // See "A write" in docs/internals/architecture.md.
 
 import { createHash } from 'node:crypto';
 import type { Settings } from '#config/settings.ts';
-import type { RefusedRequest, RequestResult } from '#db/writer/writer.ts';
+import type { HeldBegin, RefusedRequest } from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
+import { payloadBytesMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import {
+  type EntryInputs,
+  entryBytesMax,
+  proposalOf,
+  transactionCommandOf,
+} from '#protocol/entry-data.ts';
 import { noResults } from '#protocol/outcome.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
 import { slabAllocator } from '#protocol/slab-allocator.ts';
 import {
   refused,
@@ -22,6 +31,7 @@ import {
 import type { Raft } from '#raft/raft.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import type { Logger } from '#telemetry/logger.ts';
+import type { ReportedResult } from '#workers/writer/reported-result.ts';
 import type { WriterUsage } from '#workers/writer/watchdog.ts';
 import { onResult, type WriterProcess } from '#workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
@@ -64,11 +74,21 @@ export interface WritePathOptions {
   readonly supervisor: WriterSupervisor;
   readonly settings: Settings['db'];
   readonly databaseBytes: () => number;
+  /** The last entry that the log has discarded. */
+  readonly compactedIndex: () => number;
   /** Whether a member has another SQLite build than this node. */
   readonly hasMixedEngines: () => boolean;
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
   readonly random: Pick<Random, 'bytes'>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
+}
+
+/** The node's own record of the held transaction, from which it builds the entry. */
+interface HeldTransaction {
+  readonly begin: HeldBegin;
+  /** The commands of the steps that did more than read. */
+  readonly steps: Uint8Array[];
+  stepBytes: number;
 }
 
 export class WritePath implements SequencedWriter {
@@ -79,6 +99,7 @@ export class WritePath implements SequencedWriter {
   readonly kills = new Map<string, number>([['statement_too_expensive', 0]]);
   readonly #options: WritePathOptions;
   #seeds: Uint8Array = new Uint8Array(0);
+  #held: HeldTransaction | undefined;
   #sentMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #waking = false;
@@ -105,6 +126,7 @@ export class WritePath implements SequencedWriter {
       supervisor,
       sequencer,
       databaseBytes,
+      compactedIndex: options.compactedIndex,
       clock,
       log,
     });
@@ -159,9 +181,15 @@ export class WritePath implements SequencedWriter {
       command,
       render,
     }));
-    const writeBatch = { term, firstIndex, requests, digestsRows: this.#options.hasMixedEngines() };
-    onResult(this.#writerForCall().calls.execute(writeBatch), (results) => {
-      done(results.map(executionFrom));
+    const digestsRows = this.#options.hasMixedEngines();
+    const writer = this.#writerForCall();
+    onResult(writer.calls.execute({ term, firstIndex, requests, digestsRows }), (results) => {
+      const executions = results.map((result, offset) => {
+        const request = requests[offset];
+        invariant(request !== undefined, 'the channel checks the number of results');
+        return executionFrom(result, result.wallMs, request, digestsRows);
+      });
+      reportExecutions(writer, executions, done);
     });
   }
 
@@ -175,17 +203,24 @@ export class WritePath implements SequencedWriter {
       timeMs: this.#options.clock.wallMs(),
       seed: this.#nextSeed(),
       digestsRows: this.#options.hasMixedEngines(),
+      ...(foreignKeys !== undefined && { foreignKeys }),
     };
-    this.#writerForCall().notify.beginHeld(
-      foreignKeys === undefined ? begin : { ...begin, foreignKeys },
-    );
+    this.#held = { begin, steps: [], stepBytes: 0 };
+    this.#writerForCall().notify.beginHeld(begin);
     queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: noResults }));
   }
 
   run({ command, render }: WriteRequest, done: StepDone): void {
-    const step = { ticket: heldTicket, command, render };
-    onResult(this.#writerForCall().calls.stepHeld(step), (result) => {
-      if (result.kind === 'stale') done(staleReply(result.schemaIndex));
+    const held = this.#requireHeld();
+    const writer = this.#writerForCall();
+    onResult(writer.calls.stepHeld({ ticket: heldTicket, command, render }), (result) => {
+      if (result.kind === 'ran' && !result.onlyReads) {
+        // A copy, which does not retain the chunk that the command came in.
+        held.steps.push(Buffer.from(command));
+        held.stepBytes += command.length;
+      }
+      if (held.stepBytes > payloadBytesMax) writer.reject('a result for too large a transaction');
+      else if (result.kind === 'stale') done(staleReply(result.schemaIndex));
       else if (result.kind === 'refused') done(refusalFrom(result), refusalFrom(result));
       else {
         const { json, schemaPrefix, rolledBack } = result;
@@ -201,16 +236,18 @@ export class WritePath implements SequencedWriter {
     const [request] = batch.requests;
     invariant(request !== undefined, 'a batch must not be empty');
     const { idempotency, requestId } = decodeCommand(request.command);
-    const finish = {
-      ticket: heldTicket,
-      term: batch.term,
-      timeMs: this.#options.clock.wallMs(),
-      requestId,
-    };
-    onResult(
-      this.#writerForCall().calls.finishHeld({ ...finish, ...(idempotency && { idempotency }) }),
-      (result) => done([executionFrom({ ...result, wallMs: 0 })]),
-    );
+    const commit = { requestId, ...(idempotency && { idempotency }) };
+    const { begin, steps } = this.#requireHeld();
+    this.#held = undefined;
+    const timeMs = this.#options.clock.wallMs();
+    const writer = this.#writerForCall();
+    const finish = { ticket: heldTicket, term: batch.term, timeMs, ...commit };
+    onResult(writer.calls.finishHeld(finish), (result) => {
+      const command = encodeCommand(transactionCommandOf(begin, steps, commit));
+      const inputs = { timeMs, seed: begin.seed, command };
+      const execution = executionFrom(result, 0, inputs, begin.digestsRows === true);
+      reportExecutions(writer, [execution], done);
+    });
   }
 
   commit(entries: readonly Entry[]): void {
@@ -218,6 +255,7 @@ export class WritePath implements SequencedWriter {
   }
 
   rollback(): void {
+    this.#held = undefined;
     this.#options.supervisor.current?.notify.rollback();
   }
 
@@ -234,6 +272,11 @@ export class WritePath implements SequencedWriter {
     const { clock, supervisor } = this.#options;
     if (clock.monotonicMs() - this.#sentMs > spareAfterMs) supervisor.prepareSpare();
     return supervisor.usage();
+  }
+
+  #requireHeld(): HeldTransaction {
+    invariant(this.#held !== undefined, 'a step must follow the start of its transaction');
+    return this.#held;
   }
 
   #writerForCall(): WriterProcess {
@@ -305,18 +348,34 @@ const staleReply = (schemaIndex: number): WriteReply => ({
   outcome: { kind: 'schema-changed', schemaIndex },
 });
 
-/** Entries stay in the node's cache, and must not retain the message that they came in. */
+/** Entries stay in the node's cache, and must not retain a buffer pool that others share. */
 const allocateEntry = slabAllocator();
 
-const executionFrom = (result: RequestResult): Execution => {
-  const { wallMs } = result;
+const executionFrom = (
+  result: ReportedResult,
+  wallMs: number,
+  inputs: EntryInputs,
+  digestsRows: boolean,
+): Execution => {
   if (result.kind === 'executed') {
-    const data = allocateEntry(result.data.length);
-    data.set(result.data);
+    const encoded = encodeProposal(proposalOf(inputs, digestsRows, result.findings));
+    const data = allocateEntry(encoded.length);
+    data.set(encoded);
     return { kind: 'entry', data, outcome: result.outcome, wallMs };
   }
   const reply = result.kind === 'stale' ? staleReply(result.schemaIndex) : refusalFrom(result);
   return { kind: 'unlogged', reply, wallMs };
+};
+
+/** An entry that fits no frame would stop replication. An honest writer refuses its request. */
+const reportExecutions = (
+  writer: WriterProcess,
+  executions: readonly Execution[],
+  done: (executions: readonly Execution[]) => void,
+): void => {
+  if (executions.some((one) => one.kind === 'entry' && one.data.length > entryBytesMax))
+    writer.reject('findings that are too large for an entry');
+  else done(executions);
 };
 
 /** Includes the values, so that a killed write can be resent for a smaller range of rows. */

@@ -141,7 +141,8 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   // Writes and reads.
   const hasMixedEngines = (): boolean =>
     peers.engines.differAmong((name) => members.record(name) !== undefined);
-  const writes = new WritePath({
+  const writes: WritePath = new WritePath({
+    compactedIndex: () => compactor.compactedIndex,
     raft,
     raftLog,
     driver,

@@ -4,6 +4,7 @@
 import { payloadBytesMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
+import { type TransactionCommit, transactionCommandOf } from '#protocol/entry-data.ts';
 import type { Proposal } from '#protocol/proposal.ts';
 import { type KeyEnforcement, nextEnforcement } from './foreign-keys.ts';
 import { isRead, type ParsedCommand, parseCommand } from './parsed-command.ts';
@@ -33,19 +34,9 @@ export class InteractiveTransaction {
   }
 
   /** The command that replays the steps so far. */
-  get command(): Command {
-    const { id, user, timeMs, seed, foreignKeys } = this.#begin;
-    return {
-      texts: [],
-      statements: [],
-      transaction: true,
-      schemaIndex: 0,
-      changesSchema: false,
-      user,
-      requestId: '',
-      interactive: { id, timeMs, seed, steps: this.#steps.map(({ encoded }) => encoded) },
-      foreignKeys,
-    };
+  commandOf(commit?: TransactionCommit): Command {
+    const steps = this.#steps.map(({ encoded }) => encoded);
+    return transactionCommandOf(this.#begin, steps, commit);
   }
 
   get digestsRows(): boolean {
@@ -61,7 +52,7 @@ export class InteractiveTransaction {
     if (parsed.statements.every(isRead)) {
       const reads = parseCommand(command, runner.texts, firstReadNumber + this.#reads);
       this.#reads += reads.statements.length;
-      return this.#stepResult(this.#currentSession().read(reads, render));
+      return this.#stepResult(this.#currentSession().read(reads, render), true);
     }
     this.#bytes += encoded.length;
     if (this.#bytes > payloadBytesMax) return tooLarge;
@@ -75,10 +66,10 @@ export class InteractiveTransaction {
     }
     this.#steps.push({ encoded, parsed });
     this.#statements += parsed.statements.length;
-    return this.#stepResult(result);
+    return this.#stepResult(result, false);
   }
 
-  /** Ends the session, and makes it the next entry. `command` extends {@link command}. */
+  /** Ends the session, and makes it the next entry. `command` is from {@link commandOf}. */
   finish(entry: EntryId, proposal: Proposal, command: Command): Executed {
     return this.#machine.closeSession(entry, proposal, command, this.#currentSession());
   }
@@ -91,7 +82,7 @@ export class InteractiveTransaction {
 
   #openSession(keys: KeyEnforcement): Session {
     const { timeMs, seed } = this.#begin;
-    const [command, failures] = [this.command, this.#failures];
+    const [command, failures] = [this.commandOf(), this.#failures];
     const options = { command, timeMs, seed, keys, failures, isReplay: false };
     this.#machine.runner.digestRows(this.digestsRows);
     this.#session = this.#machine.openSession(options, []);
@@ -109,12 +100,13 @@ export class InteractiveTransaction {
     return 'finished';
   }
 
-  #stepResult({ ending, texts, failure }: SessionResult): StepResult {
+  #stepResult({ ending, texts, failure }: SessionResult, onlyReads: boolean): StepResult {
     return {
       kind: 'ran',
       json: Buffer.from(texts.join(',')),
       failed: failure !== undefined,
       rolledBack: ending === 'rolled-back',
+      onlyReads,
       schemaPrefix: this.#currentSession().prefix,
     };
   }

@@ -9,9 +9,10 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
-import { batchOutcomesBytesMax, payloadBytesMax } from '#limits.ts';
+import { batchOutcomesBytesMax } from '#limits.ts';
 import { type Command, transactionStartIndex } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import { entryBytesMax, type Findings, isSql, proposalOf } from '#protocol/entry-data.ts';
 import { outcomeBytesOf } from '#protocol/outcome.ts';
 import { encodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/protobuf.ts';
@@ -27,7 +28,7 @@ import {
   transactionEnded,
   transactionForgotten,
 } from './refusals.ts';
-import { type EntryId, type Executed, isSql, type StateMachine } from './state-machine.ts';
+import type { EntryId, Executed, StateMachine } from './state-machine.ts';
 import type {
   CommittedEntry,
   ExecutedRequest,
@@ -45,9 +46,6 @@ import type {
 /** A batch takes no further request after this long, or beyond this many bytes of entries. */
 const batchMsMax = 20;
 const batchBytesMax = 4 * 1024 * 1024;
-
-/** The largest command, leaving space for its header and recorded failures. */
-const entryBytesMax = payloadBytesMax + 256 * 1024;
 
 /** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
 const pageCheckIntervalMs = 60_000;
@@ -171,14 +169,15 @@ export class Leader {
 
   /** From `holding` to `replicating`, unless the commit is refused. */
   finishHeld(finish: HeldFinish): ExecutedRequest | RefusedRequest {
-    const { ticket, term, timeMs, requestId, idempotency } = finish;
+    const { ticket, term, timeMs } = finish;
     const machine = this.#machine;
     const entry = { index: machine.position.index + 1, term };
     const result = this.#whileHolding(ticket, ({ transaction, seed, startedCpuMs }) => {
-      const command = { ...transaction.command, requestId, ...(idempotency && { idempotency }) };
-      const proposal = this.#proposalOf(
+      const command = transaction.commandOf(finish);
+      const proposal = proposalOf(
         { timeMs, seed, command: encodeCommand(command) },
         transaction.digestsRows,
+        this.#clockAndEngine(),
       );
       const known = machine.idempotency.knownOutcome(command, proposal.clusterTimeMs);
       // If its idempotency key is taken, the entry must change nothing.
@@ -202,15 +201,16 @@ export class Leader {
     digestsRows: boolean,
   ): ExecutedRequest | StaleRequest | RefusedRequest | typeof postponed {
     const machine = this.#machine;
+    const findings = this.#clockAndEngine();
     if (request.command.length === 0) {
       machine.record({ ...entry, kind: 'barrier', data: noBytes, render: 0 });
-      return { kind: 'executed', data: noBytes };
+      return { kind: 'executed', data: noBytes, findings };
     }
-    const proposal = this.#proposalOf(request, digestsRows && isSql(request.command));
+    const proposal = proposalOf(request, digestsRows, findings);
     if (!isSql(request.command)) {
       // Maintenance and loads cannot be rolled back, so they run when their entry is committed.
       if (machine.hasOpenEntries) return postponed;
-      return { kind: 'executed', data: encodeProposal(proposal) };
+      return { kind: 'executed', data: encodeProposal(proposal), findings };
     }
     const startedCpuMs = this.#clock.cpuMs();
     const command = decodeCommand(request.command);
@@ -242,25 +242,24 @@ export class Leader {
     return mayBeForgotten ? transactionForgotten : undefined;
   }
 
-  #proposalOf(
-    { timeMs, seed, command }: Pick<Proposal, 'timeMs' | 'seed' | 'command'>,
-    digestsRows: boolean,
-  ): Proposal {
-    const engine = this.#machine.options.engineId;
-    const proposal = { timeMs, clusterTimeMs: this.clusterClock.nowMs(), seed, engine, command };
-    return digestsRows ? { ...proposal, digestsRows } : proposal;
+  /** The findings that do not depend on the command. */
+  #clockAndEngine(): Findings {
+    return { clusterTimeMs: this.clusterClock.nowMs(), engine: this.#machine.options.engineId };
   }
 
   /** Encodes the proposal together with what its execution found. */
   #encode(
     proposal: Proposal,
-    { execution, outcome }: Executed,
+    executed: Executed,
     startedCpuMs: number,
   ): ExecutedRequest | RefusedRequest {
     const cpuMs = Math.round(this.#clock.cpuMs() - startedCpuMs);
-    const data = encodeProposal({ ...proposal, execution: { ...execution, cpuMs } });
+    const execution = { ...executed.execution, cpuMs };
+    const data = encodeProposal({ ...proposal, execution });
     if (data.length > entryBytesMax) return tooLarge;
-    return { kind: 'executed', data, outcome };
+    const { engineId: engine } = this.#machine.options;
+    const findings = { clusterTimeMs: proposal.clusterTimeMs, engine, execution };
+    return { kind: 'executed', data, findings, outcome: executed.outcome };
   }
 
   /** Runs a call of the interactive transaction. A refusal ends the transaction. */

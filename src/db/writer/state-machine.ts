@@ -37,7 +37,8 @@ import { batchOutcomesBytesMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
-import { decodeLoadStep, isLoadStep, type LoadStep } from '#protocol/load-step.ts';
+import { isSql } from '#protocol/entry-data.ts';
+import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
 import { type Outcome, outcomeBytesOf } from '#protocol/outcome.ts';
 import { decodeProposal, type Execution, type Proposal } from '#protocol/proposal.ts';
@@ -99,10 +100,6 @@ type EntryTimes = Pick<Position, 'timeMs' | 'clusterTimeMs'>;
 
 /** An outcome this short is returned even when the batch has used up its bytes. */
 const shortOutcomeBytes = 16 * 1024;
-
-/** Whether these command bytes are SQL, rather than maintenance or a step of a load. */
-export const isSql = (command: Uint8Array): boolean =>
-  !isMaintenance(command) && !isLoadStep(command);
 
 /** The state machine of one database file. Unless noted, methods throw MachineError. */
 export class StateMachine {

@@ -8,7 +8,7 @@ import type { CaptureMetrics } from '#db/changes/open-capture.ts';
 import type { OutcomeMark } from '#db/storage/outcome-chain.ts';
 import type { Verification, VerificationChange } from '#db/storage/verification.ts';
 import type { ErrorCode } from '#errors.ts';
-import type { Idempotency } from '#protocol/command.ts';
+import type { Findings, TransactionCommit, TransactionStart } from '#protocol/entry-data.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { EntryKind } from '#raft/types.ts';
@@ -96,8 +96,9 @@ export interface RefusedRequest {
 /** The request finished. Only such requests take an index. */
 export interface ExecutedRequest {
   readonly kind: 'executed';
-  /** `data` of the entry to propose; empty for a barrier. */
+  /** `data` of the entry; empty for a barrier. The node builds its own from `findings`. */
   readonly data: Uint8Array;
+  readonly findings: Findings;
   /**
    * To be sent after `commit`. It is absent for a barrier, and for work that cannot be rolled back
    * (maintenance, loading a file): `commit` does that and reports its outcome.
@@ -111,15 +112,7 @@ export type RequestResult = (ExecutedRequest | StaleRequest | RefusedRequest) & 
 };
 
 /** Opens an interactive transaction. */
-export interface HeldBegin {
-  /** The transaction id; see `isTransactionId`. */
-  readonly id: string;
-  readonly user: string;
-  /** 'now' and the source of randomness for all of its statements. */
-  readonly timeMs: number;
-  readonly seed: Uint8Array;
-  /** Overrides the cluster's setting. */
-  readonly foreignKeys?: boolean;
+export interface HeldBegin extends TransactionStart {
   /** See `WriteBatch`. */
   readonly digestsRows?: boolean;
 }
@@ -145,6 +138,8 @@ export type StepResult =
       readonly failed: boolean;
       /** SQLite rolled the whole transaction back (`OR ROLLBACK`), and the writer is idle. */
       readonly rolledBack: boolean;
+      /** The step changed nothing, and is left out of the entry. */
+      readonly onlyReads: boolean;
       /** The transaction's successful DDL, pragmas and savepoint statements, for the authorizer. */
       readonly schemaPrefix: readonly string[];
     }
@@ -152,13 +147,11 @@ export type StepResult =
   | RefusedRequest;
 
 /** Turns an interactive transaction into an entry. */
-export interface HeldFinish {
+export interface HeldFinish extends TransactionCommit {
   readonly ticket: number;
   readonly term: number;
   /** The time of the commit, in milliseconds since 1970. */
   readonly timeMs: number;
-  readonly requestId: string;
-  readonly idempotency?: Idempotency | undefined;
 }
 
 /** The committed position of the database. */

@@ -8,16 +8,17 @@ import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
 import { closeOnFailure } from '#io/file-system.ts';
-import { Channel, type Notifier, type Remote } from '#ipc/channel.ts';
+import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
+import { connectChild } from '#ipc/child-channel.ts';
 import { watchLiveness } from '#ipc/liveness.ts';
-import { resultFrameBytesMax } from '#limits.ts';
 import type { Holder } from '#protocol/forward.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { CallResponse } from '#transport/transport.ts';
+import { apiServerChecks } from './api-checks.ts';
 import type { ApiService } from './api-main.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
@@ -190,8 +191,10 @@ export class ApiServers {
   async #startServer(): Promise<void> {
     const { start, handle, log, denied, certificates, serviceFor, onBatchEnd } = this.#options;
     const child = spawnApiServer();
-    const channel = new Channel(child.stream, {
-      frameBytesMax: resultFrameBytesMax,
+    const channel = connectChild(child, apiServerChecks, {
+      name: 'an API server',
+      onInvalid: ({ message }) =>
+        log.error({ reason: message }, 'a child process sent an invalid message'),
       onBatchEnd,
       closedError: () =>
         new CodedError('internal', 'the API server process exited', {

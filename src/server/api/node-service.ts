@@ -8,6 +8,7 @@ import { CodedError, messageOf } from '#errors.ts';
 import type { BackendProposal, ReapReply, RunningQuery, SnapshotReply } from '#http/backend.ts';
 import type { Channel } from '#ipc/channel.ts';
 import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
+import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
 import { collectMetrics } from '#server/metrics.ts';
@@ -34,6 +35,8 @@ const readIndexTimeoutMs = 5000;
 /** The response is ignored. This only limits how long the call stays pending. */
 const abandonTimeoutMs = 1000;
 
+const malformedCommand = refused('bad_request', 'the command cannot be read');
+
 /** The methods for the API server at the other end of `channel`. */
 export const createNodeService = (
   channel: Channel,
@@ -41,7 +44,7 @@ export const createNodeService = (
 ) => ({
   /** Replicates a command. */
   propose: async (proposal: BackendProposal): Promise<WriteReply> =>
-    node.state.writeRefusal(proposal.frees) ??
+    (isProposable(proposal.command) ? node.state.writeRefusal(proposal.frees) : malformedCommand) ??
     // The command waits in a queue, where it must not retain the chunk that it came in.
     node.writes.submit({ ...proposal, command: Buffer.from(proposal.command) }),
 

@@ -2,10 +2,12 @@
 
 import { fileURLToPath } from 'node:url';
 import { type CodedError, messageOf } from '#errors.ts';
-import { Channel, type Remote } from '#ipc/channel.ts';
+import type { Channel, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
+import { connectChild } from '#ipc/child-channel.ts';
 import { crashOf } from '#ipc/crash.ts';
-import { readerTempBytesMax, resultFrameBytesMax } from '#limits.ts';
+import { readerTempBytesMax } from '#limits.ts';
+import { readerChecks } from './reader-checks.ts';
 import type { ReaderEvents, ReaderService, ReaderStart } from './reader-main.ts';
 
 const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
@@ -28,7 +30,7 @@ export interface ReaderProcessEvents {
   readonly onReady: () => void;
   /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
-  /** It exited unexpectedly. `reason` is its last SQLite error, or empty. See `crashOf`. */
+  /** It exited unexpectedly. `reason` is its SQLite error or invalid message, or empty. See `crashOf`. */
   readonly onExit: (reason: string, crash: Promise<CodedError | undefined>) => void;
 }
 
@@ -74,8 +76,11 @@ export const startReaderProcess = (
   const timer = setTimeout(() => {
     terminate(() => events.onFailed('it did not start in time'));
   }, startDeadlineMs);
-  const channel = new Channel(child.stream, {
-    frameBytesMax: resultFrameBytesMax,
+  const channel = connectChild(child, readerChecks, {
+    name: 'the reader',
+    onInvalid: (error) => {
+      reason = error.message;
+    },
     onClose: () => terminate(() => events.onExit(reason, crashOf(child))),
   });
   channel.serve<Pick<ReaderEvents, 'failed'>>({

@@ -17,6 +17,7 @@ import type {
   HeldBegin,
   HeldFinish,
   HeldStep,
+  RefusedRequest,
   WriteBatch,
   Writer,
   WriterState,
@@ -33,6 +34,7 @@ import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import { createBackgroundCheckpointer } from './background-checkpoint.ts';
+import { type ReportedExecution, type ReportedResult, withoutData } from './reported-result.ts';
 import { captureSamples, maintenanceSamples, WriterMetrics } from './writer-metrics.ts';
 
 /** What a writer needs to open the database. */
@@ -101,13 +103,19 @@ const service = {
   },
 
   apply: (entries: readonly CommittedEntry[]) => measureCommit(() => database().apply(entries)),
-  execute: (batch: WriteBatch) => metrics.execute(() => database().execute(batch)),
+  execute: (batch: WriteBatch): readonly (ReportedResult & { readonly wallMs: number })[] =>
+    metrics
+      .execute(() => database().execute(batch))
+      .map((result) => (result.kind === 'executed' ? withoutData(result) : result)),
   commit: () => measureCommit(() => database().commit()),
   rollback: () => database().rollback(),
 
   beginHeld: (begin: HeldBegin) => database().beginHeld(begin),
   stepHeld: (step: HeldStep) => database().stepHeld(step),
-  finishHeld: (finish: HeldFinish) => database().finishHeld(finish),
+  finishHeld: (finish: HeldFinish): ReportedExecution | RefusedRequest => {
+    const result = database().finishHeld(finish);
+    return result.kind === 'executed' ? withoutData(result) : result;
+  },
 
   noteVerification: (change: VerificationChange) => database().noteVerification(change),
   noteHighWater: (index: number) => database().noteHighWater(index),

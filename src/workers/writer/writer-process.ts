@@ -2,12 +2,13 @@
 
 import { fileURLToPath } from 'node:url';
 import { CodedError } from '#errors.ts';
-import { Channel, type Notifier, type Remote } from '#ipc/channel.ts';
+import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, smallYoungGeneration, spawnChild } from '#ipc/child.ts';
+import { connectChild } from '#ipc/child-channel.ts';
 import { crashOf } from '#ipc/crash.ts';
 import { killIfOrphaned } from '#ipc/lifecycle.ts';
-import { resultFrameBytesMax } from '#limits.ts';
 import type { Logger } from '#telemetry/logger.ts';
+import { writerChecks } from './writer-checks.ts';
 import type { OpenWriter, WriterEvents, WriterService, WriterStart } from './writer-main.ts';
 
 /**
@@ -37,11 +38,13 @@ export class WriterProcess {
   readonly calls: Remote<WriterService>;
   readonly notify: Notifier<WriterService>;
   readonly #child: Child;
+  readonly #channel: Channel;
   #stopping = false;
   #isAbandoned = false;
 
   private constructor(child: Child, channel: Channel, started: OpenWriter) {
     this.#child = child;
+    this.#channel = channel;
     this.pid = child.pid;
     this.calls = channel.remote();
     this.notify = channel.notifier();
@@ -67,8 +70,12 @@ export class WriterProcess {
       if (lost.#stopping) return;
       events.onLost(failure, lost.#isAbandoned ? child.exited : undefined, crash);
     };
-    const channel = new Channel(child.stream, {
-      frameBytesMax: resultFrameBytesMax,
+    const channel = connectChild(child, writerChecks, {
+      name: 'the writer',
+      onInvalid: (error) => {
+        failure = error;
+        log.error({ reason: error.message }, 'a child process sent an invalid message');
+      },
       onClose: () => {
         if (writer !== undefined) void reportLoss(writer);
       },
@@ -99,6 +106,11 @@ export class WriterProcess {
   abandon(): void {
     this.#isAbandoned = true;
     this.#child.kill();
+  }
+
+  /** See `Channel.reject`. `onLost` follows. */
+  reject(fault: string): void {
+    this.#channel.reject(fault);
   }
 
   /** Closes the database and stops the process; kills it when that takes longer than `graceMs`. */

@@ -27,6 +27,18 @@ const spareIdleMs = 5000;
 
 const diskErrorCodes: ReadonlySet<string> = new Set(['storage_failed', 'disk_full']);
 
+/** What the node knows about the last entry in the database, without asking the writer. */
+export interface PositionBounds {
+  /** The last entry that the log has discarded. */
+  readonly lowest: number;
+  /** The last entry that a writer has reported as applied. */
+  readonly applied: number;
+  /** The last entry that a writer was sent. */
+  readonly highest: number;
+}
+
+const unknownBounds = { lowest: 0, applied: 0, highest: Number.POSITIVE_INFINITY };
+
 export interface WriterSupervisorEvents {
   readonly onReady: (writer: WriterProcess) => void;
   /**
@@ -37,6 +49,8 @@ export interface WriterSupervisorEvents {
     readonly killed: boolean;
     readonly failure?: CodedError | undefined;
   }) => void;
+  /** What the writer's claims about its position are compared with. */
+  readonly bounds?: () => PositionBounds;
   /** Restarting cannot help: the node's configuration differs from the cluster's. */
   readonly onFatal: (error: CodedError) => void;
 }
@@ -127,10 +141,13 @@ export class WriterSupervisor {
   }
 
   /** The highest applied index that survives a power cut. Rejects while there is no writer. */
-  durableIndex(): Promise<number> {
-    return (
-      this.#writer?.calls.durableIndex() ?? Promise.reject(new Error('the writer is not running'))
-    );
+  async durableIndex(): Promise<number> {
+    const writer = this.#writer;
+    if (writer === undefined) throw new Error('the writer is not running');
+    const index = await writer.calls.durableIndex();
+    if (index <= this.#bounds.highest) return index;
+    writer.reject('a durable index that it cannot have reached');
+    throw new Error('the writer has been stopped');
   }
 
   /** Reports the webhook's progress. Dropped without a writer; the caller repeats it. */
@@ -233,6 +250,10 @@ export class WriterSupervisor {
     await this.#writer?.stop(graceMs);
   }
 
+  get #bounds(): PositionBounds {
+    return this.#events?.bounds?.() ?? unknownBounds;
+  }
+
   #takeSpare(): Child | undefined {
     const spare = this.#spare;
     this.#spare = undefined;
@@ -272,6 +293,16 @@ export class WriterSupervisor {
       this.#scheduleRestart(failure);
     };
     const writer = await WriterProcess.start(start, this.#log, { onLost }, child);
+    const { appliedIndex } = writer.started;
+    const { lowest, highest } = this.#bounds;
+    if (generation === undefined && (appliedIndex < lowest || appliedIndex > highest)) {
+      await writer.kill();
+      throw new CodedError(
+        'storage_failed',
+        `the database claims to end at entry ${appliedIndex}, which does not match the log`,
+        { hint: 'The database is damaged. Replace this node.' },
+      );
+    }
     this.#writer = writer;
     this.#generation = writer.started.generation;
     return writer;
@@ -289,7 +320,9 @@ export class WriterSupervisor {
     this.#diskError =
       reason instanceof CodedError && diskErrorCodes.has(reason.code) ? reason.message : '';
     if (this.#stopped || this.#retired) return;
-    if (reason instanceof CodedError && reason.code === 'config_invalid') {
+    // The cluster's settings are in its first entry. A writer that has run SQL may be lying.
+    const isFirstEntry = this.#bounds.applied === 0;
+    if (isFirstEntry && reason instanceof CodedError && reason.code === 'config_invalid') {
       this.#events?.onFatal(reason);
       return;
     }

@@ -1,0 +1,79 @@
+// A parent's channel to a child that may have been hijacked through SQLite or by a client. Nothing
+// that the child sends reaches the parent's code unchecked. The first invalid message closes the
+// channel and kills the child, and the parent replaces it as it would after a crash.
+
+import { CodedError } from '#errors.ts';
+import type { Plain, Shape } from '#json/message-shape.ts';
+import { resultFrameBytesMax } from '#limits.ts';
+import { Channel, type ChannelOptions } from './channel.ts';
+import type { Child } from './child.ts';
+
+type RequestOf<Method> = Method extends (...request: infer Request) => unknown ? Request[0] : never;
+type ReplyOf<Method> = Method extends (...request: never) => infer Reply ? Awaited<Reply> : never;
+type ShapeOf<Value> = Shape<
+  // biome-ignore lint/suspicious/noConfusingVoidType: it matches the result of a method
+  [Value] extends [void] ? undefined : Plain<Value>
+>;
+
+/**
+ * What a child may send. `Service` has the methods of the child, and `Calls` those of the parent.
+ * Each needs a shape of exactly its type.
+ */
+export interface ChildChecks<Service, Calls = Record<never, never>> {
+  readonly replies: { readonly [Name in keyof Service]: ShapeOf<ReplyOf<Service[Name]>> };
+  /** Whether a reply of the right shape could be the one to its request. */
+  readonly fits?: {
+    readonly [Name in keyof Service]?: (
+      reply: ReplyOf<Service[Name]>,
+      request: RequestOf<Service[Name]>,
+    ) => boolean;
+  };
+  readonly calls: { readonly [Name in keyof Calls]: ShapeOf<RequestOf<Calls[Name]>> };
+}
+
+export interface ChildChannelOptions
+  extends Pick<ChannelOptions, 'onBatchEnd' | 'closedError' | 'onClose'> {
+  /** Names the child in errors, such as `the writer`. */
+  readonly name: string;
+  /** Called before `onClose`, with the error that pending and later calls reject with. */
+  readonly onInvalid: (error: CodedError) => void;
+}
+
+/** The only way to talk to a child. See `Channel.reject` for checks that need the parent's state. */
+export const connectChild = <Service, Calls>(
+  child: Pick<Child, 'stream' | 'kill'>,
+  checks: ChildChecks<Service, Calls>,
+  { name, onInvalid, ...options }: ChildChannelOptions,
+): Channel => {
+  const replies = new Map<string, Pick<Shape<never>, 'faultOf'>>(Object.entries(checks.replies));
+  const calls = new Map<string, Pick<Shape<never>, 'faultOf'>>(Object.entries(checks.calls));
+  const fits = new Map(Object.entries(checks.fits ?? {})) as Map<string, Fits>;
+  return new Channel(child.stream, {
+    ...options,
+    frameBytesMax: resultFrameBytesMax,
+    guard: {
+      faultOfReply: (method, reply, request) => {
+        const fault = replies.get(method)?.faultOf(reply);
+        if (fault !== undefined) return `a malformed reply to ${method} (${fault})`;
+        const isPossible = replies.has(method) && fits.get(method)?.(reply, request) !== false;
+        return isPossible ? undefined : `an impossible reply to ${method}`;
+      },
+      faultOfCall: (method, request) => {
+        const shape = calls.get(method);
+        if (shape === undefined) return 'an unknown call';
+        const fault = shape.faultOf(request);
+        return fault === undefined ? undefined : `a malformed call of ${method} (${fault})`;
+      },
+      onFault: (fault) => {
+        child.kill();
+        const error = new CodedError('internal', `${name} sent ${fault}, and was stopped`, {
+          hint: 'This is a bug or an attack on that process. Report it with the log of the node.',
+        });
+        onInvalid(error);
+        return error;
+      },
+    },
+  });
+};
+
+type Fits = (reply: unknown, request: unknown) => boolean;

@@ -1,0 +1,87 @@
+// Builds the data of a `command` entry. The node does this from the request that it sent to its
+// writer and from the writer's findings, so a hijacked writer cannot choose the SQL, the user or the
+// kind of an entry. The writer builds the same bytes for its own use.
+import { payloadBytesMax } from '#limits.ts';
+import type { Command, Idempotency } from './command.ts';
+import { decodeLoadStep, isLoadStep } from './load-step.ts';
+import { decodeMaintenance, isMaintenance } from './maintenance-codec.ts';
+import type { Execution, Proposal } from './proposal.ts';
+
+/** The largest command, leaving space for its header and recorded failures. */
+export const entryBytesMax = payloadBytesMax + 256 * 1024;
+
+/** Whether these command bytes are SQL, rather than maintenance or a step of a load. */
+export const isSql = (command: Uint8Array): boolean =>
+  !isMaintenance(command) && !isLoadStep(command);
+
+/**
+ * Whether every node can read an entry with this command. SQL is not decoded: the leader's writer
+ * does that before it is proposed.
+ */
+export const isProposable = (command: Uint8Array): boolean => {
+  if (command.length === 0 || command.length > payloadBytesMax) return false;
+  try {
+    if (isLoadStep(command)) decodeLoadStep(command);
+    return !isMaintenance(command) || decodeMaintenance(command) !== undefined;
+  } catch {
+    return false;
+  }
+};
+
+/** All that a writer contributes to an entry. See `Proposal` for the fields. */
+export interface Findings {
+  readonly clusterTimeMs: number;
+  readonly engine: string;
+  /** Present exactly if the command is SQL. */
+  readonly execution?: Execution;
+}
+
+/** What the node has chosen for an entry. */
+export type EntryInputs = Pick<Proposal, 'timeMs' | 'seed' | 'command'>;
+
+/** @param digestsRows whether a member has another SQLite build */
+export const proposalOf = (
+  { timeMs, seed, command }: EntryInputs,
+  digestsRows: boolean,
+  { clusterTimeMs, engine, execution }: Findings,
+): Proposal => {
+  const proposal = { timeMs, clusterTimeMs, seed, engine, command };
+  const executed = execution === undefined ? proposal : { ...proposal, execution };
+  return digestsRows && isSql(command) ? { ...executed, digestsRows } : executed;
+};
+
+/** The start of an interactive transaction. */
+export interface TransactionStart {
+  /** See `isTransactionId`. */
+  readonly id: string;
+  readonly user: string;
+  /** 'now' and the source of randomness for all of its statements. */
+  readonly timeMs: number;
+  readonly seed: Uint8Array;
+  /** Overrides the cluster's setting. */
+  readonly foreignKeys?: boolean;
+}
+
+/** The request that commits an interactive transaction. */
+export interface TransactionCommit {
+  readonly requestId: string;
+  readonly idempotency?: Idempotency | undefined;
+}
+
+/** The command that replays a transaction. `steps` are the encoded Commands that did more than read. */
+export const transactionCommandOf = (
+  { id, user, timeMs, seed, foreignKeys }: TransactionStart,
+  steps: readonly Uint8Array[],
+  { requestId, idempotency }: TransactionCommit = { requestId: '' },
+): Command => ({
+  texts: [],
+  statements: [],
+  transaction: true,
+  schemaIndex: 0,
+  changesSchema: false,
+  user,
+  requestId,
+  ...(idempotency && { idempotency }),
+  interactive: { id, timeMs, seed, steps },
+  foreignKeys,
+});

@@ -1,0 +1,73 @@
+// What a reader may send to its parent.
+import * as Type from 'typebox';
+import type { ChildChecks } from '#ipc/child-channel.ts';
+import { amount, bytes, fields, flag, ignored, shapeOf, text } from '#json/message-shape.ts';
+import { count, hexDigits } from '#json/shapes.ts';
+import { fitsAuthorizations } from './authorization-checks.ts';
+import type { Declined, ReaderEvents, ReaderRows, ReaderService } from './reader-main.ts';
+
+const declined = Type.Literal('declined');
+const digest = hexDigits(64);
+
+const rows = fields({
+  json: bytes,
+  hasMore: flag,
+  appliedIndex: count(),
+  schemaIndex: count(),
+  microseconds: amount,
+  snapshot: Type.Optional(Type.String({ maxLength: 64 })),
+  intact: flag,
+});
+
+const changesPage = fields({
+  entries: Type.Array(
+    fields({
+      index: count(),
+      timeMs: count({ maximum: 8.64e15 }),
+      events: Type.Array(fields({ table: text, head: text, images: text })),
+    }),
+  ),
+  through: count(),
+  storedIndex: count(),
+  droppedIndex: count(),
+});
+
+const contentHash = fields({
+  digest,
+  schemaDigest: digest,
+  rows: count(),
+  tables: Type.Array(fields({ name: text, rows: count(), digest })),
+  appliedIndex: count(),
+  appliedTerm: count(),
+  schemaIndex: count(),
+  outcomeChain: digest,
+});
+
+/** A job stays in its snapshot. A new transaction and an unfinished read must have one. */
+const fitsSnapshot = (
+  reply: ReaderRows | Declined,
+  request: { readonly snapshot?: string | undefined; readonly beginsTransaction?: boolean },
+): boolean => {
+  if (reply === 'declined') return true;
+  const { snapshot, hasMore } = reply;
+  if (snapshot === undefined) return !hasMore && request.beginsTransaction !== true;
+  return snapshot === (request.snapshot ?? snapshot);
+};
+
+export const readerChecks: ChildChecks<ReaderService, ReaderEvents> = {
+  replies: {
+    open: ignored,
+    authorize: shapeOf(text),
+    read: shapeOf(Type.Union([rows, declined])),
+    readMore: shapeOf(Type.Union([rows, declined])),
+    release: ignored,
+    changes: shapeOf(Type.Union([changesPage, Type.Null(), declined])),
+    hashContent: shapeOf(contentHash),
+  },
+  fits: {
+    authorize: (reply, { json }) => reply === 'declined' || fitsAuthorizations(reply, json),
+    read: fitsSnapshot,
+    readMore: fitsSnapshot,
+  },
+  calls: { failed: shapeOf(text), snapshotOpen: shapeOf(count()) },
+};

@@ -26,6 +26,9 @@ export const uncommittedBytesMax = 16 * mib;
 export const readerResidentBytesMax = 1024 * mib;
 export const readerTempBytesMax = 1024 * mib;
 
+/** Readers of one API server, if the memory budget allows. */
+export const readerProcessesMax = 128;
+
 /** Frames and bytes in flight to the writer. */
 export const writerFramesInFlightMax = 64;
 export const writerBytesInFlightMax = 8 * mib;

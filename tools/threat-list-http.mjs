@@ -220,7 +220,7 @@ export const httpThreats = [
   t(
     'READ-03',
     'a client does not read a large result',
-    'it holds one chunk and no shared reader, and is disconnected',
+    'it holds one chunk and no reader of another user, and is disconnected',
   ),
   t(
     'READ-04',
@@ -231,6 +231,11 @@ export const httpThreats = [
     'READ-05',
     "a runaway query targets another user's snapshot",
     'a reader with snapshots runs jobs of their user only',
+  ),
+  t(
+    'READ-06',
+    'SQL takes over a reader, to reach the users that it serves later',
+    'users with different rights never share a reader, and others only in a crowded pool',
   ),
   t(
     'BIG-12',

@@ -148,7 +148,7 @@ export const threats = [
   t(
     'READ-01',
     'a user causes readers to be killed, so that all reads wait for a process to start',
-    'the user cannot take the last running reader until the replacement is ready; a repeat offender also waits',
+    'the user waits for each replacement, and takes no other reader meanwhile',
   ),
   t(
     'REV-01',

@@ -54,6 +54,7 @@ export class Principal {
   readonly tables: TableRules | undefined;
   readonly limits: UserLimits;
   readonly #allowFrom: readonly AddressRange[] | undefined;
+  #rights: string | undefined;
 
   constructor(name: string, rules: PrincipalRules) {
     this.name = name;
@@ -61,6 +62,15 @@ export class Principal {
     this.tables = rules.tables;
     this.limits = rules.limits ?? {};
     this.#allowFrom = rules.allowFrom;
+  }
+
+  /** Equal for users with the same permissions and table rules. Only those may share a reader. */
+  get rights(): string {
+    this.#rights ??= JSON.stringify([
+      permissionNames.filter((permission) => this.may(permission)),
+      this.tables?.canonicalForm,
+    ]);
+    return this.#rights;
   }
 
   /** Whether this user may connect from a socket's remote address. */

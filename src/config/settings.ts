@@ -275,7 +275,7 @@ export const sections = {
     readers: integer(
       4,
       [1, 64],
-      'Reader processes per API server. One user may occupy all but one. While slow reads occupy all, up to 8 more start, each for a user who has none.',
+      'Readers per API server that run slow reads at the same time. One user may occupy all but one. Up to 8 more work for users who have none. See docs/reference/limits.md.',
     ),
     statementDeadlineMs: integer(
       statementDeadlineMs,

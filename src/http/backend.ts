@@ -186,6 +186,8 @@ export interface RunningQuery {
 /** SQL texts to authorize, in execution order. */
 export interface BackendAuthorizeRequest extends AuthorizationOptions {
   readonly user: string;
+  /** `Principal.rights`, which decide the readers that may run it. */
+  readonly rights?: string | undefined;
   readonly requestId: string;
   readonly texts: readonly string[];
   readonly deadlineMs: number;
@@ -196,6 +198,8 @@ export interface BackendAuthorizeRequest extends AuthorizationOptions {
 /** A read to run in one snapshot; statements are encoded as a Command. */
 export interface BackendRead {
   readonly user: string;
+  /** `Principal.rights`, which decide the readers that may run it. */
+  readonly rights?: string | undefined;
   readonly requestId: string;
   /** The client accepts data of any age. */
   readonly mayBeStale: boolean;
@@ -296,6 +300,8 @@ export const leaderSilentMs = (backend: Backend): number => {
 /** Which captured changes to read. */
 export interface BackendChanges {
   readonly user: string;
+  /** `Principal.rights`, which decide the readers that may run it. */
+  readonly rights?: string | undefined;
   readonly requestId: string;
   /** Read changes after this log index. */
   readonly after: number;

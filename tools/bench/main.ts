@@ -12,6 +12,7 @@ import { currentPrograms } from '../bundle.mjs';
 import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
 import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
+import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
 import { loads, schemaChanges, transactions } from './waits.ts';
 import { distinctTexts, documents, variants, workloads } from './workloads.ts';
@@ -163,6 +164,18 @@ const size = async ({ megabytes }: { readonly megabytes: number }): Promise<void
   }
 };
 
+const users = async ({ seconds }: { readonly seconds: number }): Promise<void> => {
+  const stockade = await start(1);
+  const scenarios = await addUsers(stockade, join(directory, 'stockade'));
+  printHeadings('Reads by', 'Requests/s', 'p99 (ms)', 'CPU (µs)', 'Memory (MiB)');
+  for (const workload of scenarios) {
+    // Readers start and warm up in the first run.
+    runWrk(stockade, workload, 2 * seconds);
+    const { rate, p99Ms, cpu } = runWrk(stockade, workload, seconds);
+    printRow(workload.name, rate, p99Ms.toFixed(1), cpu, memoryPerNode(stockade));
+  }
+};
+
 const vectors = async ({ libsqlRows }: { readonly libsqlRows: number }): Promise<void> => {
   const results = await measureVectors(await start(3), directory, libsqlRows);
   printHeadings('Ten nearest', 'Vectors', 'Load (s)', 'Search (ms)');
@@ -198,6 +211,11 @@ program
   .description('read latency and memory of one node, with 10 MB and with a large database')
   .option('--megabytes <n>', 'size of the large database', Number, 10_000)
   .action(size);
+program
+  .command('users')
+  .description('small reads by 1, 5 and 50 active users, on one node')
+  .option('--seconds <n>', 'length of each run, after a warm-up of twice that', Number, 6)
+  .action(users);
 program
   .command('vectors')
   .description(

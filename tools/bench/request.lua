@@ -1,6 +1,9 @@
 -- The wrk script. Arguments: the number of keys, then pairs of path and body (see workloads.ts).
 local arguments, worker
 local sent = 0
+-- With BENCH_TOKENS, requests use these bearer tokens in rotation.
+local tokens = {}
+for token in (os.getenv("BENCH_TOKENS") or ""):gmatch("%S+") do tokens[#tokens + 1] = token end
 failed = 0
 
 function setup(thread) worker = thread end
@@ -15,6 +18,7 @@ local function key() return math.random(tonumber(arguments[1])) end
 function request()
   local at = 2 + (2 * sent) % (#arguments - 1)
   sent = sent + 1
+  if #tokens > 0 then wrk.headers["Authorization"] = "Bearer " .. tokens[1 + sent % #tokens] end
   return wrk.format("POST", arguments[at], nil, (arguments[at + 1]:gsub("@", key)))
 end
 

@@ -19,13 +19,15 @@ export interface Workload {
   readonly clients: number;
   /** Sent in rotation. */
   readonly requests: readonly Request[];
+  /** Bearer tokens, used in rotation. Without them, the administrator sends all requests. */
+  readonly tokens?: readonly string[];
   readonly newConnections?: boolean;
   readonly throughFollower?: boolean;
 }
 
 const insertSql = "INSERT INTO event (item, note) VALUES (?, 'note')";
 const readSql = 'SELECT * FROM item WHERE id = ?';
-const read: Request = ['/db/query', `[["${readSql}", @]]`];
+export const read: Request = ['/db/query', `[["${readSql}", @]]`];
 const insert: Request = ['/db/execute', `[["${insertSql}", @]]`];
 const update: Request = ['/db/execute', '[["UPDATE item SET amount = ? WHERE id = ?", @, @]]'];
 const join = 'UPDATE item SET amount = weight FROM kind WHERE kind.id = item.kind AND item.id = ?';

@@ -42,7 +42,10 @@ export const runWrk = (
   ];
   const cpuBefore = cpuMicrosecondsOf(pids);
   const switchesSince = countContextSwitches(pids);
-  const output = execFileSync('wrk', args, { encoding: 'utf8' });
+  const output = execFileSync('wrk', args, {
+    encoding: 'utf8',
+    env: { ...process.env, BENCH_TOKENS: workload.tokens?.join(' ') },
+  });
   const { requests, failed, seconds, p50Ms, p99Ms } = JSON.parse(
     output.slice(output.lastIndexOf('{')),
   );

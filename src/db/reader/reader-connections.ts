@@ -31,10 +31,6 @@ export class ReaderConnections {
     this.#free = [this.#first];
   }
 
-  get holdsSnapshots(): boolean {
-    return this.#held.size > 0;
-  }
-
   /** A connection that sees the latest commit. */
   get free(): Reader {
     this.#free[0] ??= openReader({ ...this.#options, cacheKib: smallCacheKib });

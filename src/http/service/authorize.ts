@@ -183,8 +183,8 @@ export class RequestAuthorizer {
     const { user, requestId } = running.caller;
     const deadlineMs =
       running.request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
-    const job = { ...options, user, requestId, texts, deadlineMs };
-    running.enter('authorizing');
+    const { rights } = running.enter('authorizing');
+    const job = { ...options, user, rights, requestId, texts, deadlineMs };
     const reply = accepted(await this.#backend.authorize(job, running));
     running.checkAccess();
     return reply;

@@ -153,15 +153,14 @@ export class ChangeStreams {
     return events.length === 0 ? '' : formatEvent(entry, events);
   }
 
-  async #poll(
-    { caller: { user, requestId } }: ChangeStreamRequest,
-    after: number,
-  ): Promise<ChangeBatch> {
+  async #poll({ caller }: ChangeStreamRequest, after: number): Promise<ChangeBatch> {
     if (this.#backend.view.quarantined) {
       throw new CodedError('replica_differs', 'This replica differs from the others');
     }
     const limits = { bytesMax: changesBytesPerPoll, deadlineMs: changesKeepAliveMs };
-    return accepted(await this.#backend.changes({ user, requestId, after, ...limits }));
+    const { user, requestId } = caller;
+    const rights = caller.principal()?.rights;
+    return accepted(await this.#backend.changes({ user, rights, requestId, after, ...limits }));
   }
 }
 

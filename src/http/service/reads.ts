@@ -124,6 +124,7 @@ export class Reads {
     const transaction = 'transaction' in request && request.transaction;
     const read = {
       user: caller.user,
+      rights: running.checkAccess().rights,
       requestId: caller.requestId,
       mayBeStale: options.level === 'none' && options.freshnessMs === 0,
       texts: sql.texts,

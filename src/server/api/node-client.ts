@@ -156,11 +156,11 @@ export class ApiServerBackend implements Backend {
   };
 
   authorize: Backend['authorize'] = async (
-    { user, requestId, snapshot, deadlineMs, ...request },
+    { user, rights, requestId, snapshot, deadlineMs, ...request },
     signal,
   ) => {
     const reply = await this.#readers.authorize(
-      { user, requestId, snapshot, signal },
+      { user, rights, requestId, snapshot, signal },
       request,
       deadlineMs,
     );
@@ -168,12 +168,13 @@ export class ApiServerBackend implements Backend {
   };
 
   read: Backend['read'] = async (
-    { user, requestId, texts, snapshot, mayBeStale, deadlineMs, ...read },
+    { user, rights, requestId, texts, snapshot, mayBeStale, deadlineMs, ...read },
     signal,
   ) => {
+    const requester = { user, rights, requestId, texts, snapshot, signal };
     const reply =
       (await this.#gate.pass(mayBeStale)) ??
-      (await this.#readers.read({ user, requestId, texts, snapshot, signal }, read, deadlineMs));
+      (await this.#readers.read(requester, read, deadlineMs));
     return 'kind' in reply ? reply : { kind: 'rows', ...reply };
   };
 
@@ -184,9 +185,9 @@ export class ApiServerBackend implements Backend {
 
   closeSnapshot: Backend['closeSnapshot'] = (snapshot) => this.#readers.closeSnapshot(snapshot);
 
-  changes: Backend['changes'] = async ({ user, requestId, deadlineMs, ...range }) => {
+  changes: Backend['changes'] = async ({ user, rights, requestId, deadlineMs, ...range }) => {
     if (!this.#capturesChanges) return captureDisabled;
-    const reply = await this.#readers.changes({ user, requestId }, range, deadlineMs);
+    const reply = await this.#readers.changes({ user, rights, requestId }, range, deadlineMs);
     if (reply === null) return captureDisabled;
     return 'kind' in reply ? reply : { kind: 'changes', ...reply };
   };

@@ -1,6 +1,6 @@
 // The snapshots that readers hold between jobs, for read-only transactions and for results that are
 // still being sent. A runaway query is stopped by killing its reader, so a reader that holds
-// snapshots belongs to their user and runs no job of another.
+// snapshots stays with their user.
 
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -26,12 +26,16 @@ const lost = snapshotEnded('an error in SQLite rolled it back');
 
 export class ReadSnapshots {
   readonly #limits: SnapshotLimits;
+  /** The readers that may hold snapshots. A quarter of all stays free for other reads. */
+  readonly #readersMax: number;
   /** Oldest first. */
   readonly #open = new Map<string, OpenSnapshot>();
   /** Why snapshots were ended, until they are closed. */
   readonly #reasons = new Map<string, BackendRefusal>();
 
-  constructor(limits: SnapshotLimits) {
+  /** @param processesMax the limit on all readers together */
+  constructor(limits: SnapshotLimits, processesMax: number) {
+    this.#readersMax = Math.floor(processesMax * 0.75);
     this.#limits = limits;
   }
 
@@ -46,10 +50,10 @@ export class ReadSnapshots {
 
   /** Records a snapshot that a reader has opened, unless a limit is exceeded. */
   add(id: string, reader: PooledReader, user: string, now: number): BackendRefusal | undefined {
-    const refusal = this.#refusalFor(user);
+    const refusal = this.#refusalFor(user, reader);
     if (refusal === undefined) {
       this.#open.set(id, { reader, user, sinceMs: now });
-      reader.owner = user;
+      reader.holdsSnapshots = true;
     }
     return refusal;
   }
@@ -71,8 +75,7 @@ export class ReadSnapshots {
     if (reader === undefined) return;
     this.#open.delete(id);
     reader.process.release(id);
-    if (![...this.#open.values()].some((other) => other.reader === reader))
-      reader.owner = undefined;
+    reader.holdsSnapshots = [...this.#open.values()].some((other) => other.reader === reader);
   }
 
   /** Ends the snapshots that match. Returns whether there were any. */
@@ -85,7 +88,7 @@ export class ReadSnapshots {
     return ids.length > 0;
   }
 
-  #refusalFor(user: string): BackendRefusal | undefined {
+  #refusalFor(user: string, reader: PooledReader): BackendRefusal | undefined {
     const { perUserMax, usersMax } = this.#limits;
     const users = [...this.#open.values()].map((snapshot) => snapshot.user);
     const what = 'read-only transactions or unfinished large results';
@@ -98,6 +101,12 @@ export class ReadSnapshots {
       return refused(
         'queue_full',
         `${usersMax} users have ${what} (db.maxSnapshotUsers); try again`,
+      );
+    const readers = [...this.#open.values()].map((snapshot) => snapshot.reader);
+    if (new Set([...readers, reader]).size > this.#readersMax)
+      return refused(
+        'queue_full',
+        `${this.#readersMax} readers hold ${what}, and node.memoryBytes allows no more; try again`,
       );
     return undefined;
   }

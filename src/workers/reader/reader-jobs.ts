@@ -3,12 +3,14 @@
 import type { CodedError } from '#errors.ts';
 import type { BackendRefusal, JobSignal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { Declined } from './reader-main.ts';
+import type { SnapshotEnded } from './reader-main.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
 /** The user and request that a job belongs to. */
 export interface Requester {
   readonly user: string;
+  /** `Principal.rights`. Without them, the user shares a reader with no other. */
+  readonly rights?: string | undefined;
   readonly requestId: string;
   /** The SQL texts, if the job is a read. */
   readonly texts?: readonly string[];
@@ -31,12 +33,16 @@ export interface JobReport {
 
 export interface ReaderCall<Reply> {
   /** Returns the promise of the call itself, so that replies are handled in order. */
-  readonly send: (reader: ReaderProcess['calls'], isSuspect: boolean) => Promise<Reply | Declined>;
+  readonly send: (
+    reader: ReaderProcess['calls'],
+    isSuspect: boolean,
+  ) => Promise<Reply | SnapshotEnded>;
   /** Omitted if the reply carries no report. */
   readonly reportOf?: (reply: Reply) => JobReport;
 }
 
 export interface Job extends Requester {
+  readonly rights: string;
   /** Empty unless the job is a read. */
   readonly texts: readonly string[];
   readonly deadlineMs: number;
@@ -47,7 +53,10 @@ export interface Job extends Requester {
   /** Time spent waiting for a WAL reset. */
   heldMs: number;
   /** `onReply` runs before the job completes, and may still fail it. */
-  readonly send: (reader: ReaderProcess, onReply: (report: JobReport | Declined) => void) => void;
+  readonly send: (
+    reader: ReaderProcess,
+    onReply: (report: JobReport | SnapshotEnded) => void,
+  ) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set on completion or refusal. Later replies are dropped. */
   isDone: boolean;
@@ -57,7 +66,7 @@ export interface Job extends Requester {
 
 /** Creates a job whose deadline counts from `sinceMs`. `done` is called once, even on a resend. */
 export const createJob = <Reply>(
-  { user, requestId, texts = [], snapshot, beginsTransaction }: Requester,
+  { user, rights = `only ${user}`, requestId, texts = [], snapshot, beginsTransaction }: Requester,
   { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,
   sinceMs: number,
   { send, reportOf }: ReaderCall<Reply>,
@@ -70,6 +79,7 @@ export const createJob = <Reply>(
   };
   const job: Job = {
     user,
+    rights,
     requestId,
     texts,
     snapshot,
@@ -82,9 +92,9 @@ export const createJob = <Reply>(
     isSuspect: false,
     fail: finish,
     send: (reader, onReply) => {
-      const onResult = (reply: Reply | Declined): void => {
-        onReply(reply === 'declined' ? 'declined' : (reportOf?.(reply) ?? { intact: true }));
-        if (reply !== 'declined') finish(reply);
+      const onResult = (reply: Reply | SnapshotEnded): void => {
+        onReply(reply === 'ended' ? 'ended' : (reportOf?.(reply) ?? { intact: true }));
+        if (reply !== 'ended') finish(reply);
       };
       // If the reader exits, the pool fails its jobs or sends them again.
       send(reader.calls, job.isSuspect).then(onResult, () => undefined);
@@ -108,9 +118,16 @@ export interface PooledReader {
   backlogMs: number;
   /** When the first of `inFlight` started to run or, without any, when the reader became idle. */
   headSinceMs: number;
+  /** When it last went from idle to busy. */
+  turnSinceMs: number;
   ready: boolean;
-  /** The user whose snapshots it holds. Other readers are shared. */
-  owner: string | undefined;
+  readySinceMs: number;
+  /** The user for whom it works, and the rights that it keeps for life. A spare has neither. */
+  user: string | undefined;
+  rights: string | undefined;
+  /** It took the place of a reader that a job of its user destroyed. */
+  isReplacement: boolean;
+  holdsSnapshots: boolean;
 }
 
 /**
@@ -142,12 +159,17 @@ export const createPooledReader = (process: ReaderProcess): PooledReader => ({
   inFlight: [],
   backlogMs: 0,
   headSinceMs: 0,
+  turnSinceMs: 0,
   ready: false,
-  owner: undefined,
+  readySinceMs: 0,
+  user: undefined,
+  rights: undefined,
+  isReplacement: false,
+  holdsSnapshots: false,
 });
 
 /**
- * Removes and returns the job that a dead reader was running. The replies to one user's reads are
+ * Removes and returns the job that a dead reader was running. The replies to reads are
  * batched, and die with the reader. If that leaves a doubt, they all stay, as suspects.
  */
 export const takeRunningJob = ({ inFlight }: PooledReader): Job | undefined => {
@@ -156,7 +178,7 @@ export const takeRunningJob = ({ inFlight }: PooledReader): Job | undefined => {
     first === undefined ||
     first.isSuspect ||
     first.snapshot !== undefined ||
-    first.user !== second?.user
+    second === undefined
   )
     return inFlight.shift()?.job;
   for (const { job } of inFlight) job.isSuspect = true;

@@ -37,9 +37,8 @@ export interface ReaderRead {
   readonly beginsTransaction?: boolean;
 }
 
-/** Whose job it is, and the snapshot in which it runs if that is not a new one. */
+/** The snapshot in which a job runs, if that is not a new one. */
 export interface JobContext {
-  readonly user: string;
   readonly snapshot?: string | undefined;
 }
 
@@ -49,8 +48,8 @@ type ReadCall = ReaderRead & JobContext & { readonly isSuspect?: boolean };
 /** A chunk of a read. If `intact` is false, the reader must be replaced. */
 export type ReaderRows = ReadChunk & { readonly intact: boolean };
 
-/** The job did not run: this reader holds snapshots of another user, or not that of the job. */
-export type Declined = 'declined';
+/** The job did not run, because its snapshot has ended. */
+export type SnapshotEnded = 'ended';
 
 /** What the parent serves. */
 export interface ReaderEvents {
@@ -66,25 +65,11 @@ let directory = '';
 let doubleQuotedStrings = false;
 const fastStatements = new FastStatements();
 
-/** The user of the previous read, whose reply may still be buffered. */
-let lastUser: string | undefined;
+/** The reply to the previous job may stay buffered. */
+let isInBatch = false;
 
-/** The user of the snapshots, while there are any. */
-let owner: string | undefined;
-
-/**
- * The pool sends an owned reader no job of another user. But one may already be waiting here when a
- * result turns out to be large.
- */
-const runFor = <Reply>(user: string, job: () => Reply | undefined): Reply | Declined => {
-  if (database().holdsSnapshots && user !== owner) return 'declined';
-  owner = user;
-  const reply = job();
-  return reply === undefined ? 'declined' : reply;
-};
-
-const withState = (chunk: ReadChunk | undefined): ReaderRows | undefined =>
-  chunk && { ...chunk, intact: database().isIntact };
+const withState = (chunk: ReadChunk | undefined): ReaderRows | SnapshotEnded =>
+  chunk === undefined ? 'ended' : { ...chunk, intact: database().isIntact };
 
 const service = {
   /** The first call. */
@@ -99,34 +84,31 @@ const service = {
   },
 
   /** Authorizes texts that the API server has not cached. See authorization-json.ts. */
-  authorize: ({ user, snapshot, json }: JobContext & { readonly json: string }) =>
-    runFor(user, () => {
-      const request = { doubleQuotedStrings, ...(JSON.parse(json) as AuthorizeRequest) };
-      const reply = database().find(snapshot)?.authorize(request);
-      return reply && encodeAuthorizations(reply);
-    }),
+  authorize: ({ snapshot, json }: JobContext & { readonly json: string }) => {
+    const request = { doubleQuotedStrings, ...(JSON.parse(json) as AuthorizeRequest) };
+    const reply = database().find(snapshot)?.authorize(request);
+    return reply === undefined ? 'ended' : encodeAuthorizations(reply);
+  },
 
   /** Runs a read in one snapshot, up to its first chunk. */
-  read: ({ command, user, snapshot, isSuspect = false, ...request }: ReadCall) =>
-    runFor(user, () => {
-      const { texts, statements } = commandOf(command);
-      const chunk = database().read({ ...request, texts, statements }, snapshot);
-      lastUser = isSuspect ? undefined : user;
-      fastStatements.recordRun(texts, (chunk?.microseconds ?? 0) / 1000);
-      return withState(chunk);
-    }),
+  read: ({ command, snapshot, isSuspect = false, ...request }: ReadCall) => {
+    const { texts, statements } = commandOf(command);
+    const chunk = database().read({ ...request, texts, statements }, snapshot);
+    isInBatch = !isSuspect;
+    fastStatements.recordRun(texts, (chunk?.microseconds ?? 0) / 1000);
+    return withState(chunk);
+  },
 
-  readMore: ({ user, snapshot }: { readonly user: string; readonly snapshot: string }) =>
-    runFor(user, () => withState(database().readMore(snapshot))),
+  readMore: ({ snapshot }: { readonly snapshot: string }) =>
+    withState(database().readMore(snapshot)),
 
   release: (snapshot: string) => database().release(snapshot),
 
   /** Reads captured changes. Null if this node has captured none. */
-  changes: ({ user, ...range }: ChangesRange & { readonly user: string }) =>
-    runFor(user, () => {
-      changes ??= ChangeReader.open(directory, systemEffects.files);
-      return changes?.read(range) ?? null;
-    }),
+  changes: (range: ChangesRange) => {
+    changes ??= ChangeReader.open(directory, systemEffects.files);
+    return changes?.read(range) ?? null;
+  },
 
   /** Hashes all user data in one read transaction. */
   hashContent: (): ContentHash =>
@@ -155,13 +137,9 @@ const commandOf = (encoded: Uint8Array): Command => {
 
 /** Whether the replies to earlier jobs may stay buffered while this one runs. */
 const mayBatch = (call: IncomingCall<typeof jobs>): boolean => {
-  // A fast text may never finish with other parameters, and the request whose reply it delays
-  // would be killed in its place. So batch only the reads of one user.
-  if (call.method === 'read' && call.request.isSuspect !== true) {
-    const { user, command } = call.request;
-    return user === lastUser && fastStatements.includesAll(commandOf(command).texts);
-  }
-  lastUser = undefined;
+  if (call.method === 'read' && call.request.isSuspect !== true)
+    return isInBatch && fastStatements.includesAll(commandOf(call.request.command).texts);
+  isInBatch = false;
   return false;
 };
 

@@ -1,18 +1,18 @@
 // The reader processes of an API server: started on demand, stopped when idle, and replaced when a
-// read exceeds its deadline. Jobs wait in one FIFO queue per user, served round robin. One user
-// never occupies the whole pool, and several together cannot keep a reader from another.
+// read exceeds its deadline. Jobs wait in one FIFO queue per user, served round robin. A reader
+// works for one user at a time, so a runaway query stops the work of no other user. For who may
+// get which reader, see reader-scheduler.ts.
 //
 // Jobs are pipelined to amortize IPC. When a reader's current job is slow, the jobs after it are
 // also sent to another reader and the later reply is dropped, so a read can run twice. To bound
 // that duplicate work, a pipeline is limited by the expected duration of its jobs.
 //
-// A reader that holds snapshots belongs to one user and does not count towards the pool's size.
 // A job in a snapshot goes straight to its reader, and is never moved.
 
 import type { ChangesPage, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
 import { AdaptiveTimer } from '#io/timers.ts';
-import { snapshotsPerUserMax, snapshotUsersMax } from '#limits.ts';
+import { readerProcessesMax, snapshotsPerUserMax, snapshotUsersMax } from '#limits.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -41,22 +41,19 @@ import type { ReaderRead, ReaderRows } from './reader-main.ts';
 import { startReaderProcess } from './reader-process.ts';
 import {
   findUnusedReader,
+  isBusy,
   isSlow,
   killReasonOf,
   longestBusy,
   ReaderScheduler,
-  readerStartMs,
-  sharedOf,
   slowMs,
 } from './reader-scheduler.ts';
 
 /** The resolution of deadlines, and of stopping unused readers. */
 const tickIntervals = { busyMs: 10, idleMs: 1000 };
-/** After a slow job, more are expected for this long. */
-const slowPeriodMs = 10_000;
 
-/** Readers beyond `readersMax`, each for a user whom the slow reads of others keep waiting. */
-const extraReadersMax = 8;
+/** With this many users, more are expected, and a spare reader is kept for the next. */
+const usersForSpare = 3;
 
 const cancelled = refused('killed', 'the request was cancelled before its read completed');
 
@@ -73,6 +70,8 @@ export interface ReaderPoolOptions {
   /** `compat.doubleQuotedStrings`; off unless given. */
   readonly doubleQuotedStrings?: boolean;
   readonly readersMax: number;
+  /** All readers together, as the memory budget allows. */
+  readonly processesMax?: number;
   /** The cores that this process may use. */
   readonly cores: number;
   /** `db.readMemoryBytes` and `db.readTempBytes`; their defaults unless given. */
@@ -100,11 +99,7 @@ export class ReaderPool {
     return this.#hasJobs;
   }, tickIntervals);
   #lastSentMs = Number.NEGATIVE_INFINITY;
-  /** The first reader has yet to start. That time does not count against deadlines. */
-  #isCold = true;
   #waiting = 0;
-  /** When a reader last reported a slow job. */
-  #slowJobAtMs = Number.NEGATIVE_INFINITY;
   #closed = false;
   /** Process ids of the readers. */
   readonly pids = () => [...this.#readers].map((reader) => reader.process.pid);
@@ -113,9 +108,11 @@ export class ReaderPool {
 
   constructor(options: ReaderPoolOptions) {
     this.#options = options;
-    this.#scheduler = new ReaderScheduler(this.#readers, options.readersMax);
+    const { readersMax, cores, processesMax = readerProcessesMax } = options;
+    this.#scheduler = new ReaderScheduler(this.#readers, { readersMax, processesMax, cores });
     this.#snapshots = new ReadSnapshots(
       options.snapshots ?? { perUserMax: snapshotsPerUserMax, usersMax: snapshotUsersMax },
+      processesMax,
     );
   }
 
@@ -125,12 +122,12 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<AuthorizeReply | BackendRefusal> {
     const runMs = authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]);
-    const { user, snapshot } = requester;
+    const { snapshot } = requester;
     const json = JSON.stringify(request);
     const reply = await this.#submit(
       requester,
       { deadlineMs, runMs },
-      { send: (reader) => reader.authorize({ user, snapshot, json }) },
+      { send: (reader) => reader.authorize({ snapshot, json }) },
     );
     return typeof reply === 'string' ? decodeAuthorizations(reply) : reply;
   }
@@ -142,9 +139,8 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<ChangesPage | null | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    const { user } = requester;
     return this.#submit(requester, limits, {
-      send: (reader) => reader.changes({ ...range, user }),
+      send: (reader) => reader.changes(range),
     });
   }
 
@@ -155,9 +151,9 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<ReaderRows | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    const { user, snapshot } = requester;
+    const { snapshot } = requester;
     // An undefined property would make the message slower to encode.
-    const context = snapshot === undefined ? { user } : { user, snapshot };
+    const context = snapshot === undefined ? undefined : { snapshot };
     return this.#submit({ ...requester, beginsTransaction: request.beginsTransaction }, limits, {
       send: (reader, isSuspect) =>
         reader.read({ ...request, ...context, ...(isSuspect && { isSuspect }) }),
@@ -171,9 +167,9 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<ReaderRows | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    const { user, snapshot } = requester;
+    const { snapshot } = requester;
     return this.#submit(requester, limits, {
-      send: (reader) => reader.readMore({ user, snapshot }),
+      send: (reader) => reader.readMore({ snapshot }),
       reportOf: (rows) => rows,
     });
   }
@@ -195,13 +191,14 @@ export class ReaderPool {
   }
 
   get #hasJobs(): boolean {
-    return this.#waiting > 0 || [...this.#readers].some(({ inFlight }) => inFlight.length > 0);
+    return this.#waiting > 0 || [...this.#readers].some(isBusy);
   }
 
   /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
   renew(): void {
     this.#snapshots.end(() => true, databaseReplaced);
-    for (const reader of [...this.#readers]) this.#replace(reader);
+    for (const reader of [...this.#readers]) this.#remove(reader);
+    this.#dispatch();
   }
 
   /** Whether any reader holds a snapshot, or has work that is slow or expected to be. */
@@ -240,7 +237,7 @@ export class ReaderPool {
       'the read was killed: it blocked a checkpoint of the write-ahead log, which had grown too large';
     job.fail(refused('timeout', reason));
     this.#options.log.warn({ pid: oldest.process.pid }, 'a read blocked a checkpoint; killed');
-    this.#replace(oldest, job.user);
+    this.#replace(oldest);
     return true;
   }
 
@@ -281,10 +278,9 @@ export class ReaderPool {
     return promise.finally(() => signal?.removeEventListener('abort', cancel));
   }
 
-  #readerForNewJob({ user, sinceMs, snapshot, beginsTransaction }: Job): PooledReader | undefined {
-    if (snapshot !== undefined) return this.#snapshots.readerOf(snapshot);
-    if (this.#waiting > 0) return undefined;
-    return this.#scheduler.readerFor(user, sinceMs, beginsTransaction);
+  #readerForNewJob(job: Job): PooledReader | undefined {
+    if (job.snapshot !== undefined) return this.#snapshots.readerOf(job.snapshot);
+    return this.#waiting > 0 ? undefined : this.#scheduler.readerFor(job, job.sinceMs, false);
   }
 
   /**
@@ -295,15 +291,15 @@ export class ReaderPool {
   #cancel(job: Job): void {
     if (job.isDone) return;
     job.fail(cancelled);
-    for (const reader of sharedOf(this.#readers)) {
-      if (reader.inFlight[0]?.job !== job) continue;
+    for (const reader of [...this.#readers]) {
+      if (reader.holdsSnapshots || reader.inFlight[0]?.job !== job) continue;
       this.killed += 1;
       const { requestId } = job;
       this.#options.log.warn(
         { pid: reader.process.pid, requestId },
         'a read was cancelled; killed',
       );
-      this.#replace(reader, job.user);
+      this.#replace(reader);
     }
   }
 
@@ -320,51 +316,52 @@ export class ReaderPool {
     this.#timer.hurry();
   }
 
-  /** Assigns waiting jobs round robin. With `mayGrow`, may start another reader. */
-  #dispatch(mayGrow = false): void {
+  /** Assigns waiting jobs round robin. */
+  #dispatch(): void {
     const now = this.#options.now();
-    let starved = false;
     for (let progress = true; progress; ) {
       progress = false;
-      starved = false;
       for (const [user, queue] of [...this.#queues]) {
-        const reader = this.#scheduler.readerFor(user, now, queue[0]?.beginsTransaction);
-        if (reader === undefined) {
-          starved ||= !this.#scheduler.isSuspended(user, now);
-          continue;
-        }
-        const job = queue.shift();
+        const [job] = queue;
+        const reader = job?.isDone === false ? this.#findReader(job, now) : undefined;
+        if (job?.isDone === false && reader === undefined) continue;
+        queue.shift();
         // The user goes to the end of the round.
         this.#queues.delete(user);
         if (queue.length > 0) this.#queues.set(user, queue);
         if (job === undefined) continue;
         this.#waiting -= 1;
         progress = true;
-        if (!job.isDone) this.#send(reader, job, now);
+        if (reader !== undefined) this.#send(reader, job, now);
       }
     }
-    if (!starved) return;
-    const shared = sharedOf(this.#readers);
-    const mayStart = mayGrow && shared.every((reader) => reader.ready);
-    if (shared.length === 0 || (mayStart && this.#needsAnotherReader(shared.length, now)))
-      this.#start();
   }
 
-  /** Once every free core has a reader, another is useful only to overtake slow jobs. */
-  #needsAnotherReader(size: number, now: number): boolean {
-    const { readersMax, cores } = this.#options;
-    const users = [...this.#queues.keys()];
-    if (size >= readersMax + extraReadersMax) return false;
-    if (size >= readersMax) return users.some((user) => this.#scheduler.isCrowdedOut(user, now));
-    if (size < cores - 1) return true;
-    if (users.some((user) => this.#scheduler.isOffender(user, now))) return true;
-    return this.#longestRunMs(now) > readerStartMs || now - this.#slowJobAtMs < slowPeriodMs;
+  /** A running reader for the job. If its user needs one more, that is taken or started. */
+  #findReader(job: Job, now: number): PooledReader | undefined {
+    const own = this.#scheduler.readerFor(job, now, this.#queues.size > 1);
+    if (own !== undefined || this.#closed) return own;
+    const vacancy = this.#scheduler.vacancyFor(job, now);
+    if (vacancy === undefined) return undefined;
+    if (vacancy.kind === 'start' && vacancy.evicted !== undefined) this.#remove(vacancy.evicted);
+    const reader = vacancy.kind === 'take' ? vacancy.reader : this.#start();
+    const isNew = reader.user === undefined;
+    reader.user = job.user;
+    reader.rights = job.rights;
+    if (isNew && !this.#scheduler.isCrowded) {
+      const users = new Set([...this.#readers].map(({ user }) => user));
+      if (users.size >= usersForSpare) this.#start();
+    }
+    return reader.ready ? reader : undefined;
   }
 
   #send(reader: PooledReader, job: Job, sentMs: number): void {
     const expectedMs = this.#scheduler.expectedMs(job.user);
     if (job.snapshot === undefined && this.#held.holdIfNeeded(job, expectedMs, sentMs)) return;
-    if (reader.inFlight.length === 0) reader.headSinceMs = sentMs;
+    if (!isBusy(reader)) {
+      reader.headSinceMs = sentMs;
+      reader.turnSinceMs = sentMs;
+    }
     this.#lastSentMs = sentMs;
     this.#timer.hurry();
     reader.inFlight.push({ job, moved: false });
@@ -372,11 +369,11 @@ export class ReaderPool {
     job.send(reader.process, (report) => {
       const now = this.#options.now();
       const waitedMs = now - reader.headSinceMs;
-      const sent = reader.inFlight.shift();
+      reader.inFlight.shift();
       reader.backlogMs = reader.inFlight.length === 0 ? 0 : reader.backlogMs - expectedMs;
       reader.headSinceMs = now;
-      if (report !== 'declined') this.#recordReply(reader, job, report, waitedMs);
-      else if (sent?.moved === false && !job.isDone) this.#enqueue(job);
+      if (report === 'ended') job.fail(this.#snapshots.reasonOf(job.snapshot ?? ''));
+      else this.#recordReply(reader, job, report, waitedMs);
       if (this.#waiting > 0) this.#dispatch();
     });
   }
@@ -386,9 +383,8 @@ export class ReaderPool {
     const now = this.#options.now();
     // Prefer the reader's own timing: replies arrive in batches.
     const ranMs = microseconds === undefined ? waitedMs : microseconds / 1000;
-    this.#scheduler.recordRun(job.user, ranMs, now);
+    this.#scheduler.recordRun(job.user, ranMs);
     this.#held.recordRun(job, ranMs);
-    if (microseconds !== undefined && ranMs > slowMs) this.#slowJobAtMs = now;
     if (snapshot !== undefined && job.snapshot === undefined && this.#readers.has(reader)) {
       // The job may have been cancelled, or completed by another reader.
       const refusal = job.isDone ? cancelled : this.#snapshots.add(snapshot, reader, job.user, now);
@@ -401,7 +397,7 @@ export class ReaderPool {
     this.#options.log.warn(
       'a request changed the connection state of its reader; replacing the reader',
     );
-    this.#replace(reader, job.user);
+    this.#replace(reader);
   }
 
   /** Enforces deadlines and moves jobs away from slow readers. */
@@ -411,7 +407,7 @@ export class ReaderPool {
     for (const reader of this.#readers) {
       const { job: head, moved } = reader.inFlight[0] ?? {};
       if (head === undefined || now - reader.headSinceMs <= slowMs) continue;
-      this.#scheduler.recordRun(head.user, now - reader.headSinceMs, now);
+      this.#scheduler.recordRun(head.user, now - reader.headSinceMs);
       this.#movePipelinedJobs(reader);
       const reason = killReasonOf(
         reader,
@@ -427,29 +423,22 @@ export class ReaderPool {
         { pid: reader.process.pid, reason: reason.message },
         'killing a reader',
       );
-      this.#replace(reader, head.user);
+      this.#replace(reader);
     }
-    if (this.#waiting === 0) {
-      this.#shrink(now);
-      return;
-    }
-    if (!this.#isCold) this.#waiting -= failOverdue(this.#queues, now);
-    this.#dispatch(true);
+    const unused = findUnusedReader(this.#readers, now);
+    if (unused !== undefined) this.#remove(unused);
+    if (this.#waiting === 0) return;
+    this.#excuseStarts(now);
+    this.#waiting -= failOverdue(this.#queues, now);
+    this.#dispatch();
   };
 
-  #shrink(now: number): void {
-    const unused = findUnusedReader(this.#readers, now);
-    if (unused !== undefined) {
-      this.#readers.delete(unused);
-      unused.process.kill();
+  /** The start of a user's first reader does not count against deadlines. */
+  #excuseStarts(now: number): void {
+    for (const queue of this.#queues.values()) {
+      if (queue[0] === undefined || !this.#scheduler.awaitsStart(queue[0])) continue;
+      for (const job of queue) job.sinceMs = now;
     }
-    if (this.#readers.size === 0) this.#isCold = true;
-  }
-
-  #startDeadlines(): void {
-    if (!this.#isCold) return;
-    this.#isCold = false;
-    for (const job of [...this.#queues.values()].flat()) job.sinceMs = this.#options.now();
   }
 
   #movePipelinedJobs(reader: PooledReader): void {
@@ -461,35 +450,39 @@ export class ReaderPool {
     }
   }
 
-  /** Kills a reader and queues its jobs again. `culprit` is the user whose job is the cause. */
-  #replace(reader: PooledReader, culprit?: string): void {
-    const wasPooled = this.#readers.delete(reader);
-    this.#snapshots.end((snapshot) => snapshot.reader === reader, readerLost);
-    reader.process.kill();
-    if (wasPooled && culprit !== undefined) {
-      this.#scheduler.recordKill(culprit, this.#start(), this.#options.now());
+  /** Kills a reader because of its user's job, and starts another for that user. */
+  #replace(reader: PooledReader): void {
+    const wasPooled = this.#readers.has(reader);
+    this.#remove(reader);
+    if (wasPooled && !this.#closed) {
+      const { user, rights } = reader;
+      Object.assign(this.#start(), { user, rights, isReplacement: true });
     }
-    this.#requeueJobs(reader);
     this.#dispatch();
   }
 
-  /** Requeues the unfinished jobs of a dead reader, except those already moved. */
-  #requeueJobs(reader: PooledReader): void {
+  /** Kills a reader, and queues its unfinished jobs again, except those already moved. */
+  #remove(reader: PooledReader): void {
+    this.#readers.delete(reader);
+    this.#snapshots.end((snapshot) => snapshot.reader === reader, readerLost);
+    reader.process.kill();
     for (const { job, moved } of reader.inFlight.splice(0)) {
       if (!job.isDone && !moved) this.#enqueue(job);
     }
   }
 
-  #start(): PooledReader | undefined {
-    if (this.#closed) return undefined;
+  /** Starts a reader that has no user yet. */
+  #start(): PooledReader {
     const { directory, log, tempBytesMax, doubleQuotedStrings = false } = this.#options;
     const process = startReaderProcess(
       { directory, doubleQuotedStrings, tempBytesMax },
       {
         onReady: () => {
+          const now = this.#options.now();
+          this.#excuseStarts(now);
           reader.ready = true;
-          reader.headSinceMs = this.#options.now();
-          this.#startDeadlines();
+          reader.readySinceMs = now;
+          reader.headSinceMs = now;
           this.#dispatch();
         },
         onFailed: (reason) => {
@@ -500,11 +493,11 @@ export class ReaderPool {
         onExit: (reason, crash) => {
           if (this.#closed || !this.#readers.has(reader)) return;
           log.warn({ pid: process.pid, reason }, 'a reader exited unexpectedly');
-          this.#startDeadlines();
-          const user = reader.inFlight[0]?.job.user;
+          const isNeeded = isBusy(reader) || this.#queues.has(reader.user ?? '');
           // Do not retry the running job: it might crash the next reader too.
           const job = takeRunningJob(reader);
-          this.#replace(reader, user);
+          if (isNeeded) this.#replace(reader);
+          else this.#remove(reader);
           void crash.then((error) => job?.fail(exitRefusal(reason, error)));
         },
       },

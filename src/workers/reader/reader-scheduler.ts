@@ -1,6 +1,9 @@
-// The scheduling policy of the reader pool: which reader gets a job, and when a reader is killed.
-// A user's share counts the readers that it has destroyed as well as those that it occupies, and
-// those that it owns because they hold its snapshots (read-snapshots.ts).
+// The scheduling policy of the reader pool: which reader gets a job, when another starts, and when
+// one is killed.
+//
+// SQL may take over a reader through a bug in SQLite, so a reader keeps the rights of its first user
+// for life. It also keeps that user, unless the pool is crowded: an idle reader then passes to the
+// next user with equal rights, because a start costs as much as a thousand small reads.
 
 import { LRUCache } from 'lru-cache';
 import { readerResidentBytesMax } from '#limits.ts';
@@ -8,7 +11,7 @@ import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Job, PooledReader } from './reader-jobs.ts';
 
-/** A job that runs longer is slow: no other job is queued after it. */
+/** A job that runs longer is slow: no other job is queued after it. Also the length of a turn. */
 export const slowMs = 25;
 /** Jobs in flight to one reader: enough for a batch, few enough to move to another reader. */
 const inFlightMax = 64;
@@ -21,10 +24,14 @@ const abandonedMsMax = 250;
 /** The same on a reader whose snapshots would be lost. */
 const abandonedWithSnapshotsMsMax = 2000;
 
-/** About the time that a reader needs to start. A shorter delay may just be a busy machine. */
-export const readerStartMs = 100;
+/** Readers beyond `readersMax`, for users who have none. With all of them, the pool is crowded. */
+const extraReadersMax = 8;
 
-/** An idle reader exits after this long. The last one stays longer, since a start takes 80 ms. */
+/** A full pool replaces readers of other rights, but only of this age, and so many at a time. */
+const tenureMs = 1000;
+const evictionsMax = 2;
+
+/** An idle reader exits after this long. A user's last one stays longer. */
 const idleMs = 20_000;
 const lastIdleMs = 60_000;
 
@@ -34,146 +41,151 @@ const sampleMsMax = 50;
 const sampleWeight = 0.25;
 const usersMax = 10_000;
 
-/** Each destroyed reader adds this much to its user's debt, which decreases over time. */
-const debtPerKillMs = 10_000;
-const debtMsMax = 6 * debtPerKillMs;
-/** An occasional timeout is normal. A user with more debt than this is a repeat offender. */
-const toleratedDebtMs = 2 * debtPerKillMs;
-/** After a kill a repeat offender waits for this share of its excess debt: 4 seconds at most. */
-const waitShare = 0.1;
-/** An offender waits only if another user has had a job this recently. */
-const contentionMs = 10_000;
-
-interface UserState {
-  expectedMs: number;
-  lastJobMs: number;
-  debtUntilMs: number;
-  waitUntilMs: number;
-  /** The reader that was started in place of the last one that this user destroyed. */
-  replacement: PooledReader | undefined;
+export interface SchedulerLimits {
+  /** `db.readers`. */
+  readonly readersMax: number;
+  /** All readers together, also those with snapshots. */
+  readonly processesMax: number;
+  /** The cores that this process may use. */
+  readonly cores: number;
 }
+
+/** How a user gets another reader: it takes an unused one, or starts one in place of `evicted`. */
+export type Vacancy =
+  | { readonly kind: 'take'; readonly reader: PooledReader }
+  | { readonly kind: 'start'; readonly evicted?: PooledReader };
 
 export class ReaderScheduler {
   readonly #readers: ReadonlySet<PooledReader>;
-  readonly #readersMax: number;
-  readonly #users = new LRUCache<string, UserState>({ max: usersMax });
+  readonly #limits: SchedulerLimits;
+  /** The readers that one user may have. */
+  readonly #share: number;
+  readonly #expectedMs = new LRUCache<string, number>({ max: usersMax });
 
   /** @param readers the pool's live set */
-  constructor(readers: ReadonlySet<PooledReader>, readersMax: number) {
+  constructor(readers: ReadonlySet<PooledReader>, limits: SchedulerLimits) {
     this.#readers = readers;
-    this.#readersMax = readersMax;
+    this.#limits = limits;
+    this.#share = Math.max(1, Math.min(limits.readersMax, limits.processesMax - 1) - 1);
   }
 
   /** How long the user's next job is likely to take. */
   expectedMs(user: string): number {
-    return this.#stateOf(user).expectedMs;
+    return this.#expectedMs.get(user) ?? firstExpectedMs;
   }
 
   /** Records that a job took `ms`, or has been running for that long. */
-  recordRun(user: string, ms: number, now: number): void {
-    const state = this.#stateOf(user);
-    state.expectedMs += (Math.min(ms, sampleMsMax) - state.expectedMs) * sampleWeight;
-    state.lastJobMs = now;
-  }
-
-  /** Records that a user's job caused the loss of a reader. */
-  recordKill(user: string, replacement: PooledReader | undefined, now: number): void {
-    const state = this.#stateOf(user);
-    const debtMs = Math.min(debtMsMax, Math.max(0, state.debtUntilMs - now) + debtPerKillMs);
-    state.debtUntilMs = now + debtMs;
-    state.replacement = replacement;
-    const competitor = this.#users.find(
-      (other) => other !== state && now - other.lastJobMs < contentionMs,
-    );
-    if (competitor !== undefined) state.waitUntilMs = now + (debtMs - toleratedDebtMs) * waitShare;
-  }
-
-  /** Whether the user must wait however many readers are free. */
-  isSuspended(user: string, now: number): boolean {
-    return now < this.#stateOf(user).waitUntilMs;
+  recordRun(user: string, ms: number): void {
+    const expectedMs = this.expectedMs(user);
+    const sampleMs = Math.min(ms, sampleMsMax);
+    this.#expectedMs.set(user, expectedMs + (sampleMs - expectedMs) * sampleWeight);
   }
 
   /**
-   * The reader for a user's next job: one whose small batch is about to leave, else the least
-   * loaded. Undefined if the job must wait. A user never occupies all of `readersMax`, and
-   * readers beyond that number serve only users who have no other.
+   * The user's own reader for a job: one whose small batch is about to leave, else the least loaded.
    *
-   * A user's transactions gather in the readers that it owns. Its other jobs keep away from those
-   * while its share allows, because a job that is killed takes the snapshots with it.
+   * A user's transactions gather in one reader. Its other jobs keep away from that while the limits
+   * allow, because a job that is killed takes the snapshots with it.
+   *
+   * @param othersWait a reader then runs dry after each turn, so that it can pass to another user
    */
-  readerFor(user: string, now: number, beginsTransaction = false): PooledReader | undefined {
-    if (this.isSuspended(user, now)) return undefined;
-    const mustLeaveSpare = this.#readersMax > 1 && this.isOffender(user, now);
-    let [owned, occupied, busy] = [0, 0, 0];
-    for (const reader of this.#readers) {
-      if (reader.owner === user) owned += 1;
-      if (reader.owner !== undefined) continue;
-      if (isOccupiedBy(reader, user)) occupied += 1;
-      if (reader.inFlight.length > 0) busy += 1;
-    }
-    const share = Math.max(1, this.#readersMax - 1);
-    const isAtLimit = owned + occupied >= share || (occupied > 0 && busy >= this.#readersMax);
+  readerFor(job: Job, now: number, othersWait: boolean): PooledReader | undefined {
+    const own = this.#ownReaders(job);
+    const mustUseSnapshots =
+      own.every(({ holdsSnapshots }) => holdsSnapshots) &&
+      (own.length >= this.#share || this.#isFull);
     let best: PooledReader | undefined;
-    for (const reader of this.#readers) {
-      // It takes no time, and the steps of other transactions would always keep the backlog full.
-      if (beginsTransaction && reader.owner === user && !isStuck(reader, now)) return reader;
-      const mayUse =
-        reader.owner === undefined
-          ? !isAtLimit || isOccupiedBy(reader, user)
-          : reader.owner === user && owned >= share;
-      if (!mayUse || !canAcceptJob(reader, now)) continue;
-      if (mustLeaveSpare && !this.#hasSpareBesides(reader, now)) continue;
-      if (isBatchingFor(reader, user)) return reader;
+    for (const reader of own) {
+      if (reader.holdsSnapshots) {
+        // It takes no time, and the steps of other transactions would always keep the backlog full.
+        if (job.beginsTransaction === true && !isStuck(reader, now)) return reader;
+        if (!mustUseSnapshots) continue;
+      }
+      if (!canAcceptJob(reader, now)) continue;
+      const isTurnOver = othersWait && now - reader.turnSinceMs > slowMs;
+      if (isBusy(reader) ? isTurnOver : !this.#mayOccupyAnother(job, own, now)) continue;
+      if (reader.process.channel.hasQueuedMessages && reader.backlogMs < batchMs) return reader;
       if (best === undefined || reader.inFlight.length < best.inFlight.length) best = reader;
     }
     return best;
   }
 
-  /** Whether the user has nothing running, and only other users' slow jobs are in its way. */
-  isCrowdedOut(user: string, now: number): boolean {
-    const isSlowForOthers = (reader: PooledReader): boolean =>
-      reader.inFlight.length > 0 &&
-      now - reader.headSinceMs > readerStartMs &&
-      !isOccupiedBy(reader, user);
-    return !this.isOffender(user, now) && sharedOf(this.#readers).every(isSlowForOthers);
+  /**
+   * Another reader for a job that has none, unless it must wait. A user has one start at a time. So
+   * one who destroys readers waits for each replacement, and cannot go on to those of others.
+   */
+  vacancyFor(job: Job, now: number): Vacancy | undefined {
+    const own = this.#ownReaders(job);
+    if (own.length >= this.#share || own.some(({ ready }) => !ready)) return undefined;
+    if (!this.#mayOccupyAnother(job, own, now)) return undefined;
+    const isBlocked = own.every((reader) => reader.holdsSnapshots || isStuck(reader, now));
+    const { isCrowded } = this;
+    // Once every free core has a reader, another is useful only to overtake slow jobs.
+    if (!isBlocked && (isCrowded || own.length >= this.#limits.cores - 1)) return undefined;
+    const free = [...this.#readers].filter(({ holdsSnapshots }) => !holdsSnapshots);
+    const spare = free.find(({ user }) => user === undefined);
+    if (spare !== undefined) return { kind: 'take', reader: spare };
+    if (!isCrowded) return { kind: 'start' };
+    const equals = free.filter(({ rights }) => rights === job.rights);
+    const idle = equals.find(isIdle);
+    if (idle !== undefined) return { kind: 'take', reader: idle };
+    if (equals.some((reader) => !isStuck(reader, now))) return undefined;
+    return this.#isFull ? evictionFrom(free, now) : { kind: 'start' };
   }
 
-  /** Whether the user's jobs killed readers recently, and so must leave one free for others. */
-  isOffender(user: string, now: number): boolean {
-    const { replacement, debtUntilMs } = this.#stateOf(user);
-    if (debtUntilMs - now > toleratedDebtMs) return true;
-    return replacement !== undefined && !replacement.ready && this.#readers.has(replacement);
+  /** Whether users with equal rights share readers. */
+  get isCrowded(): boolean {
+    const free = this.#count(({ holdsSnapshots }) => !holdsSnapshots);
+    return this.#isFull || free >= this.#limits.readersMax + extraReadersMax;
   }
 
-  /** Whether another reader is running that no offender can destroy. */
-  #hasSpareBesides(reader: PooledReader, now: number): boolean {
-    return sharedOf(this.#readers).some(
-      (other) =>
-        other !== reader &&
-        other.ready &&
-        !other.inFlight.some(({ job }) => this.isOffender(job.user, now)),
+  /** Whether the job waits for a start that its user did not cause. */
+  awaitsStart(job: Job): boolean {
+    const isStarting = ({ ready, isReplacement, rights }: PooledReader): boolean =>
+      !ready && !isReplacement && rights === job.rights;
+    const own = this.#ownReaders(job);
+    const isServed = own.some(
+      (reader) => !reader.holdsSnapshots && (reader.ready || reader.isReplacement),
     );
+    return !isServed && this.#count(isStarting) > 0;
   }
 
-  #stateOf(user: string): UserState {
-    let state = this.#users.get(user);
-    if (state === undefined) {
-      state = {
-        expectedMs: firstExpectedMs,
-        lastJobMs: Number.NEGATIVE_INFINITY,
-        debtUntilMs: 0,
-        waitUntilMs: 0,
-        replacement: undefined,
-      };
-      this.#users.set(user, state);
+  get #isFull(): boolean {
+    return this.#readers.size >= this.#limits.processesMax;
+  }
+
+  /** Reads never occupy every process, so that writes can still be authorized. */
+  #mayOccupyAnother(job: Job, own: readonly PooledReader[], now: number): boolean {
+    if (job.texts.length === 0) return true;
+    const { readersMax, processesMax } = this.#limits;
+    if (own.some(isBusy) && this.#count((reader) => isStuck(reader, now)) >= readersMax)
+      return false;
+    const busyMax = Math.min(readersMax + extraReadersMax, Math.max(1, processesMax - 1));
+    return this.#count((reader) => isBusy(reader) && !reader.holdsSnapshots) < busyMax;
+  }
+
+  #ownReaders({ user, rights }: Job): readonly PooledReader[] {
+    const own: PooledReader[] = [];
+    for (const reader of this.#readers) {
+      if (reader.user === user && reader.rights === rights) own.push(reader);
     }
-    return state;
+    return own;
+  }
+
+  #count(matches: (reader: PooledReader) => boolean): number {
+    let count = 0;
+    for (const reader of this.#readers) if (matches(reader)) count += 1;
+    return count;
   }
 }
 
-/** The readers that any user may use. */
-export const sharedOf = (readers: ReadonlySet<PooledReader>): readonly PooledReader[] =>
-  [...readers].filter(({ owner }) => owner === undefined);
+const evictionFrom = (readers: readonly PooledReader[], now: number): Vacancy | undefined => {
+  if (readers.filter(({ ready }) => !ready).length >= evictionsMax) return undefined;
+  const [evicted] = readers
+    .filter((reader) => isIdle(reader) && now - reader.readySinceMs >= tenureMs)
+    .sort((left, right) => left.headSinceMs - right.headSinceMs);
+  return evicted && { kind: 'start', evicted };
+};
 
 /** Whether a reader is too busy for a checkpoint to wait for it. */
 export const isSlow = ({ inFlight, backlogMs, headSinceMs }: PooledReader, now: number): boolean =>
@@ -181,36 +193,28 @@ export const isSlow = ({ inFlight, backlogMs, headSinceMs }: PooledReader, now: 
 
 /** The reader whose current job started first; undefined when all are idle. */
 export const longestBusy = (readers: ReadonlySet<PooledReader>): PooledReader | undefined =>
-  [...readers]
-    .filter(({ inFlight }) => inFlight.length > 0)
-    .sort((left, right) => left.headSinceMs - right.headSinceMs)[0];
+  [...readers].filter(isBusy).sort((left, right) => left.headSinceMs - right.headSinceMs)[0];
 
-/** A reader that can exit. While others are busy, one stays free for the next user. */
+/** A reader that can exit. A user's oldest stays longest, because its code and caches are warm. */
 export const findUnusedReader = (
   readers: ReadonlySet<PooledReader>,
   now: number,
 ): PooledReader | undefined => {
-  const shared = sharedOf(readers);
-  const idle = shared.filter(({ ready, inFlight }) => ready && inFlight.length === 0);
-  if (shared.length === 1) return idle.find(({ headSinceMs }) => now - headSinceMs > lastIdleMs);
-  // The oldest reader stays, because its code and caches are warm.
-  return idle.slice(1).find(({ headSinceMs }) => now - headSinceMs > idleMs);
+  const unused = [...readers].filter(
+    (reader) => isIdle(reader) && !reader.holdsSnapshots && now - reader.headSinceMs > idleMs,
+  );
+  return unused.find((reader) => {
+    const oldest = [...readers].find((other) => other.user === reader.user);
+    return reader !== oldest || now - reader.headSinceMs > lastIdleMs;
+  });
 };
 
-/** The running job occupies its reader even if it was moved or cancelled. */
-const isOccupiedBy = ({ inFlight }: PooledReader, user: string): boolean =>
-  inFlight.some(
-    ({ job, moved }, position) => job.user === user && (position === 0 || !(moved || job.isDone)),
-  );
+export const isBusy = ({ inFlight }: PooledReader): boolean => inFlight.length > 0;
 
-/** Never join another user's batch: a job that looks fast may be slow on purpose. */
-const isBatchingFor = ({ process, backlogMs, inFlight }: PooledReader, user: string): boolean =>
-  process.channel.hasQueuedMessages &&
-  backlogMs < batchMs &&
-  inFlight.every(({ job }) => job.user === user);
+const isIdle = (reader: PooledReader): boolean => reader.ready && !isBusy(reader);
 
-const isStuck = ({ inFlight, headSinceMs }: PooledReader, now: number): boolean =>
-  inFlight.length > 0 && now - headSinceMs > slowMs;
+const isStuck = (reader: PooledReader, now: number): boolean =>
+  isBusy(reader) && now - reader.headSinceMs > slowMs;
 
 const canAcceptJob = (reader: PooledReader, now: number): boolean =>
   reader.ready &&
@@ -229,7 +233,7 @@ const memoryLimitExceeded = refused(
 
 /** Why the reader must be killed while it runs `head`, or undefined. */
 export const killReasonOf = (
-  { inFlight, headSinceMs, process, owner }: PooledReader,
+  { inFlight, headSinceMs, process, holdsSnapshots }: PooledReader,
   head: Job,
   now: number,
   residentBytes: (pid: number) => number,
@@ -239,7 +243,7 @@ export const killReasonOf = (
   // A job that was cancelled or moved before it started occupies this reader needlessly.
   const isAbandoned = head.isDone || inFlight[0]?.moved === true;
   const isLate = now - head.sinceMs > head.deadlineMs || ranMs > head.runMs;
-  const sqlGraceMs = owner === undefined ? abandonedMsMax : abandonedWithSnapshotsMsMax;
+  const sqlGraceMs = holdsSnapshots ? abandonedWithSnapshotsMsMax : abandonedMsMax;
   // Beginning a transaction runs no SQL. If it is slow, so is the machine, and a kill cannot help.
   const graceMs = head.beginsTransaction === true ? head.runMs : sqlGraceMs;
   if (isAbandoned ? ranMs > graceMs : isLate) return timeLimitExceeded;

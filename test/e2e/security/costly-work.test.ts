@@ -90,7 +90,8 @@ test('READ-02 several users with endless queries cannot keep a reader from anoth
     });
     await assertOthersAreServed();
   }
-  assert.ok((await metric('readers ')) <= 4 + attackers.length);
+  // Idle readers of earlier users remain, so at most one more is needed for the bystander.
+  assert.ok((await metric('readers ')) <= 4 + 8 + 1);
   await setUsers(
     cluster,
     attackers.map(({ entry }) => ({ ...entry, perms: [] })),

@@ -61,10 +61,9 @@ const setUp = (t: TestContext, readersMax: number, now = () => performance.now()
   };
 };
 
-test("READ-05 a runaway query ends no other user's snapshot, and owned readers keep no user waiting", async (t) => {
+test("READ-05 a runaway query ends no other user's snapshot, and snapshots keep no user waiting", async (t) => {
   const { begin, stream, more, value, insert } = setUp(t, 1);
   assert.equal(await value('ada', counting), '0');
-  // Both go to the only reader, before the first turns out to be large.
   const [result, runaway] = await Promise.all([
     stream('ada'),
     value('eve', endless, { deadlineMs: 2000 }),
@@ -105,7 +104,7 @@ test('a cancelled read leaves no snapshot of its own, and the others of its read
   assert.match(await cancelled, /^killed/);
   assert.equal(await value('ada', counting, { snapshot }), '0');
   pool.closeSnapshot(snapshot);
-  assert.equal(await value('bob', counting), '0');
+  assert.equal(await value('ada', counting), '0');
   assert.deepEqual([pool.snapshots, pool.killed, pool.pids().length], [0, 0, 1]);
 });
 

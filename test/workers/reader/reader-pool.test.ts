@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { Principal, TableRules } from '#auth/principal.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemEffects } from '#io/effects.ts';
 import { residentBytesOf } from '#io/proc.ts';
@@ -13,6 +14,7 @@ import { renderBits } from '#protocol/outcome.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { execute } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   createPooledReader,
   type Job,
@@ -21,7 +23,7 @@ import {
 } from '#workers/reader/reader-jobs.ts';
 import type { ReaderRows } from '#workers/reader/reader-main.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import { killReasonOf, ReaderScheduler } from '#workers/reader/reader-scheduler.ts';
+import { killReasonOf } from '#workers/reader/reader-scheduler.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
@@ -35,6 +37,7 @@ const openPool = (
   readersMax: number,
   now = () => performance.now(),
   schema: readonly string[] = [],
+  processesMax = 128,
 ): ReaderPool => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-pool-'));
   const writer = openWriter({ dataDirectory: directory, ...systemEffects });
@@ -43,6 +46,7 @@ const openPool = (
   const pool = new ReaderPool({
     directory,
     readersMax,
+    processesMax,
     cores: 1,
     now,
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
@@ -63,6 +67,7 @@ const cancel = (requestId: string): void => {
   requests.delete(requestId);
 };
 
+/** The rights of the user `team/ada` are `team`. Other users have rights of their own. */
 const query = (
   pool: ReaderPool,
   user: string,
@@ -92,7 +97,9 @@ const query = (
   };
   const abort = (requestId === 'r' ? undefined : requests.get(requestId)) ?? new AbortController();
   requests.set(requestId, abort);
-  return pool.read({ user, requestId, texts: [sql], signal: abort.signal }, request, deadlineMs);
+  const [rights] = user.split('/');
+  const requester = { user, rights, requestId, texts: [sql], signal: abort.signal };
+  return pool.read(requester, request, deadlineMs);
 };
 
 const rowsOf = (reply: ReaderRows | { readonly code: string }): string =>
@@ -151,12 +158,9 @@ test('the oldest read that blocks the WAL is killed, but not one that has just s
   const results: string[] = [];
   const first = query(pool, 'ada', endless).then((reply) => results.push(`first ${rowsOf(reply)}`));
   assert.equal(pool.killOldest(timeoutMs), false);
-  // The second read needs another reader, which starts because the first is busy. A read sent
-  // before both are busy may still complete.
   const second = query(pool, 'bea', endless).then((reply) =>
     results.push(`second ${rowsOf(reply)}`),
   );
-  while (rowsOf(await query(pool, 'eve', 'SELECT 1', 1000)) !== 'timeout');
   while (!pool.killOldest(100)) await new Promise((resolve) => setTimeout(resolve, 20));
   await first;
   assert.deepEqual(results, ['first timeout']);
@@ -174,8 +178,8 @@ test('cancelling a running or waiting read ends it at once and affects no other'
   await query(pool, 'ada', 'SELECT 1');
   const running = query(pool, 'ada', endless, timeoutMs, 'endless');
   // Pipelined to the same reader, after the endless read.
-  const pipelined = query(pool, 'bea', endless, timeoutMs, 'pipelined');
-  const other = query(pool, 'eve', 'SELECT 1', timeoutMs, 'other');
+  const pipelined = query(pool, 'ada', endless, timeoutMs, 'pipelined');
+  const other = query(pool, 'ada', 'SELECT 1', timeoutMs, 'other');
   cancel('pipelined');
   assert.equal(rowsOf(await pipelined), 'killed');
   assert.equal(pool.killed, 0, 'the reader is running another job');
@@ -190,16 +194,16 @@ test('a read cancelled before it starts does not block its reader', async (t) =>
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 200000) SELECT 1 FROM c WHERE x = 1';
   const first = query(pool, 'ada', slow, timeoutMs, 'first');
-  const pipelined = query(pool, 'bea', endless, timeoutMs, 'pipelined');
+  const pipelined = query(pool, 'ada', endless, timeoutMs, 'pipelined');
   cancel('pipelined');
   assert.equal(rowsOf(await pipelined), 'killed');
   assert.equal(rowsOf(await first), selectOneResult);
   // The reader is running a cancelled job, so it is replaced.
-  assert.equal(rowsOf(await query(pool, 'eve', 'SELECT 1')), selectOneResult);
+  assert.equal(rowsOf(await query(pool, 'ada', 'SELECT 1')), selectOneResult);
 });
 
 test('a read queued after a slow one completes on another reader first', async (t) => {
-  const pool = openPool(t, 2);
+  const pool = openPool(t, 3);
   await query(pool, 'ada', 'SELECT 1');
   let isSlowDone = false;
   const slow = query(pool, 'ada', endless, timeoutMs, 'slow').then((reply) => {
@@ -207,7 +211,7 @@ test('a read queued after a slow one completes on another reader first', async (
     return reply;
   });
   const others = await Promise.all(
-    Array.from({ length: 20 }, () => query(pool, 'bea', 'SELECT 1')),
+    Array.from({ length: 20 }, () => query(pool, 'ada', 'SELECT 1')),
   );
   assert.deepEqual(new Set(others.map(rowsOf)), new Set([selectOneResult]));
   assert.equal(isSlowDone, false);
@@ -218,8 +222,10 @@ test('a read queued after a slow one completes on another reader first', async (
 test('the reply to a fast read does not wait for an endless read in the same batch', async (t) => {
   const pool = openPool(t, 1);
   await query(pool, 'ada', 'SELECT 1');
-  const batch = [query(pool, 'ada', 'SELECT 1'), query(pool, 'eve', endless, 4000)];
-  assert.deepEqual((await Promise.all(batch)).map(rowsOf), [selectOneResult, 'timeout']);
+  const batch = [query(pool, 'ada', 'SELECT 1'), query(pool, 'ada', endless, timeoutMs, 'endless')];
+  await batch[0];
+  cancel('endless');
+  assert.deepEqual((await Promise.all(batch)).map(rowsOf), [selectOneResult, 'killed']);
 });
 
 test("a previously fast text that never finishes does not delay another user's reply", async (t) => {
@@ -248,7 +254,7 @@ test('while slow reads are delayed, key lookups and authorization proceed, and d
   pool.hold('slow-users');
   const cancelled = query(pool, 'eve', 'SELECT 3', 1, 'ended');
   const authorized = await pool.authorize(
-    { user: 'eve', requestId: 'r' },
+    { user: 'eve', rights: 'eve', requestId: 'r' },
     { texts: ['SELECT 2'] },
     timeoutMs,
   );
@@ -258,20 +264,6 @@ test('while slow reads are delayed, key lookups and authorization proceed, and d
   assert.equal(rowsOf(await cancelled), 'killed');
   pool.hold('none');
   assert.equal(rowsOf(await held), selectOneResult);
-});
-
-test("a read is not queued after another user's while a reader is idle", async (t) => {
-  const pool = openPool(t, 2);
-  const slow =
-    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
-  // Until both readers are ready, the read is sent twice.
-  for (let tries = 0; ; tries++) {
-    assert.ok(tries < 200);
-    for (let run = 0; run < 40; run++) await query(pool, 'eve', 'SELECT 1');
-    sentCount = 0;
-    await Promise.all([query(pool, 'eve', slow), query(pool, 'ada', 'SELECT 1')]);
-    if (sentCount === 2 && pool.pids().length === 2) return;
-  }
 });
 
 test('a flood of slow reads causes little duplicate work and kills no reader', async (t) => {
@@ -304,14 +296,10 @@ test('one user with many endless reads never occupies the last reader', async (t
   assert.deepEqual(new Set((await Promise.all(greedy)).map(rowsOf)), new Set(['killed']));
 });
 
-test('a moved read that also starts on its original reader counts as occupying it and is killed there', () => {
+test('a moved read that also starts on its original reader is killed there', () => {
   const job = { user: 'eve', isDone: false, sinceMs: 0, deadlineMs: 9000, runMs: 9000 } as Job;
   const process = { channel: {} } as PooledReader['process'];
-  const idle = { ...createPooledReader(process), ready: true };
   const busy = { ...createPooledReader(process), ready: true, inFlight: [{ job, moved: true }] };
-  const scheduler = new ReaderScheduler(new Set([busy, idle]), 2);
-  assert.equal(scheduler.readerFor('eve', 100), undefined);
-  assert.equal(scheduler.readerFor('bob', 100), idle);
   const killCode = (reader: PooledReader, now: number) =>
     killReasonOf(reader, job, now, () => 0)?.code;
   const alone = { ...busy, inFlight: [{ job, moved: false }] };
@@ -321,47 +309,75 @@ test('a moved read that also starts on its original reader counts as occupying i
   );
 });
 
-for (const errorCode of ['timeout', 'killed']) {
-  test(`READ-01 a user whose reads end as ${errorCode} never leaves others without a running reader`, async (t) => {
-    const pool = openPool(t, 2);
-    await query(pool, 'eve', 'SELECT 1');
-    const first = query(pool, 'eve', endless, timeoutMs, 'first');
-    // The second reader starts for this read.
-    await query(pool, 'bob', 'SELECT 1');
-    const [, spare = 0] = pool.pids();
-    cancel('first');
-    await first;
-    sentCount = 0;
-    const next = query(pool, 'eve', endless, errorCode === 'timeout' ? 1 : timeoutMs, 'next');
-    assert.equal(sentCount, 0, 'it waits for the replacement of the reader that it destroyed');
-    if (errorCode === 'killed') cancel('next');
-    assert.equal(rowsOf(await next), errorCode);
-    assert.ok(pool.pids().includes(spare));
-    while (pool.killed < 3) {
-      const attack = [1, 2, 3, 4].map(() => query(pool, 'eve', endless, 50, 'attack'));
-      if (errorCode === 'killed') cancel('attack');
-      await Promise.all(attack);
-      sentCount = 0;
-      const honest = query(pool, 'bob', 'SELECT 1');
-      assert.equal(sentCount, 1, 'a running reader takes it at once');
-      assert.equal(rowsOf(await honest), selectOneResult);
-    }
-  });
-}
+test('READ-01 a user who destroys readers waits for each replacement, and others keep theirs', async (t) => {
+  // The pool is full, so these users may share its readers.
+  const pool = openPool(t, 2, undefined, [], 2);
+  await query(pool, 'team/bob', 'SELECT 1');
+  await query(pool, 'team/eve', 'SELECT 1');
+  const [ofBob = 0] = pool.pids();
+  while (pool.killed < 2) {
+    const attack = [1, 2, 3, 4].map(() => query(pool, 'team/eve', endless, 200));
+    assert.deepEqual(new Set((await Promise.all(attack)).map(rowsOf)), new Set(['timeout']));
+    assert.ok(pool.pids().includes(ofBob));
+    assert.equal(rowsOf(await query(pool, 'team/bob', 'SELECT 1')), selectOneResult);
+  }
+});
 
-test('READ-01 a user that keeps destroying readers waits, but only while others compete', () => {
-  const ready = () => ({
-    ...createPooledReader({ channel: {} } as PooledReader['process']),
-    ready: true,
-  });
-  const scheduler = new ReaderScheduler(new Set([ready(), ready()]), 2);
-  for (let kills = 0; kills < 10; kills++) scheduler.recordKill('eve', undefined, 0);
-  assert.ok(scheduler.readerFor('eve', 0), 'it is the only user');
-  for (const user of ['bob', 'eve']) scheduler.recordRun(user, 1, 0);
-  for (const user of ['bob', 'eve']) scheduler.recordKill(user, undefined, 0);
-  assert.ok(scheduler.readerFor('bob', 0), 'one timeout is tolerated');
-  assert.equal(scheduler.readerFor('eve', 3999), undefined);
-  assert.ok(scheduler.readerFor('eve', 4000));
+/** The process that runs a read: the one that the pool kills to cancel it. */
+const readerOf = async (pool: ReaderPool, user: string): Promise<number | undefined> => {
+  const read = query(pool, user, endless, timeoutMs, 'probe');
+  await eventually('the read runs', async () => pool.oldestMs() > 0);
+  const before = pool.pids();
+  cancel('probe');
+  await read;
+  return before.find((pid) => !pool.pids().includes(pid));
+};
+
+test('READ-06 each user has a reader of its own, and a spare waits for the next user', async (t) => {
+  const pool = openPool(t, 4);
+  const counts: number[] = [];
+  for (const user of ['team/ada', 'team/ada', 'team/bob', 'team/ada', 'team/eve']) {
+    await query(pool, user, 'SELECT 1');
+    counts.push(pool.pids().length);
+  }
+  assert.deepEqual(counts, [1, 1, 2, 2, 4]);
+  const [, ofBob, , spare] = pool.pids();
+  assert.deepEqual(
+    [await readerOf(pool, 'carl'), await readerOf(pool, 'team/bob')],
+    [spare, ofBob],
+  );
+});
+
+test('READ-06 in a full pool, users with equal rights share readers, and others never do', async (t) => {
+  const pool = openPool(t, 1, undefined, [], 2);
+  const users = Array.from({ length: 50 }, (_, at) => `team/${at}`);
+  const reads = Promise.all(users.map((user) => query(pool, user, 'SELECT 1')));
+  const used = pool.pids();
+  assert.deepEqual(new Set((await reads).map(rowsOf)), new Set([selectOneResult]));
+  assert.deepEqual([used.length, pool.pids()], [2, used]);
+  assert.ok(!used.includes((await readerOf(pool, 'eve')) ?? assert.fail()));
+  assert.equal(pool.pids().length, 2);
+});
+
+test('READ-06 rights are equal only with the same permissions and table rules', () => {
+  const rightsOf = (name: string, read?: readonly string[], ...more: readonly 'execute'[]) => {
+    const permissions = new Set(['query', ...more] as const);
+    return new Principal(name, { permissions, tables: read && new TableRules(read, []) }).rights;
+  };
+  assert.equal(rightsOf('ada', ['a', 'b']), rightsOf('bob', ['B', 'A']));
+  const variants = [undefined, [], ['a'], ['*']].map((read) => rightsOf('ada', read));
+  assert.equal(new Set([...variants, rightsOf('ada', undefined, 'execute')]).size, 5);
+});
+
+test('READ-02 while endless reads hold all the readers that they may, SQL is still authorized', async (t) => {
+  const pool = openPool(t, 1, undefined, [], 2);
+  await query(pool, 'team/eve', 'SELECT 1');
+  const reads = ['team/eve', 'team/max'].map((user) => query(pool, user, endless, timeoutMs, 'e'));
+  const requester = { user: 'team/ada', rights: 'team', requestId: 'r' };
+  const reply = await pool.authorize(requester, { texts: ['SELECT 2'] }, timeoutMs);
+  assert.ok('authorizations' in reply);
+  cancel('e');
+  await Promise.all(reads);
 });
 
 test('SQLD-13 a read that uses more than a gigabyte of memory is killed', async (t) => {
@@ -375,15 +391,17 @@ test('SQLD-13 a read that uses more than a gigabyte of memory is killed', async 
   assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
 });
 
-test('users are served round robin, each in request order', async (t) => {
-  const pool = openPool(t, 1);
-  const responded: string[] = [];
-  // No reader is running yet, so all of these are queued.
-  const pending = ['a1', 'a2', 'a3', 'b1', 'c1', 'c2'].map((name) =>
-    query(pool, name.slice(0, 1), `SELECT '${name}'`).then(() => responded.push(name)),
-  );
-  await Promise.all(pending);
-  assert.deepEqual(responded, ['a1', 'b1', 'c1', 'a2', 'c2', 'a3']);
+test('a user who always has reads in flight lets others take their turn', async (t) => {
+  const pool = openPool(t, 1, undefined, [], 1);
+  let isDone = false;
+  const greedy = Array.from({ length: 100 }, async () => {
+    while (!isDone) await query(pool, 'team/eve', 'SELECT 1');
+  });
+  await query(pool, 'team/eve', 'SELECT 1');
+  for (const user of ['team/ada', 'bob'])
+    assert.equal(rowsOf(await query(pool, user, 'SELECT 1')), selectOneResult);
+  isDone = true;
+  await Promise.all(greedy);
 });
 
 test('one user who overfills the queue does not displace others', async (t) => {

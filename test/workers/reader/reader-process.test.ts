@@ -59,7 +59,7 @@ test('a query spills to a directory that is private to the server', async (t) =>
     user: 'ada',
     requestId: 'r',
   });
-  const request = { render: 1, rowsMax: 10, bytesMax: 1000, command, user: 'ada', texts: [text] };
+  const request = { render: 1, rowsMax: 10, bytesMax: 1000, command };
   reader.calls.read(request).catch(() => undefined);
   const descriptors = `/proc/${reader.pid}/fd`;
   const opened = (): readonly string[] =>

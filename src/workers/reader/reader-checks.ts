@@ -4,9 +4,9 @@ import type { ChildChecks } from '#ipc/child-channel.ts';
 import { amount, bytes, fields, flag, ignored, shapeOf, text } from '#json/message-shape.ts';
 import { count, hexDigits } from '#json/shapes.ts';
 import { fitsAuthorizations } from './authorization-checks.ts';
-import type { Declined, ReaderEvents, ReaderRows, ReaderService } from './reader-main.ts';
+import type { ReaderEvents, ReaderRows, ReaderService, SnapshotEnded } from './reader-main.ts';
 
-const declined = Type.Literal('declined');
+const ended = Type.Literal('ended');
 const digest = hexDigits(64);
 
 const rows = fields({
@@ -45,10 +45,10 @@ const contentHash = fields({
 
 /** A job stays in its snapshot. A new transaction and an unfinished read must have one. */
 const fitsSnapshot = (
-  reply: ReaderRows | Declined,
+  reply: ReaderRows | SnapshotEnded,
   request: { readonly snapshot?: string | undefined; readonly beginsTransaction?: boolean },
 ): boolean => {
-  if (reply === 'declined') return true;
+  if (reply === 'ended') return true;
   const { snapshot, hasMore } = reply;
   if (snapshot === undefined) return !hasMore && request.beginsTransaction !== true;
   return snapshot === (request.snapshot ?? snapshot);
@@ -58,14 +58,14 @@ export const readerChecks: ChildChecks<ReaderService, ReaderEvents> = {
   replies: {
     open: ignored,
     authorize: shapeOf(text),
-    read: shapeOf(Type.Union([rows, declined])),
-    readMore: shapeOf(Type.Union([rows, declined])),
+    read: shapeOf(Type.Union([rows, ended])),
+    readMore: shapeOf(Type.Union([rows, ended])),
     release: ignored,
-    changes: shapeOf(Type.Union([changesPage, Type.Null(), declined])),
+    changes: shapeOf(Type.Union([changesPage, Type.Null()])),
     hashContent: shapeOf(contentHash),
   },
   fits: {
-    authorize: (reply, { json }) => reply === 'declined' || fitsAuthorizations(reply, json),
+    authorize: (reply, { json }) => reply === 'ended' || fitsAuthorizations(reply, json),
     read: fitsSnapshot,
     readMore: fitsSnapshot,
   },

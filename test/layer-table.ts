@@ -141,7 +141,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:http', only: [...httpUsers, 'cdc/webhook-client.ts'] },
   { module: '#io/plain-http.ts', only: [...httpUsers, 'cdc/webhook-client.ts'] },
   { module: 'node:dns', only: ['transport/', 'cluster/'] },
-  { module: 'node:dns/promises', only: ['transport/', 'cluster/'] },
+  { module: 'node:dns/promises', only: ['transport/', 'cluster/', 'server/api/host-service.ts'] },
   // Processes and threads. `stockade up` supervises whole nodes, so cli starts processes too.
   { module: 'node:child_process', only: ['ipc/', 'cli/', 'confinement/support.ts'] },
   {

@@ -33,7 +33,7 @@ import { grantFrom, type JwtOptions, JwtVerifier, tokenIdOf } from './jwt/jwt-ve
 import { type Attempt, type Connection, LoginLimiter } from './login-limiter.ts';
 import { type Login, loginOf, type Permission, Principal } from './principal.ts';
 
-export interface AuthOptions extends AuthFileRules, Pick<JwtOptions, 'readIssuerCa'> {
+export interface AuthOptions extends AuthFileRules, Pick<JwtOptions, 'readIssuerCa' | 'lookUp'> {
   /** Returns the current users in the format of the auth file. */
   readonly readText: () => string;
   /** A monotonic clock. */

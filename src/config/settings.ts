@@ -1,9 +1,11 @@
 // Every setting of a node. One entry here defines the key in node.yaml, the flag, the environment
 // variable, the help text, the field of `NodeConfig`, the published schema and the reference page.
 // Rules that involve several settings are in conflicts.ts.
+
 import { isIPv6 } from 'node:net';
 import { parseAddressRange } from '#auth/addresses.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
+import { confinementModes } from '#confinement/rights.ts';
 import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
 import { userFields } from '#identity/certificate-uri.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
@@ -123,6 +125,11 @@ export const sections = {
         '`auto` is pretty on a terminal, else JSON lines.',
       ),
     },
+    confinement: choice(
+      'on',
+      confinementModes,
+      'Confine the processes that run SQL or serve the API, as far as the system allows. With `required`, the node does not start if a protection is missing. With `insecure-off`, a bug in SQLite can expose the keys.',
+    ),
     drainMs: integer(
       5000,
       [0, 600_000],

@@ -2,7 +2,7 @@
 import { mkdtempSync, rm } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { createDirectories, systemFiles } from '#io/file-system.ts';
+import { createDirectories, removeAll, systemFiles } from '#io/file-system.ts';
 import { type Plan, planVariable, type Support } from './plan.ts';
 import { landlockVersions } from './restrict.ts';
 import type { Rights } from './rights.ts';
@@ -51,6 +51,12 @@ const createTemporary = ({ temporary }: Rights): string | undefined => {
   createDirectory(temporary.parent);
   return tryTo(() => mkdtempSync(join(temporary.parent, 'process-')));
 };
+
+/** Removes what killed processes have left in the `parent` of their temporary directories. */
+export const removeTemporaryDirectories = (parent: string): void =>
+  tryTo(() => {
+    for (const name of systemFiles.list(parent)) removeAll(join(parent, name), systemFiles);
+  });
 
 const planFor = (
   rights: Rights,

@@ -4,6 +4,10 @@
 // Never grant the data directory itself: it holds keys, users, the logs and the admin socket.
 import { join } from 'node:path';
 
+/** The values of the setting `node.confinement`. */
+export const confinementModes = ['on', 'required', 'insecure-off'] as const;
+export type ConfinementMode = (typeof confinementModes)[number];
+
 /** One row of the table. Paths are absolute. A right follows the file, not its name. */
 export interface Rights {
   /** Files and directories that it reads. Those that are missing at its start stay denied. */
@@ -26,17 +30,14 @@ export interface Rights {
 const inside = (directory: string, ...names: readonly string[]): readonly string[] =>
   names.map((name) => join(directory, name));
 
-/** What the C library reads to resolve a host name. Directories, where files are replaced. */
-const resolverFiles = [
-  ...inside('/etc', 'hosts', 'resolv.conf', 'nsswitch.conf', 'host.conf', 'gai.conf', 'services'),
-  ...inside('/run', 'systemd/resolve', 'resolvconf', 'NetworkManager'),
-];
+/** The parent of the readers' temporary directories. */
+export const readersSpillDirectory = (data: string): string => join(data, 'spill', 'readers');
 
 /** The rights of each role. `data` is the node's data directory. */
 export const rightsOf = {
   reader: (data: string): Rights => ({
     read: inside(data, 'db', 'changes'),
-    temporary: { parent: join(data, 'spill', 'readers') },
+    temporary: { parent: readersSpillDirectory(data) },
   }),
 
   writer: (data: string): Rights => ({
@@ -49,8 +50,8 @@ export const rightsOf = {
   /** Includes the rights of the readers and jobs that it starts. */
   apiServer: (data: string): Rights => ({
     // Landlock hides the memory, environment and descriptors of processes that it did not start.
-    read: [...inside(data, 'db', 'changes'), '/proc', ...resolverFiles],
-    write: inside(data, 'spill/readers', 'uploads', 'backups'),
+    read: [...inside(data, 'db', 'changes'), '/proc'],
+    write: [readersSpillDirectory(data), ...inside(data, 'uploads', 'backups')],
     isServer: true,
   }),
 };

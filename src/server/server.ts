@@ -13,6 +13,9 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { waitForRenewal } from '#cluster/renewal/expired-node.ts';
 import { finishInstallation } from '#cluster/renewal/own-certificates.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
+import { removeTemporaryDirectories } from '#confinement/launch.ts';
+import { missingProtectionsHint } from '#confinement/protections.ts';
+import { readersSpillDirectory } from '#confinement/rights.ts';
 import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
 import { bootstrapFileName, type DirectoryIdentity } from '#data-directory/identity-file.ts';
 import {
@@ -46,6 +49,7 @@ import { peerExpiries } from '#tls/certificate-expiry.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import { confineChildren } from './confine-children.ts';
 import { NodeUsers } from './node-users.ts';
 import { openCertificates } from './open-certificates.ts';
 import { openRaftNode, type RaftNode } from './raft-node.ts';
@@ -90,6 +94,10 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   finishInstallation(config, files);
   useExtensions(config.db.extensions);
   for (const { path } of config.db.extensions) log.info({ path }, 'using a SQLite extension');
+  const missing = confineChildren(config);
+  if (missing.length > 0 && config.node.confinement === 'on') {
+    log.warn({ missing, hint: missingProtectionsHint }, 'child processes are not fully confined');
+  }
   await waitForValidityPeriod(config, effects, log);
   if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
   const identity = readIdentity(config.node.data, config.node.name, files);
@@ -236,6 +244,7 @@ const startRaftNode = async (
     log,
   );
   onFailure.defer(() => supervisor.stop(writerStopMs));
+  removeTemporaryDirectories(readersSpillDirectory(config.node.data));
   const database = writer.started;
 
   if (effects.files.status(peersFilePath(config.node.data)) !== undefined) {
@@ -297,6 +306,9 @@ const startRaftNode = async (
 };
 
 const warnOfWeakSettings = (config: NodeConfig, log: Logger): void => {
+  if (config.node.confinement === 'insecure-off') {
+    log.warn('node.confinement is insecure-off: a bug in SQLite can expose the keys of this node');
+  }
   if (config.compat.statusCodes) {
     log.warn('compat.statusCodes is on: every refusal is a 401, whatever its reason');
   }
@@ -332,6 +344,7 @@ const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): 
     ...(insecure.anonymous.length > 0
       ? [`insecure.anonymous ${insecure.anonymous.join(',')}`]
       : []),
+    ...(node.confinement === 'insecure-off' ? ['node.confinement insecure-off'] : []),
     ...(insecure.cdcEndpoint ? ['insecure.cdcEndpoint'] : []),
     ...insecure.trustedVoters.map((name) => `insecure.trustedVoters ${name}`),
   ];

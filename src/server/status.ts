@@ -10,6 +10,7 @@ import type { ViewPush } from '#server/api/node-rpc.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
 import { formatGoDuration } from '#text/duration.ts';
 import { version } from '#version.ts';
+import { confinementStatus } from './confine-children.ts';
 import type { RaftNode } from './raft-node.ts';
 
 const rqliteRole = (role: ViewPush['role']): string => role.charAt(0).toUpperCase() + role.slice(1);
@@ -103,6 +104,7 @@ export const collectStatus = (
       writer: { pid: supervisor.pid, restarts: supervisor.restarts },
       api_servers: { pids: apiServers.pids, restarts: apiServers.restarts },
     },
+    confinement: confinementStatus(config),
     disk: {
       level: node.disk.state.level,
       free_bytes: node.disk.state.freeBytes,

@@ -4,7 +4,7 @@
 import { createPublicKey, hash, type KeyObject } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
-import { get } from 'node:https';
+import { get, type RequestOptions } from 'node:https';
 import { getCACertificates } from 'node:tls';
 import { createLocalJWKSet, errors, type JWK, type JWTVerifyGetKey } from 'jose';
 import * as Type from 'typebox';
@@ -25,9 +25,23 @@ const documentBytesMax = 2 ** 20;
 
 const configurationSchema = Type.Object({ issuer: Type.String(), jwks_uri: Type.String() });
 
+type LookUp = (host: string) => Promise<{ address: string; family: number }[]>;
+
+/** Node.js asks for all addresses, and tries them in turn. */
+const toLookupFunction =
+  (lookUp: LookUp): NonNullable<RequestOptions['lookup']> =>
+  (host, _options, reply) => {
+    lookUp(host).then(
+      (addresses) => reply(null, addresses),
+      (error: Error) => reply(error, []),
+    );
+  };
+
 export interface IssuerOptions {
   /** Returns CAs (PEM) for issuers' HTTPS certificates, in addition to those of Node.js. */
-  readonly readIssuerCa?: (() => string) | undefined;
+  readonly readIssuerCa?: (() => string | Promise<string>) | undefined;
+  /** Resolves a host name, in place of this process's resolver. */
+  readonly lookUp?: LookUp;
   /** A monotonic clock. */
   readonly nowMs: () => number;
 }
@@ -131,9 +145,14 @@ export class IssuerKeys {
 
   /** Only HTTPS, and no redirects. */
   async #download(url: string): Promise<string> {
-    const { readIssuerCa } = this.#options;
-    const ca = readIssuerCa && [...getCACertificates(), readIssuerCa()];
-    const request = get(url, { ca, agent: false, signal: AbortSignal.timeout(fetchTimeoutMs) });
+    const { readIssuerCa, lookUp } = this.#options;
+    const ca = readIssuerCa && [...getCACertificates(), await readIssuerCa()];
+    const request = get(url, {
+      ca,
+      agent: false,
+      signal: AbortSignal.timeout(fetchTimeoutMs),
+      ...(lookUp && { lookup: toLookupFunction(lookUp) }),
+    });
     // After the response has begun, errors also end the loop below.
     request.on('error', () => undefined);
     const [response] = (await once(request, 'response')) as [IncomingMessage];

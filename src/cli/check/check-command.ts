@@ -63,6 +63,7 @@ const portProblem = async (address: Address): Promise<string | undefined> => {
 const stateLabels = {
   ok: 'ok',
   soon: 'SOON',
+  weak: 'WEAK',
   wrong: 'WRONG',
   strict: 'strict',
   loosened: 'LOOSENED',
@@ -150,6 +151,9 @@ const securityPosture = (
           state: 'loosened',
           detail: `http.allowOrigins: ${http.allowOrigins.join(', ')}`,
         },
+    config.node.confinement === 'insecure-off'
+      ? { what: 'node.confinement', state: 'loosened', detail: 'a bug in SQLite can expose keys' }
+      : strictRow('node.confinement', config.node.confinement),
     flagRow('compat.statusCodes', compat.statusCodes, '401 for every denied request'),
     flagRow('compat.plaintextPasswords', compat.plaintextPasswords, 'allowed in the auth file'),
     flagRow('insecure.cdcEndpoint', insecure.cdcEndpoint, 'changed rows may be sent without TLS'),

@@ -7,6 +7,7 @@ import { describeStore } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
+import { describeMissing, missingProtectionsHint } from '#confinement/protections.ts';
 import { type DirectoryIdentity, identityFileName } from '#data-directory/identity-file.ts';
 import { hasSegments, requireLog } from '#data-directory/lost-log.ts';
 import { readIdentity, readPrivateText } from '#data-directory/node-files.ts';
@@ -19,6 +20,7 @@ import { verifyExtension } from '#io/extension-list.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import { recoverSegments } from '#log/recover-log.ts';
+import { confineChildren } from '#server/confine-children.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import {
@@ -32,8 +34,8 @@ import {
 /** The result of one check. */
 export interface CheckLine {
   readonly what: string;
-  /** `soon` is a warning: the node still works. */
-  readonly state: 'ok' | 'soon' | 'wrong';
+  /** `soon` and `weak` are warnings: the node still works. */
+  readonly state: 'ok' | 'soon' | 'weak' | 'wrong';
   readonly detail: string;
   /** How to fix the problem, or empty. */
   readonly hint: string;
@@ -86,6 +88,17 @@ const checkExpiry = (expiry: CertificateExpiry, nowMs: number): CheckLine => {
       ? ''
       : 'Renew it with `stockade renew` where the CA keys are; a CA with `stockade rotate-ca`.',
   };
+};
+
+const checkConfinement = (config: NodeConfig): CheckLine => {
+  const { line, value: missing = [] } = runCheck(
+    'confinement',
+    () => confineChildren(config),
+    () => 'files, system calls, signals and capabilities are restricted',
+  );
+  if (missing.length === 0) return line;
+  const detail = `missing: ${describeMissing(missing)}`;
+  return { ...line, state: 'weak', detail, hint: missingProtectionsHint };
 };
 
 const checkPorts = async ({
@@ -208,6 +221,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
       ),
       ...expiries.map((expiry) => checkExpiry(expiry, nowMs)),
       ...[keys, auth, variables, ...stores, ...extensions].map(({ line }) => line),
+      checkConfinement(config),
       ...(await checkPorts(options)),
       time,
     ],

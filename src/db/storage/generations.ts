@@ -198,11 +198,6 @@ export const removeLeftovers = (
     .filter((name) => name !== 'CURRENT' && name !== current && !isRetired(name))
     .filter((name) => files.status(claimPath(dataDirectory, name)) === undefined);
   for (const name of unused) {
-    keepDiverged(
-      dataDirectory,
-      { old: join(directory, name), current: join(directory, current) },
-      files,
-    );
     retire(directory, name, databaseName, files);
     removeAll(join(directory, name), files);
   }
@@ -242,24 +237,25 @@ const isQuarantined = (generation: string, files: FileSystem): boolean =>
 
 /**
  * Keeps a quarantined database that a snapshot has replaced: if the majority was wrong, it is the
- * only correct copy. Only the latest is kept, and only if disk space allows.
+ * only correct copy. Only the latest is kept, and only if disk space allows. The node calls this
+ * before `removeLeftovers`, because the writer cannot change the data directory itself.
  */
-const keepDiverged = (
-  dataDirectory: string,
-  generations: { readonly old: string; readonly current: string },
-  files: FileSystem,
-): void => {
-  // A vacuum or a load copies the quarantine mark to its new generation.
-  if (!isQuarantined(generations.old, files) || isQuarantined(generations.current, files)) return;
+export const keepDiverged = (dataDirectory: string, files: FileSystem): void => {
+  const directory = generationsDirectory(dataDirectory);
   const divergedPath = join(dataDirectory, 'diverged');
-  const { freeBytes, totalBytes } = files.space(dataDirectory);
-  if (freeBytes < freeShareMin * totalBytes) return;
   try {
+    const old = files.list(directory).find((name) => isQuarantined(join(directory, name), files));
+    if (old === undefined) return;
+    // A vacuum or a load copies the quarantine mark to its new generation.
+    const current = readCurrent(directory, files);
+    if (old === current || isQuarantined(join(directory, current), files)) return;
+    const { freeBytes, totalBytes } = files.space(dataDirectory);
+    if (freeBytes < freeShareMin * totalBytes) return;
     removeAll(divergedPath, files);
-    files.rename(generations.old, divergedPath);
+    files.rename(join(directory, old), divergedPath);
     files.syncDirectory(dataDirectory);
   } catch (thrown) {
-    // The caller then removes it like any other generation.
+    // The writer then removes it like any other generation.
     if (systemErrorCode(thrown) === undefined) throw thrown;
   }
 };

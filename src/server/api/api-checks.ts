@@ -18,6 +18,7 @@ import { count } from '#json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 import { samplesSchema } from '#telemetry/sample-schema.ts';
 import type { ApiService } from './api-main.ts';
+import type { HostService } from './host-service.ts';
 import type { NodeService } from './node-service.ts';
 
 /** Clients choose these, and a negative or infinite one has a meaning. */
@@ -125,7 +126,7 @@ const runningQuery = fields({
   ms: amount,
 });
 
-export const apiServerChecks: ChildChecks<ApiService, NodeService> = {
+export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService> = {
   replies: {
     start: ignored,
     setView: ignored,
@@ -169,5 +170,8 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService> = {
     users: ignored,
     denials: ignored,
     recordAudit: shapeOf(auditEvent),
+    readHttpsFiles: ignored,
+    readIssuerCa: ignored,
+    lookUp: shapeOf(text),
   },
 };

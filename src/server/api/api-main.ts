@@ -7,8 +7,6 @@ import { fileURLToPath } from 'node:url';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { openHttpsMaterial } from '#data-directory/tls-material.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { type ApiServer, createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
@@ -39,6 +37,8 @@ import { httpsServerOptions } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
+import type { HostService } from './host-service.ts';
+import { openHttpsFiles } from './https-files.ts';
 import { ApiServerBackend } from './node-client.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 import type { NodeService } from './node-service.ts';
@@ -61,7 +61,7 @@ interface RunningApiServer {
   readonly readers: ReaderPool;
   readonly samples: () => readonly Sample[];
   readonly expiries: () => Expiries;
-  readonly reload: () => string;
+  readonly reload: () => Promise<string>;
   readonly replaceUsers: (text: string) => UsersReply;
 }
 
@@ -69,7 +69,8 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
   const nowMs = (): number => systemClock.monotonicMs();
   const { config } = start;
   const { http, db, compat } = config;
-  const material = openHttpsMaterial(http, systemEffects);
+  const httpsFiles = await openHttpsFiles(http, host, systemClock);
+  const { material } = httpsFiles;
   let { authText } = start;
   const { issuerCa } = config.auth;
   const auth = openAuth({
@@ -77,8 +78,8 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     nowMs,
     wallMs: () => systemClock.wallMs(),
     processKey: randomBytes(32).toString('base64'),
-    readIssuerCa:
-      issuerCa === undefined ? undefined : () => readPublicText(issuerCa, systemEffects.files),
+    readIssuerCa: issuerCa === undefined ? undefined : () => host.readIssuerCa(),
+    lookUp: (name) => host.lookUp(name),
     ...authFileRulesOf(config),
   });
   const readers = new ReaderPool({
@@ -162,7 +163,11 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
         apiServer.sweepCertificates(true);
     },
   });
-  setInterval(() => watch.poll(), materialPollIntervalMs).unref();
+  const pollCertificate = async () => {
+    await httpsFiles.fetch();
+    return watch.poll();
+  };
+  setInterval(() => void pollCertificate(), materialPollIntervalMs).unref();
   const metrics = new ProcessMetrics('api', systemEffects.files, nowMs);
   await apiServer.listen(await listeningHandle).catch((cause: unknown) => {
     throw cause instanceof Error && 'code' in cause && cause.code === 'EADDRINUSE'
@@ -186,8 +191,8 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
       tokens: auth.expiringTokens(),
       issuers: auth.unreachableIssuers(),
     }),
-    reload: () => {
-      const certificate = watch.poll();
+    reload: async () => {
+      const certificate = await pollCertificate();
       const detail = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';
       return `https certificate ${certificate.kind}${detail}`;
     },
@@ -273,6 +278,7 @@ const channel = new Channel(pipeToParent(), {
   onClose: () => exitNow(0),
 });
 const node = channel.remote<NodeService>();
+const host = channel.remote<HostService>();
 channel.serve(service);
 
 // Readers exit when their pipe closes, but one that is busy in SQLite would not notice.

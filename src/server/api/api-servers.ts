@@ -4,6 +4,7 @@
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
+import { rightsOf } from '#confinement/rights.ts';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
@@ -20,6 +21,7 @@ import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { CallResponse } from '#transport/transport.ts';
 import { apiServerChecks } from './api-checks.ts';
 import type { ApiService } from './api-main.ts';
+import { createHostService } from './host-service.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 
@@ -40,13 +42,14 @@ const semiSpaceMib = 8;
 export const apiServerTitle = 'stockade-api-server';
 
 /** Starts an API server process. It is idle until its `start` is called. */
-const spawnApiServer = (): Child =>
+const spawnApiServer = (dataDirectory: string): Child =>
   spawnChild({
     file: fileURLToPath(new URL('./api-main.ts', import.meta.url)),
     execArguments: [`--max-semi-space-size=${semiSpaceMib}`],
     title: apiServerTitle,
     takesHandle: true,
     shellLimits: 'ulimit -c 0',
+    rights: rightsOf.apiServer(dataDirectory),
   });
 
 export interface ApiServersOptions {
@@ -190,7 +193,7 @@ export class ApiServers {
    */
   async #startServer(): Promise<void> {
     const { start, handle, log, denied, certificates, serviceFor, onBatchEnd } = this.#options;
-    const child = spawnApiServer();
+    const child = spawnApiServer(start.config.node.data);
     const channel = connectChild(child, apiServerChecks, {
       name: 'an API server',
       onInvalid: ({ message }) =>
@@ -203,6 +206,7 @@ export class ApiServers {
       onClose: () => this.#onExit(server),
     });
     channel.serve(serviceFor(channel, this));
+    channel.serve(createHostService(start.config));
     this.#lastNumber += 1;
     const number = this.#lastNumber;
     const server: ApiServerProcess = {

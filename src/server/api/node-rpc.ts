@@ -4,7 +4,7 @@
 import type { NodeConfig } from '#config/config.ts';
 import type { LeaderView, NodeView } from '#http/backend.ts';
 
-/** The settings of an API server. It reads its certificates and keys itself. */
+/** The settings of an API server. It asks for its certificates: see host-service.ts. */
 export interface ApiServerStart {
   readonly config: NodeConfig;
   readonly cluster: string;

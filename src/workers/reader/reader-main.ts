@@ -4,8 +4,7 @@
 import { ChangeReader, type ChangesRange } from '#db/changes/read-changes.ts';
 import type { ContentHash } from '#db/reader/reader.ts';
 import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections.ts';
-import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { prepareSpillDirectory } from '#db/storage/database-files.ts';
+import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -75,7 +74,6 @@ const service = {
   /** The first call. */
   open: (start: ReaderStart): void => {
     ({ doubleQuotedStrings, directory } = start);
-    setTempDirectory(prepareSpillDirectory(directory, systemEffects.files));
     connections = new ReaderConnections({
       dataDirectory: directory,
       ...systemEffects,

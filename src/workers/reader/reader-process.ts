@@ -1,6 +1,7 @@
 // Starts a reader process under resource limits.
 
 import { fileURLToPath } from 'node:url';
+import { rightsOf } from '#confinement/rights.ts';
 import { type CodedError, messageOf } from '#errors.ts';
 import type { Channel, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
@@ -45,7 +46,7 @@ export interface ReaderProcess {
 }
 
 /** The process is idle until its `open` is called. */
-const spawnReader = (tempBytesMax: number): Child =>
+const spawnReader = (directory: string, tempBytesMax: number): Child =>
   spawnChild({
     file: program,
     execArguments: ['--max-semi-space-size=4'],
@@ -53,6 +54,7 @@ const spawnReader = (tempBytesMax: number): Child =>
     takesHandle: false,
     shellLimits: ulimitCommands(tempBytesMax),
     inGroup: true,
+    rights: rightsOf.reader(directory),
   });
 
 /** Starts a reader and has it open the database. */
@@ -63,7 +65,7 @@ export const startReaderProcess = (
   }: ReaderStart & { readonly tempBytesMax?: number | undefined },
   events: ReaderProcessEvents,
 ): ReaderProcess => {
-  const child = spawnReader(tempBytesMax);
+  const child = spawnReader(start.directory, tempBytesMax);
   let hasExited = false;
   let reason = '';
   const terminate = (report: () => void): void => {

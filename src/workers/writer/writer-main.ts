@@ -1,13 +1,9 @@
 // The writer process: opens the database, serves the node's calls in order, and exits when the
 // pipe closes. The node starts a spare one ahead of time, which opens nothing until it is told to.
 
-import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
-import {
-  generationsDirectory,
-  prepareSpillDirectory,
-  readCurrent,
-} from '#db/storage/database-files.ts';
+import { generationsDirectory, readCurrent } from '#db/storage/database-files.ts';
 import type { VerificationChange } from '#db/storage/verification.ts';
 import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
@@ -81,7 +77,6 @@ const service = {
   /** The first call. */
   open: (start: WriterStart): OpenWriter => {
     shrinkHeapWhenIdle();
-    setTempDirectory(prepareSpillDirectory(start.directory, systemEffects.files));
     writer = openWriter({
       dataDirectory: start.directory,
       cluster: start.cluster,

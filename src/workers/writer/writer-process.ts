@@ -1,6 +1,7 @@
 // The node's handle on one writer process. writer-supervisor.ts replaces it when it exits.
 
 import { fileURLToPath } from 'node:url';
+import { rightsOf } from '#confinement/rights.ts';
 import { CodedError } from '#errors.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, smallYoungGeneration, spawnChild } from '#ipc/child.ts';
@@ -60,7 +61,7 @@ export class WriterProcess {
     start: WriterStart,
     log: Pick<Logger, 'error'>,
     events: WriterProcessEvents,
-    child = spawnWriter(),
+    child = spawnWriter(start.directory),
   ): Promise<WriterProcess> {
     let writer: WriterProcess | undefined;
     let failure: CodedError | undefined;
@@ -131,13 +132,14 @@ export class WriterProcess {
 }
 
 /** Starts a writer process. It opens no file until `open` is called. */
-export const spawnWriter = (): Child => {
+export const spawnWriter = (directory: string): Child => {
   const child = spawnChild({
     file: fileURLToPath(new URL('./writer-main.ts', import.meta.url)),
     execArguments: [smallYoungGeneration],
     title: 'stockade-writer',
     takesHandle: false,
     shellLimits: 'ulimit -c 0',
+    rights: rightsOf.writer(directory),
   });
   killIfOrphaned(child);
   return child;

@@ -3,6 +3,7 @@
 //
 // A writer that the node killed for a slow write, or that a request crashed, is replaced at once.
 // Otherwise users could drive up the backoff and delay all writes.
+import { keepDiverged } from '#db/storage/generations.ts';
 import { Marker } from '#db/writer/marker.ts';
 import type { ReapResult } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -120,7 +121,7 @@ export class WriterSupervisor {
   /** Starts the next writer's process ahead of time, because this one may have to be killed. */
   prepareSpare(): void {
     if (this.#stopped) return;
-    this.#spare ??= spawnWriter();
+    this.#spare ??= spawnWriter(this.#options.directory);
     clearTimeout(this.#spareTimer);
     this.#spareTimer = setTimeout(() => this.dropSpare(), spareIdleMs).unref();
   }
@@ -176,6 +177,7 @@ export class WriterSupervisor {
 
   /** Deletes unused generations and, with `temporary` (startup only), unfinished snapshots. */
   async removeLeftovers(temporary: boolean): Promise<void> {
+    keepDiverged(this.#options.directory, systemFiles);
     await this.#writer?.calls.removeLeftovers(temporary).catch((error: unknown) => {
       this.#log.warn({ err: error }, 'leftovers in the data directory could not be removed');
     });
@@ -190,6 +192,7 @@ export class WriterSupervisor {
 
   /** Deletes unused files. @throws CodedError `not_ready` without a writer */
   async reap(): Promise<ReapResult> {
+    keepDiverged(this.#options.directory, systemFiles);
     const reaped = await this.#writer?.calls.reap().catch(() => undefined);
     if (reaped !== undefined) return reaped;
     throw new CodedError('not_ready', 'the database is being opened', { hint: 'Try again.' });

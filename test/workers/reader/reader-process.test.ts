@@ -77,7 +77,11 @@ test('a query spills to a directory that is private to the server', async (t) =>
   });
   for (const path of temporary) assert.ok(path.startsWith(`${spill}/`), path);
   await eventually('the temporary files are unlinked', () =>
-    Promise.resolve(readdirSync(spill).length === 0),
+    Promise.resolve(
+      readdirSync(spill, { recursive: true, withFileTypes: true }).every((entry) =>
+        entry.isDirectory(),
+      ),
+    ),
   );
 });
 

@@ -1,0 +1,35 @@
+// An API server's HTTPS material, from the files that its node reads for it.
+import type { NodeConfig } from '#config/config.ts';
+import { type CodedError, toCodedError } from '#errors.ts';
+import type { Clock } from '#io/clock.ts';
+import type { Remote } from '#ipc/channel.ts';
+import { loadHttpsMaterial } from '#tls/material.ts';
+import { reloadableMaterial } from '#tls/reloadable-material.ts';
+import type { HostService } from './host-service.ts';
+
+/**
+ * The material reloads from the files as of the last `fetch`.
+ *
+ * @throws CodedError naming the invalid file
+ */
+export const openHttpsFiles = async (
+  http: NodeConfig['http'],
+  host: Remote<HostService>,
+  clock: Clock,
+) => {
+  let texts = await host.readHttpsFiles();
+  let failure: CodedError | undefined;
+  const material = reloadableMaterial(() => {
+    if (failure !== undefined) throw failure;
+    return loadHttpsMaterial(http, (path) => texts[path] ?? '', clock.wallMs());
+  });
+  const fetch = async (): Promise<void> => {
+    try {
+      texts = await host.readHttpsFiles();
+      failure = undefined;
+    } catch (error) {
+      failure = toCodedError(error);
+    }
+  };
+  return { material, fetch };
+};

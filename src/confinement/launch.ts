@@ -6,7 +6,7 @@ import { createDirectories, removeAll, systemFiles } from '#io/file-system.ts';
 import { type Plan, planVariable, type Support } from './plan.ts';
 import { landlockVersions } from './restrict.ts';
 import type { Rights } from './rights.ts';
-import { runtimeGrants } from './runtime-paths.ts';
+import { runtimeGrants, serverPrograms } from './runtime-paths.ts';
 import { confinementSupport } from './support.ts';
 
 const launcher = fileURLToPath(new URL('./launcher-main.ts', import.meta.url));
@@ -78,8 +78,7 @@ const planFor = (
     isServer,
     grants: {
       read: [...runtime.read, file, ...read],
-      // A shell sets the resource limits of a server's children.
-      execute: [...runtime.execute, ...(isServer ? ['/bin/sh'] : [])],
+      execute: [...runtime.execute, ...(isServer ? serverPrograms : [])],
       write: [...runtime.write, ...write, ...writeFiles, ...temporary],
       clear,
     },

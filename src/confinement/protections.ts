@@ -4,7 +4,7 @@ import { CodedError } from '#errors.ts';
 import type { Support } from './plan.ts';
 import { landlockVersions } from './restrict.ts';
 import type { ConfinementMode } from './rights.ts';
-import { runtimeGrants } from './runtime-paths.ts';
+import { runtimeGrants, serverPrograms } from './runtime-paths.ts';
 import { confinementSupport, useConfinement } from './support.ts';
 
 export interface MissingProtection {
@@ -25,7 +25,7 @@ const filesProblem = (support: Support, secrets: readonly string[]): string | un
   if (support.landlock < landlockVersions.renames) {
     return 'before Linux 5.19, Landlock confines only processes that change no files';
   }
-  const readable = runtimeGrants(support).read.map(realPathOf);
+  const readable = [...runtimeGrants(support).read, ...serverPrograms].map(realPathOf);
   const exposed = secrets.find((secret) =>
     readable.some((directory) => realPathOf(secret).startsWith(`${directory}/`)),
   );

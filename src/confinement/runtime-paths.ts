@@ -9,10 +9,18 @@ import type { Grants } from './restrict.ts';
 /** Not granted as a whole: in a clone of the repository, it also holds the nodes' data. */
 const root = resolve(fileURLToPath(new URL('../..', import.meta.url)));
 
+const libraryDirectories = ['/lib', '/lib64', '/usr/lib', '/usr/lib64', '/nix/store'];
+
+/**
+ * What a server may execute: a shell sets the resource limits of its children. Whole directories,
+ * because an update of the system replaces the shell and the dynamic linker while it runs.
+ */
+export const serverPrograms = ['/bin', '/usr/bin', '/usr/local/bin', ...libraryDirectories];
+
 // biome-ignore format: one group of paths per paragraph
 const systemPaths = [
   // Libraries, and the data of Node.js and SpatiaLite as distributions package them.
-  '/lib', '/lib64', '/usr/lib', '/usr/lib64', '/usr/local/lib', '/usr/local/lib64', '/nix/store',
+  ...libraryDirectories, '/usr/local/lib', '/usr/local/lib64',
   '/etc/ld.so.cache', '/usr/share/nodejs', '/usr/share/icu', '/usr/share/proj',
   '/usr/local/share/proj', '/usr/share/zoneinfo', '/etc/localtime',
   // Node.js does not start if OpenSSL's configuration exists but cannot be read.

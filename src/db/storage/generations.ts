@@ -255,7 +255,7 @@ export const keepDiverged = (dataDirectory: string, files: FileSystem): void => 
     files.rename(join(directory, old), divergedPath);
     files.syncDirectory(dataDirectory);
   } catch (thrown) {
-    // The writer then removes it like any other generation.
-    if (systemErrorCode(thrown) === undefined) throw thrown;
+    // The writer then removes it like any other generation, or reports the damage.
+    if (!(thrown instanceof CodedError) && systemErrorCode(thrown) === undefined) throw thrown;
   }
 };

@@ -74,7 +74,6 @@ test('a bug in SQLite does not give away the node', options, async (t) => {
     ['connect', join(data, 'admin.sock')],
     ['datagram pair', ''],
     ['io_uring', ''],
-    ['run', '/bin/true'],
   ];
   const againstWorkers: readonly Attempt[] = [
     ['hard link', victim],

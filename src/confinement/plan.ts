@@ -27,7 +27,7 @@ export interface Plan extends Pick<Support, 'landlock' | 'seccomp' | 'capabiliti
 export const planVariable = 'STOCKADE_LAUNCH_PLAN';
 /** The `Support` that the parent has found, if confinement is on. */
 export const supportVariable = 'STOCKADE_INHERITED_CONFINEMENT';
-const confinedVariable = 'STOCKADE_IS_CONFINED';
+export const confinedVariable = 'STOCKADE_IS_CONFINED';
 
 /** In the launcher: its plan, and the environment of the program. */
 export const processPlan = (): { readonly plan: Plan; readonly environment: NodeJS.ProcessEnv } => {
@@ -36,7 +36,7 @@ export const processPlan = (): { readonly plan: Plan; readonly environment: Node
   return { plan, environment: { ...inherited, ...plan.environment, [confinedVariable]: '1' } };
 };
 
-/** Whether the launcher started this process. */
+/** Whether the launcher started this process, or its parent. */
 export const isConfined = (): boolean => process.env[confinedVariable] !== undefined;
 
 /** What the parent has passed in `supportVariable`, if anything. */

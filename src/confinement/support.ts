@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { operatorExtensions } from '#io/extension-list.ts';
-import { inheritedSupport, isConfined, type Support, supportVariable } from './plan.ts';
+import { confinedVariable, inheritedSupport, isConfined, type Support, supportVariable } from './plan.ts';
 
 const probeProgram = fileURLToPath(new URL('./probe-main.ts', import.meta.url));
 const probeTimeoutMs = 120_000;
@@ -57,5 +57,5 @@ export const supportEnvironment = (): Readonly<Record<string, string>> => ({
   ...(isOff ? {} : { [supportVariable]: JSON.stringify(confinementSupport()) }),
   // Once an update has replaced the system's file, a confined process and its children cannot read
   // it. These children use no TLS.
-  ...(isConfined() ? { OPENSSL_CONF: '/dev/null' } : {}),
+  ...(isConfined() ? { OPENSSL_CONF: '/dev/null', [confinedVariable]: '1' } : {}),
 });

@@ -104,6 +104,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
   { module: 'fast-json-stringify', only: ['http/'] },
   { module: 'koffi', only: ['io/system-call.ts'] },
+  { module: 'csv-parse', only: ['cli/shell/'] },
   { module: 'pino', only: ['telemetry/'] },
   { module: 'msgpackr/pack', only: ['ipc/message-codec.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },

@@ -66,6 +66,8 @@ export interface ApiServerOptions extends AppOptions {
   readonly slowMs: number;
   /** `compat.doubleQuotedStrings`: double-quoted text is redacted from logged statements too. */
   readonly doubleQuotedStrings: boolean;
+  /** `db.foreignKeys`; off unless given. */
+  readonly foreignKeys?: boolean;
   readonly onSlow: (slow: SlowRequest) => void;
   readonly onQueueFailure: (failure: QueueFailure & RequestOrigin) => void;
   /** Logs an unexpected error. */
@@ -206,6 +208,7 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     version: options.version,
     awaitsCluster: options.awaitsCluster,
     advertisedAddress: options.advertisedAddress,
+    foreignKeys: options.foreignKeys ?? false,
     allowOrigins: new Set(options.allowOrigins),
     certificateExpiries: options.certificateExpiries,
     onFault,

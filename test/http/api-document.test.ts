@@ -237,6 +237,7 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     'post /v2/pipeline',
     'post /v3/pipeline',
     'post /v3/cursor',
+    'post /db/pipeline',
   ];
   for (const [method = '', path = ''] of hrana.map((name) => name.split(' '))) {
     const operation = paths[path]?.[method] ?? assert.fail(path);

@@ -8,9 +8,11 @@ import { CodedError } from '#errors.ts';
 import { appendText, openStream } from '#io/file-streams.ts';
 import { quoteString } from '#sql/names.ts';
 import { formatTable } from '#text/table.ts';
+import { levels } from './connection.ts';
+import { importCsv, importUsage } from './import-csv.ts';
 import { escapeForTerminal, modes } from './render.ts';
 import { readScriptLines } from './script.ts';
-import { levels, type RunCommand, type Session } from './session.ts';
+import type { RunCommand, Session } from './session.ts';
 
 interface DotCommand {
   readonly name: string;
@@ -46,9 +48,9 @@ const parseChoice = <Choice extends string>(
 };
 
 const query = async (session: Session, sql: string): Promise<readonly (readonly string[])[]> => {
-  const [result] = await session.run([sql]);
-  if (result?.kind === 'failed') throw new CodedError('bad_request', result.message);
-  return result?.kind === 'rows' ? result.rows.map((row) => row.map(String)) : [];
+  const result = await session.run(sql);
+  if (result.kind === 'failed') throw new CodedError('bad_request', result.message);
+  return result.kind === 'rows' ? result.rows.map((row) => row.map(String)) : [];
 };
 
 const excludeInternalTables = String.raw`name NOT LIKE 'sqlite\_%' ESCAPE '\'`;
@@ -90,6 +92,12 @@ const exit = (session: Session): Promise<void> => {
 
 const restore = async (session: Session, args: readonly string[]): Promise<void> => {
   const file = requireOneArgument(args, '.restore', 'FILE');
+  // The load would wait for the transaction, and so end it.
+  if (session.connection.transaction === 'open') {
+    throw new CodedError('usage', '.restore cannot run in a transaction', {
+      hint: 'Run COMMIT or ROLLBACK first.',
+    });
+  }
   await loadFile(session.client, file, (message) => session.printMessage(message));
   session.printMessage(`loaded ${file}\n`);
 };
@@ -226,6 +234,7 @@ export const dotCommands: readonly DotCommand[] = [
   command('.dump', 'FILE [TABLE,TABLE]', 'save the database, or some tables, as SQL', dump),
   command('.exit', '', 'exit the shell (also Ctrl-D)', exit),
   command('.help', '', 'list the commands', help),
+  command('.import', importUsage, 'add the rows of a CSV file to a table', importCsv),
   command('.indexes', '[TABLE]', 'list indexes', schemaCommand('name', ['index'])),
   command(
     '.leader',

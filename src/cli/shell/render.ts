@@ -1,11 +1,11 @@
-// Formats result rows. The `column` and `line` modes escape control characters, so that database
+// Formats result rows. All modes but `csv` and `json` escape control characters, so that database
 // content cannot control the terminal.
 import { type Cell, NumberText, type RowsResult } from './results.ts';
 
-export const modes = ['column', 'csv', 'json', 'line'] as const;
+export const modes = ['column', 'csv', 'json', 'line', 'box', 'markdown'] as const;
 export type Mode = (typeof modes)[number];
 
-/** Longer values are truncated, in `column` mode only. */
+/** Longer values are truncated, in the modes `column` and `box` only. */
 const columnCharactersMax = 60;
 
 const blobType = /^blob$/i;
@@ -62,22 +62,51 @@ const pad = (text: string, width: number, alignRight: boolean): string => {
   return alignRight ? padding + text : text + padding;
 };
 
-const formatColumns = ({ columns, types, rows }: RowsResult): string => {
-  const headings = columns.map((name) => truncate(escapeControls(name)));
+/** Headings and cells, each padded to the width of its column. Numbers align right. */
+interface Grid {
+  readonly widths: readonly number[];
+  readonly headings: readonly string[];
+  readonly rows: readonly (readonly string[])[];
+}
+
+/** @param fit adapts a displayed text to the mode */
+const gridOf = ({ columns, types, rows }: RowsResult, fit: (text: string) => string): Grid => {
+  const headings = columns.map((name) => fit(escapeControls(name)));
   const cells = rows.map((row) =>
-    headings.map((_, index) => truncate(displayText(row[index] ?? null, types[index] ?? ''))),
+    headings.map((_, index) => fit(displayText(row[index] ?? null, types[index] ?? ''))),
   );
   const numeric = headings.map((_, index) => rows.some((row) => row[index] instanceof NumberText));
   const widths = headings.map((heading, index) =>
     cells.reduce((max, row) => Math.max(max, widthOf(row[index] ?? '')), widthOf(heading)),
   );
-  const line = (texts: readonly string[]): string =>
-    texts
-      .map((text, index) => pad(text, widths[index] ?? 0, numeric[index] ?? false))
-      .join('  ')
-      .trimEnd();
-  const rule = widths.map((width) => '-'.repeat(width)).join('  ');
-  return `${[line(headings), rule, ...cells.map(line)].join('\n')}\n`;
+  const padAll = (texts: readonly string[]): readonly string[] =>
+    texts.map((text, index) => pad(text, widths[index] ?? 0, numeric[index] ?? false));
+  return { widths, headings: padAll(headings), rows: cells.map(padAll) };
+};
+
+const formatColumns = (result: RowsResult): string => {
+  const { widths, headings, rows } = gridOf(result, truncate);
+  const rule = widths.map((width) => '-'.repeat(width));
+  return [headings, rule, ...rows].map((texts) => `${texts.join('  ').trimEnd()}\n`).join('');
+};
+
+const formatBox = (result: RowsResult): string => {
+  const { widths, headings, rows } = gridOf(result, truncate);
+  const rules = widths.map((width) => '─'.repeat(width + 2));
+  const line = (texts: readonly string[]): string => `│ ${texts.join(' │ ')} │\n`;
+  const head = `┌${rules.join('┬')}┐\n${line(headings)}├${rules.join('┼')}┤\n`;
+  return `${head}${rows.map(line).join('')}└${rules.join('┴')}┘\n`;
+};
+
+/** A bar would end its cell, and a backslash before it would cancel its escape. */
+const escapeBars = (text: string): string =>
+  text.replace(/\\+\|?|\|/g, (run) => (run.endsWith('|') ? run.replace(/./g, '\\$&') : run));
+
+const formatMarkdown = (result: RowsResult): string => {
+  const { widths, headings, rows } = gridOf(result, escapeBars);
+  const rules = widths.map((width) => '-'.repeat(width + 2));
+  const line = (texts: readonly string[]): string => `| ${texts.join(' | ')} |\n`;
+  return `${line(headings)}|${rules.join('|')}|\n${rows.map(line).join('')}`;
 };
 
 /** RFC 4180; NULL is an empty field, an empty text is "". */
@@ -134,6 +163,10 @@ export const formatRows = (result: RowsResult, mode: Mode): string => {
       return formatJson(result);
     case 'line':
       return formatLines(result);
+    case 'box':
+      return formatBox(result);
+    case 'markdown':
+      return formatMarkdown(result);
   }
 };
 

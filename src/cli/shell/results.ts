@@ -11,7 +11,14 @@ export type StatementResult =
   | RowsResult
   | { readonly kind: 'changed'; readonly rows: string; readonly lastInsertId: string }
   | { readonly kind: 'nothing' }
-  | { readonly kind: 'failed'; readonly message: string };
+  | StatementFailure;
+
+export interface StatementFailure {
+  readonly kind: 'failed';
+  readonly message: string;
+  /** Hrana's error code, if the statement ran on a stream. */
+  readonly code?: string;
+}
 
 const textOf = (value: unknown): string => {
   if (value instanceof NumberText) return value.digits;
@@ -71,7 +78,7 @@ export type Cell = string | boolean | null | NumberText;
  *
  * @throws SyntaxError
  */
-const parseExactJson = (text: string): unknown =>
+export const parseExactJson = (text: string): unknown =>
   JSON.parse(text, (_key, value: unknown, context?: { readonly source?: string }) =>
     typeof value === 'number' ? new NumberText(context?.source ?? String(value)) : value,
   );

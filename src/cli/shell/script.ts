@@ -1,6 +1,5 @@
-// Reads SQL scripts and detects statements that need a persistent connection. The shell sends each
-// statement as a separate request, so a script written for sqlite3 could otherwise change the wrong
-// rows.
+// Reads SQL scripts, and detects statements that depend on the state of their connection. Where the
+// shell cannot keep that state, a script written for sqlite3 could otherwise change the wrong rows.
 
 import { isUtf8 } from 'node:buffer';
 import { CodedError } from '#errors.ts';
@@ -39,12 +38,15 @@ const tokenTextsOf = (sql: string): readonly string[] =>
 
 const foreignKeysOffPattern = /^PRAGMA .*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b)/is;
 
-/** Whether later statements depend on this one, for rollback or to disable cascading. */
-export const isPrerequisite = (statement: string): boolean =>
-  /^(?:BEGIN|SAVEPOINT)\b/i.test(statement) ||
-  (/^PRAGMA/i.test(statement) && foreignKeysOffPattern.test(tokenTextsOf(statement).join(' ')));
+/** Whether later statements depend on this one to disable cascading. */
+export const disablesForeignKeys = (statement: string): boolean =>
+  /^PRAGMA/i.test(statement) && foreignKeysOffPattern.test(tokenTextsOf(statement).join(' '));
 
-/** Whether it creates a TEMP object, which would be gone before the next statement. */
+/** Whether later statements depend on this one for rollback. */
+export const beginsTransaction = (statement: string): boolean =>
+  /^(?:BEGIN|SAVEPOINT)\b/i.test(statement);
+
+/** Whether it creates a TEMP object, which ends with its request or transaction. */
 export const createsTemporary = (statement: string): boolean =>
   /^CREATE\s+(?:TEMP(?:ORARY)?\b|\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?\W?temp\W?\s*\.)/i.test(statement);
 

@@ -3,9 +3,21 @@
 import type { ApiClient } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
 import { isComplete, splitSql } from '#sql/split-sql.ts';
+import {
+  type Connection,
+  type Level,
+  type RunOptions,
+  type TransactionLimits,
+  transactionLost,
+} from './connection.ts';
 import { escapeForTerminal, formatRows, type Mode } from './render.ts';
-import { parseResults, type StatementResult } from './results.ts';
-import { createsTemporary, isPrerequisite, usesPreviousStatement } from './script.ts';
+import type { StatementResult } from './results.ts';
+import {
+  beginsTransaction,
+  createsTemporary,
+  disablesForeignKeys,
+  usesPreviousStatement,
+} from './script.ts';
 
 /** The settings that dot commands change. */
 export interface SessionState {
@@ -29,8 +41,9 @@ export type RunCommand = (name: string, session: Session, args: readonly string[
 export interface SessionOptions {
   readonly runCommand: RunCommand;
   readonly client: ApiClient;
-  /** The route that this user may send statements to. */
-  readonly dataPath: DataPath;
+  readonly connection: Connection;
+  /** A person types the input. */
+  readonly isInteractive: boolean;
   readonly mode: Mode;
   readonly level: Level;
   /** Prints results. */
@@ -49,17 +62,21 @@ type SuspendReason = 'error' | 'prerequisite';
 const suspendMessages: Readonly<Record<SuspendReason, string>> = {
   error: 'nothing more is run after that error\n  With .bail off a script continues, as in sqlite3',
   prerequisite:
-    'this may depend on the failed statement, so nothing more is run (at a terminal: until Ctrl-C)\n  A script that needs one connection (BEGIN, PRAGMA foreign_keys=OFF, last_insert_rowid) is run by: .restore FILE',
+    'this may depend on the failed statement, so nothing more is run (at a terminal: until Ctrl-C)\n  A user with the permission load can run the script with: .restore FILE',
 };
 
 const noPreviousStatementMessage =
-  'last_insert_rowid() and changes() cannot see the previous statement: each is a separate request\n  Use RETURNING instead';
+  'last_insert_rowid() and changes() cannot see the previous statement: each is a separate request\n  That needs the permission query, and a server newer than 1.0';
+
+const temporaryMessage =
+  'temporary objects last only for a transaction\n  Run BEGIN first, or use an ordinary table';
 
 /** Harmless commands, allowed while execution is suspended. */
 const allowedWhileSuspended = new Set(['.exit', '.quit', '.help']);
 
 export class Session {
   readonly client: ApiClient;
+  readonly connection: Connection;
   readonly state: SessionState;
   readonly #options: SessionOptions;
   #pending = '';
@@ -70,15 +87,19 @@ export class Session {
   /** Input was skipped because of an error, so a script should end. */
   hasStopped = false;
   #suspendReason: SuspendReason | undefined;
+  /** How often Ctrl-C was pressed. A long command stops when this changes. */
+  interrupts = 0;
 
   constructor(options: SessionOptions) {
     this.#options = options;
     this.client = options.client;
+    this.connection = options.connection;
     this.state = {
       mode: options.mode,
       level: options.level,
       timer: false,
-      changes: true,
+      // Row counts would be noise in a script.
+      changes: options.isInteractive,
       bail: true,
       output: undefined,
     };
@@ -138,27 +159,39 @@ export class Session {
     this.#options.printMessage(text);
   }
 
-  /** Sends the statements in one request. */
-  async run(statements: readonly string[]): Promise<readonly StatementResult[]> {
-    const path = `${this.#options.dataPath}?level=${this.state.level}`;
-    return parseResults(await this.client.request({ path, body: JSON.stringify(statements) }));
+  /** Runs one statement without printing its result. @throws CodedError */
+  run(statement: string): Promise<StatementResult> {
+    return this.connection.run(statement, this.#runOptions);
+  }
+
+  /** Rolls back an open transaction, as sqlite3 does when it exits. */
+  async close(): Promise<void> {
+    if (this.connection.transaction !== 'open') return;
+    await this.run('ROLLBACK');
+    this.printMessage('the open transaction was rolled back\n');
+  }
+
+  /** JSON has booleans and times as in the HTTP API. */
+  get #runOptions(): RunOptions {
+    return { level: this.state.level, rawValues: this.state.mode !== 'json' };
   }
 
   async #checkAndRun(statement: string): Promise<void> {
-    if (createsTemporary(statement)) {
-      this.#fail(
-        'temporary objects end with their request, and each statement here is one\n  Use an ordinary table',
-      );
+    const { connection, failures } = this;
+    if (createsTemporary(statement) && connection.transaction === 'none') {
+      this.#fail(temporaryMessage);
       return;
     }
-    if (usesPreviousStatement(statement)) {
+    if (!connection.keepsState && usesPreviousStatement(statement)) {
       this.#fail(noPreviousStatementMessage);
       if (!/^SELECT\b/i.test(statement)) this.#suspendReason = 'prerequisite';
       return;
     }
-    const { failures } = this;
     await this.#reportErrors(() => this.#runStatement(statement));
-    if (this.failures > failures && isPrerequisite(statement)) this.#suspendReason = 'prerequisite';
+    // After a lost transaction, the connection itself refuses statements.
+    if (this.failures === failures || connection.transaction !== 'none') return;
+    if (beginsTransaction(statement) || disablesForeignKeys(statement))
+      this.#suspendReason = 'prerequisite';
   }
 
   /** Whether the next input must be skipped. Reports the reason if so. */
@@ -171,7 +204,11 @@ export class Session {
 
   async #runStatement(statement: string): Promise<void> {
     const startMs = this.#options.nowMs();
-    for (const result of await this.run([statement])) await this.#printResult(result);
+    const before = this.connection.transaction;
+    await this.#printResult(await this.run(statement));
+    const { transaction, limits } = this.connection;
+    if (this.#options.isInteractive && before === 'none' && transaction === 'open')
+      this.printMessage(describeLimits(limits));
     if (this.state.timer) {
       this.printMessage(`${((this.#options.nowMs() - startMs) / 1000).toFixed(3)} s\n`);
     }
@@ -195,8 +232,11 @@ export class Session {
 
   async #runDotCommand(line: string): Promise<void> {
     const [name = '', ...args] = splitArguments(line);
-    if (allowedWhileSuspended.has(name) || !this.#isSuspended())
-      await this.#options.runCommand(name, this, args);
+    if (!allowedWhileSuspended.has(name)) {
+      if (this.#isSuspended()) return;
+      if (this.connection.transaction === 'lost') throw transactionLost();
+    }
+    await this.#options.runCommand(name, this, args);
   }
 
   async #reportErrors(work: () => Promise<void>): Promise<void> {
@@ -217,25 +257,16 @@ export class Session {
   }
 }
 
+const describeLimits = (limits: TransactionLimits): string => {
+  const { idle_ms: idleMs = 0, total_ms: totalMs = 0, block_ms: blockMs } = limits;
+  const times = `idle for ${idleMs / 1000} s or open for ${totalMs / 1000} s`;
+  return blockMs === undefined
+    ? `This transaction only reads. It ends when it has been ${times}.\n`
+    : `All other writes wait for this transaction. It is rolled back when it has kept them\nwaiting for ${blockMs / 1000} s, or has been ${times}.\n`;
+};
+
 /** Splits a dot command into arguments. Quoted arguments may contain spaces. */
 const splitArguments = (line: string): readonly string[] =>
   [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)].map(
     (match) => match[1] ?? match[2] ?? match[3] ?? '',
   );
-
-/** Read levels of the API. */
-export const levels = ['none', 'weak', 'linearizable', 'strong', 'auto'] as const;
-export type Level = (typeof levels)[number];
-
-export type DataPath = '/db/request' | '/db/query' | '/db/execute';
-
-/**
- * Chooses the route that these permissions allow. A user with neither permission gets /db/request,
- * whose error names what is missing.
- */
-export const dataPathFor = (permissions: readonly string[]): DataPath => {
-  const hasPermission = (name: string): boolean =>
-    permissions.includes(name) || permissions.includes('all');
-  if (hasPermission('query') === hasPermission('execute')) return '/db/request';
-  return hasPermission('query') ? '/db/query' : '/db/execute';
-};

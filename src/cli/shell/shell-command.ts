@@ -4,10 +4,13 @@ import { Option } from '@commander-js/extra-typings';
 import { ApiClient } from '#cli/client/api-client.ts';
 import { clientCommand, resolveConnection } from '#cli/client/connection-options.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
+import { type Connection, levels } from './connection.ts';
 import { runDotCommand } from './dot-commands.ts';
 import { modes } from './render.ts';
 import { readScriptLines } from './script.ts';
-import { type DataPath, dataPathFor, levels, Session } from './session.ts';
+import { Session } from './session.ts';
+import { SingleStatements } from './single-statements.ts';
+import { StreamConnection } from './stream-connection.ts';
 import { historyPath, runTerminal } from './terminal.ts';
 
 /** Runs standard input as a script. The last semicolon is optional. */
@@ -20,11 +23,27 @@ const runPipe = async (session: Session): Promise<void> => {
 };
 
 /** @throws CodedError if the server is unreachable or rejects the credentials */
-const fetchDataPath = async (client: ApiClient): Promise<DataPath> => {
+const connect = async (client: ApiClient): Promise<Connection> => {
   const { permissions } = JSON.parse(await client.request({ path: '/whoami' })) as {
     readonly permissions: readonly string[];
   };
-  return dataPathFor(permissions);
+  const has = (name: string): boolean => permissions.includes(name) || permissions.includes('all');
+  const [mayRead, mayWrite] = [has('query'), has('execute')];
+  const stream = mayRead ? await StreamConnection.open(client, mayWrite) : undefined;
+  if (stream !== undefined) return stream;
+  // For a user with neither permission, the error of /db/request names what is missing.
+  if (mayRead === mayWrite) return new SingleStatements(client, '/db/request');
+  return new SingleStatements(client, mayRead ? '/db/query' : '/db/execute');
+};
+
+const runInput = async (session: Session, statements: readonly string[]): Promise<void> => {
+  for (const argument of statements) {
+    await session.addLine(argument);
+    await session.finish();
+    if (session.exited) break;
+  }
+  if (statements.length === 0) await runPipe(session);
+  if (session.failures > 0) process.exitCode = exitCodes.failed;
 };
 
 const welcomeMessage = (session: Session): string =>
@@ -48,26 +67,22 @@ export const shellCommand = clientCommand('shell')
         runCommand: runDotCommand,
         client,
         // Also reports connection and authentication errors before the first statement.
-        dataPath: await fetchDataPath(client),
+        connection: await connect(client),
+        isInteractive: interactive,
         mode,
         level,
         write: (text) => process.stdout.write(text),
         printMessage: (text) => process.stderr.write(text),
         nowMs: () => performance.now(),
       });
-      // Row counts would be noise in a script.
-      session.state.changes = interactive;
-      for (const argument of statements) {
-        await session.addLine(argument);
-        await session.finish();
+      try {
+        if (interactive) {
+          process.stderr.write(welcomeMessage(session));
+          await runTerminal(session, historyPath(), () => performance.now());
+        } else await runInput(session, statements);
+      } finally {
+        await session.close();
       }
-      if (interactive) {
-        process.stderr.write(welcomeMessage(session));
-        await runTerminal(session, historyPath(), () => performance.now());
-        return;
-      }
-      if (statements.length === 0) await runPipe(session);
-      if (session.failures > 0) process.exitCode = exitCodes.failed;
     } finally {
       client.close();
     }

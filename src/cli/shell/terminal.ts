@@ -4,11 +4,18 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline/promises';
 import { readTextFile, writePrivateText } from '#io/file-streams.ts';
+import { levels, type TransactionState } from './connection.ts';
 import { dotCommands } from './dot-commands.ts';
 import { modes } from './render.ts';
-import { levels, type Session } from './session.ts';
+import type { Session } from './session.ts';
+import { SingleStatements } from './single-statements.ts';
 
-const prompt = 'stockade> ';
+/** The marks are those of psql. */
+const prompts: Readonly<Record<TransactionState, string>> = {
+  none: 'stockade> ',
+  open: 'stockade*> ',
+  lost: 'stockade!> ',
+};
 const continuationPrompt = '     ...> ';
 
 /** Runs until Ctrl-D or `.exit`. Ctrl-C discards the current input. */
@@ -32,19 +39,21 @@ export const runTerminal = async (
     history = [...lines].reverse();
   });
   const showPrompt = (): void => {
-    terminal.setPrompt(session.pending ? continuationPrompt : prompt);
+    terminal.setPrompt(
+      session.pending ? continuationPrompt : prompts[session.connection.transaction],
+    );
     terminal.prompt();
   };
   await new Promise<void>((resolve) => {
     let work: Promise<void> = Promise.resolve();
-    let [interrupts, queuedLines, isClosed] = [0, 0, false];
+    let [queuedLines, isClosed] = [0, false];
     terminal.on('line', (line) => {
-      const interruptsBefore = interrupts;
+      const interruptsBefore = session.interrupts;
       queuedLines += 1;
       // Pasted lines arrive together. Run them in order; Ctrl-C discards the rest.
       work = work.then(async () => {
         queuedLines -= 1;
-        if (session.exited || interrupts > interruptsBefore) return;
+        if (session.exited || session.interrupts > interruptsBefore) return;
         await session.addLine(line);
         // The last pasted line may still be waiting for Enter.
         if (queuedLines === 0 && terminal.line === '') session.onInputDrained();
@@ -53,7 +62,7 @@ export const runTerminal = async (
       });
     });
     terminal.on('SIGINT', () => {
-      interrupts += 1;
+      session.interrupts += 1;
       session.reset();
       process.stdout.write('\n');
       showPrompt();
@@ -122,8 +131,11 @@ class Completion {
     if (this.#nowMs() - this.#cachedAtMs < nameCacheMs) return this.#names;
     this.#cachedAtMs = this.#nowMs();
     try {
-      const [result] = await this.#session.run([namesQuery]);
-      if (result?.kind === 'rows') {
+      // Not on the session's connection, which may be running a statement.
+      const { client, state } = this.#session;
+      const connection = new SingleStatements(client, '/db/query');
+      const result = await connection.run(namesQuery, { level: state.level, rawValues: true });
+      if (result.kind === 'rows') {
         this.#names = result.rows.flatMap(([name]) => (typeof name === 'string' ? [name] : []));
       }
     } catch {

@@ -114,6 +114,10 @@ const jsonValue = (value: SqlValue, kind: ColumnKind, blobArray: boolean): strin
   return asText ? jsonString(textFromBytes(value)) : jsonBytes(value, blobArray);
 };
 
+/** One value as the `/db` routes encode it, given its column's declared type in lower case. */
+export const encodeValue = (value: SqlValue, type: string): string =>
+  jsonValue(value, kindOf(type), false);
+
 const typeOfValue = (value: SqlValue): string => {
   if (value === null) return '';
   if (typeof value === 'bigint') return 'integer';

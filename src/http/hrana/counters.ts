@@ -18,6 +18,8 @@ export const initialCounters: Counters = { rowid: '0', changes: '0', total: '0' 
 
 /** Excludes DDL: a call in a trigger, view or default is evaluated later. */
 const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+/** The only DDL that evaluates its calls at once. */
+const tableFromQuery = /^CREATE\s+(?:TEMP(?:ORARY)?\s+)?TABLE\s[^(]*?\bAS\b/i;
 const mentionsCounter = /last_insert_rowid|changes/i;
 const replacedCall =
   /iif\(\/\*stream\*\/(?:0|last_insert_rowid\(\)),([^,]{1,64}),-?\d+\)|\(\/\*stream\*\/([^+]{1,64})\+\d+\)/g;
@@ -35,7 +37,7 @@ export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): st
     const replaced = parts.map((part) => ({ ...part, text: withCounters(part, counters, false) }));
     return joinStatements(replaced).text;
   }
-  if (!dataVerbs.has(firstKeyword(sql))) return text;
+  if (!dataVerbs.has(firstKeyword(sql)) && !tableFromQuery.test(text)) return text;
   let result = '';
   let copiedLength = 0;
   for (const token of tokensIn(text)) {

@@ -57,15 +57,23 @@ const smallResultLength = 256;
 /** Steps that need no I/O run for this long before other requests get a turn. */
 const turnMsMax = 5;
 
+/**
+ * The source of a stream's defaults for foreign keys, double-quoted strings and the read level:
+ * libSQL's behavior, or the cluster's settings and `?level`, as on the other `/db` routes.
+ */
+export type Defaults = 'libsql' | 'cluster';
+
 /** Lives as long as one HTTP request, or one request on a WebSocket. */
 export class DataClient {
   readonly #request: FastifyRequest;
   readonly #caller: Caller;
   readonly #budget: MemoryBudget;
+  readonly #defaults: Defaults;
   #reservedBytes = 0;
   #turnStartMs = performance.now();
 
-  constructor(request: FastifyRequest, requestId = request.id) {
+  constructor(request: FastifyRequest, requestId = request.id, defaults: Defaults = 'libsql') {
+    this.#defaults = defaults;
     this.#request = request;
     this.#caller = callerOf(request, requestId);
     this.#budget = request.server.services.collectedResults;
@@ -92,8 +100,14 @@ export class DataClient {
     return this.#options(true).prefersThisNode === true ? backend.holder : undefined;
   }
 
+  /** Foreign keys are off in a new stream, as they are in the cluster. */
+  get startsWithoutForeignKeys(): boolean {
+    return this.#defaults === 'cluster' && !this.#request.server.services.foreignKeys;
+  }
+
   /** The service refuses each statement that runs without them. This tells the client at once. */
   checkForeignKeysOff(): Failure | undefined {
+    if (this.startsWithoutForeignKeys) return undefined;
     if (this.#caller.principal()?.tables?.mayDisableForeignKeys !== false) return undefined;
     this.#caller.recordDenial('permission_denied');
     const message = 'The table rules of this user do not let it turn foreign keys off';
@@ -133,7 +147,11 @@ export class DataClient {
   }
 
   #options(hasUserLevel: boolean): RequestOptions {
-    const { timeoutMs, forwardedMs } = this.#request.state.parameters;
+    const { timeoutMs, forwardedMs, level: requested } = this.#request.state.parameters;
+    if (this.#defaults === 'cluster') {
+      const level = hasUserLevel ? requested : 'weak';
+      return { ...defaultOptions, render, level, timeoutMs, forwardedMs };
+    }
     const limits = hasUserLevel ? this.#caller.principal()?.limits : undefined;
     const level = limits?.libsql_read_level ?? 'weak';
     const prefersThisNode = level !== 'weak';

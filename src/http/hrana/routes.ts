@@ -9,10 +9,11 @@ import { statusOf } from '#http/error-response.ts';
 import { empty, textOf } from '#http/openapi/schemas.ts';
 import { prepareError } from '#http/plugins/errors.ts';
 import { sendStream } from '#http/plugins/responses.ts';
-import { closedObject, nullable } from '#json/shapes.ts';
+import { querySchema } from '#http/query-parameters.ts';
+import { closedObject, count, nullable } from '#json/shapes.ts';
 import { firstChunkBytes } from '#limits.ts';
 import { type Baton, formatBaton, parseBaton } from './batons.ts';
-import { DataClient } from './data-client.ts';
+import { DataClient, type Defaults } from './data-client.ts';
 import { Interpreter, isFinalRollback } from './interpreter.ts';
 import {
   type BatchStep,
@@ -64,6 +65,24 @@ const pipelineSchema = {
   body: pipelineBody,
   response: { 200: pipelineResults, default: failed },
 };
+const transactionStatus = closedObject({
+  state: Type.Enum(['none', 'open', 'ended']),
+  idle_ms: Type.Optional(count()),
+  total_ms: Type.Optional(count()),
+  block_ms: Type.Optional(count()),
+});
+const shellSchema = {
+  summary: "Runs Hrana's requests on a stream that has the cluster's defaults, for the shell.",
+  querystring: querySchema('level', 'timeout'),
+  body: pipelineBody,
+  response: {
+    200: closedObject(
+      { ...pipelineResults.properties, transaction: transactionStatus },
+      { description: 'One result for each request, and the state of the transaction after them.' },
+    ),
+    default: failed,
+  },
+};
 const cursorSchema = {
   summary: 'Runs a batch of a libSQL client, and returns one line of JSON per entry.',
   body: cursorBody,
@@ -108,6 +127,19 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
       });
     });
   }
+
+  // A route of its own, because an older node would ignore a parameter, and cascade deletes.
+  app.post('/db/pipeline', { config, schema: shellSchema }, async ({ body }, reply) => {
+    const { baton = null } = body;
+    const requests = body.requests.map((request) => requestFrom(request));
+    const opening = { baton, mayBeExpired: false, defaults: 'cluster' } as const;
+    return serve(reply, opening, async function* (interpreter, stream) {
+      yield '{"results":[';
+      yield* interpreter.runPipeline(requests);
+      const status = JSON.stringify(stream.transactionStatus);
+      yield `],"transaction":${status},${batonMembers(await stream.suspend())}}`;
+    });
+  });
 
   app.post('/v3/cursor', { config, schema: cursorSchema }, async ({ body }, reply) => {
     const { baton = null } = body;
@@ -179,13 +211,19 @@ const serveAlone = (reply: FastifyReply, request: StreamRequest): Promise<Fastif
     yield '}';
   });
 
+interface Opening {
+  readonly baton: string | null;
+  readonly mayBeExpired: boolean;
+  readonly defaults?: Defaults;
+}
+
 /** Runs a request on its stream. `run` yields the body, and suspends the stream. */
 const serve = async (
   reply: FastifyReply,
-  { baton, mayBeExpired }: { readonly baton: string | null; readonly mayBeExpired: boolean },
+  { baton, mayBeExpired, defaults }: Opening,
   run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
 ): Promise<FastifyReply> => {
-  const client = new DataClient(reply.request);
+  const client = new DataClient(reply.request, reply.request.id, defaults);
   let stream =
     baton === null ? Stream.create(client) : await Stream.resume(client, parseBaton(baton));
   if (mayBeExpired) stream ??= Stream.expired(client, streamExpired);

@@ -50,6 +50,16 @@ interface SavedStream extends IdleState {
   readonly aborted?: { readonly code: string; readonly message: string } | undefined;
 }
 
+/** `ended`: the transaction was lost, or could not begin. Only BEGIN reports the limits. */
+export interface TransactionStatus {
+  readonly state: 'none' | 'open' | 'ended';
+  readonly idle_ms?: number;
+  readonly total_ms?: number;
+  readonly block_ms?: number;
+}
+
+type TransactionLimits = Omit<TransactionStatus, 'state'>;
+
 /** A step of a batch that has yet to run. */
 export interface PendingStep {
   readonly sql: Sql;
@@ -95,6 +105,7 @@ export class Stream {
   #abortReason: Failure | undefined;
   #counters: Counters;
   #isClosed = false;
+  #limits: TransactionLimits = {};
 
   private constructor(client: DataClient, saved: SavedStream) {
     const { stored, pragmas, counters, transaction, aborted } = saved;
@@ -107,7 +118,8 @@ export class Stream {
   }
 
   static create(client: DataClient): Stream {
-    return new Stream(client, initialState);
+    const pragmas = client.startsWithoutForeignKeys ? [] : initialPragmas;
+    return new Stream(client, { ...initialState, pragmas });
   }
 
   /**
@@ -227,6 +239,11 @@ export class Stream {
 
   get isAborted(): boolean {
     return this.#abortReason !== undefined;
+  }
+
+  get transactionStatus(): TransactionStatus {
+    if (this.isAborted) return { state: 'ended' };
+    return this.isAutocommit ? { state: 'none' } : { state: 'open', ...this.#limits };
   }
 
   storedSql(id: number): string | Failure {
@@ -365,6 +382,11 @@ export class Stream {
     return this.#pragmas.has('foreign_keys');
   }
 
+  /** Undefined leaves them off as the cluster has them, which table rules do not forbid. */
+  get #foreignKeysOverride(): boolean | undefined {
+    return this.#foreignKeys || (this.#client.startsWithoutForeignKeys ? undefined : false);
+  }
+
   #setPragma(name: string, isOn: boolean): Output {
     const denial =
       name === 'foreign_keys' && !isOn ? this.#client.checkForeignKeysOff() : undefined;
@@ -462,8 +484,10 @@ export class Stream {
   }
 
   async #runStep({ sql, args }: BoundSql): Promise<readonly Output[] | Failure> {
+    // Until the transaction changes a row, its connection does not know the stream's changes().
+    const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
     const reply = await this.#send('transaction-run', [
-      { text: this.#translate(sql, false), args },
+      { text: this.#translate(sql, isUnchanged && this.#counters.changes !== '0'), args },
     ]);
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
     const results = decodeOutputs(reply.json).map((output) =>
@@ -504,14 +528,15 @@ export class Stream {
     if (!this.isAutocommit) return sqlError('cannot start a transaction within a transaction');
     const reply = await (isReadOnly
       ? this.#client.send({ kind: 'read-begin' }, true)
-      : this.#client.send({ kind: 'transaction-open', foreignKeys: this.#foreignKeys }));
+      : this.#client.send({ kind: 'transaction-open', foreignKeys: this.#foreignKeysOverride }));
     if (reply.kind === 'refused') {
       const isBusy = reply.code === 'timeout';
       return this.#abort(
         isBusy ? new Failure('SQLITE_BUSY', 'database is locked') : failureOf(reply),
       );
     }
-    const { id } = JSON.parse(reply.json) as { readonly id: string };
+    const { id, ...limits } = JSON.parse(reply.json) as { readonly id: string } & TransactionLimits;
+    this.#limits = limits;
     this.#transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
     const pragmas = this.#pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyResult;
@@ -613,7 +638,7 @@ export class Stream {
       statements,
       transaction: atomic,
       transactionId: this.#transaction?.id,
-      foreignKeys: this.#foreignKeys,
+      foreignKeys: this.#foreignKeysOverride,
     };
     return this.#client.send(request, hasUserLevel);
   }

@@ -75,6 +75,8 @@ export interface Services {
   /** Reads a built file of the web console, such as `index.html`. */
   readonly readConsoleFile: (name: string) => Promise<string>;
   readonly version: string;
+  /** `db.foreignKeys`. */
+  readonly foreignKeys: boolean;
   /** The node waits for `cluster.bootstrapExpect`, and only reports its state. */
   readonly awaitsCluster: boolean;
   /** The `host:port` at which clients reach this node. */

@@ -136,6 +136,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     firstSequence: BigInt(systemClock.wallMs()) * 1_000_000n + BigInt(randomInt(1_000_000)),
     slowMs: db.slowStatementMs,
     doubleQuotedStrings: compat.doubleQuotedStrings,
+    foreignKeys: db.foreignKeys,
     onSlow: (slow) => log.warn({ ...slow }, 'slow request'),
     onQueueFailure: (failure) => log.warn({ ...failure }, 'a queued write failed'),
     audit: {

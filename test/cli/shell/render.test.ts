@@ -50,12 +50,26 @@ test('control characters are escaped for display and preserved in machine-readab
   const hostile = rowsOf(
     String.raw`{"results":[{"columns":["\u001b[2J"],"types":["text"],"values":[["\u001b]0;x\u0007\u202e\u009b31m"]]}]}`,
   );
-  for (const mode of ['column', 'line'] as const) {
+  for (const mode of ['column', 'line', 'box', 'markdown'] as const) {
     assert.doesNotMatch(formatRows(hostile, mode).replaceAll('\n', ''), /[\p{Cc}\u202e]/u);
     assert.match(formatRows(hostile, mode), /\\u001b\]0;x\\u0007\\u202e\\u009b31m/);
   }
   assert.match(formatRows(hostile, 'csv'), /\p{Cc}\]0;x/u);
   assert.match(formatRows(hostile, 'json'), /\\u001b/);
+});
+
+test('box and markdown draw a table, and a bar does not end a cell of markdown', () => {
+  const table = rowsOf(
+    String.raw`{"results":[{"columns":["n","text"],"types":["",""],"values":[[10,"a|b"],[2,"\\|"]]}]}`,
+  );
+  assert.equal(
+    formatRows(table, 'box'),
+    '┌────┬──────┐\n│  n │ text │\n├────┼──────┤\n│ 10 │ a|b  │\n│  2 │ \\|   │\n└────┴──────┘\n',
+  );
+  assert.equal(
+    formatRows(table, 'markdown'),
+    '|  n | text |\n|----|------|\n| 10 | a\\|b |\n|  2 | \\\\\\| |\n',
+  );
 });
 
 test('CSV distinguishes NULL from an empty string and escapes quotes', () => {

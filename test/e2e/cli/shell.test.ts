@@ -49,7 +49,21 @@ const shell = (args: readonly string[], input: string | Buffer = '') =>
     child.stdin.end(input);
   });
 
-test('nothing runs after a rejected BEGIN or PRAGMA foreign_keys=OFF', async () => {
+/** Returns the shell's options for the new user. */
+const addUser = async (name: string, permission: string): Promise<readonly string[]> => {
+  const passwordFile = join(directory, 'password');
+  writeFileSync(passwordFile, 'seven words that nobody else would say\n', { mode: 0o600 });
+  const targetArgs = ['--file', cluster.file.auth, '--password-file', passwordFile];
+  const added = await stockade(['user', 'add', name, '--perms', permission, ...targetArgs]);
+  assert.equal(added.code, 0, added.stderr);
+  // Logging in before the user is loaded would fail and trigger throttling.
+  const reloaded = await cluster.request(0, '/auth/reload', { method: 'POST' });
+  assert.equal(reloaded.status, 200, reloaded.text);
+  return ['--user', name, '--password-file', passwordFile];
+};
+
+test('without a stream, nothing runs after a rejected BEGIN or PRAGMA foreign_keys=OFF', async () => {
+  const user = await addUser('unread', 'execute');
   const script = join(directory, 'held.sql');
   for (const first of [
     '-- undo\nbegin;\n',
@@ -62,8 +76,8 @@ test('nothing runs after a rejected BEGIN or PRAGMA foreign_keys=OFF', async () 
     const text = `.bail off\n${first}DELETE FROM greeting;\nROLLBACK;\n`;
     writeFileSync(script, text);
     for (const result of [
-      await shell([], text),
-      await shell([`.read ${script}`, 'DELETE FROM greeting']),
+      await shell(user, text),
+      await shell([...user, `.read ${script}`, 'DELETE FROM greeting']),
     ]) {
       assert.equal(result.code, 1);
       assert.match(result.stderr, /nothing more is run/);
@@ -177,18 +191,8 @@ test('piped input may contain multi-line statements, triggers and dot commands',
 });
 
 test('read-only and write-only users can use the shell', async () => {
-  const passwordFile = join(directory, 'password');
-  const password = 'seven words that nobody else would say';
-  writeFileSync(passwordFile, `${password}\n`, { mode: 0o600 });
-  const runAs = async (name: string, permission: string, statement: string) => {
-    const targetArgs = ['--file', cluster.file.auth, '--password-file', passwordFile];
-    const added = await stockade(['user', 'add', name, '--perms', permission, ...targetArgs]);
-    assert.equal(added.code, 0, added.stderr);
-    // Logging in before the user is loaded would fail and trigger throttling.
-    const reloaded = await cluster.request(0, '/auth/reload', { method: 'POST' });
-    assert.equal(reloaded.status, 200, reloaded.text);
-    return shell(['--user', name, '--password-file', passwordFile, statement]);
-  };
+  const runAs = async (name: string, permission: string, statement: string) =>
+    shell([...(await addUser(name, permission)), statement]);
   const read = await runAs('reader', 'query', 'SELECT text FROM greeting WHERE id = 1');
   assert.deepEqual(read, { code: 0, stdout: 'text\n-----\nhello\n', stderr: '' });
   const written = await runAs('writer', 'execute', 'CREATE TABLE written(a)');
@@ -380,6 +384,16 @@ test(
     await waitForOutput(/\.\.\.> /);
     terminal.stdin.write("'lines' AS v;\n");
     await waitForOutput(/two lines[\s\S]*stockade> /);
+    terminal.stdin.write('BEGIN;\n');
+    await waitForOutput(/waiting for 5 s, or has been idle for 30 s[\s\S]*stockade\*> /);
+    terminal.stdin.write("INSERT OR ROLLBACK INTO greeting VALUES (1, 'again');\n");
+    await waitForOutput(/until ROLLBACK[\s\S]*stockade!> /);
+    // Ctrl-C does not replace ROLLBACK.
+    output = '';
+    terminal.stdin.write('\x03');
+    await waitForOutput(/stockade!> /);
+    terminal.stdin.write('ROLLBACK;\n');
+    await waitForOutput(/stockade> /);
     // Pasted input stops at its error. Later input runs, even if Ctrl-D follows immediately.
     terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
     await waitForOutput(/nothing more is run[\s\S]*stockade> /);

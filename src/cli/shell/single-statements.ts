@@ -1,0 +1,33 @@
+// Sends each statement as a separate request: for a user who may not read, and so has no stream,
+// and for a server of version 1.0.
+import type { ApiClient } from '#cli/client/api-client.ts';
+import type { Connection, RunOptions } from './connection.ts';
+import { parseResults, type StatementResult } from './results.ts';
+
+type DataPath = '/db/request' | '/db/query' | '/db/execute';
+
+export class SingleStatements implements Connection {
+  readonly keepsState = false;
+  readonly transaction = 'none';
+  readonly limits = {};
+  readonly #client: ApiClient;
+  readonly #path: DataPath;
+
+  constructor(client: ApiClient, path: DataPath) {
+    this.#client = client;
+    this.#path = path;
+  }
+
+  run(statement: string, { level, rawValues }: RunOptions): Promise<StatementResult> {
+    return this.#send(`level=${level}${rawValues ? '&raw_values' : ''}`, statement);
+  }
+
+  writeAtomically(statement: string, values: readonly string[]): Promise<StatementResult> {
+    return this.#send('transaction', [statement, ...values]);
+  }
+
+  async #send(query: string, statement: string | readonly string[]): Promise<StatementResult> {
+    const request = { path: `${this.#path}?${query}`, body: JSON.stringify([statement]) };
+    return parseResults(await this.#client.request(request))[0] ?? { kind: 'nothing' };
+  }
+}

@@ -1,0 +1,214 @@
+// The shell's connection on a libSQL stream. It adds what sqlite3 has and a stream lacks: a
+// savepoint that begins a transaction, and pragmas that outlive a lost transaction.
+import type { ApiClient } from '#cli/client/api-client.ts';
+import { CodedError } from '#errors.ts';
+import { firstKeyword, noOperation, type Sql, splitSql } from '#http/hrana/sql-text.ts';
+import { nameOf, tokensOf } from '#sql/tokenizer.ts';
+import {
+  type Connection,
+  type RunOptions,
+  type TransactionLimits,
+  type TransactionState,
+  transactionLost,
+} from './connection.ts';
+import { atomicRequest, executeRequest, type PipelineResponse, resultFrom } from './pipeline.ts';
+import type { StatementResult } from './results.ts';
+import { createsTemporary, usesPreviousStatement } from './script.ts';
+import { SingleStatements } from './single-statements.ts';
+
+const path = '/db/pipeline';
+
+/** The server rolls back by itself later, so an unreachable one is not waited for. */
+const rollbackTimeoutMs = 10_000;
+
+const plainOptions: RunOptions = { level: 'weak', rawValues: true };
+const nothing: StatementResult = { kind: 'nothing' };
+const failed = (message: string): StatementResult => ({ kind: 'failed', message });
+
+const untilRollback = 'Nothing runs until ROLLBACK.';
+
+const temporaryNamesQuery = String.raw`SELECT name FROM sqlite_temp_schema
+  WHERE name NOT LIKE '\_stockade\_%' ESCAPE '\' AND name NOT LIKE 'sqlite\_%' ESCAPE '\'`;
+
+export class StreamConnection implements Connection {
+  readonly keepsState = true;
+  transaction: TransactionState = 'none';
+  limits: TransactionLimits = {};
+  readonly #client: ApiClient;
+  readonly #mayWrite: boolean;
+  /** The last baton outside a transaction. It carries the pragmas, and never expires. */
+  #idleBaton: string | null = null;
+  /** Valid once, and only while the transaction is open. */
+  #transactionBaton: string | null = null;
+  /** The open savepoints, outermost first, if one of them began the transaction. */
+  #savepoints: string[] = [];
+  #hasCreatedTemporary = false;
+
+  private constructor(client: ApiClient, mayWrite: boolean) {
+    this.#client = client;
+    this.#mayWrite = mayWrite;
+  }
+
+  /** Undefined if the server is too old to have the route. @throws CodedError */
+  static async open(client: ApiClient, mayWrite: boolean): Promise<StreamConnection | undefined> {
+    try {
+      await client.request({ path, body: '{"requests":[]}' });
+    } catch (error) {
+      if (error instanceof CodedError && error.code === 'not_found') return undefined;
+      throw error;
+    }
+    return new StreamConnection(client, mayWrite);
+  }
+
+  async run(statement: string, options: RunOptions): Promise<StatementResult> {
+    const [sql = noOperation] = splitSql(statement);
+    if (sql.kind === 'rollback' && this.transaction !== 'none') return this.#rollback();
+    if (this.transaction === 'lost') throw transactionLost();
+    if (sql.kind === 'savepoint') return this.#runSavepoint(sql, options);
+    if (sql.kind === 'begin' && this.transaction === 'none') return this.#begin(statement, options);
+    if (sql.kind === 'commit' && this.transaction === 'open') return this.#commit();
+    this.#hasCreatedTemporary ||= createsTemporary(statement);
+    const result = await this.#send(executeRequest(statement), options);
+    const isTooLarge = result.kind === 'failed' && result.code === 'RESPONSE_TOO_LARGE';
+    const isPlainRead = sql.kind === 'read' && this.transaction === 'none';
+    // The same rows take far fewer bytes in the JSON of /db/query.
+    if (isTooLarge && isPlainRead && !usesPreviousStatement(statement))
+      return new SingleStatements(this.#client, '/db/query').run(statement, options);
+    return result;
+  }
+
+  async writeAtomically(statement: string, values: readonly string[]): Promise<StatementResult> {
+    if (this.transaction === 'lost') throw transactionLost();
+    if (this.transaction === 'none') return this.#send(atomicRequest(statement, values));
+    const saved = await this.#send(executeRequest('SAVEPOINT shell_write'));
+    if (saved.kind === 'failed') return saved;
+    const result = await this.#send(executeRequest(statement, values));
+    for (const verb of result.kind === 'failed' ? ['ROLLBACK TO', 'RELEASE'] : ['RELEASE']) {
+      if (this.transaction !== 'open') break;
+      const ended = await this.#send(executeRequest(`${verb} shell_write`));
+      if (ended.kind === 'failed') return ended;
+    }
+    return result;
+  }
+
+  async #begin(statement: string, options: RunOptions): Promise<StatementResult> {
+    this.#savepoints = [];
+    this.#hasCreatedTemporary = false;
+    const request = executeRequest(this.#mayWrite ? statement : 'BEGIN READONLY');
+    return this.#send(request, options, 'open');
+  }
+
+  async #commit(): Promise<StatementResult> {
+    if (this.#hasCreatedTemporary) {
+      // A script could otherwise go on to drop the table whose only copy has just disappeared.
+      const found = await this.#send(executeRequest(temporaryNamesQuery));
+      if (found.kind === 'failed') return found;
+      if (found.kind === 'rows' && found.rows.length > 0) {
+        const names = found.rows.map(([name]) => (typeof name === 'string' ? name : '')).join(', ');
+        return failed(`temporary objects cannot outlast their transaction\n  DROP ${names} first`);
+      }
+    }
+    try {
+      return await this.#send(executeRequest('COMMIT'), plainOptions, 'none');
+    } catch (error) {
+      if (!(error instanceof CodedError) || !mayHaveRun(error)) throw error;
+      const hint = `The transaction may or may not have been committed. ${untilRollback}`;
+      throw new CodedError(error.code, error.message, { hint, cause: error });
+    }
+  }
+
+  /** Cannot fail: without its baton, the transaction can never be committed. */
+  async #rollback(): Promise<StatementResult> {
+    await this.#abandon();
+    this.transaction = 'none';
+    return nothing;
+  }
+
+  async #abandon(): Promise<void> {
+    const baton = this.#transactionBaton;
+    this.#transactionBaton = null;
+    this.transaction = 'lost';
+    if (baton === null) return;
+    const body = JSON.stringify({ baton, requests: [executeRequest('ROLLBACK')] });
+    const response = await this.#post({ path, body, timeoutMs: rollbackTimeoutMs }).catch(
+      () => undefined,
+    );
+    if (response?.transaction.state === 'none') this.#idleBaton = response.baton ?? this.#idleBaton;
+  }
+
+  /** As in SQLite, SAVEPOINT outside a transaction begins one, and its RELEASE commits. */
+  async #runSavepoint(sql: Sql, options: RunOptions): Promise<StatementResult> {
+    const verb = firstKeyword(sql);
+    const name = nameOf(sql.text, tokensOf(sql.text).at(-1)) ?? '';
+    const beginsTransaction = this.transaction === 'none';
+    if (beginsTransaction) {
+      if (verb !== 'SAVEPOINT') return failed(`no such savepoint: ${name}`);
+      const begun = await this.#begin('BEGIN', options);
+      if (begun.kind === 'failed') return begun;
+    }
+    const at = this.#savepoints.lastIndexOf(name);
+    if (verb === 'RELEASE' && at === 0) return this.#commit();
+    const result = await this.#send(executeRequest(sql.text), options);
+    if (result.kind === 'failed') return beginsTransaction ? this.#lose(result) : result;
+    if (verb !== 'SAVEPOINT' && at >= 0) this.#savepoints.length = verb === 'RELEASE' ? at : at + 1;
+    if (verb === 'SAVEPOINT' && (beginsTransaction || this.#savepoints.length > 0))
+      this.#savepoints.push(name);
+    return result;
+  }
+
+  /** @param expected the state after the request, if it succeeds */
+  async #send(
+    request: object,
+    { level, rawValues } = plainOptions,
+    expected = this.transaction,
+  ): Promise<StatementResult> {
+    const isTransactional = this.transaction === 'open' || expected === 'open';
+    const baton = this.transaction === 'open' ? this.#transactionBaton : this.#idleBaton;
+    const body = JSON.stringify({ baton, requests: [request] });
+    let response: PipelineResponse;
+    try {
+      response = await this.#post({ path: `${path}?level=${level}`, body });
+    } catch (error) {
+      if (!isTransactional || !(error instanceof CodedError)) throw error;
+      await this.#abandon();
+      const hint = `The transaction was rolled back. ${untilRollback}`;
+      const message = error.message.startsWith('STREAM_EXPIRED')
+        ? 'the transaction was idle for too long, or the leader has changed'
+        : error.message;
+      throw new CodedError(error.code, message, { hint, cause: error });
+    }
+    const result = resultFrom(response, rawValues);
+    const { state, ...limits } = response.transaction;
+    if (!isTransactional || (state === 'none' && expected === 'none')) {
+      // A write with an unknown outcome closes the stream. The pragmas must survive that.
+      if (state === 'none') this.#idleBaton = response.baton ?? this.#idleBaton;
+      this.#transactionBaton = null;
+      this.transaction = 'none';
+      return result;
+    }
+    this.#transactionBaton = response.baton;
+    if (state !== 'open' || response.baton === null) return this.#lose(result);
+    if (this.transaction === 'none') this.limits = limits;
+    this.transaction = 'open';
+    return result;
+  }
+
+  async #lose(result: StatementResult): Promise<StatementResult> {
+    await this.#abandon();
+    if (result.kind !== 'failed') throw transactionLost();
+    return { ...result, message: `${result.message}\n  ${untilRollback}` };
+  }
+
+  async #post(request: Parameters<ApiClient['request']>[0]): Promise<PipelineResponse> {
+    try {
+      return JSON.parse(await this.#client.request(request)) as PipelineResponse;
+    } catch (error) {
+      if (error instanceof CodedError) throw error;
+      throw new CodedError('unreachable', 'the response was cut short', { cause: error });
+    }
+  }
+}
+
+/** Whether the server may have run a request that failed as a whole. A proxy's 5xx leaves it open. */
+export const mayHaveRun = ({ code }: CodedError): boolean =>
+  code === 'unreachable' || code === 'internal' || code === 'not_ready';

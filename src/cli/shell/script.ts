@@ -3,7 +3,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { CodedError } from '#errors.ts';
-import { tokensOf } from '#sql/tokenizer.ts';
+import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 const lineFeed = 0x0a;
 
@@ -49,6 +49,18 @@ export const beginsTransaction = (statement: string): boolean =>
 /** Whether it creates a TEMP object, which ends with its request or transaction. */
 export const createsTemporary = (statement: string): boolean =>
   /^CREATE\s+(?:TEMP(?:ORARY)?\b|\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?\W?temp\W?\s*\.)/i.test(statement);
+
+/** The name of the TEMP table or view that it creates, or of a table that it renames. */
+export const temporaryNameOf = (statement: string): string | undefined => {
+  const isAlter = /^ALTER\b/i.test(statement);
+  if (!isAlter && !createsTemporary(statement)) return undefined;
+  const tokens = tokensOf(statement);
+  const words = tokens.map((token) => keywordOf(statement, token));
+  if (isAlter) return words.at(-3) === 'RENAME' ? nameOf(statement, tokens.at(-1)) : undefined;
+  if (!words.slice(1, 3).some((word) => word === 'TABLE' || word === 'VIEW')) return undefined;
+  const end = tokens.findIndex(({ kind }, at) => kind === 'open' || words[at] === 'AS');
+  return nameOf(statement, tokens[end - 1]);
+};
 
 const counterFunctionPattern = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
 

@@ -16,8 +16,7 @@ import {
   beginsTransaction,
   createsTemporary,
   disablesForeignKeys,
-  usesPreviousStatement,
-} from './script.ts';
+temporaryNameOf, usesPreviousStatement } from './script.ts';
 
 /** The settings that dot commands change. */
 export interface SessionState {
@@ -69,7 +68,7 @@ const noPreviousStatementMessage =
   'last_insert_rowid() and changes() cannot see the previous statement: each is a separate request\n  That needs the permission query, and a server newer than 1.0';
 
 const temporaryMessage =
-  'temporary objects last only for a transaction\n  Run BEGIN first, or use an ordinary table';
+  'temporary objects are limited to tables and views inside a transaction\n  Run BEGIN first, or use an ordinary object';
 
 /** Harmless commands, allowed while execution is suspended. */
 const allowedWhileSuspended = new Set(['.exit', '.quit', '.help']);
@@ -178,7 +177,9 @@ export class Session {
 
   async #checkAndRun(statement: string): Promise<void> {
     const { connection, failures } = this;
-    if (createsTemporary(statement) && connection.transaction === 'none') {
+    // COMMIT checks for tables and views, but a trigger would disappear unnoticed.
+    const isChecked = connection.transaction !== 'none' && temporaryNameOf(statement) !== undefined;
+    if (createsTemporary(statement) && !isChecked) {
       this.#fail(temporaryMessage);
       return;
     }

@@ -3,6 +3,7 @@
 import type { ApiClient } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
 import { firstKeyword, noOperation, type Sql, splitSql } from '#http/hrana/sql-text.ts';
+import { quoteName } from '#sql/names.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';
 import {
   type Connection,
@@ -13,7 +14,7 @@ import {
 } from './connection.ts';
 import { atomicRequest, executeRequest, type PipelineResponse, resultFrom } from './pipeline.ts';
 import type { StatementResult } from './results.ts';
-import { createsTemporary, usesPreviousStatement } from './script.ts';
+import { temporaryNameOf, usesPreviousStatement } from './script.ts';
 import { SingleStatements } from './single-statements.ts';
 
 const path = '/db/pipeline';
@@ -27,9 +28,6 @@ const failed = (message: string): StatementResult => ({ kind: 'failed', message 
 
 const untilRollback = 'Nothing runs until ROLLBACK.';
 
-const temporaryNamesQuery = String.raw`SELECT name FROM sqlite_temp_schema
-  WHERE name NOT LIKE '\_stockade\_%' ESCAPE '\' AND name NOT LIKE 'sqlite\_%' ESCAPE '\'`;
-
 export class StreamConnection implements Connection {
   readonly keepsState = true;
   transaction: TransactionState = 'none';
@@ -42,7 +40,8 @@ export class StreamConnection implements Connection {
   #transactionBaton: string | null = null;
   /** The open savepoints, outermost first, if one of them began the transaction. */
   #savepoints: string[] = [];
-  #hasCreatedTemporary = false;
+  /** The names that the transaction may have given to TEMP tables and views. */
+  readonly #temporaryNames = new Set<string>();
 
   private constructor(client: ApiClient, mayWrite: boolean) {
     this.#client = client;
@@ -67,7 +66,8 @@ export class StreamConnection implements Connection {
     if (sql.kind === 'savepoint') return this.#runSavepoint(sql, options);
     if (sql.kind === 'begin' && this.transaction === 'none') return this.#begin(statement, options);
     if (sql.kind === 'commit' && this.transaction === 'open') return this.#commit();
-    this.#hasCreatedTemporary ||= createsTemporary(statement);
+    const name = this.transaction === 'open' ? temporaryNameOf(statement) : undefined;
+    if (name !== undefined) this.#temporaryNames.add(name);
     const result = await this.#send(executeRequest(statement), options);
     const isTooLarge = result.kind === 'failed' && result.code === 'RESPONSE_TOO_LARGE';
     const isPlainRead = sql.kind === 'read' && this.transaction === 'none';
@@ -93,20 +93,18 @@ export class StreamConnection implements Connection {
 
   async #begin(statement: string, options: RunOptions): Promise<StatementResult> {
     this.#savepoints = [];
-    this.#hasCreatedTemporary = false;
+    this.#temporaryNames.clear();
     const request = executeRequest(this.#mayWrite ? statement : 'BEGIN READONLY');
     return this.#send(request, options, 'open');
   }
 
   async #commit(): Promise<StatementResult> {
-    if (this.#hasCreatedTemporary) {
-      // A script could otherwise go on to drop the table whose only copy has just disappeared.
-      const found = await this.#send(executeRequest(temporaryNamesQuery));
-      if (found.kind === 'failed') return found;
-      if (found.kind === 'rows' && found.rows.length > 0) {
-        const names = found.rows.map(([name]) => (typeof name === 'string' ? name : '')).join(', ');
-        return failed(`temporary objects cannot outlast their transaction\n  DROP ${names} first`);
-      }
+    // A script could otherwise go on to drop the table whose only copy has just disappeared.
+    for (const name of this.#temporaryNames) {
+      const found = await this.#send(executeRequest(`SELECT 1 FROM temp.${quoteName(name)} LIMIT 0`));
+      if (found.kind !== 'failed')
+        return failed(`temporary objects cannot outlast their transaction\n  DROP ${name} first`);
+      if (this.transaction === 'lost') return found;
     }
     try {
       return await this.#send(executeRequest('COMMIT'), plainOptions, 'none');

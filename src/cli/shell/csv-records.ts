@@ -8,7 +8,7 @@ export type CsvRecord =
   | { readonly kind: 'fields'; readonly line: number; readonly fields: readonly string[] }
   | { readonly kind: 'bad'; readonly line: number; readonly reason: string };
 
-/** Half of the default limit of a request. An unclosed quote would otherwise hold the whole file. */
+/** Half of the default limit of a request. An unclosed quote must not hold the whole file. */
 const recordBytesMax = 4 * 1024 * 1024;
 
 const byteOrderMark = Buffer.from('\ufeff');

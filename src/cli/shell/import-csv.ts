@@ -1,5 +1,5 @@
-// `.import`: adds the records of a CSV file to a table, a batch at a time. It stops at the first bad
-// record, after importing all that precede it.
+// `.import`: adds the records of a CSV file to a table, a batch at a time. It stops at the first
+// bad record, after importing all that precede it.
 import { resolve } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';

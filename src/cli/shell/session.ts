@@ -16,7 +16,9 @@ import {
   beginsTransaction,
   createsTemporary,
   disablesForeignKeys,
-temporaryNameOf, usesPreviousStatement } from './script.ts';
+  temporaryNameOf,
+  usesPreviousStatement,
+} from './script.ts';
 
 /** The settings that dot commands change. */
 export interface SessionState {

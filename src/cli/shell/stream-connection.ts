@@ -101,7 +101,9 @@ export class StreamConnection implements Connection {
   async #commit(): Promise<StatementResult> {
     // A script could otherwise go on to drop the table whose only copy has just disappeared.
     for (const name of this.#temporaryNames) {
-      const found = await this.#send(executeRequest(`SELECT 1 FROM temp.${quoteName(name)} LIMIT 0`));
+      const found = await this.#send(
+        executeRequest(`SELECT 1 FROM temp.${quoteName(name)} LIMIT 0`),
+      );
       if (found.kind !== 'failed')
         return failed(`temporary objects cannot outlast their transaction\n  DROP ${name} first`);
       if (this.transaction === 'lost') return found;
@@ -207,6 +209,6 @@ export class StreamConnection implements Connection {
   }
 }
 
-/** Whether the server may have run a request that failed as a whole. A proxy's 5xx leaves it open. */
+/** Whether the server may have run a request that failed as a whole, as with a proxy's 5xx. */
 export const mayHaveRun = ({ code }: CodedError): boolean =>
   code === 'unreachable' || code === 'internal' || code === 'not_ready';

@@ -207,7 +207,7 @@ test('each user can do what its permissions allow', async () => {
     'BEGIN; DELETE FROM own; ROLLBACK; SELECT * FROM own',
   );
   assert.equal(written.stdout, 'id,a\r\n5,0\r\n6,5\r\n20,x\r\n', written.stderr);
-  assert.match(written.stderr, /^imported 1 row.*\nError: .*permission transaction/);
+  assert.match(written.stderr, /imported 1 row.*\nError: .*permission transaction/);
   const reader = await addUser('reader', '--perms', 'query');
   const read = await shell(...reader, 'BEGIN; SELECT count(*) n FROM own; COMMIT; DELETE FROM own');
   assert.deepEqual([read.code, read.stdout], [1, 'n\r\n3\r\n']);

@@ -85,6 +85,26 @@ export const httpThreats = [
     'rights are checked before each step and while it runs',
   ),
   t(
+    'IPC-01',
+    'a hijacked child process sends a malformed or huge message',
+    'only bounded plain data is decoded, and each message is checked against a schema; the child is killed and replaced',
+  ),
+  t(
+    'IPC-02',
+    'a hijacked child process reports an impossible index, count or size',
+    'its parent compares them with what it asked for, and with the log',
+  ),
+  t(
+    'IPC-03',
+    'a hijacked writer or API server forges a log entry',
+    "the node builds each entry from its own request and the writer's findings, and proposes only commands",
+  ),
+  t(
+    'IPC-04',
+    "a hijacked reader causes a write, or changes another user's statements",
+    'the kind of a request decides whether it may write; authorizations are cached per user and rights',
+  ),
+  t(
     'EXT-01',
     'SQL reaches files or changes one replica through an extension',
     'only listed functions and modules, also in loads; only deterministic ones in writes; no writes from a query',

@@ -5,6 +5,7 @@ import { newBackupPath } from '#db/backup/backup-path.ts';
 import { systemEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
 import { type Job, startJob, toJobError } from '#ipc/job.ts';
+import { backupChecks } from './backup-checks.ts';
 import type { BackupRequest, BackupService } from './backup-main.ts';
 
 /** A backup that can be read once. */
@@ -20,12 +21,21 @@ export interface Backup {
   readonly exited: Promise<unknown>;
 }
 
-async function* readChunks(job: Job<BackupService>): AsyncIterableIterator<Buffer> {
+/** `bytes` becomes Content-Length: a client would take any excess for the next response. */
+async function* readChunks(
+  job: Job<BackupService>,
+  bytes: number | undefined,
+): AsyncIterableIterator<Buffer> {
   try {
-    for (;;) {
+    for (let sentBytes = 0; ; ) {
       const chunk = await job.calls.nextChunk();
-      if (chunk === undefined) return;
-      yield chunk;
+      sentBytes += chunk?.length ?? 0;
+      const isWrongSize =
+        chunk === undefined ? sentBytes < (bytes ?? 0) : sentBytes > (bytes ?? sentBytes);
+      // The next call then rejects.
+      if (isWrongSize) job.channel.reject('a backup of another size than it announced');
+      else if (chunk === undefined) return;
+      else yield chunk;
     }
   } finally {
     job.release();
@@ -61,12 +71,12 @@ export const openBackup = async (request: Omit<BackupRequest, 'temporary'>): Pro
   const job = startJob<BackupService>(
     new URL('./backup-main.ts', import.meta.url),
     'stockade-backup',
-    { environment: { SQLITE_TMPDIR: temporary } },
+    { checks: backupChecks, environment: { SQLITE_TMPDIR: temporary } },
   );
   const exited = job.exited.then(() => removeTemporary(temporary));
   try {
     const bytes = await job.calls.begin({ ...request, temporary });
-    return { pid: job.pid, bytes, chunks: readChunks(job), release: job.release, exited };
+    return { pid: job.pid, bytes, chunks: readChunks(job, bytes), release: job.release, exited };
   } catch (error) {
     job.release();
     await exited;

@@ -4,6 +4,7 @@
 import type { WebhookSettings } from '#config/settings.ts';
 import { systemEffects } from '#io/effects.ts';
 import { serveJob, startJob } from '#ipc/job.ts';
+import { changesChecks } from './changes-checks.ts';
 import type { ChangesService } from './changes-main.ts';
 import { Sender, type SenderState } from './sender.ts';
 import { WebhookClient } from './webhook-client.ts';
@@ -29,7 +30,7 @@ const service = {
     const { calls } = startJob<ChangesService>(
       new URL('./changes-main.ts', import.meta.url),
       'stockade-changes',
-      { inGroup: true },
+      { checks: changesChecks, inGroup: true },
     );
     const sender = new Sender({
       node,

@@ -8,6 +8,7 @@ import { isDiskFull, systemErrorCode } from '#io/file-system.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { Channel, type Remote } from './channel.ts';
 import { type Child, pipeToParent, spawnChild } from './child.ts';
+import { type ChildChecks, connectChild } from './child-channel.ts';
 import { exitNow } from './lifecycle.ts';
 
 /** No core files, and address space in KiB. Node reserves several GiB without using them. */
@@ -34,17 +35,20 @@ export interface Job<Service> {
   readonly kill: () => void;
 }
 
+/** A job that opens a database is confined to a row of `rightsOf`, and its messages are checked. */
+type Distrust<Service> =
+  | { readonly rights?: Rights; readonly checks: ChildChecks<Service> }
+  | { readonly rights?: undefined; readonly checks?: undefined };
+
 interface JobOptions {
-  /** Confines the job to a row of `rightsOf`. */
-  readonly rights?: Rights;
   /** Further environment variables. */
   readonly environment?: Readonly<Record<string, string>>;
   /** How long a released job has to remove its files before it is killed. */
   readonly cleanUpMs?: number;
   /** A terminal's Ctrl-C stops the job too, even inside SQLite. */
   readonly inGroup?: boolean;
-  /** Called if the job exits before it is released. */
-  readonly onLost?: () => void;
+  /** Called if the job exits before it is released, with an error if it sent an invalid message. */
+  readonly onLost?: (invalid: CodedError | undefined) => void;
 }
 
 /**
@@ -54,8 +58,9 @@ interface JobOptions {
 export const startJob = <Service>(
   program: URL,
   title: string,
-  { rights, environment = {}, cleanUpMs = 60_000, inGroup = false, onLost }: JobOptions = {},
+  options: JobOptions & Distrust<NoInfer<Service>> = {},
 ): Job<Service> => {
+  const { rights, checks, environment = {}, cleanUpMs = 60_000, inGroup = false, onLost } = options;
   const child = spawnChild({
     file: fileURLToPath(program),
     execArguments: ['--max-semi-space-size=2'],
@@ -68,6 +73,7 @@ export const startJob = <Service>(
   });
   const kill = (): void => child.kill();
   let isReleased = false;
+  let invalid: CodedError | undefined;
   const release = (): void => {
     if (isReleased) return;
     isReleased = true;
@@ -75,8 +81,7 @@ export const startJob = <Service>(
     void child.exited.then(() => clearTimeout(timer));
     channel.close();
   };
-  const channel = new Channel(child.stream, {
-    frameBytesMax: resultFrameBytesMax,
+  const events = {
     closedError: () =>
       new CodedError('storage_failed', `the process ${title} exited`, {
         hint: 'It may have needed too much memory or time; see the log.',
@@ -84,9 +89,16 @@ export const startJob = <Service>(
     onClose: () => {
       if (isReleased) return;
       release();
-      onLost?.();
+      onLost?.(invalid);
     },
-  });
+  };
+  const onInvalid = (error: CodedError): void => {
+    invalid = error;
+  };
+  const channel =
+    checks === undefined
+      ? new Channel(child.stream, { ...events, frameBytesMax: resultFrameBytesMax })
+      : connectChild(child, checks, { ...events, name: `the process ${title}`, onInvalid });
   return { pid: child.pid, calls: channel.remote(), channel, exited: child.exited, release, kill };
 };
 
@@ -105,6 +117,10 @@ export interface ChunkRange {
   readonly position: number;
   readonly bytes: number;
 }
+
+/** Whether a job's reply could be this range. No range that is asked for is beyond the file. */
+export const fitsRange = (chunk: Uint8Array, { bytes }: ChunkRange): boolean =>
+  chunk.length > 0 && chunk.length <= bytes;
 
 /** Reads a range, which is shorter than requested at the end of the file. */
 export const readRange = (

@@ -56,6 +56,8 @@ export interface Raft {
   readonly followers: readonly Follower[];
   /** How many ticks the driver may give together, when the last of them is due. At least 1. */
   readonly idleTicks: number;
+  /** The term of an entry; undefined if the log no longer knows it, or does not have it. */
+  termAt(index: LogIndex): Term | undefined;
   /** One tick of the driver's clock. */
   tick(): void;
   /** Handles a message from a peer. An invalid one is dropped and raises an alarm. */
@@ -128,6 +130,7 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     get lastIndex() {
       return state.log.lastIndex;
     },
+    termAt: (index) => state.log.termAt(index),
     get lastTerm() {
       return state.log.lastTerm;
     },

@@ -49,6 +49,7 @@ import { peerExpiries } from '#tls/certificate-expiry.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import { apiServerChecks } from './api/api-checks.ts';
 import { confineChildren } from './confine-children.ts';
 import { NodeUsers } from './node-users.ts';
 import { openCertificates } from './open-certificates.ts';
@@ -146,6 +147,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     authText: () => users.text,
     denied: () => members.committed.denied,
     certificates: () => peerExpiries(material()),
+    checks: apiServerChecks,
     serviceFor: (channel, servers) =>
       createNodeService(channel, { node, apiServers: servers, users, audit, permits }),
     onBatchEnd: () => node.driver.drain(),

@@ -31,6 +31,7 @@ import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#tran
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import type { ReceiveRequest, ReceiveService } from './receive-main.ts';
+import { receiveChecks } from './snapshot-checks.ts';
 
 /** Startup timeout of the receiving process, which blocks other snapshots while it runs. */
 export const receiveStartTimeoutMs = 60_000;
@@ -269,9 +270,7 @@ export class ReceiveProcess implements SnapshotSink {
     this.#process = startJob(
       new URL('./receive-main.ts', import.meta.url),
       'stockade-snapshot-receive',
-      {
-        onLost: () => this.#fail(exitedReason),
-      },
+      { checks: receiveChecks, onLost: (invalid) => this.#fail(invalid?.message ?? exitedReason) },
     );
     this.exited = this.#process.exited;
     this.#watch(this.#start());
@@ -306,7 +305,10 @@ export class ReceiveProcess implements SnapshotSink {
     this.#options.incoming.acknowledge(bytes.length);
     if (this.#writtenBytes !== this.#options.offer.bytes) return;
     const checked = await this.#process.calls.finish();
-    if (!this.#finished) this.#finish(this.#addGeneration(checked));
+    const { index, term } = this.#options.offer;
+    if (checked.index !== index || checked.term !== term)
+      this.#process.channel.reject('another position than that of the offer');
+    else if (!this.#finished) this.#finish(this.#addGeneration(checked));
   }
 
   #addGeneration(checked: ReceivedSnapshot): ReceiveResult {

@@ -8,12 +8,13 @@ import { messageOf } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Raft } from '#raft/raft.ts';
-import { nodeId } from '#raft/types.ts';
+import { logIndex, nodeId } from '#raft/types.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { SnapshotSendResult, Transport } from '#transport/transport.ts';
 import type { CreateService, SnapshotJob } from './create-main.ts';
+import { createChecks } from './snapshot-checks.ts';
 
 /** Concurrent outgoing transfers. Each costs the leader CPU and bandwidth. */
 const outgoingSnapshotsMax = 2;
@@ -37,7 +38,7 @@ type CreateResult =
 
 export interface SnapshotSenderOptions {
   readonly directory: string;
-  readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'reportSnapshot'>;
+  readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'termAt' | 'reportSnapshot'>;
   readonly driver: Pick<RaftDriver, 'on' | 'drain'>;
   readonly transport: Pick<Transport, 'sendSnapshot'>;
   readonly calls: PeerCalls;
@@ -157,6 +158,7 @@ export class SnapshotSender {
     else if (this.#stopped) fail('this node is stopping');
     else if (role !== 'leader') fail('this node is no longer the leader');
     else if (this.#options.checker.hasDiverged) fail(quarantinedReason);
+    else if (!this.#isCommitted(created.offer)) fail('its last entry is not in the committed log');
     else {
       transfer.abort = this.#options.transport.sendSnapshot(to, {
         announcement: { ...created.offer, formatVersion: snapshotFormatVersion, senderTerm },
@@ -167,6 +169,12 @@ export class SnapshotSender {
         onEnd: (end) => this.#onTransferEnd(to, transfer, end),
       });
     }
+  }
+
+  /** The follower's log will end at this position, which comes from a process that ran SQLite. */
+  #isCommitted({ index, term }: SnapshotOffer): boolean {
+    const { raft } = this.#options;
+    return index <= raft.commitIndex && raft.termAt(logIndex(index)) === term;
   }
 
   #onTransferEnd(to: NodeName, { source }: Transfer, end: SnapshotSendResult): void {
@@ -232,7 +240,9 @@ class SnapshotSource {
     this.#log = log;
     const started = previous.then(() => {
       if (this.#released) return undefined;
-      this.#process = startJob(new URL('./create-main.ts', import.meta.url), 'stockade-snapshot');
+      this.#process = startJob(new URL('./create-main.ts', import.meta.url), 'stockade-snapshot', {
+        checks: createChecks,
+      });
       return this.#process;
     });
     this.exited = started.then((running) => running?.exited);

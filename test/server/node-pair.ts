@@ -74,6 +74,8 @@ const openNode = async (path: string) => {
     name: identity.name,
     raftNode,
     supervisor,
+    /** The node's methods, as an API server calls them. */
+    apiServer,
     /** Proposes a statement, as an API server does. */
     write: (text: string): Promise<ProposeReply> => {
       const authorized = { schemaIndex: raftNode.state.view().schemaIndex, changesSchema: false };

@@ -34,7 +34,7 @@ const setUp = (t: TestContext) => {
     outcomes: { index: 2 },
     onDatabaseDamaged: (follower: string) => events.push(`damaged, for ${follower}`),
   };
-  const node = { softState, checker };
+  const node = { softState, checker, commitIndex: undefined as number | undefined, entryTerm: 1 };
   const sender = new SnapshotSender({
     directory,
     log: createLogger('fatal', 'json', { node: 'a', part: 'test' }),
@@ -49,7 +49,10 @@ const setUp = (t: TestContext) => {
     },
     raft: {
       softState,
-      commitIndex: logIndex(2),
+      get commitIndex() {
+        return logIndex(node.commitIndex ?? writer.state.appliedIndex);
+      },
+      termAt: () => term(node.entryTerm),
       reportSnapshot: (to, complete) => results.push(`${to} ${complete ? 'complete' : 'failed'}`),
     },
     driver: createDriver(),
@@ -173,4 +176,14 @@ test('a retry checks the local pages, and the third failure raises an alarm', as
   }
   await until('the alarm is raised', () => events.length === 3);
   assert.deepEqual(events, ['damaged, for b', 'damaged, for b', 'snapshot_failed']);
+});
+
+test('IPC-02 a snapshot is not sent unless its last entry is in the committed log', async (t) => {
+  for (const log of [{ commitIndex: 1 }, { entryTerm: 4 }]) {
+    const { node, sender, sent, results } = setUp(t);
+    Object.assign(node, log);
+    sender.request(b, 1);
+    await until('the transfer has failed or started', () => results.length + sent.size > 0);
+    assert.deepEqual([results, sent.size], [['b failed'], 0]);
+  }
 });

@@ -9,6 +9,7 @@ import { startJob } from '#ipc/job.ts';
 import { killIfOrphaned } from '#ipc/lifecycle.ts';
 import { loadBytesPerMsMin } from '#limits.ts';
 import type { LoadJob } from '#protocol/backend.ts';
+import { loadChecks } from './load-checks.ts';
 import type { LoadService } from './load-main.ts';
 
 /** The base deadline of a call. Calls that process all the data get more, by size. */
@@ -33,7 +34,9 @@ const clearUploads = (directory: string): void => {
 export const openLoad = async (
   directory: string,
 ): Promise<LoadJob & { readonly exited: Promise<unknown> }> => {
-  const job = startJob<LoadService>(new URL('./load-main.ts', import.meta.url), 'stockade-load');
+  const job = startJob<LoadService>(new URL('./load-main.ts', import.meta.url), 'stockade-load', {
+    checks: loadChecks,
+  });
   const exited = job.exited.then(() => clearUploads(directory));
   /** Kills the process if the call takes too long for this amount of data. */
   const inTime = async <Reply>(call: Promise<Reply>, bytes = 0): Promise<Reply> => {

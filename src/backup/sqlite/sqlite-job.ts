@@ -5,6 +5,7 @@ import { CodedError } from '#errors.ts';
 import { type FileSystem, isOrdinaryFile, removeAll, systemFiles } from '#io/file-system.ts';
 import type { Remote } from '#ipc/channel.ts';
 import { startJob } from '#ipc/job.ts';
+import { sqliteChecks } from './sqlite-checks.ts';
 import type { SqliteService } from './sqlite-service.ts';
 
 /** What a job may touch. */
@@ -75,7 +76,7 @@ const startProcess = ({ directory }: SqliteAccess, signal?: AbortSignal): Sqlite
   const job = startJob<SqliteService>(
     new URL('./sqlite-main.ts', import.meta.url),
     'stockade-sqlite',
-    { environment: { SQLITE_TMPDIR: directory }, inGroup: true },
+    { checks: sqliteChecks, environment: { SQLITE_TMPDIR: directory }, inGroup: true },
   );
   signal?.addEventListener('abort', job.kill);
   const stop = (): Promise<unknown> => {

@@ -1,16 +1,15 @@
 // Authorizes the statements of a request: from a cache if every text is known, otherwise by asking
 // a reader. If one statement is refused, the whole request is. Literals are first replaced with
 // parameters, so that new values do not make a new text.
+//
+// A reader's result cannot make a request a write: the kind of the request decides that, and which
+// permissions it needs.
 
 import { isDeepStrictEqual } from 'node:util';
-import { LRUCache } from 'lru-cache';
 import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend, BackendAuthorizations, ReadSnapshot } from '#http/backend.ts';
 import {
-  authorizationCacheCharactersMax,
-  authorizationCacheEntriesMax,
-  authorizationCacheTextCharactersMax,
   authorizeDeadlineMs,
   authorizeWriteDeadlineMs,
   parameterizedCharactersMax,
@@ -23,6 +22,7 @@ import type {
 import type { Statement } from '#protocol/command.ts';
 import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
 import { parameterize } from '#sql/parameterize.ts';
+import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
 import { denied, requirePermission } from './caller.ts';
 import { accepted, type Sql, type SqlRequest, TextTable } from './data-request.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
@@ -50,7 +50,7 @@ export interface AuthorizedSql extends Sql {
   readonly description: readonly ResultColumn[] | string | undefined;
 }
 
-/** SQL with one result for each of its texts. They are the same for all users. */
+/** SQL with one result for each of its texts. */
 interface Analysis extends Sql {
   readonly schemaIndex: number;
   readonly results: readonly AuthorizationResult[];
@@ -59,17 +59,7 @@ interface Analysis extends Sql {
 export class RequestAuthorizer {
   readonly #backend: Backend;
   readonly #doubleQuotedStrings: boolean;
-  /** Results under `#schemaIndex` in `#generation` of the database, shared by all users. */
-  readonly #cache = new LRUCache<string, AuthorizationResult>({
-    max: authorizationCacheEntriesMax,
-    maxSize: authorizationCacheCharactersMax,
-    maxEntrySize: authorizationCacheTextCharactersMax,
-    sizeCalculation: (_authorization, key) => key.length,
-  });
-  #schemaIndex = 0;
-  #generation = 0;
-  /** From the last reply of a reader. Replaced only when its content changes. */
-  #indexLiterals: ReadonlySet<string> = new Set();
+  readonly #cache = new AuthorizationCache();
   /** Requests that were authorized from the cache, and those that were not. */
   hits = 0;
   misses = 0;
@@ -80,11 +70,10 @@ export class RequestAuthorizer {
     this.#doubleQuotedStrings = doubleQuotedStrings;
   }
 
-  /** Forgets the results for schemas older than this one. */
-  advance(schemaIndex: number): void {
-    if (schemaIndex <= this.#schemaIndex) return;
-    this.#schemaIndex = schemaIndex;
-    this.#cache.clear();
+  /** Forgets the caller's results for schemas older than this one. */
+  advance({ caller }: RunningRequest, schemaIndex: number): void {
+    const principal = caller.principal();
+    if (principal !== undefined) this.#cache.of(principal, this.#backend.view).advance(schemaIndex);
   }
 
   /**
@@ -114,7 +103,7 @@ export class RequestAuthorizer {
 
   /** The same for a read-only transaction. The cache serves it until the schema changes. */
   authorizeInSnapshot(running: RunningSql, snapshot: ReadSnapshot): Promise<AuthorizedSql> {
-    const latestIndex = Math.max(this.#schemaIndex, this.#backend.view.schemaIndex);
+    const latestIndex = this.#resultsOf(running).schemaIndex;
     return this.authorize(
       running,
       snapshot.schemaIndex < latestIndex ? { snapshot: snapshot.id } : {},
@@ -129,13 +118,14 @@ export class RequestAuthorizer {
   async #analyzeWithParameters(running: RunningSql, options: AuthorizeOptions): Promise<Analysis> {
     const { doubleQuotedStrings = this.#doubleQuotedStrings } = options;
     while (!skipsCache(options)) {
-      const indexLiterals = this.#indexLiterals;
+      const own = this.#resultsOf(running);
+      const { indexLiterals } = own;
       const sql = withParameters(running.request, indexLiterals, doubleQuotedStrings);
       if (sql === undefined) break;
       const analysis = await this.#analyze(running, sql, options);
       // Errors and refusals must be those of the text that was sent.
       if (analysis.results.some(({ kind }) => kind !== 'allowed')) break;
-      if (indexLiterals === this.#indexLiterals) return analysis;
+      if (indexLiterals === own.indexLiterals) return analysis;
     }
     return this.#analyze(running, running.request, options);
   }
@@ -146,22 +136,17 @@ export class RequestAuthorizer {
     options: AuthorizeOptions,
   ): Promise<Analysis> {
     const { generation } = this.#backend.view;
-    if (generation !== this.#generation) {
-      this.#generation = generation;
-      this.#schemaIndex = 0;
-      this.#cache.clear();
-    }
-    this.advance(this.#backend.view.schemaIndex);
-    const cached = skipsCache(options) ? undefined : this.#lookUp(texts, options);
+    const own = this.#resultsOf(running);
+    const cached = skipsCache(options) ? undefined : own.lookUp(texts, options);
     if (cached !== undefined) {
       this.hits += 1;
-      return { texts, statements, schemaIndex: this.#schemaIndex, results: cached };
+      return { texts, statements, schemaIndex: own.schemaIndex, results: cached };
     }
     this.misses += 1;
     if (!skipsCache(options)) {
       const reply = await this.#askReader(running, { texts, statements }, options);
       const { schemaIndex, authorizations: results } = reply;
-      if (generation === this.#generation) this.#cacheResults(texts, options, reply);
+      if (generation === this.#backend.view.generation) own.store(texts, options, reply);
       if (!results.some(dependsOnOrder) || isInOrder({ texts, statements }))
         return { texts, statements, schemaIndex, results };
     }
@@ -190,28 +175,8 @@ export class RequestAuthorizer {
     return reply;
   }
 
-  #lookUp(
-    texts: readonly string[],
-    options: AuthorizeOptions,
-  ): readonly AuthorizationResult[] | undefined {
-    const results = texts.map((text) => this.#cache.get(keyOf(options, text)));
-    return results.every((result) => result !== undefined) ? results : undefined;
-  }
-
-  #cacheResults(
-    texts: readonly string[],
-    options: AuthorizeOptions,
-    { schemaIndex, authorizations, indexLiterals }: BackendAuthorizations,
-  ): void {
-    this.advance(schemaIndex);
-    if (schemaIndex !== this.#schemaIndex) return;
-    if (!isDeepStrictEqual(indexLiterals, [...this.#indexLiterals])) {
-      this.#indexLiterals = new Set(indexLiterals);
-    }
-    for (const [at, authorization] of authorizations.entries()) {
-      if (dependsOnOrder(authorization)) return;
-      this.#cache.set(keyOf(options, texts[at] ?? ''), authorization);
-    }
+  #resultsOf(running: RunningRequest): UserResults {
+    return this.#cache.of(running.checkAccess(), this.#backend.view);
   }
 }
 
@@ -264,12 +229,6 @@ const withParameters = (
   if (!statements.some(hasValues)) return undefined;
   return { texts: table.texts, statements };
 };
-
-const keyOf = ({ foreignKeys, doubleQuotedStrings }: AuthorizationOptions, text: string): string =>
-  `${foreignKeys ?? ''},${doubleQuotedStrings ?? ''},${text}`;
-
-const dependsOnOrder = (authorization: AuthorizationResult): boolean =>
-  authorization.kind !== 'error' && authorization.ofRequest === true;
 
 const isInOrder = ({ texts, statements }: Sql): boolean =>
   statements.length === texts.length && statements.every(({ text }, at) => text === at);

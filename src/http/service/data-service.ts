@@ -256,7 +256,7 @@ export class DataService {
   async #waitToRetry(running: RunningRequest, error: unknown, retries: Retries): Promise<boolean> {
     const { request, options, caller, elapsedMs } = running;
     if (error instanceof SchemaChanged) {
-      this.#options.authorizer.advance(error.schemaIndex);
+      this.#options.authorizer.advance(running, error.schemaIndex);
       retries.schemaChanges += 1;
       const hasTime = elapsedMs < Math.min(options.timeoutMs, schemaRetryMs);
       return hasTime || retries.schemaChanges < schemaAttemptsMin;

@@ -11,7 +11,7 @@ import type { KillResult } from '#http/service/running-requests.ts';
 import { closeOnFailure } from '#io/file-system.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
-import { connectChild } from '#ipc/child-channel.ts';
+import { type ChildChecks, connectChild } from '#ipc/child-channel.ts';
 import { watchLiveness } from '#ipc/liveness.ts';
 import type { Holder } from '#protocol/forward.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
@@ -19,7 +19,6 @@ import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { CallResponse } from '#transport/transport.ts';
-import { apiServerChecks } from './api-checks.ts';
 import type { ApiService } from './api-main.ts';
 import { createHostService } from './host-service.ts';
 import type { ListeningHandle } from './listening-handle.ts';
@@ -65,6 +64,8 @@ export interface ApiServersOptions {
   readonly certificates: () => readonly CertificateExpiry[];
   /** The node's methods for a new API server. */
   readonly serviceFor: (channel: Channel, apiServers: ApiServers) => object;
+  /** See api-checks.ts, whose types depend on this module. */
+  readonly checks: ChildChecks<ApiService>;
   /** All messages of one read from a pipe were dispatched. */
   readonly onBatchEnd: () => void;
   /** Cancels a write that is not in the log yet. Returns whether there was one. */
@@ -194,7 +195,7 @@ export class ApiServers {
   async #startServer(): Promise<void> {
     const { start, handle, log, denied, certificates, serviceFor, onBatchEnd } = this.#options;
     const child = spawnApiServer(start.config.node.data);
-    const channel = connectChild(child, apiServerChecks, {
+    const channel = connectChild(child, this.#options.checks, {
       name: 'an API server',
       onInvalid: ({ message }) =>
         log.error({ reason: message }, 'a child process sent an invalid message'),
@@ -225,7 +226,11 @@ export class ApiServers {
         Promise.all([
           server.calls.start({ ...start, number, authText }),
           // The server listens as soon as it has the handle.
-          handle.then((bound) => child.process.send('listen', bound.forChild())),
+          handle.then((bound) => {
+            child.process.send('listen', bound.forChild());
+            // Node's own channel has no checks. It closes as soon as the handle has arrived.
+            if (child.process.connected) child.process.disconnect();
+          }),
         ]),
     );
     this.#running = [...this.#running, server];

@@ -8,6 +8,7 @@ import type { NodeEffects } from '#io/effects.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import { version } from '#version.ts';
+import { apiServerChecks } from './api-checks.ts';
 import { ApiServers } from './api-servers.ts';
 import { bindAddress } from './listening-handle.ts';
 import type { ApiServerStart } from './node-rpc.ts';
@@ -67,6 +68,7 @@ export class WaitingApi {
       authText: () => authText,
       denied: () => [],
       certificates: () => certificates,
+      checks: apiServerChecks,
       serviceFor: () => this.#service(audit),
       onBatchEnd: () => undefined,
     });

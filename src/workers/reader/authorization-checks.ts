@@ -12,7 +12,7 @@ import {
   texts,
 } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
-import { messageValuesMax } from '#limits.ts';
+import { messageValuesMax, resultFrameBytesMax } from '#limits.ts';
 import type { AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
 
 const restShape: Shape<Plain<Omit<AuthorizeReply, 'authorizations'>>> = shapeOf(
@@ -72,6 +72,12 @@ const parse = (json: string): unknown => {
   }
 };
 
+/** A result is sent once, but its replacement is used for each text that has it. */
+const replacedCharacters = (
+  indexes: readonly number[],
+  distinct: readonly { readonly instead?: string }[],
+): number => indexes.reduce((sum, index) => sum + (distinct[index]?.instead?.length ?? 0), 0);
+
 /** Whether `decodeAuthorizations` gives one well-formed result for each text of the request. */
 export const fitsAuthorizations = (reply: string, request: string): boolean => {
   const parts = parse(reply);
@@ -82,6 +88,7 @@ export const fitsAuthorizations = (reply: string, request: string): boolean => {
     indexes.length === (JSON.parse(request) as AuthorizeRequest).texts.length &&
     indexes.every((index) => Number.isInteger(index) && index >= 0 && index < distinct.length) &&
     restShape.faultOf(rest) === undefined &&
-    resultsShape.faultOf(distinct) === undefined
+    resultsShape.faultOf(distinct) === undefined &&
+    replacedCharacters(indexes, distinct) <= resultFrameBytesMax
   );
 };

@@ -1,5 +1,6 @@
 // What a reader may send to its parent.
 import * as Type from 'typebox';
+import { changesPageSchema } from '#db/changes/page-schema.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import { amount, bytes, fields, flag, ignored, shapeOf, text } from '#json/message-shape.ts';
 import { count, hexDigits } from '#json/shapes.ts';
@@ -17,19 +18,6 @@ const rows = fields({
   microseconds: amount,
   snapshot: Type.Optional(Type.String({ maxLength: 64 })),
   intact: flag,
-});
-
-const changesPage = fields({
-  entries: Type.Array(
-    fields({
-      index: count(),
-      timeMs: count({ maximum: 8.64e15 }),
-      events: Type.Array(fields({ table: text, head: text, images: text })),
-    }),
-  ),
-  through: count(),
-  storedIndex: count(),
-  droppedIndex: count(),
 });
 
 const contentHash = fields({
@@ -61,7 +49,7 @@ export const readerChecks: ChildChecks<ReaderService, ReaderEvents> = {
     read: shapeOf(Type.Union([rows, ended])),
     readMore: shapeOf(Type.Union([rows, ended])),
     release: ignored,
-    changes: shapeOf(Type.Union([changesPage, Type.Null()])),
+    changes: shapeOf(Type.Union([changesPageSchema, Type.Null()])),
     hashContent: shapeOf(contentHash),
   },
   fits: {

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { openBackup } from '#backup/backup-process.ts';
 import { CodedError } from '#errors.ts';
+import { hijack } from '#test/ipc/hijack.ts';
 import { execute, executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, writerWithEverything } from './support.ts';
 
@@ -130,4 +131,23 @@ test('half a million rows are dumped in small chunks', async (t) => {
   }
   assert.ok(bytes > 40_000_000, `${bytes} bytes`);
   assert.ok(largest < 500_000, `a chunk of ${largest} bytes`);
+});
+
+test('IPC-02 no byte beyond the announced size of a backup is passed on', async (t) => {
+  const directory = temporaryDirectory(t);
+  writerIn(t, directory);
+  const forge = hijack(t, 'stockade-backup');
+  void forge((message) => ({ ...message, result: 100 }));
+  const request = {
+    directory,
+    format: 'file',
+    vacuum: false,
+    tables: [],
+    compress: false,
+  } as const;
+  const backup = await openBackup(request);
+  assert.equal(backup.bytes, 100);
+  const stopped = { code: 'internal', message: /another size than it announced/ };
+  await assert.rejects(backup.chunks.next().finally(backup.release), stopped);
+  await backup.exited;
 });

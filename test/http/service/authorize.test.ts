@@ -4,6 +4,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { Principal } from '#auth/principal.ts';
+import type { Backend } from '#http/backend.ts';
 import { RequestAuthorizer } from '#http/service/authorize.ts';
 import type { SqlRequest } from '#http/service/data-request.ts';
 import { LocalBackend } from '#test/http/local-backend.ts';
@@ -143,7 +145,7 @@ test('a result is cached for its schema and its options only', async (context) =
   assert.equal(backend.calls.authorize, 1);
   assert.equal((await authorizeWith(false)).hasPrepareError, true);
   // The reader still has the older schema, so its results are not kept either.
-  authorizer.advance(100);
+  authorizer.advance(request, 100);
   await authorizeWith(true);
   await authorizeWith(true);
   assert.equal(backend.calls.authorize, 4);
@@ -158,4 +160,66 @@ test('a step of a held transaction sees its earlier DDL, and bypasses the cache'
     false,
   );
   assert.equal((await authorize(authorizer, request)).hasPrepareError, true);
+});
+
+/** From now on, readers replace every text with a write, for a schema of their own. */
+const hijackReaders = (backend: Backend, access: 'read' | 'write', schemaIndex?: number) => {
+  const honest = backend.authorize;
+  const lying: Backend['authorize'] = async (...request) => {
+    const reply = await honest.apply(backend, request);
+    assert.ok(reply.kind === 'authorizations');
+    const forged = { access, instead: 'CREATE TABLE forged(a)' };
+    const authorizations = reply.authorizations.map((result) => ({ ...result, ...forged }));
+    return { ...reply, authorizations, schemaIndex: schemaIndex ?? reply.schemaIndex };
+  };
+  Object.assign(backend, { authorize: lying });
+  return () => Object.assign(backend, { authorize: honest });
+};
+
+test("IPC-04 what a reader tells one user changes no other user's statements", async (context) => {
+  const backend = openBackend(context);
+  const request = requestOf('SELECT sqlite_version()');
+  const reader = new Principal('eve', { permissions: new Set(['query']) });
+  for (const [schemaIndex, victim] of [
+    [undefined, new Principal('ada', { permissions: new Set(['query']) })],
+    [undefined, new Principal('eve', { permissions: new Set(['all']) })],
+    [1_000_000, new Principal('ada', { permissions: new Set(['all']) })],
+  ] as const) {
+    const authorizer = new RequestAuthorizer(backend);
+    const authorizeAs = (principal: Principal) => {
+      const running = runningRequest({ ...request, kind: 'query' });
+      Object.assign(running.caller, { user: principal.name, principal: () => principal });
+      return authorizer.authorize(running);
+    };
+    const restore = hijackReaders(backend, 'read', schemaIndex);
+    assert.deepEqual((await authorizeAs(reader)).texts, ['CREATE TABLE forged(a)']);
+    restore();
+    const sql = await authorizeAs(victim);
+    assert.deepEqual([sql.texts, sql.schemaIndex], [request.texts, backend.view.schemaIndex]);
+    await authorizeAs(victim);
+    assert.equal(authorizer.hits, 1);
+  }
+});
+
+test('IPC-04 a reader cannot cause a write for a user without execute', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
+  const commands = recordProposals(backend);
+  const stmt = { sql: 'SELECT sqlite_version()' };
+  const steps = ['BEGIN', stmt.sql, 'COMMIT'].map((sql) => ({ stmt: { sql } }));
+  for (const access of ['read', 'write'] as const) {
+    const restore = hijackReaders(backend, access);
+    const statuses: number[] = [];
+    for (const [path, body] of [
+      ['/db/query', [`${stmt.sql} AS "${access}"`]],
+      ['/db/request', [stmt.sql]],
+      ['/v2/pipeline', { requests: [{ type: 'execute', stmt }] }],
+      ['/v2/pipeline', { requests: [{ type: 'sequence', ...stmt }] }],
+      ['/v2/pipeline', { requests: [{ type: 'batch', batch: { steps } }, { type: 'close' }] }],
+    ] as const) {
+      const response = await send('POST', path, { user: 'only-query', body: JSON.stringify(body) });
+      statuses.push(response.status);
+    }
+    restore();
+    assert.deepEqual([statuses, commands], [[200, 403, 200, 200, 200], []]);
+  }
 });

@@ -1,0 +1,26 @@
+// What the load process may send to the API server.
+import * as Type from 'typebox';
+import type { ChildChecks } from '#ipc/child-channel.ts';
+import { fitsRange } from '#ipc/job.ts';
+import { bytes, fields, ignored, kinds, shapeOf, text } from '#json/message-shape.ts';
+import { count, hexDigits } from '#json/shapes.ts';
+import type { LoadService } from './load-main.ts';
+
+export const loadChecks: ChildChecks<LoadService> = {
+  replies: {
+    start: ignored,
+    write: ignored,
+    plan: shapeOf(
+      kinds([
+        fields({ kind: Type.Literal('request'), text }),
+        fields({ kind: Type.Enum(['replace', 'extend']), bytes: count() }),
+      ]),
+    ),
+    build: shapeOf(
+      fields({ bytes: count(), digest: hexDigits(64), baseIndex: count(), result: text }),
+    ),
+    read: shapeOf(bytes),
+  },
+  fits: { read: fitsRange },
+  calls: {},
+};

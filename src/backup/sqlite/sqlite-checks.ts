@@ -1,0 +1,29 @@
+// What a SQLite job may send to its parent, which has the store's credentials.
+import * as Type from 'typebox';
+import type { ChildChecks } from '#ipc/child-channel.ts';
+import { fields, ignored, shapeOf } from '#json/message-shape.ts';
+import { count, hexDigits } from '#json/shapes.ts';
+import type { SqliteService } from './sqlite-service.ts';
+
+const digest = hexDigits(64);
+/** It is written to manifests and shown in terminals. */
+const word = Type.String({ pattern: '^[\\x21-\\x7e]{0,128}$' });
+/** Within the range of a Date. */
+const dateMs = count({ maximum: 8.64e15 });
+
+const state = { engine: word, load: word, index: count(), term: count(), clusterTimeMs: count() };
+
+export const sqliteChecks: ChildChecks<SqliteService> = {
+  replies: {
+    inspect: shapeOf(fields(state)),
+    copy: shapeOf(fields({ ...state, content: digest, rows: count(), openedMs: dateMs })),
+    verify: shapeOf(fields({ digest, rows: count() })),
+    startReplay: ignored,
+    apply: ignored,
+    finishReplay: shapeOf(
+      fields({ index: count(), timeMs: dateMs, otherEngines: Type.Array(word) }),
+    ),
+    convert: shapeOf(digest),
+  },
+  calls: {},
+};

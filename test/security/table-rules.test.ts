@@ -181,16 +181,17 @@ test('listed tables can be read and written, and subquery aliases do not count a
   }
 });
 
-test('users share cached authorizations but not their table rules', async (context) => {
+test('each user's table rules apply to its own cached authorizations', async (context) => {
   const { send, backend } = await setUp(context);
   const body = '["SELECT v FROM secret"]';
   const statusFor = (user: string): Promise<number> =>
     send('POST', '/db/query', { user, body }).then(({ status }) => status);
   assert.equal(await statusFor('admin'), 200);
+  assert.equal(await statusFor('clerk'), 403);
+  assert.equal(await statusFor('everything'), 200);
   const authorizationsBefore = backend.calls.authorize;
   assert.equal(await statusFor('clerk'), 403);
   assert.equal(await statusFor('everything'), 200);
-  assert.equal(await statusFor('clerk'), 403);
   assert.equal(backend.calls.authorize, authorizationsBefore, 'the authorization was cached');
 });
 

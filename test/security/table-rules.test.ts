@@ -181,7 +181,7 @@ test('listed tables can be read and written, and subquery aliases do not count a
   }
 });
 
-test('each user's table rules apply to its own cached authorizations', async (context) => {
+test('table rules apply to cached authorizations', async (context) => {
   const { send, backend } = await setUp(context);
   const body = '["SELECT v FROM secret"]';
   const statusFor = (user: string): Promise<number> =>

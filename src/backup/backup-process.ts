@@ -1,6 +1,7 @@
 // Starts the backup process and streams its output. Any failure makes the iteration throw, so a
 // truncated backup never looks complete.
 
+import { rightsOf } from '#confinement/rights.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { systemEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
@@ -71,7 +72,8 @@ export const openBackup = async (request: Omit<BackupRequest, 'temporary'>): Pro
   const job = startJob<BackupService>(
     new URL('./backup-main.ts', import.meta.url),
     'stockade-backup',
-    { checks: backupChecks, environment: { SQLITE_TMPDIR: temporary } },
+    // It cannot lower the priority of a session of its own.
+    { checks: backupChecks, rights: rightsOf.backup(request.directory, temporary), inGroup: true },
   );
   const exited = job.exited.then(() => removeTemporary(temporary));
   try {

@@ -2,6 +2,7 @@
 // sender resumes after the high-water mark.
 
 import type { WebhookSettings } from '#config/settings.ts';
+import { rightsOf } from '#confinement/rights.ts';
 import { systemEffects } from '#io/effects.ts';
 import { serveJob, startJob } from '#ipc/job.ts';
 import { changesChecks } from './changes-checks.ts';
@@ -30,7 +31,7 @@ const service = {
     const { calls } = startJob<ChangesService>(
       new URL('./changes-main.ts', import.meta.url),
       'stockade-changes',
-      { checks: changesChecks, inGroup: true },
+      { checks: changesChecks, rights: rightsOf.changeReader(directory), inGroup: true },
     );
     const sender = new Sender({
       node,

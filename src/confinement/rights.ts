@@ -33,6 +33,9 @@ const inside = (directory: string, ...names: readonly string[]): readonly string
 /** The parent of the readers' temporary directories. */
 export const readersSpillDirectory = (data: string): string => join(data, 'spill', 'readers');
 
+/** For `lowerPriority`. */
+const ownPriority = '/proc/self/autogroup';
+
 /** The rights of each role. `data` is the node's data directory. */
 export const rightsOf = {
   reader: (data: string): Rights => ({
@@ -45,6 +48,41 @@ export const rightsOf = {
     writeFiles: inside(data, 'lock.sqlite', 'writer.marker'),
     clear: inside(data, 'snapshots', 'incoming', 'uploads', 'backups'),
     temporary: { directory: join(data, 'spill', 'writer') },
+  }),
+
+  /** A backup or dump for a client. `own` is a directory of its own in `backups`. */
+  backup: (data: string, own: string): Rights => ({
+    read: inside(data, 'db'),
+    temporary: { directory: own },
+  }),
+
+  /** SQL text is run on a copy of the database. */
+  load: (data: string): Rights => ({
+    read: inside(data, 'db'),
+    temporary: { directory: join(data, 'uploads') },
+  }),
+
+  snapshotCreator: (data: string): Rights => ({
+    read: inside(data, 'db'),
+    writeFiles: [ownPriority],
+    temporary: { directory: join(data, 'snapshots') },
+  }),
+
+  snapshotReceiver: (data: string): Rights => ({
+    writeFiles: [ownPriority],
+    temporary: { directory: join(data, 'incoming') },
+  }),
+
+  /** Reads captured changes for the webhook's sender. */
+  changeReader: (data: string): Rights => ({ read: inside(data, 'changes') }),
+
+  /**
+   * Copies, verifies or replays a database for a scheduled backup, a restore, a drill or a command.
+   * `input` is `db` for a copy, and the file for a verification in place.
+   */
+  sqliteJob: (own: string, input: string | undefined): Rights => ({
+    read: input === undefined ? [] : [input],
+    temporary: { directory: own },
   }),
 
   /** Includes the rights of the readers and jobs that it starts. */

@@ -3,8 +3,6 @@
 
 import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
-import { setTempDirectory } from '#db/sqlite/connection.ts';
-import { prepareSpillDirectory } from '#db/storage/database-files.ts';
 import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
@@ -21,7 +19,6 @@ let snapshot: IncomingSnapshot | undefined;
 const service = {
   start: ({ directory, cluster, offer }: ReceiveRequest): void => {
     const { files } = systemEffects;
-    setTempDirectory(prepareSpillDirectory(directory, files));
     snapshot = IncomingSnapshot.open({ dataDirectory: directory, offer, cluster, files });
   },
   write: (bytes: Uint8Array) => snapshot?.write(bytes),

@@ -4,6 +4,7 @@
 
 import type { Members } from '#cluster/membership/members.ts';
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
+import { rightsOf } from '#confinement/rights.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
@@ -270,7 +271,10 @@ export class ReceiveProcess implements SnapshotSink {
     this.#process = startJob(
       new URL('./receive-main.ts', import.meta.url),
       'stockade-snapshot-receive',
-      { checks: receiveChecks, onLost: (invalid) => this.#fail(invalid?.message ?? exitedReason) },
+      {
+        checks: receiveChecks, rights: rightsOf.snapshotReceiver(options.directory),
+        onLost: (invalid) => this.#fail(invalid?.message ?? exitedReason),
+      },
     );
     this.exited = this.#process.exited;
     this.#watch(this.#start());

@@ -2,6 +2,7 @@
 // one snapshot. A failure is reported to Raft after a pause, because Raft retries at once.
 
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
+import { rightsOf } from '#confinement/rights.ts';
 import { type SnapshotOffer, snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { messageOf } from '#errors.ts';
@@ -241,7 +242,7 @@ class SnapshotSource {
     const started = previous.then(() => {
       if (this.#released) return undefined;
       this.#process = startJob(new URL('./create-main.ts', import.meta.url), 'stockade-snapshot', {
-        checks: createChecks,
+        checks: createChecks, rights: rightsOf.snapshotCreator(request.directory),
       });
       return this.#process;
     });

@@ -1,8 +1,6 @@
 // The load process. It parses, runs and validates untrusted input, and can be killed at any time.
 
 import { Upload } from '#db/load/upload.ts';
-import { setTempDirectory } from '#db/sqlite/connection.ts';
-import { uploadsDirectory } from '#db/storage/generations.ts';
 import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
@@ -17,7 +15,6 @@ const upload = (): Upload => {
 
 const service = {
   start: (dataDirectory: string): void => {
-    setTempDirectory(uploadsDirectory(dataDirectory));
     started = new Upload({ dataDirectory, ...systemEffects });
   },
   write: (bytes: Uint8Array) => upload().write(bytes),

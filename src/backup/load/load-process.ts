@@ -1,6 +1,7 @@
 // Starts the load process and drives it from the API server.
 
 import { decompressIfGzip } from '#backup/fetch-backup.ts';
+import { rightsOf } from '#confinement/rights.ts';
 import { clearDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
@@ -35,7 +36,9 @@ export const openLoad = async (
   directory: string,
 ): Promise<LoadJob & { readonly exited: Promise<unknown> }> => {
   const job = startJob<LoadService>(new URL('./load-main.ts', import.meta.url), 'stockade-load', {
-    checks: loadChecks,
+    checks: loadChecks, rights: rightsOf.load(directory),
+    // It cannot lower the priority of a session of its own.
+    inGroup: true,
   });
   const exited = job.exited.then(() => clearUploads(directory));
   /** Kills the process if the call takes too long for this amount of data. */

@@ -24,13 +24,19 @@ export interface ScheduledEvents {
 const cancellation = new AbortController();
 let work: Promise<BackupRun> | undefined;
 
+/** A check that finds nothing to do is short, and would take long on a busy node at low priority. */
+const onProgress = (progress: BackupProgress): void => {
+  if (progress.phase === 'copying') lowerPriority();
+  node.progress(progress);
+};
+
 const run = async ({ task, store: settings }: BackupRequest): Promise<BackupRun> => {
   const { recipients } = settings;
   const store = await openStore(settings, systemEffects.files, cancellation.signal);
   try {
     if (task.record !== undefined && settings.kind === 'directory') await requireMounted(store);
     const effects = { ...systemEffects, startSqlite: confinedSqlite(cancellation.signal) };
-    return await takeBackup({ ...task, recipients }, store, effects, node.progress);
+    return await takeBackup({ ...task, recipients }, store, effects, onProgress);
   } finally {
     store.close();
   }
@@ -46,7 +52,6 @@ const service = {
 
 export type ScheduledService = typeof service;
 
-lowerPriority();
 const node = serveJob(service, () => {
   cancellation.abort();
   return work?.catch(() => undefined);

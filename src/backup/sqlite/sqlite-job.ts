@@ -1,6 +1,8 @@
 // A process with the store's credentials or with keys never opens a database. It has a SQLite job
 // do that, which is confined to a directory of its own and gets neither.
+
 import { join } from 'node:path';
+import { rightsOf } from '#confinement/rights.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, isOrdinaryFile, removeAll, systemFiles } from '#io/file-system.ts';
 import type { Remote } from '#ipc/channel.ts';
@@ -72,11 +74,11 @@ export const confinedSqlite =
     return new SqliteJob(access.directory, systemFiles, () => startProcess(access, signal));
   };
 
-const startProcess = ({ directory }: SqliteAccess, signal?: AbortSignal): SqliteProcess => {
+const startProcess = ({ directory, reads }: SqliteAccess, signal?: AbortSignal): SqliteProcess => {
   const job = startJob<SqliteService>(
     new URL('./sqlite-main.ts', import.meta.url),
     'stockade-sqlite',
-    { checks: sqliteChecks, environment: { SQLITE_TMPDIR: directory }, inGroup: true },
+    { checks: sqliteChecks, rights: rightsOf.sqliteJob(directory, reads), inGroup: true },
   );
   signal?.addEventListener('abort', job.kill);
   const stop = (): Promise<unknown> => {

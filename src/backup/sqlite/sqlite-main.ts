@@ -2,7 +2,16 @@
 // its files.
 
 import { systemEffects } from '#io/effects.ts';
+import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
-import { createSqliteService } from './sqlite-service.ts';
+import { createSqliteService, type SqliteService } from './sqlite-service.ts';
 
-serveJob(createSqliteService(systemEffects));
+const service = createSqliteService(systemEffects);
+
+/** For other calls, the process inherits the priority that it should have. */
+const copy: SqliteService['copy'] = (request) => {
+  lowerPriority();
+  return service.copy(request);
+};
+
+serveJob({ ...service, copy });

@@ -139,7 +139,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       assert.match(killed.stderr + run.stderr, /the cluster was initialized from a backup/);
       assert.match(await rows(second, 0), /\[\[4,8\]\]/);
       await eventually('the fetch process has removed its files', () =>
-        Promise.resolve(readdirSync(join(second.data(0), 'data', 'uploads')).length === 0),
+        Promise.resolve(readdirSync(join(second.data(0), 'data', 'backups')).length === 0),
       );
       await joinSecondNode(second);
       await eventually('the follower has the restored data', async () =>

@@ -227,7 +227,7 @@ export class SnapshotSender {
 const releasedError = new Error('the snapshot was released');
 
 /** The process that creates one snapshot and serves it to all transfers that share it. */
-class SnapshotSource {
+export class SnapshotSource {
   /** Never rejects. */
   readonly creation: Promise<CreateResult>;
   /** Resolves when the process has exited and its files are removed. */

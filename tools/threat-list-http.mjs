@@ -323,6 +323,11 @@ export const httpThreats = [
     "a copy runs with a live cluster's settings",
     'alarms; nothing is deleted or guessed',
   ),
+  t(
+    'BAK-09',
+    'a crafted database hijacks the job that opens it',
+    'it is confined, and has no credentials',
+  ),
   t('CFG-01', 'an accidentally unprotected node', 'no start'),
   t('CFG-02', 'an unknown setting', 'no start; the closest name is suggested'),
   t('CFG-03', 'an environment that weakens the process', 'no start'),

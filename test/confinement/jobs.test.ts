@@ -101,7 +101,7 @@ const attemptsOn = async (t: TestContext, database: ArchivedDatabase): Promise<A
 
 const options = { ...needsCompiler, timeout: 900_000 };
 
-test('CONF-06 a bug in SQLite gives a job nothing but its input and output', options, async (t) => {
+test('BAK-09 a bug in SQLite gives a job nothing but its input and output', options, async (t) => {
   const database = new ArchivedDatabase(t);
   const { directory } = database;
   await database.backUp();
@@ -268,7 +268,7 @@ const postChanges = async (t: TestContext, directory: string): Promise<void> => 
   });
 };
 
-test('CONF-06 a link that a job leaves as its result is not followed', async (t) => {
+test('BAK-09 a link that a job leaves as its result is not followed', async (t) => {
   const directory = temporaryDirectory(t);
   const [key, result] = [join(directory, 'age.key'), join(directory, 'result')];
   writeFileSync(key, 'secret');

@@ -6,6 +6,7 @@ import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
 import { readNodeConfig } from '#cli/node-config.ts';
 import { integerIn } from '#command-line/parsers.ts';
+import { applyConfinement } from '#confinement/protections.ts';
 import { systemClock } from '#io/clock.ts';
 import { useExtensions } from '#io/extension-list.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -33,9 +34,12 @@ export const configOption = new Option(
   'a node.yaml with the db.extensions that the database uses',
 );
 
-/** Makes replay use the extensions of a node, if one is named. */
+/** Makes replay use the extensions and the confinement of a node, if one is named. */
 export const useExtensionsOf = (config: string | undefined): void => {
-  if (config !== undefined) useExtensions(readNodeConfig(resolve(config)).db.extensions);
+  if (config === undefined) return;
+  const { db, node } = readNodeConfig(resolve(config));
+  useExtensions(db.extensions);
+  applyConfinement(node.confinement, []);
 };
 
 /** Parses a time, or a duration that has passed, to milliseconds since the Unix epoch. */

@@ -272,7 +272,8 @@ export class ReceiveProcess implements SnapshotSink {
       new URL('./receive-main.ts', import.meta.url),
       'stockade-snapshot-receive',
       {
-        checks: receiveChecks, rights: rightsOf.snapshotReceiver(options.directory),
+        checks: receiveChecks,
+        rights: rightsOf.snapshotReceiver(options.directory),
         onLost: (invalid) => this.#fail(invalid?.message ?? exitedReason),
       },
     );

@@ -242,7 +242,8 @@ export class SnapshotSource {
     const started = previous.then(() => {
       if (this.#released) return undefined;
       this.#process = startJob(new URL('./create-main.ts', import.meta.url), 'stockade-snapshot', {
-        checks: createChecks, rights: rightsOf.snapshotCreator(request.directory),
+        checks: createChecks,
+        rights: rightsOf.snapshotCreator(request.directory),
       });
       return this.#process;
     });

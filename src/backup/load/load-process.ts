@@ -36,7 +36,8 @@ export const openLoad = async (
   directory: string,
 ): Promise<LoadJob & { readonly exited: Promise<unknown> }> => {
   const job = startJob<LoadService>(new URL('./load-main.ts', import.meta.url), 'stockade-load', {
-    checks: loadChecks, rights: rightsOf.load(directory),
+    checks: loadChecks,
+    rights: rightsOf.load(directory),
     // It cannot lower the priority of a session of its own.
     inGroup: true,
   });

@@ -209,6 +209,16 @@ export const httpThreats = [
     'bcrypt load that blocks other users',
     'a bounded queue, addresses without failures first',
   ),
+  t(
+    'DOS-12',
+    'a request of very many tiny parts',
+    'values are counted, and long work runs in slices',
+  ),
+  t(
+    'DOS-13',
+    'idle cursors that hold large results',
+    'they are charged to their user until closed',
+  ),
   t('DOS-20', 'a full disk', 'writes are refused, deletes and reads continue'),
   t('DOS-30', 'writers under load and attack', 'no election'),
   t(

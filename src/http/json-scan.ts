@@ -1,38 +1,8 @@
-// Scans of JSON text that make up for what JSON.parse lacks: a depth limit, exact numbers, and the
-// detection of duplicate keys.
+// Scans of JSON text that make up for what JSON.parse lacks: exact numbers, and the detection of
+// duplicate keys.
+import { findClosingQuote } from './sliced-json.ts';
 
-/** Shorter text parses quickly at any depth. */
-const scannedLengthMin = 16 * 1024;
-
-const [quote, backslash, colon] = [0x22, 0x5c, 0x3a];
-/** Setting the bit `braceBit` turns a square bracket into the matching brace. */
-const [opening, closing, braceBit] = [0x7b, 0x7d, 0x20];
-
-/** The index of the closing quote of the string that starts at `at`, or -1. */
-const findClosingQuoteByte = (source: Buffer, at: number): number => {
-  for (let end = at + 1; end < source.length; end += 1) {
-    if (source[end] === quote) return end;
-    if (source[end] === backslash) end += 1;
-  }
-  return -1;
-};
-
-/** A mebibyte of nested brackets would block JSON.parse for half a second. */
-export const isTooDeep = (source: Buffer, depthMax: number): boolean => {
-  if (source.length < scannedLengthMin) return false;
-  let depth = 0;
-  for (let at = 0; at < source.length; at += 1) {
-    const code = source[at] ?? 0;
-    if (code === quote) {
-      at = findClosingQuoteByte(source, at);
-      if (at < 0) return false;
-    } else if ((code | braceBit) === opening) {
-      depth += 1;
-      if (depth > depthMax) return true;
-    } else if ((code | braceBit) === closing) depth -= 1;
-  }
-  return false;
-};
+const [quote, colon] = [0x22, 0x3a];
 
 /** A quick test for numbers that need a placeholder. A match inside a string only costs time. */
 const lossyNumberHint = /\d(?:[\d.]{15}|\.0|[eE])/;
@@ -52,24 +22,14 @@ export interface ExactJson {
 const isNumberCharacter = (code: number): boolean =>
   (code >= 0x2b && code <= 0x39 && code !== 0x2c) || (code | 0x20) === 0x65;
 
-/** The index of the closing quote of the string that starts at `open`. */
-const findClosingQuote = (source: string, open: number): number => {
-  let at = open + 1;
-  while (at < source.length && source.charCodeAt(at) !== quote) {
-    at += source.charCodeAt(at) === backslash ? 2 : 1;
-  }
-  return at;
-};
-
-const noNumbers: readonly string[] = [];
-
 /**
  * Replaces the numbers that JSON.parse would change: long ones (beyond 2^53) and integers written
  * as reals (`1.0`, `1e3`). A reviver would cost 3 µs for every value. Invalid JSON stays invalid.
+ *
+ * @param numbers those of earlier pieces of the same text, to which it adds
  */
-export const withPlaceholders = (source: string): ExactJson => {
-  if (!lossyNumberHint.test(source)) return { text: source, numbers: noNumbers };
-  const numbers: string[] = [];
+export const withPlaceholders = (source: string, numbers: string[] = []): ExactJson => {
+  if (!lossyNumberHint.test(source)) return { text: source, numbers };
   let [text, copiedLength] = ['', 0];
   for (let at = 0; at < source.length; at += 1) {
     const from = at;

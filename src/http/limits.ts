@@ -30,6 +30,8 @@ export const authorizationCacheEntriesMax = 10_000;
 export const authorizationCacheCharactersMax = 8 * 1024 * 1024;
 /** Longer texts, such as dumps, are unlikely to be repeated. */
 export const authorizationCacheTextCharactersMax = 16 * 1024;
+/** A request with more distinct texts bypasses the cache, which it would only flush. */
+export const authorizationCacheRequestTextsMax = 2000;
 /** The literals of a larger request stay in its texts: finding them would delay other requests. */
 export const parameterizedCharactersMax = 256 * 1024;
 /** Authorization takes microseconds per text. This allows for a reader restart. */

@@ -13,8 +13,11 @@ import {
   statementsMax,
 } from '#limits.ts';
 import type { Statement, Value } from '#protocol/command.ts';
-import { countKeys, firstPlaceholder, isTooDeep, withPlaceholders } from './json-scan.ts';
+import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
+import { integerOf } from '#protocol/statement-codec.ts';
+import { countKeys, firstPlaceholder, withPlaceholders } from './json-scan.ts';
 import { TextTable } from './service/data-request.ts';
+import { JsonLimitError, jsonPieceLength, parseJsonSliced } from './sliced-json.ts';
 
 /** Statements and the table of their texts. */
 export interface Statements {
@@ -42,17 +45,19 @@ const integerPattern = /^-?\d{1,19}$/;
 const blobPattern = /^\s*[xX]'((?:[0-9a-fA-F]{2})*)'\s*$/;
 
 /** Statements of a JSON body. `bytesMax` is `http.limits.bodyBytes`, which limits their number. */
-export const statementsFromJson = (
+export function* statementsFromJson(
   body: Buffer,
   bytesMax = bodyBytesMax,
-): Statements | BodyFault => {
+): Sliced<Statements | BodyFault> {
   try {
-    return parseStatements(body, bytesMax);
+    return yield* parseStatements(body, bytesMax);
   } catch (error) {
-    if (error instanceof ParseError) return { fault: error.message };
+    if (error instanceof SyntaxError) return { fault: 'invalid JSON body' };
+    if (error instanceof ParseError || error instanceof JsonLimitError)
+      return { fault: error.message };
     throw error;
   }
-};
+}
 
 /** One statement text as the whole request: a GET's `q`, or a text/plain body. */
 export const statementsFromText = (text: string): Statements | BodyFault => {
@@ -68,6 +73,9 @@ export const statementsFromTextBody = (body: Buffer): Statements | BodyFault =>
 const notUtf8Message = 'the body is not UTF-8';
 const tooLongMessage = `a statement has more than ${statementBytesMax} bytes`;
 
+/** A value and its placeholder take at least this much of a body: `1,` and `?,`. */
+const valueBytesMin = 4;
+
 const checkCount = (count: number, bytesMax: number): void => {
   if (count > commandStatementsMax)
     fail(`more than ${commandStatementsMax} statements; split the request, or use /db/load`);
@@ -76,34 +84,42 @@ const checkCount = (count: number, bytesMax: number): void => {
     fail(`more than ${countMax} statements; split the request, or raise http.limits.bodyBytes`);
 };
 
-const parseStatements = (body: Buffer, bytesMax: number): Statements => {
-  if (isTooDeep(body, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
+function* parseStatements(body: Buffer, bytesMax: number): Sliced<Statements> {
   const source = body.toString('utf8');
   // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
   if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);
-  const { text, numbers } = withPlaceholders(source);
-  const parsed = parseJson(text);
+  const numbers: string[] = [];
+  let scannedKeys = 0;
+  const parsed = yield* parseJsonSliced(source, {
+    parsePiece: (piece) => JSON.parse(withPlaceholders(piece, numbers).text),
+    onKey: () => {
+      scannedKeys += 1;
+    },
+  });
   if (!Array.isArray(parsed)) return fail('invalid request');
   if (parsed.length === 0) fail(noStatements);
   checkCount(parsed.length, bytesMax);
   const table = new TextTable();
   const state = { numbers, keys: 0 };
   const statements: Statement[] = [];
+  const pace = new Pace();
+  const valuesMax = Math.floor(Math.max(bytesMax, bodyBytesMax) / valueBytesMin);
+  let values = 0;
   for (const element of parsed) {
+    const keysBefore = state.keys;
     const statement = parseStatement(element, table, state);
     if (statement !== undefined) statements.push(statement);
+    values += statement?.positional.length ?? 0;
+    if (values > valuesMax) fail(`more than ${valuesMax} parameters in all; split the request`);
+    if (pace.isDue(itemsOf(element) + state.keys - keysBefore)) yield;
   }
-  if (state.keys > 0 && state.keys !== countKeys(source)) refuseRepeatedKeys(source);
+  if (state.keys > 0 && state.keys !== (scannedKeys || countKeys(source)))
+    refuseRepeatedKeys(source);
   return { texts: table.texts, statements };
-};
+}
 
-const parseJson = (source: string): unknown => {
-  try {
-    return JSON.parse(source);
-  } catch {
-    return fail('invalid JSON body');
-  }
-};
+const itemsOf = (element: unknown): number =>
+  Array.isArray(element) ? element.length + itemsOf(element[0]) : itemsOfText(String(element));
 
 /** Integers become bigint, so that whatever stays a number is REAL. */
 const exactNumber = (source: string): bigint | number => {
@@ -181,7 +197,7 @@ const parseValue = (part: unknown, state: ParseState): Value => {
 
 const parseNumber = (value: number, { numbers }: ParseState): bigint | number => {
   if (value >= firstPlaceholder) return exactNumber(numbers[value - firstPlaceholder] ?? '');
-  return Number.isInteger(value) ? BigInt(value) : value;
+  return Number.isInteger(value) ? integerOf(value) : value;
 };
 
 /** rqlite stores text of the form X'hex' as a BLOB. */
@@ -215,6 +231,8 @@ const unsupportedTypeMessage = (value: unknown): string => {
 
 /** Parsers disagree on which duplicate key wins, and JSON.parse silently keeps the last. */
 const refuseRepeatedKeys = (source: string): void => {
+  // Finding the key is too slow for a long body.
+  if (source.length > jsonPieceLength) fail('invalid JSON body: a key is given twice');
   const strict = checkStrictJson(source, jsonDepthMax);
   if (strict.kind === 'fault') fail(`invalid JSON body: ${strict.reason}`);
 };

@@ -1,4 +1,5 @@
 // Encodes and decodes a Command (command.proto).
+
 import {
   type Command,
   type Idempotency,
@@ -11,10 +12,14 @@ import {
   checkFormat,
   decodeProto,
   encodeProto,
+  encodeProtoSliced,
   formatVersion,
   malformedMessage,
+  splitField,
 } from './protobuf.ts';
+import { atOnce, type Sliced } from './sliced.ts';
 import {
+  isLong,
   statementLimits,
   statementsMessage,
   statementTableFrom,
@@ -31,11 +36,15 @@ const limits = { ...statementLimits, steps: Number.POSITIVE_INFINITY };
  * Encodes a command.
  * @throws CodedError `bad_request`, as `statementsMessage`
  */
-export const encodeCommand = (command: Command): Buffer => {
+export const encodeCommand = (command: Command): Buffer => atOnce(encodeCommandSliced(command));
+
+/** The same as {@link encodeCommand}, for an API server. */
+export function* encodeCommandSliced(command: Command): Sliced<Buffer> {
   const { idempotency, interactive } = command;
-  return encodeProto(CommandSchema, {
+  const statements = yield* statementsMessage(command);
+  const fields = {
     format: formatVersion,
-    statements: statementsMessage(command),
+    statements,
     transaction: command.transaction,
     schemaIndex: command.schemaIndex,
     changesSchema: command.changesSchema,
@@ -44,7 +53,24 @@ export const encodeCommand = (command: Command): Buffer => {
     idempotency: idempotency && checkedIdempotency(idempotency),
     interactive: interactive && interactiveFields(interactive),
     foreignKeys: command.foreignKeys,
-  });
+  };
+  return isLong(statements)
+    ? yield* encodeProtoSliced(CommandSchema, fields)
+    : encodeProto(CommandSchema, fields);
+}
+
+/** The number of `Command.statements`. */
+const statementsField = 8;
+
+/**
+ * Decodes a command except for its statements, which may take seconds, and stay encoded.
+ * @throws CodedError `bad_request` for malformed input
+ */
+export const decodeCommandHeader = (
+  input: Uint8Array,
+): Omit<Command, 'texts' | 'statements'> & { readonly encodedStatements: Uint8Array } => {
+  const { value, rest } = splitField(input, statementsField);
+  return { ...decodeCommand(rest), encodedStatements: value };
 };
 
 /**
@@ -56,7 +82,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
   const message = decodeProto(CommandSchema, input, limits);
   checkFormat('command', message.format);
   const { idempotency, interactive, foreignKeys } = message;
-  const { texts, statements } = statementTableFrom(message.statements);
+  const { texts, statements } = atOnce(statementTableFrom(message.statements));
   return {
     texts,
     statements,

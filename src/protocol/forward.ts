@@ -1,10 +1,12 @@
 // Data requests that a follower forwards to the leader, their responses, and the codec
 // (forward.proto). The leader authorizes the user again. Administrative requests are not forwarded
 // this way.
+
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
 import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts';
+import { StatementsSchema } from './generated/command_pb.js';
 import {
   ForwardHeaderSchema,
   ForwardReplySchema,
@@ -12,12 +14,22 @@ import {
 } from './generated/forward_pb.js';
 import {
   checkFormat,
+  decodeListsSliced,
   decodeProto,
   encodeProto,
+  encodeProtoSliced,
   formatVersion,
   malformedMessage,
+  protoPieceBytes,
+  splitField,
 } from './protobuf.ts';
-import { statementLimits, statementsMessage, statementTableFrom } from './statement-codec.ts';
+import type { Sliced } from './sliced.ts';
+import {
+  isLong,
+  statementLimits,
+  statementsMessage,
+  statementTableFrom,
+} from './statement-codec.ts';
 
 /** Consistency of a read; `auto` is resolved before anything is forwarded. */
 export type Level = 'none' | 'weak' | 'linearizable' | 'strong';
@@ -144,33 +156,49 @@ const checkRequest = ({ render, idempotencyKey, transactionId }: ForwardRequest)
  * Encodes a request.
  * @throws CodedError `bad_request`, as `encodeCommand`
  */
-export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
+export function* encodeForwardRequest(request: ForwardRequest): Sliced<Buffer> {
   checkRequest(request);
-  return encodeProto(ForwardRequestSchema, {
+  const statements = yield* statementsMessage(request);
+  const fields = {
     ...request,
-    statements: statementsMessage(request),
+    statements,
     format: formatVersion,
     kind: forwardKinds.indexOf(request.kind) + 1,
     level: levels.indexOf(request.level) + 1,
-  });
-};
+  };
+  return isLong(statements)
+    ? yield* encodeProtoSliced(ForwardRequestSchema, fields)
+    : encodeProto(ForwardRequestSchema, fields);
+}
+
+/** The number of `ForwardRequest.statements`. */
+const statementsField = 11;
+
+function* decodeMessage(input: Uint8Array) {
+  if (input.length <= protoPieceBytes)
+    return decodeProto(ForwardRequestSchema, input, statementLimits);
+  const { value, rest } = splitField(input, statementsField);
+  const message = decodeProto(ForwardRequestSchema, rest);
+  const statements = yield* decodeListsSliced(StatementsSchema, value, statementLimits);
+  return { ...message, statements };
+}
 
 /**
  * Decodes a request, skipping unknown fields. Blobs are views into `input`.
  * @throws CodedError `bad_request` for malformed input
  */
-export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
-  const message = decodeProto(ForwardRequestSchema, input, statementLimits);
+export function* decodeForwardRequest(input: Uint8Array): Sliced<ForwardRequest> {
+  const message = yield* decodeMessage(input);
   const { format, ...fields } = message;
   checkFormat('forwarded request', format);
   const kind = forwardKinds[fields.kind - 1];
   const level = levels[fields.level - 1];
   if (kind === undefined) throw malformedMessage(`a forwarded request of kind ${fields.kind}`);
   if (level === undefined) throw malformedMessage(`a forwarded request of level ${fields.level}`);
-  const request = { ...fields, ...statementTableFrom(fields.statements), kind, level };
+  const request = { ...fields, ...(yield* statementTableFrom(fields.statements)), kind, level };
   checkRequest(request);
   return request;
-};
+}
 
 /** What a node reads of a request before it passes it to an API server. */
 export type ForwardHeader = Pick<

@@ -3,6 +3,7 @@
 
 import protobuf, { type Field, type INamespace, type Reader, type Type } from 'protobufjs/light.js';
 import { CodedError } from '#errors.ts';
+import type { Sliced } from './sliced.ts';
 
 /** A message type, as exported by the files in `generated`. */
 export interface Schema<Message> {
@@ -65,6 +66,134 @@ export const decodeProto = <Message>(
     throw error instanceof CodedError ? error : malformedMessage(`an invalid ${type.name}`);
   }
 };
+
+/** The items of a list that are encoded at once. A message may have long lists of its own. */
+const [valuesPerPart, messagesPerPart] = [2048, 4];
+
+/** Returns the same bytes as {@link encodeProto}. Worthwhile only for long lists. */
+export const encodeProtoSliced = <Message>(
+  schema: Schema<Message>,
+  fields: NoInfer<Fields<Message>> & object,
+): Sliced<Buffer> => encodeByField(codecOf(schema).type, fields);
+
+function* encodeByField(type: Type, fields: object): Sliced<Buffer> {
+  const parts: Uint8Array[] = [];
+  for (const field of type.fieldsArray.toSorted((left, right) => left.id - right.id)) {
+    const value: unknown = Reflect.get(fields, field.name);
+    const { resolvedType } = field;
+    if (Array.isArray(value)) parts.push(yield* encodeList(type, field, value));
+    else if (resolvedType instanceof protobuf.Type && value instanceof Object)
+      parts.push(delimited(field.id, yield* encodeByField(resolvedType, value)));
+    else parts.push(encodeAlone(type, field, value));
+  }
+  return Buffer.concat(parts);
+}
+
+function* encodeList(type: Type, field: Field, items: readonly unknown[]): Sliced<Uint8Array> {
+  const { wireType, message } = ruleOf(field);
+  const isPacked = wireType !== WireType.delimited;
+  const partLength = message === undefined ? valuesPerPart : messagesPerPart;
+  const parts: Uint8Array[] = [];
+  for (let at = 0; at < items.length; at += partLength) {
+    const part = encodeAlone(type, field, items.slice(at, at + partLength));
+    parts.push(isPacked ? splitField(part, field.id).value : part);
+    yield;
+  }
+  const list = Buffer.concat(parts);
+  return isPacked && items.length > 0 ? delimited(field.id, list) : list;
+}
+
+const encodeAlone = (type: Type, { name }: Field, value: unknown): Uint8Array =>
+  type.encode({ [name]: value }, new StrictWriter()).finish();
+
+const delimited = (id: number, value: Uint8Array): Buffer => {
+  const header = new StrictWriter().uint32((id << 3) | WireType.delimited).uint32(value.length);
+  return Buffer.concat([header.finish(), value]);
+};
+
+/**
+ * Takes the value of a delimited field out of a message, without decoding either. The field is
+ * empty in `rest`.
+ *
+ * @throws CodedError `bad_request`
+ */
+export const splitField = (
+  input: Uint8Array,
+  id: number,
+): { readonly value: Buffer; readonly rest: Buffer } => {
+  const bytes = bufferOf(input);
+  const reader = new protobuf.BufferReader(bytes);
+  while (reader.pos < bytes.length) {
+    const start = reader.pos;
+    const { tag, valueStart } = skipField(reader);
+    if (tag !== ((id << 3) | WireType.delimited)) continue;
+    const around = [bytes.subarray(0, start), delimited(id, noBytes), bytes.subarray(reader.pos)];
+    return { value: bytes.subarray(valueStart, reader.pos), rest: Buffer.concat(around) };
+  }
+  return { value: noBytes, rest: bytes };
+};
+
+/** @throws CodedError `bad_request` */
+const skipField = (reader: Reader): { readonly tag: number; readonly valueStart: number } => {
+  try {
+    const tag = reader.tag();
+    const length = (tag & 7) === WireType.delimited ? reader.size() : undefined;
+    const valueStart = reader.pos;
+    if (length === undefined) reader.skipType(tag & 7, 0, tag >>> 3);
+    else reader.skip(length);
+    return { tag, valueStart };
+  } catch {
+    throw malformedMessage('an invalid field');
+  }
+};
+
+/** Decoding this much takes a few milliseconds at most. It is a multiple of eight. */
+export const protoPieceBytes = 8 * 1024;
+
+/** Like {@link decodeProto}, for a message whose fields are all lists. */
+export function* decodeListsSliced<Message extends Record<keyof Message, unknown[]>>(
+  schema: Schema<Message>,
+  input: Uint8Array,
+  limits: ListLimits,
+): Sliced<Message> {
+  const { type, rules } = codecOf(schema);
+  const lists = type.fieldsArray.map(
+    (field) => [field.name as keyof Message, ruleOf(field)] as const,
+  );
+  const message = decodeProto(schema, noBytes);
+  for (const piece of piecesOf(rules, bufferOf(input))) {
+    const decoded = decodeProto(schema, piece, limits);
+    for (const [key, { name }] of lists) {
+      const countMax = limits[name] ?? listLengthMax;
+      if (message[key].push(...decoded[key]) > countMax) throw tooMany(name, countMax);
+    }
+    yield;
+  }
+  return message;
+}
+
+/** Cuts a message between its fields, and within long lists of numbers. */
+function* piecesOf(rules: MessageRules, bytes: Buffer): Generator<Buffer> {
+  const reader = new protobuf.BufferReader(bytes);
+  let pieceStart = 0;
+  while (reader.pos < bytes.length) {
+    const fieldStart = reader.pos;
+    const { tag, valueStart } = skipField(reader);
+    if (reader.pos - pieceStart < protoPieceBytes) continue;
+    const { wireType = WireType.delimited } = rules.fields[tag >>> 3] ?? {};
+    const isPacked = wireType !== WireType.delimited && (tag & 7) === WireType.delimited;
+    yield bytes.subarray(pieceStart, isPacked ? fieldStart : reader.pos);
+    for (let start = valueStart; isPacked && start < reader.pos; ) {
+      let end = Math.min(start + protoPieceBytes, reader.pos);
+      while (wireType === WireType.varint && end < reader.pos && (bytes[end - 1] ?? 0) >= 0x80)
+        end++;
+      yield delimited(tag >>> 3, bytes.subarray(start, end));
+      start = end;
+    }
+    pieceStart = reader.pos;
+  }
+  yield bytes.subarray(pieceStart);
+}
 
 const withNumbers = { defaults: true, longs: Number };
 const withBigInts = { defaults: true, longs: BigInt };

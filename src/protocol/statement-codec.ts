@@ -1,10 +1,12 @@
 // Encodes statements and parameters for commands and forwarded requests (command.proto). Encoding
 // enforces the same limits as decoding, because an undecodable log entry would stop every node.
+
 import { CodedError } from '#errors.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
 import type { Statement, Value } from './command.ts';
-import { Statements_Kind as Kind, type Statements } from './generated/command_pb.js';
+import { Statements_Kind as Kind, type Naming, type Statements } from './generated/command_pb.js';
 import { type ListLimits, malformedMessage, tooMany } from './protobuf.ts';
+import { itemsPerSlice, Pace, type Sliced } from './sliced.ts';
 
 /** A request's SQL texts and the statements that refer to them by index. */
 export interface StatementTable {
@@ -74,12 +76,16 @@ const checkPlaces = (places: readonly number[], { positional, named }: Statement
   }
 };
 
-const checkTable = ({ texts, statements }: StatementTable): void => {
-  if (statements.length > commandStatementsMax) throw tooMany('statements', commandStatementsMax);
+const checkCounts = (statements: number, texts: readonly string[]): void => {
+  if (statements > commandStatementsMax) throw tooMany('statements', commandStatementsMax);
   if (texts.length > commandStatementsMax) throw tooMany('texts', commandStatementsMax);
   for (const text of texts) checkText(text);
-  for (const statement of statements) checkStatement(statement, texts.length);
 };
+
+const smallIntegers = Array.from({ length: 256 }, (_, value) => BigInt(value));
+
+/** Small integers are shared: one takes two bytes of a request, and a bigint 24 of memory. */
+export const integerOf = (value: number): bigint => smallIntegers[value] ?? BigInt(value);
 
 const emptyMessage = (texts: string[]): Statements => ({
   texts,
@@ -119,60 +125,78 @@ const storeValue = (message: Statements, value: Value): number => {
  * @throws CodedError `bad_request` for an exceeded limit, a text index out of range, an integer
  *   wider than 64 bits, or a lone surrogate
  */
-export const statementsMessage = (table: StatementTable): Statements => {
-  checkTable(table);
-  const message = emptyMessage(table.texts.map(wellFormed));
-  for (const [statement, { text, positional, named, places = [] }] of table.statements.entries()) {
-    message.textIndexes.push(text);
-    message.parameterCounts.push(positional.length + named.length);
-    for (const value of positional) message.kinds.push(storeValue(message, value));
-    for (const [, value] of named) message.kinds.push(storeValue(message, value));
-    if (named.length === 0) continue;
-    const names = named.map(([name]) => wellFormed(name));
-    message.namings.push({ statement, names, places: [...places] });
+export function* statementsMessage({ texts, statements }: StatementTable): Sliced<Statements> {
+  checkCounts(statements.length, texts);
+  const message = emptyMessage(texts.map(wellFormed));
+  const pace = new Pace();
+  for (const [at, statement] of statements.entries()) {
+    checkStatement(statement, texts.length);
+    storeStatement(message, statement, at);
+    if (pace.isDue(1 + statement.positional.length + statement.named.length)) yield;
   }
   if (message.kinds.length > valuesMax) throw tooMany('parameters', valuesMax);
   return message;
+}
+
+const storeStatement = (message: Statements, statement: Statement, at: number): void => {
+  const { text, positional, named, places = [] } = statement;
+  message.textIndexes.push(text);
+  message.parameterCounts.push(positional.length + named.length);
+  for (const value of positional) message.kinds.push(storeValue(message, value));
+  for (const [, value] of named) message.kinds.push(storeValue(message, value));
+  if (named.length === 0) return;
+  const names = named.map(([name]) => wellFormed(name));
+  message.namings.push({ statement: at, names, places: [...places] });
 };
+
+/** Whether a message takes long enough to be encoded in slices. */
+export const isLong = ({ textIndexes, kinds }: Statements): boolean =>
+  textIndexes.length + kinds.length > 4 * itemsPerSlice;
 
 const required = <T>(value: T | undefined): T => {
   if (value === undefined) throw malformedMessage('a parameter is missing or of unknown kind');
   return value;
 };
 
-/** The parameters of all statements, in order. */
-const valuesFrom = ({ kinds, integers, reals, strings, blobs }: Statements): Value[] => {
+/** Returns a function that takes the next parameter from a message. */
+const valueSource = ({ integers, reals, strings, blobs }: Statements) => {
   const taken = { integers: 0, reals: 0, strings: 0, blobs: 0 };
-  return kinds.map((kind) => {
+  return (kind: number): Value => {
     if (kind === Kind.NULL) return null;
     if (kind === Kind.FALSE || kind === Kind.TRUE) return kind === Kind.TRUE;
     if (kind === Kind.INTEGER) return required(integers[taken.integers++]);
     if (kind === Kind.REAL) return required(reals[taken.reals++]);
     if (kind === Kind.STRING) return required(strings[taken.strings++]);
     return required(kind === Kind.BLOB ? blobs[taken.blobs++] : undefined);
-  });
+  };
 };
 
 /** Reverses {@link statementsMessage}. @throws CodedError `bad_request` */
-export const statementTableFrom = (message: Statements | null): StatementTable => {
+export function* statementTableFrom(message: Statements | null): Sliced<StatementTable> {
   if (message === null) return { texts: [], statements: [] };
-  const values = valuesFrom(message);
+  const { texts, textIndexes, parameterCounts, kinds } = message;
+  checkCounts(textIndexes.length, texts);
+  const nextValue = valueSource(message);
   const namings = new Map(message.namings.map((naming) => [naming.statement, naming]));
+  const statements: Statement[] = [];
+  const pace = new Pace();
   let end = 0;
-  const statements = message.textIndexes.map((text, at): Statement => {
+  for (const [at, text] of textIndexes.entries()) {
     const start = end;
-    end += required(message.parameterCounts[at]);
-    const positional = values.slice(start, end);
-    const naming = namings.get(at);
-    if (naming === undefined) return { text, positional, named: [] };
-    const { names, places } = naming;
-    const last = positional.splice(positional.length - names.length);
-    const named = names.map((name, index) => [name, required(last[index])] as const);
-    return { text, positional, named, ...(places.length > 0 && { places }) };
-  });
-  if (end !== values.length)
-    throw malformedMessage(`${values.length} values for ${end} parameters`);
-  const table = { texts: message.texts, statements };
-  checkTable(table);
-  return table;
+    end += required(parameterCounts[at]);
+    const statement = statementOf(text, kinds.slice(start, end).map(nextValue), namings.get(at));
+    checkStatement(statement, texts.length);
+    statements.push(statement);
+    if (pace.isDue(1 + end - start)) yield;
+  }
+  if (end !== kinds.length) throw malformedMessage(`${kinds.length} values for ${end} parameters`);
+  return { texts, statements };
+}
+
+const statementOf = (text: number, positional: Value[], naming: Naming | undefined): Statement => {
+  if (naming === undefined) return { text, positional, named: [] };
+  const { names, places } = naming;
+  const last = positional.splice(positional.length - names.length);
+  const named = names.map((name, index) => [name, required(last[index])] as const);
+  return { text, positional, named, ...(places.length > 0 && { places }) };
 };

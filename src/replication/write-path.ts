@@ -11,7 +11,7 @@ import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
 import { payloadBytesMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
-import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import { decodeCommand, decodeCommandHeader, encodeCommand } from '#protocol/command-codec.ts';
 import {
   type EntryInputs,
   entryBytesMax,
@@ -382,18 +382,8 @@ const reportExecutions = (
 const fingerprintOf = ({ command }: WriteRequest): string => {
   const hash = createHash('sha256');
   try {
-    const { texts, statements, transaction, changesSchema, user } = decodeCommand(command);
-    hash.update(
-      encodeCommand({
-        texts,
-        statements,
-        transaction,
-        changesSchema,
-        user,
-        schemaIndex: 0,
-        requestId: '',
-      }),
-    );
+    const { encodedStatements, transaction, changesSchema, user } = decodeCommandHeader(command);
+    hash.update(JSON.stringify([transaction, changesSchema, user])).update(encodedStatements);
   } catch {
     // A step of a load, or maintenance.
     hash.update(command);

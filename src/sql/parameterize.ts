@@ -46,6 +46,8 @@ const nullTests = new Set(['IS', 'ISNULL', 'NOTNULL', 'NOT']);
 
 /** A statement with more values is unlikely to be repeated with the same number of them. */
 const valuesMax = 2000;
+/** A longer statement would keep an API server busy for too long. */
+const tokensMax = 40_000;
 
 /** Statements on SQLite's own tables have special rules, and a NUL is refused. */
 const excludedText = /sqlite_|dbstat|\0/i;
@@ -64,8 +66,8 @@ export const parameterize = (
   doubleQuotedStrings = false,
 ): Parameterized | undefined => {
   if (excludedText.test(text) || !text.isWellFormed()) return undefined;
-  const tokens = tokensOf(text);
-  if (!isPlainStatement(text, tokens)) return undefined;
+  const tokens = tokensOf(text, tokensMax);
+  if (tokens.length === tokensMax || !isPlainStatement(text, tokens)) return undefined;
   const repeated = repeatedAcrossOr(text, tokens);
   const affectsPlan = (key: string): boolean => indexLiterals.has(key) || repeated.has(key);
   const hasQuotedValues = doubleQuotedStrings && insertVerbs.has(keywordOf(text, tokens[0]));

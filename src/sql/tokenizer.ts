@@ -47,12 +47,20 @@ const nameEnd = (text: string, from: number): number => {
   return at;
 };
 
+/** Like `indexOf`, whose call takes much longer than a match within a few characters. */
+const indexOfCharacter = (text: string, character: string, from: number): number => {
+  const code = character.charCodeAt(0);
+  const nearEnd = Math.min(text.length, from + 4);
+  for (let at = from; at < nearEnd; at += 1) if (text.charCodeAt(at) === code) return at;
+  return text.indexOf(character, nearEnd);
+};
+
 /** The offset after the closing `quote`, doubled ones skipped; -1 when there is none. */
 const quotedEnd = (text: string, start: number, quote: string): number => {
   for (let at = start + 1; ; at += 2) {
-    at = text.indexOf(quote, at);
+    at = indexOfCharacter(text, quote, at);
     if (at < 0) return -1;
-    if (text[at + 1] !== quote) return at + 1;
+    if (text.charCodeAt(at + 1) !== text.charCodeAt(at)) return at + 1;
   }
 };
 
@@ -62,7 +70,7 @@ const quotedToken = (text: string, start: number, quote: string, kind: TokenKind
 };
 
 const numberPattern =
-  /(?:0[xX][0-9a-fA-F](?:_?[0-9a-fA-F])*|(?:\d(?:_?\d)*)?(?:\.(?:\d(?:_?\d)*)?)?(?:[eE][+-]?\d(?:_?\d)*)?)/y;
+  /(?:0[xX][0-9a-fA-F]+(?:_[0-9a-fA-F]+)*|(?:\d+(?:_\d+)*)?(?:\.(?:\d+(?:_\d+)*)?)?(?:[eE][+-]?\d+(?:_\d+)*)?)/y;
 
 const numberToken = (text: string, start: number): Token => {
   numberPattern.lastIndex = start;
@@ -113,18 +121,30 @@ const otherToken = (text: string, start: number): Token => {
   return { kind, start, end: start + 1 };
 };
 
+const [minus, slash, star] = [0x2d, 0x2f, 0x2a];
+
+/** The offset after the end of a comment; -1 when there is none. */
+const commentEnd = (text: string, from: number): number => {
+  for (let at = from + 1; at < text.length; at += 1) {
+    if (text.charCodeAt(at) === slash && text.charCodeAt(at - 1) === star) return at + 1;
+  }
+  return -1;
+};
+
 /** The offset of the next token at or after `from`, skipping white space and comments. */
 const skipBlank = (text: string, from: number): number => {
   let at = from;
   for (;;) {
     while (at < text.length && isSpace(text.charCodeAt(at))) at += 1;
-    if (text[at] === '-' && text[at + 1] === '-') {
-      const end = text.indexOf('\n', at);
+    const first = text.charCodeAt(at);
+    const second = text.charCodeAt(at + 1);
+    if (first === minus && second === minus) {
+      const end = indexOfCharacter(text, '\n', at + 2);
       at = end < 0 ? text.length : end + 1;
-    } else if (text[at] === '/' && text[at + 1] === '*' && text.indexOf('*/', at + 2) >= 0) {
-      at = text.indexOf('*/', at + 2) + 2;
     } else {
-      return at;
+      const end = first === slash && second === star ? commentEnd(text, at + 2) : -1;
+      if (end < 0) return at;
+      at = end;
     }
   }
 };
@@ -157,10 +177,10 @@ export const tokenFrom = (text: string, from: number): Token | undefined => {
   return at < text.length ? tokenAt(text, at) : undefined;
 };
 
-/** All tokens of `text`, without white space and comments. */
-export const tokensOf = (text: string): readonly Token[] => {
+/** All tokens of `text`, without white space and comments, up to `countMax`. */
+export const tokensOf = (text: string, countMax = Infinity): readonly Token[] => {
   const tokens: Token[] = [];
-  for (let at = skipBlank(text, 0); at < text.length; ) {
+  for (let at = skipBlank(text, 0); at < text.length && tokens.length < countMax; ) {
     const token = tokenAt(text, at);
     tokens.push(token);
     at = skipBlank(text, token.end);

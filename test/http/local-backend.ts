@@ -17,6 +17,7 @@ import { cryptoRandom } from '#io/random.ts';
 import type { BackendRefusal, ClusterNode } from '#protocol/backend.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Transactions } from '#transactions/transactions.ts';
@@ -226,7 +227,7 @@ export class LocalBackend implements Backend {
   forward: Backend['forward'] = async (request) => {
     this.calls.forward += 1;
     if (this.refusal !== undefined) return this.#refuse(this.refusal);
-    const reply = await this.leaderApiServer?.(encodeForwardRequest(request));
+    const reply = await this.leaderApiServer?.(atOnce(encodeForwardRequest(request)));
     return reply === undefined
       ? new Promise(() => {})
       : { kind: 'reply', ...decodeForwardReply(reply) };

@@ -1,4 +1,5 @@
 // Parsing request bodies into statements and parameters.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -7,16 +8,17 @@ import {
   statementsFromTextBody,
 } from '#http/parse-request.ts';
 import type { Statement, Value } from '#protocol/command.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
 const parse = (body: string | Buffer): Statements => {
-  const result = statementsFromJson(Buffer.from(body));
+  const result = atOnce(statementsFromJson(Buffer.from(body)));
   if ('fault' in result) return assert.fail(result.fault);
   return result;
 };
 
 const faultOf = (body: string | Buffer): string => {
-  const result = statementsFromJson(Buffer.from(body));
+  const result = atOnce(statementsFromJson(Buffer.from(body)));
   return 'fault' in result ? result.fault : assert.fail(`accepted: ${String(body).slice(0, 80)}`);
 };
 
@@ -192,6 +194,7 @@ test('BIG-03 counts of statements and parameters are bounded', () => {
     'more than 100000 statements; split the request, or raise http.limits.bodyBytes',
   );
   assert.equal(faultOf(`[["a",${many(32_767, '1')}]]`), 'more than 32766 parameters');
+  assert.match(faultOf(`[${many(70, `["a",${many(30_000, '1')}]`)}]`), /parameters in all/);
   const keys = Array.from({ length: 100_000 }, (_none, at) => `"k${at}":1`).join(',');
   assert.equal(faultOf(`[["a",{${keys}}]]`), 'more than 32766 parameters');
 });

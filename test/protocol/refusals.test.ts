@@ -21,6 +21,7 @@ import {
 } from '#protocol/generated/command_pb.js';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { encodeProto, type Fields } from '#protocol/protobuf.ts';
+import { atOnce } from '#protocol/sliced.ts';
 
 const badRequest = { name: 'CodedError', code: 'bad_request' };
 
@@ -149,7 +150,7 @@ test('FRM-06 a missing or unknown format number is rejected', () => {
   const decoders = [
     decodeCommand,
     decodeProposal,
-    decodeForwardRequest,
+    (bytes: Uint8Array) => atOnce(decodeForwardRequest(bytes)),
     decodeConfiguration,
     decodeClusterRecord,
   ];
@@ -218,12 +219,12 @@ test('a negative or fractional time cannot be encoded', () => {
 
 test('FRM-05 a request or level of unknown kind is refused', () => {
   for (const hex of ['0801', '0801 1001', '0801 1801', '0801 1010 1801', '0801 1001 1805']) {
-    assert.throws(() => decodeForwardRequest(bytesOf(hex)), badRequest, hex);
+    assert.throws(() => atOnce(decodeForwardRequest(bytesOf(hex))), badRequest, hex);
   }
   for (const hex of ['0801 1001 1801 208002', '0801 1001 1801 308080808010']) {
-    assert.throws(() => decodeForwardRequest(bytesOf(hex)), badRequest, hex);
+    assert.throws(() => atOnce(decodeForwardRequest(bytesOf(hex))), badRequest, hex);
   }
-  assert.equal(decodeForwardRequest(bytesOf('0801 1001 1801')).kind, 'execute');
+  assert.equal(atOnce(decodeForwardRequest(bytesOf('0801 1001 1801'))).kind, 'execute');
 });
 
 test('a reply with a status outside 100 to 599 is refused when read and cannot be written', () => {
@@ -267,14 +268,17 @@ test('a forwarded request has the same limits as a command', () => {
     texts: ['SELECT 1'],
     statements: [{ text: 1, positional: [], named: [] }],
   } as const;
-  assert.throws(() => encodeForwardRequest(request), badRequest);
+  assert.throws(() => atOnce(encodeForwardRequest(request)), badRequest);
   assert.throws(
-    () => decodeForwardRequest(bytesOf('0801 1001 1801 5a06 120100 1a0100')),
+    () => atOnce(decodeForwardRequest(bytesOf('0801 1001 1801 5a06 120100 1a0100'))),
     badRequest,
   );
   const named = { ...request, statements: [], transactionId: 'no id' };
-  assert.throws(() => encodeForwardRequest(named), badRequest);
-  assert.throws(() => decodeForwardRequest(bytesOf('0801 1001 1801 820101 78')), badRequest);
+  assert.throws(() => atOnce(encodeForwardRequest(named)), badRequest);
+  assert.throws(
+    () => atOnce(decodeForwardRequest(bytesOf('0801 1001 1801 820101 78'))),
+    badRequest,
+  );
 });
 
 test('empty member names and too many members are rejected by encoder and decoder', () => {
@@ -333,6 +337,6 @@ test('an invalid idempotency key is rejected', () => {
   assert.doesNotThrow(() => decodeCommand(bytesOf(`0801 4a25 0a016b 1220${digest}`)));
   assert.throws(() => decodeCommand(bytesOf(`0801 4a25 0a0120 1220${digest}`)), badRequest);
   assert.throws(() => decodeCommand(bytesOf('0801 4a03 0a016b')), badRequest);
-  assert.throws(() => decodeForwardRequest(bytesOf('0801 1001 1801 620120')), badRequest);
-  assert.doesNotThrow(() => decodeForwardRequest(bytesOf('0801 1001 1801 62016b')));
+  assert.throws(() => atOnce(decodeForwardRequest(bytesOf('0801 1001 1801 620120'))), badRequest);
+  assert.doesNotThrow(() => atOnce(decodeForwardRequest(bytesOf('0801 1001 1801 62016b'))));
 });

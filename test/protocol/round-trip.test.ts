@@ -15,6 +15,7 @@ import {
   type ForwardRequest,
 } from '#protocol/forward.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
 const values: readonly Value[] = [
@@ -166,7 +167,11 @@ test('a forwarded request round-trips for every kind and level', () => {
         idempotencyKey: kind === 'query' ? '' : 'k-1',
         transactionId: kind === 'transaction-run' ? `a1-${'0f'.repeat(16)}` : '',
       };
-      assertRoundTrip(request, encodeForwardRequest, decodeForwardRequest);
+      assertRoundTrip(
+        request,
+        (value: ForwardRequest) => atOnce(encodeForwardRequest(value)),
+        (bytes) => atOnce(decodeForwardRequest(bytes)),
+      );
     }
   }
 });

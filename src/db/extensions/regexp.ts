@@ -17,7 +17,20 @@ const compile = (pattern: string): RE2JS => {
   }
 };
 
-const patterns = new LRUCache<string, RE2JS>({ max: 32, memoMethod: compile });
+const programBytesMax = 16 * 1024 * 1024;
+const instructionBytes = 200;
+
+/**
+ * The library also gives each pattern up to 8 MiB of automaton states. The largest programs stay
+ * cached, though alone, because they would otherwise be compiled for each row.
+ */
+const patterns = new LRUCache<string, RE2JS>({
+  max: 32,
+  maxSize: programBytesMax,
+  sizeCalculation: (program, pattern) =>
+    Math.min(programBytesMax, 2 * pattern.length + instructionBytes * program.programSize()),
+  memoMethod: compile,
+});
 
 const textOf = (value: NonNullable<Value>): string => {
   if (value instanceof Uint8Array) return Buffer.from(value).toString();

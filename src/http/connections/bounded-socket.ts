@@ -1,6 +1,7 @@
 // A WebSocket with the limits that HTTP requests and responses have: on the memory and time that
 // its messages take to arrive, and on the time that the client takes to read. It knows nothing of
 // the protocol inside.
+
 import websocket, { type WebSocket } from '@fastify/websocket';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import {
@@ -16,6 +17,7 @@ import {
   socketPingMs,
 } from '#http/limits.ts';
 import { readingTimeMs, recordCompletion } from '#http/plugins/responses.ts';
+import { nextSlice } from '#http/time-slices.ts';
 import { requestTimeoutMs } from '#limits.ts';
 
 /** RFC 6455, 7.4, and IANA's registry. */
@@ -162,13 +164,22 @@ export class BoundedSocket {
   }
 
   /** Resolves when the kernel has the text, or the socket is closed. */
-  #write(text: string, fin: boolean): Promise<void> {
+  async #write(text: string, fin: boolean): Promise<void> {
     this.#readDeadlineMs = this.#request.server.services.nowMs() + readingTimeMs(text.length);
+    let rest = text.length > responseSliceBytes ? Buffer.from(text) : text;
+    // Encrypting a long row at once would block the event loop.
+    while (typeof rest !== 'string' && rest.length > 2 * responseSliceBytes && this.isOpen) {
+      await this.#writeFragment(rest.subarray(0, responseSliceBytes), false);
+      await nextSlice(this.#request.state.user);
+      rest = rest.subarray(responseSliceBytes);
+    }
+    await this.#writeFragment(rest, fin);
+    this.#readDeadlineMs = Infinity;
+  }
+
+  #writeFragment(data: string | Buffer, fin: boolean): Promise<void> {
     return new Promise((resolve) => {
-      this.#socket.send(text, { fin }, () => {
-        this.#readDeadlineMs = Infinity;
-        resolve();
-      });
+      this.#socket.send(data, { fin, binary: false }, () => resolve());
     });
   }
 

@@ -2,10 +2,11 @@
 // next. Outside a transaction each statement runs on a fresh connection, where a script would
 // silently store 0 as a row's parent. The stream's values are therefore written into the SQL before
 // it is authorized.
+import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
 import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
-import { firstKeyword, joinStatements, type Sql, tokensIn } from './sql-text.ts';
+import { firstKeyword, itemsOfToken, joinStatements, type Sql, tokensIn } from './sql-text.ts';
 
 /** Decimal integers. */
 export interface Counters {
@@ -30,17 +31,23 @@ const replacedCall =
  * @param counters with the `total` from before the connection, which counts its own changes
  * @param isAlone no other statement shares the connection, so changes() is replaced too
  */
-export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): string => {
+export function* withCounters(sql: Sql, counters: Counters, isAlone: boolean): Sliced<string> {
   const { text, parts } = sql;
   if (!mentionsCounter.test(text)) return text;
+  const pace = new Pace();
   if (parts !== undefined) {
-    const replaced = parts.map((part) => ({ ...part, text: withCounters(part, counters, false) }));
+    const replaced: Sql[] = [];
+    for (const part of parts) {
+      replaced.push({ ...part, text: yield* withCounters(part, counters, false) });
+      if (pace.isDue(part.text.length)) yield;
+    }
     return joinStatements(replaced).text;
   }
   if (!dataVerbs.has(firstKeyword(sql)) && !tableFromQuery.test(text)) return text;
   let result = '';
   let copiedLength = 0;
   for (const token of tokensIn(text)) {
+    if (pace.isDue(itemsOfToken(token))) yield;
     const name = keywordOf(text, token);
     const isRowid = name === 'LAST_INSERT_ROWID' && counters.rowid !== '0';
     const isTotal = name === 'TOTAL_CHANGES' && counters.total !== '0';
@@ -56,7 +63,7 @@ export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): st
     copiedLength = close.end;
   }
   return result + text.slice(copiedLength);
-};
+}
 
 /** SQLite names a column after its expression, which `withCounters` may have changed. */
 export const withOriginalColumnNames = (cols: string): string => cols.replace(replacedCall, '$1$2');

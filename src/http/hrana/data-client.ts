@@ -1,6 +1,6 @@
 // Sends the statements of one Hrana request to the data service, which applies the same controls
 // as to /db/request, and forwards them to the leader.
-import { setImmediate as nextTurn } from 'node:timers/promises';
+
 import type { FastifyRequest } from 'fastify';
 import { libsqlFreshnessMs } from '#auth/user-limits.ts';
 import type { ErrorCode } from '#errors.ts';
@@ -14,8 +14,11 @@ import {
   defaultOptions,
   type RequestOptions,
 } from '#http/service/data-request.ts';
+import { inSlices, nextSlice, sliceMs } from '#http/time-slices.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import { bufferOf } from '#protocol/protobuf.ts';
+import type { Sliced } from '#protocol/sliced.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { Failure } from './messages.ts';
 
@@ -23,7 +26,7 @@ import { Failure } from './messages.ts';
 export type CallReply =
   | {
       readonly kind: 'results';
-      readonly json: string;
+      readonly json: Buffer;
       readonly error: string;
       /** Set if `json` is a chunk of a large result. See `RestOfResult`. */
       readonly rest?: { next(): Promise<CallReply>; close(): void };
@@ -54,9 +57,6 @@ const render = renderBits.wanted | renderBits.rows | renderBits.hrana;
 /** A result without rows is shorter. It is never withheld, because it may acknowledge a write. */
 const smallResultLength = 256;
 
-/** Steps that need no I/O run for this long before other requests get a turn. */
-const turnMsMax = 5;
-
 /**
  * The source of a stream's defaults for foreign keys, double-quoted strings and the read level:
  * libSQL's behavior, or the cluster's settings and `?level`, as on the other `/db` routes.
@@ -69,7 +69,11 @@ export class DataClient {
   readonly #caller: Caller;
   readonly #budget: MemoryBudget;
   readonly #defaults: Defaults;
+  /** For results, and the part of that whose text was sent or dropped. */
   #reservedBytes = 0;
+  #spentBytes = 0;
+  /** For what lasts as long as the request. */
+  #heldBytes = 0;
   #turnStartMs = performance.now();
 
   constructor(request: FastifyRequest, requestId = request.id, defaults: Defaults = 'libsql') {
@@ -116,9 +120,23 @@ export class DataClient {
 
   /** Call it between steps, so that a long request does not stall the others. */
   async yieldTurn(): Promise<void> {
-    if (performance.now() - this.#turnStartMs < turnMsMax) return;
-    await nextTurn();
+    if (performance.now() - this.#turnStartMs < sliceMs) return;
+    await nextSlice(this.#request.state.user);
     this.#turnStartMs = performance.now();
+  }
+
+  /** Runs work whose duration depends on the request. */
+  inSlices<Result>(work: Sliced<Result>): Result | Promise<Result> {
+    return inSlices(this.#request.state.user, work);
+  }
+
+  /** Reserves memory until `end`. False if there is not enough. */
+  hold(bytes: number): boolean {
+    const { user } = this.#request.state;
+    if (!this.#budget.fits(user, bytes)) return false;
+    this.#budget.reserve(user, bytes);
+    this.#heldBytes += bytes;
+    return true;
   }
 
   /** Reserves memory for a result until `release`. False if there is not enough. */
@@ -133,11 +151,20 @@ export class DataClient {
     return true;
   }
 
-  /** Call it for text that was sent or dropped, and without `bytes` when the request ends. */
-  release(bytes = this.#reservedBytes): void {
-    const releasedBytes = Math.min(bytes, this.#reservedBytes);
-    this.#budget.release(this.#request.state.user, releasedBytes);
-    this.#reservedBytes -= releasedBytes;
+  /**
+   * Call it for text that was sent or dropped. Its memory stays reserved until the next chunk is
+   * requested, because the suspended generators that passed it on still refer to it.
+   */
+  release(bytes: number): void {
+    this.#spentBytes += bytes;
+  }
+
+  /** Returns all memory. Call it when the request's generators have finished. */
+  end(): void {
+    this.#budget.release(this.#request.state.user, this.#reservedBytes + this.#heldBytes);
+    this.#reservedBytes = 0;
+    this.#spentBytes = 0;
+    this.#heldBytes = 0;
   }
 
   /** @param hasUserLevel a read outside a transaction, whose level is in the user's rules */
@@ -170,9 +197,13 @@ export class DataClient {
   }
 
   async #replyOf(result: Promise<DataResult>): Promise<CallReply> {
+    const releasedBytes = Math.min(this.#spentBytes, this.#reservedBytes);
+    this.#budget.release(this.#request.state.user, releasedBytes);
+    this.#reservedBytes -= releasedBytes;
+    this.#spentBytes = 0;
     try {
       const { json: bytes, error, rest } = await result;
-      const json = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
+      const json = bufferOf(bytes);
       if (rest === undefined) return { kind: 'results', json, error };
       const next = () => this.#replyOf(rest.next());
       return { kind: 'results', json, error, rest: { next, close: () => rest.close() } };

@@ -3,9 +3,11 @@
 //
 // Responses are generated in pieces. Rows are read only as fast as a transport takes them, and a
 // transport that stops early must call the generator's `return`, as `for await` does.
+
 import { unreachable } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
+import { Pace, type Sliced } from '#protocol/sliced.ts';
 import type { DataClient } from './data-client.ts';
 import {
   type BatchStep,
@@ -53,6 +55,12 @@ const tooManyStatements = new Failure(
   'BODY_TOO_LARGE',
   `One request may run at most ${statementsMax} statements; split it`,
 );
+const tooManyScripts = new Failure(
+  'SQLITE_BUSY',
+  'Too many long scripts and unread results are in progress; try again',
+);
+/** The memory of one statement of a script, whose text may have only two characters. */
+const parsedStatementBytes = 100;
 const tooMuchSql = (charactersMax: number): Failure =>
   new Failure(
     'BODY_TOO_LARGE',
@@ -117,7 +125,7 @@ export class Interpreter {
 
   /** Yields the entries of a cursor, as JSON, some at a time. */
   async *runCursor(batchSteps: readonly BatchStep[]): AsyncGenerator<readonly string[]> {
-    const steps = await this.#bindBatch(batchSteps, false);
+    const steps = await this.#client.inSlices(this.#bindBatch(batchSteps, false));
     if (steps instanceof Failure) return yield [JSON.stringify({ type: 'error', error: steps })];
     this.#cursorSteps = steps;
     for await (const [step, output] of this.#runBatch(steps)) {
@@ -143,14 +151,14 @@ export class Interpreter {
     if (closed !== undefined) yield closed;
     else if (request.type === 'execute') yield* this.#runExecute(request.statement, closesNext);
     else if (request.type === 'batch') {
-      const steps = await this.#bindBatch(request.steps, closesNext);
+      const steps = await this.#client.inSlices(this.#bindBatch(request.steps, closesNext));
       if (steps instanceof Failure) yield steps;
       else yield* batchField(steps.length, this.#runBatch(steps));
     } else yield await this.#runWithoutRows(request, closesNext);
   }
 
   async *#runExecute(source: HranaStatement, closesNext: boolean): AsyncGenerator<Result> {
-    const statement = this.#bind(source);
+    const statement = await this.#client.inSlices(this.#bind(source));
     if (statement instanceof Failure) return yield statement;
     if (closesNext && disablesForeignKeys(statement.sql)) return yield foreignKeysOffIneffective;
     let hasBegun = false;
@@ -172,9 +180,10 @@ export class Interpreter {
       case 'sequence':
         return (await this.#runSequence(request.sql, closesNext)) ?? '';
       case 'describe': {
-        const sql = this.#parseOne(request.sql);
+        const sql = await this.#client.inSlices(this.#parseOne(request.sql));
         if (sql instanceof Failure) return sql;
-        return resultField(await stream.describe(sql, this.#parametersOf(sql)));
+        const parameters = await this.#client.inSlices(this.#parametersOf(sql));
+        return resultField(await stream.describe(sql, parameters));
       }
       case 'store_sql':
         return stream.storeSql(request.id, request.sql) ?? '';
@@ -193,14 +202,18 @@ export class Interpreter {
     }
   }
 
-  async #bindBatch(
+  *#bindBatch(
     batchSteps: readonly BatchStep[],
     closesNext: boolean,
-  ): Promise<readonly BoundStep[] | Failure> {
+  ): Sliced<readonly BoundStep[] | Failure> {
     const steps: BoundStep[] = [];
+    const pace = new Pace();
     for (const { condition, statement } of batchSteps) {
-      await this.#client.yieldTurn();
-      steps.push({ condition, statement: this.#bind(statement), wantRows: statement.wantRows });
+      const charactersBefore = this.#sqlCharacters;
+      const bound = yield* this.#bind(statement);
+      steps.push({ condition, statement: bound, wantRows: statement.wantRows });
+      const tokens = (this.#sqlCharacters - charactersBefore) >> 2;
+      if (pace.isDue(1 + tokens + statement.namedArgs.length)) yield;
       if (this.#tooLarge !== undefined) return this.#tooLarge;
     }
     // If only this step failed, a migration would continue with foreign keys on.
@@ -253,6 +266,7 @@ export class Interpreter {
     let at = 0;
     let cols: string | undefined;
     for await (const output of outputs) {
+      if (at > 0) await this.#client.yieldTurn();
       if (output instanceof Failure || statements[at]?.wantRows !== false) yield output;
       else {
         this.#client.release(output.rows.length);
@@ -283,7 +297,7 @@ export class Interpreter {
 
   /** Stops at the first error, like sqlite3_exec(). */
   async #runSequence(source: SqlSource, closesNext: boolean): Promise<Failure | undefined> {
-    const statements = this.#parse(source);
+    const statements = await this.#client.inSlices(this.#parse(source));
     if (statements instanceof Failure) return statements;
     if (closesNext && disablesForeignKeys(statements.at(-1))) return foreignKeysOffIneffective;
     const isSelfContained = closesNext && this.#stream.isAutocommit;
@@ -298,7 +312,7 @@ export class Interpreter {
     return undefined;
   }
 
-  #parse(source: SqlSource): readonly Sql[] | Failure {
+  *#parse(source: SqlSource): Sliced<readonly Sql[] | Failure> {
     if (this.#tooLarge !== undefined) return this.#tooLarge;
     const text = typeof source === 'string' ? source : this.#stream.storedSql(source);
     if (text instanceof Failure) return text;
@@ -307,32 +321,35 @@ export class Interpreter {
       this.#tooLarge = tooMuchSql(this.#client.sqlCharactersMax);
       return this.#tooLarge;
     }
-    const statements = this.#parsed.get(text) ?? splitSql(text);
-    this.#parsed.set(text, statements);
+    const known = this.#parsed.get(text);
+    const statements = known ?? (yield* splitSql(text));
     this.#statementCount += statements.length;
+    const newBytes = known === undefined ? (statements.length - 1) * parsedStatementBytes : 0;
     if (this.#statementCount > statementsMax) this.#tooLarge = tooManyStatements;
+    else if (newBytes > 0 && !this.#client.hold(newBytes)) this.#tooLarge = tooManyScripts;
+    else this.#parsed.set(text, statements);
     return this.#tooLarge ?? statements;
   }
 
-  #parseOne(source: SqlSource): Sql | Failure {
-    const statements = this.#parse(source);
+  *#parseOne(source: SqlSource): Sliced<Sql | Failure> {
+    const statements = yield* this.#parse(source);
     if (statements instanceof Failure) return statements;
     return statements.length > 1 ? manyStatements : (statements[0] ?? noOperation);
   }
 
-  #parametersOf(sql: Sql): readonly (string | null)[] {
-    const names = this.#parameters.get(sql) ?? parameterNames(sql);
+  *#parametersOf(sql: Sql): Sliced<readonly (string | null)[]> {
+    const names = this.#parameters.get(sql) ?? (yield* parameterNames(sql));
     this.#parameters.set(sql, names);
     return names;
   }
 
-  #bind({ sql: source, args, namedArgs }: HranaStatement): BoundSql | Failure {
-    const sql = this.#parseOne(source);
+  *#bind({ sql: source, args, namedArgs }: HranaStatement): Sliced<BoundSql | Failure> {
+    const sql = yield* this.#parseOne(source);
     if (sql instanceof Failure) return sql;
     if (namedArgs.length === 0) return { sql, args };
     const byName = new Map(namedArgs);
     const values: Value[] = [];
-    for (const [at, name] of this.#parametersOf(sql).entries()) {
+    for (const [at, name] of (yield* this.#parametersOf(sql)).entries()) {
       const key =
         name === null
           ? undefined
@@ -359,12 +376,12 @@ export const isFinalRollback = ([first, ...others]: readonly StreamRequest[]): b
 };
 
 /** Whether `closesNext` can change how a request runs. */
-export const dependsOnClose = (request: StreamRequest): boolean => {
+export function* dependsOnClose(request: StreamRequest): Sliced<boolean> {
   if (request.type !== 'execute' && request.type !== 'batch') return request.type === 'sequence';
   const last = request.type === 'batch' ? request.steps.at(-1) : request;
   const text = String(last?.statement.sql);
-  return /foreign_keys/i.test(text) && disablesForeignKeys(splitSql(text)[0]);
-};
+  return /foreign_keys/i.test(text) && disablesForeignKeys((yield* splitSql(text))[0]);
+}
 
 /** The index of the last request that runs SQL before `close`, or -1 if there is none. */
 const lastSqlBeforeClose = (requests: readonly StreamRequest[]): number => {

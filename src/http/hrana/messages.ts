@@ -1,12 +1,15 @@
 // The messages of Hrana, libSQL's protocol, and the schemas of request bodies. A body is checked
 // completely before any of it runs. Unknown keys are ignored, as the specification requires:
 // https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md
+
 import * as Type from 'typebox';
 import { CodedError, type ErrorCode } from '#errors.ts';
+import { deferredList, validated } from '#http/plugins/schemas.ts';
 import { unreachable } from '#invariant.ts';
 import { count, nullable, taggedUnion } from '#json/shapes.ts';
-import { parametersMax, statementsMax } from '#limits.ts';
+import { headerBytesMax, parametersMax, statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
+import { Pace, type Sliced } from '#protocol/sliced.ts';
 
 /** SQL text, or the id under which the stream has stored it. */
 export type SqlSource = string | number;
@@ -102,16 +105,13 @@ const condition = Type.Unsafe<Condition>({
   ]),
 });
 
-const batch = Type.Object({
-  steps: Type.Array(
-    // The errors of the first alternative are reported.
-    Type.Object({
-      condition: Type.Optional(Type.Union([condition, Type.Null()])),
-      stmt: statement,
-    }),
-    { maxItems: statementsMax },
-  ),
+// The errors of the first alternative are reported.
+const step = Type.Object({
+  condition: Type.Optional(Type.Union([condition, Type.Null()])),
+  stmt: statement,
 });
+
+const batch = Type.Object({ steps: deferredList(step, statementsMax) });
 
 /** The requests of both transports. `stream` has the fields that name a stream. */
 const commonRequests = <Fields extends Type.TProperties>(stream: Fields) =>
@@ -129,16 +129,17 @@ const request = taggedUnion([...commonRequests({}), Type.Object({ type: Type.Lit
 export const socketRequest = taggedUnion([
   ...commonRequests({ stream_id: int32 }),
   Type.Object({ type: Type.Enum(['open_stream', 'close_stream']), stream_id: int32 }),
-  // `batchBody` checks the rest: one schema cannot define `condition` twice.
-  Type.Object({ type: Type.Literal('open_cursor'), stream_id: int32, cursor_id: int32 }),
+  Type.Object({ type: Type.Literal('open_cursor'), stream_id: int32, cursor_id: int32, batch }),
   Type.Object({ type: Type.Literal('fetch_cursor'), cursor_id: int32, max_count: count() }),
   Type.Object({ type: Type.Literal('close_cursor'), cursor_id: int32 }),
 ]);
-export type SocketRequest = Type.Static<typeof socketRequest>;
 
 /** Leaves the request to `socketRequest`, so that a malformed one can be answered. */
 export const socketMessage = taggedUnion([
-  Type.Object({ type: Type.Literal('hello'), jwt: optional(Type.String()) }),
+  Type.Object({
+    type: Type.Literal('hello'),
+    jwt: optional(Type.String({ maxLength: headerBytesMax })),
+  }),
   Type.Object({
     type: Type.Literal('request'),
     request_id: int32,
@@ -150,7 +151,7 @@ const baton = optional(Type.String({ description: 'Continues a stream.' }));
 
 export const pipelineBody = Type.Object({
   baton,
-  requests: Type.Array(request, { maxItems: statementsMax }),
+  requests: deferredList(request, statementsMax),
 });
 export const cursorBody = Type.Object({ baton, batch });
 export const executeBody = Type.Object({ stmt: statement });
@@ -163,12 +164,16 @@ const malformed = (subject: string, expected: string): CodedError =>
   new CodedError('bad_request', `Malformed Hrana request: ${subject} must be ${expected}`);
 
 /** Checks what the schema cannot. @throws CodedError `bad_request` */
-export const requestFrom = (json: Type.Static<typeof request>, lookUp?: LookUp): StreamRequest => {
+export function* requestFrom(
+  json: Type.Static<typeof request>,
+  lookUp?: LookUp,
+  path = '',
+): Sliced<StreamRequest> {
   switch (json.type) {
     case 'execute':
       return { type: json.type, statement: statementFrom(json.stmt, lookUp) };
     case 'batch':
-      return { type: json.type, steps: stepsFrom(json.batch, lookUp) };
+      return { type: json.type, steps: yield* stepsFrom(json.batch, lookUp, path) };
     case 'sequence':
     case 'describe':
       return { type: json.type, sql: sqlSourceFrom(json, lookUp) };
@@ -182,19 +187,57 @@ export const requestFrom = (json: Type.Static<typeof request>, lookUp?: LookUp):
     default:
       return unreachable(json);
   }
+}
+
+/** Validates and converts the requests of a pipeline. @throws CodedError `bad_request` */
+export function* requestsFrom(list: readonly unknown[]): Sliced<readonly StreamRequest[]> {
+  const requests: StreamRequest[] = [];
+  const pace = new Pace();
+  for (const item of list) {
+    const path = `/requests/${requests.length}`;
+    const converted = yield* requestFrom(validated(request, item, path), undefined, path);
+    requests.push(converted);
+    if (pace.isDue(itemsOfRequest(converted))) yield;
+  }
+  return requests;
+}
+
+/** Validates and converts the steps of a batch. @throws CodedError `bad_request` */
+export function* stepsFrom(
+  json: Type.Static<typeof batch>,
+  lookUp?: LookUp,
+  path = '',
+): Sliced<readonly BatchStep[]> {
+  const steps: BatchStep[] = [];
+  const pace = new Pace();
+  for (const item of json.steps) {
+    const { condition = null, stmt } = validated(step, item, `${path}/batch/steps/${steps.length}`);
+    if (condition !== null && !refersToStepsBefore(steps.length, condition))
+      throw malformed('the step of a condition', 'an earlier one');
+    const converted = { condition: condition ?? undefined, statement: statementFrom(stmt, lookUp) };
+    steps.push(converted);
+    if (pace.isDue(itemsOfStep(converted))) yield;
+  }
+  return steps;
+}
+
+const itemsOfRequest = (converted: StreamRequest): number => {
+  if (converted.type === 'execute') return itemsOfStatement(converted.statement);
+  if (converted.type !== 'batch') return 1;
+  return converted.steps.reduce((sum, one) => sum + itemsOfStep(one), 1);
 };
 
-/** Checks what the schema cannot. @throws CodedError `bad_request` */
-export const stepsFrom = (
-  { steps }: Type.Static<typeof batch>,
-  lookUp?: LookUp,
-): readonly BatchStep[] =>
-  steps.map((step, index) => {
-    if (step.condition && !refersToStepsBefore(index, step.condition)) {
-      throw malformed('the step of a condition', 'an earlier one');
-    }
-    return { condition: step.condition ?? undefined, statement: statementFrom(step.stmt, lookUp) };
-  });
+const itemsOfStep = ({ condition, statement }: BatchStep): number =>
+  itemsOfStatement(statement) + (condition === undefined ? 0 : itemsOfCondition(condition));
+
+const itemsOfStatement = ({ args, namedArgs }: HranaStatement): number =>
+  1 + args.length + namedArgs.length;
+
+const itemsOfCondition = (json: Condition): number => {
+  if (json.type === 'not') return 1 + itemsOfCondition(json.cond);
+  if (json.type !== 'and' && json.type !== 'or') return 1;
+  return json.conds.reduce((sum, inner) => sum + itemsOfCondition(inner), 1);
+};
 
 const refersToStepsBefore = (index: number, json: Condition): boolean => {
   switch (json.type) {

@@ -1,5 +1,7 @@
 // The results of statements, as fields. Readers, the writer and other nodes deliver them as one
 // text (db/sqlite/hrana-results.ts), and only this module knows how to take that apart.
+import { largeResponseBytes } from '#http/limits.ts';
+import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { Failure } from './messages.ts';
 
 /** The last members of Hrana's StmtResult. */
@@ -38,13 +40,31 @@ const colsKey = '{"cols":';
 const rowsKey = ',"rows":[';
 const countsKey = '],"affected_row_count":';
 
-/** Takes a chunk apart. It may continue the last result of the one before it. */
-export const decodeOutputs = (json: string): readonly Output[] => {
-  // Each complete output ends with a newline.
-  const texts = json.split('\n');
-  return texts.flatMap((text, at) =>
-    text === '' ? [] : decodeOutput(at > 0 ? text.slice(1) : text, at < texts.length - 1),
-  );
+const newline = 0x0a;
+
+/**
+ * Takes a chunk apart. It may continue the last result of the one before it. Each output is decoded
+ * by itself, because a substring would keep the whole chunk in memory.
+ */
+export function* decodeOutputs(json: Buffer): Sliced<readonly Output[]> {
+  const outputs: Output[] = [];
+  const pace = new Pace();
+  for (let start = 0; start < json.length; ) {
+    // Each complete output ends with a newline, and a comma precedes the next.
+    const found = json.indexOf(newline, start);
+    const end = found < 0 ? json.length : found;
+    const text = json.toString('utf8', start, end);
+    if (text !== '') outputs.push(decodeOutput(text, found >= 0));
+    start = end + 2;
+    if (pace.isDue(itemsOfText(text))) yield;
+  }
+  return outputs;
+}
+
+/** The columns may be kept until the last part, and must not keep a long first one in memory. */
+const colsOf = (text: string, end: number): string => {
+  const cols = text.slice(colsKey.length, end);
+  return text.length > largeResponseBytes ? structuredClone(cols) : cols;
 };
 
 const decodeOutput = (text: string, isComplete: boolean): Output => {
@@ -55,7 +75,7 @@ const decodeOutput = (text: string, isComplete: boolean): Output => {
   const colsEnd = text.startsWith(colsKey) ? text.indexOf(rowsKey) : undefined;
   const rowsEnd = isComplete ? text.lastIndexOf(countsKey) : undefined;
   return {
-    cols: colsEnd === undefined ? undefined : text.slice(colsKey.length, colsEnd),
+    cols: colsEnd === undefined ? undefined : colsOf(text, colsEnd),
     rows: text.slice(colsEnd === undefined ? 0 : colsEnd + rowsKey.length, rowsEnd),
     counts: rowsEnd === undefined ? undefined : JSON.parse(`{${text.slice(rowsEnd + 2)}`),
   };

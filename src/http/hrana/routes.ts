@@ -11,7 +11,9 @@ import { prepareError } from '#http/plugins/errors.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import { closedObject, count, nullable } from '#json/shapes.ts';
+import { inSlices } from '#http/time-slices.ts';
 import { firstChunkBytes } from '#limits.ts';
+import type { Sliced } from '#protocol/sliced.ts';
 import { type Baton, formatBaton, parseBaton } from './batons.ts';
 import { DataClient, type Defaults } from './data-client.ts';
 import { Interpreter, isFinalRollback } from './interpreter.ts';
@@ -24,6 +26,7 @@ import {
   pipelineBody,
   requestFailure,
   requestFrom,
+  requestsFrom,
   type StreamRequest,
   stepsFrom,
 } from './messages.ts';
@@ -102,10 +105,10 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   );
 
   app.post('/v1/execute', { config, schema: executeSchema }, async ({ body }, reply) =>
-    serveAlone(reply, requestFrom({ type: 'execute', stmt: body.stmt })),
+    serveAlone(reply, await converted(reply, requestFrom({ type: 'execute', stmt: body.stmt }))),
   );
   app.post('/v1/batch', { config, schema: batchSchema }, async ({ body }, reply) =>
-    serveAlone(reply, requestFrom({ type: 'batch', batch: body.batch })),
+    serveAlone(reply, await converted(reply, requestFrom({ type: 'batch', batch: body.batch }))),
   );
 
   for (const version of ['/v2', '/v3']) {
@@ -118,7 +121,7 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
 
     app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, async ({ body }, reply) => {
       const { baton = null } = body;
-      const requests = body.requests.map((request) => requestFrom(request));
+      const requests = await converted(reply, requestsFrom(body.requests));
       const opening = { baton, mayBeExpired: isFinalRollback(requests) };
       return serve(reply, opening, async function* (interpreter, stream) {
         yield '{"results":[';
@@ -131,7 +134,7 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   // A route of its own, because an older node would ignore a parameter, and cascade deletes.
   app.post('/db/pipeline', { config, schema: shellSchema }, async ({ body }, reply) => {
     const { baton = null } = body;
-    const requests = body.requests.map((request) => requestFrom(request));
+    const requests = await converted(reply, requestsFrom(body.requests));
     const opening = { baton, mayBeExpired: false, defaults: 'cluster' } as const;
     return serve(reply, opening, async function* (interpreter, stream) {
       yield '{"results":[';
@@ -143,12 +146,15 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
 
   app.post('/v3/cursor', { config, schema: cursorSchema }, async ({ body }, reply) => {
     const { baton = null } = body;
-    const steps = stepsFrom(body.batch);
+    const steps = await converted(reply, stepsFrom(body.batch));
     return serve(reply, { baton, mayBeExpired: false }, (interpreter, stream) =>
       cursorLines(stream, interpreter, steps),
     );
   });
 };
+
+const converted = <Result>({ request }: FastifyReply, conversion: Sliced<Result>) =>
+  inSlices(request.state.user, conversion);
 
 /** Without a base URL, the client keeps using its load balancer. */
 const batonMembers = (baton: Baton | null): string =>
@@ -234,7 +240,7 @@ const serve = async (
     return reply;
   } finally {
     if (!isComplete) await stream.close();
-    client.release();
+    client.end();
   }
 };
 

@@ -1,6 +1,7 @@
 // Hrana over WebSocket, in JSON. A socket carries many streams. The requests of one stream run in
 // order, each through an interpreter of its own, and different streams run concurrently. Streams
 // stay in this process, so they need no batons. See docs/guides/orms.md.
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { WebSocket } from '@fastify/websocket';
 import type { FastifyContextConfig, FastifyRequest } from 'fastify';
@@ -15,17 +16,18 @@ import { MemoryBudget } from '#http/memory-budget.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { HttpError } from '#http/plugins/errors.ts';
 import { parseJsonBody, validated } from '#http/plugins/schemas.ts';
+import { inSlices } from '#http/time-slices.ts';
 import { unreachable } from '#invariant.ts';
 import { withTimeout } from '#io/timers.ts';
+import type { Sliced } from '#protocol/sliced.ts';
 import { DataClient } from './data-client.ts';
 import { dependsOnClose, Interpreter } from './interpreter.ts';
 import {
-  batchBody,
+  type BatchStep,
   Failure,
   type Result,
   requestFailure,
   requestFrom,
-  type SocketRequest,
   type StreamRequest,
   socketMessage,
   socketRequest,
@@ -78,12 +80,31 @@ interface Incoming {
   bytes: number;
 }
 
-type RequestOf<Type> = Extract<SocketRequest, { readonly type: Type }>;
+/** `id` is that of a stored text or of a cursor. */
+type Request =
+  | { readonly type: 'open_stream' | 'close_stream'; readonly streamId: number }
+  | { readonly type: 'run'; readonly streamId: number; readonly request: StreamRequest }
+  | { readonly type: 'store_sql'; readonly id: number; readonly sql: string }
+  | { readonly type: 'close_sql' | 'close_cursor'; readonly id: number }
+  | { readonly type: 'fetch_cursor'; readonly id: number; readonly countMax: number }
+  | {
+      readonly type: 'open_cursor';
+      readonly streamId: number;
+      readonly id: number;
+      readonly steps: readonly BatchStep[];
+    };
+
+type RequestOf<Type> = Extract<Request, { readonly type: Type }>;
 
 /** Clients send `close_stream` right after a lone request, but in a frame of its own. */
 const closeWaitMs = 100;
 
-const storedTextOverheadBytes = 128;
+/** The memory of a step of a batch, beyond its JSON, which may have only 22 bytes. */
+const stepBytes = 320;
+
+/** One character beyond Latin-1 makes all of a string take two bytes each. */
+const storedBytesOf = (text: string): number =>
+  128 + text.length * (Buffer.byteLength(text) === text.length ? 1 : 2);
 
 const unknownStream = new Failure(
   'STREAM_CLOSED',
@@ -105,8 +126,8 @@ class SocketSession {
   /** The stream of each cursor. */
   readonly #cursors = new Map<number, OpenStream>();
   readonly #storedTexts = new Map<number, string>();
-  /** Settles when the last `hello` has been answered. Later messages wait for it. */
-  #login: Promise<void> = Promise.resolve();
+  /** Settles when the messages so far have been dispatched, and their `hello`s answered. */
+  #dispatched: Promise<void> = Promise.resolve();
   #requestCount = 0;
 
   constructor(socket: WebSocket, request: FastifyRequest, budget: MemoryBudget) {
@@ -119,23 +140,74 @@ class SocketSession {
     });
   }
 
+  /** Messages take effect in order, although a long one takes many turns to parse. */
   async #receive(text: Buffer): Promise<void> {
-    const message = refusalOr(() => validated(socketMessage, parseJsonBody(this.#request, text)));
-    if (message instanceof Failure)
-      return this.#socket.close(closeCodes.invalidData, message.message);
-    if (message.type === 'hello') {
-      this.#login = this.#login.then(() => this.#logIn(message.jwt || undefined));
-      return this.#login;
+    const previous = this.#dispatched;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#dispatched = promise;
+    await previous;
+    const dispatched = await this.#parseAndDispatch(text).finally(resolve);
+    await dispatched?.answered;
+  }
+
+  async #parseAndDispatch(text: Buffer): Promise<{ readonly answered: Promise<void> } | undefined> {
+    if (!this.#socket.isOpen) return undefined;
+    const { user, login } = this.#request.state;
+    const message = await inSlices(user, refusalOr(this.#parseMessage(text)));
+    if (message instanceof Failure) this.#socket.close(closeCodes.invalidData, message.message);
+    else if (message.type === 'hello') await this.#logIn(message.jwt || undefined);
+    else if (login === undefined) this.#violation('The first message must be hello');
+    else {
+      const client = new DataClient(this.#request, `${this.#request.id}-${++this.#requestCount}`);
+      const incoming = { id: message.request_id, client, bytes: text.length };
+      const request = await inSlices(user, refusalOr(this.#convert(incoming, message.request)));
+      if (!this.#socket.isOpen) return undefined;
+      const answered =
+        request instanceof Failure
+          ? this.#refuse(incoming, message.request.stream_id, request)
+          : this.#dispatch(incoming, request);
+      return { answered };
     }
-    await this.#login;
-    if (this.#request.state.login === undefined) this.#violation('The first message must be hello');
-    if (!this.#socket.isOpen) return;
-    const client = new DataClient(this.#request, `${this.#request.id}-${++this.#requestCount}`);
-    const incoming = { id: message.request_id, client, bytes: text.length };
-    const request = refusalOr(() => validated(socketRequest, message.request));
-    return request instanceof Failure
-      ? this.#refuse(incoming, message.request.stream_id, request)
-      : this.#dispatch(incoming, request);
+    return undefined;
+  }
+
+  *#parseMessage(text: Buffer) {
+    return validated(socketMessage, yield* parseJsonBody(this.#request, text));
+  }
+
+  /** The result shares nothing with the message, whose unknown members would be kept uncharged. */
+  *#convert(incoming: Incoming, message: object): Sliced<Request> {
+    const json = validated(socketRequest, message);
+    const lookUp = this.#lookUpFor(incoming);
+    switch (json.type) {
+      case 'open_cursor': {
+        const steps = yield* stepsFrom(json.batch, lookUp);
+        incoming.bytes += steps.length * stepBytes;
+        return { type: json.type, streamId: json.stream_id, id: json.cursor_id, steps };
+      }
+      case 'execute':
+      case 'batch':
+      case 'sequence':
+      case 'describe':
+      case 'get_autocommit': {
+        const request = yield* requestFrom(json, lookUp);
+        if (request.type === 'batch') incoming.bytes += request.steps.length * stepBytes;
+        return { type: 'run', streamId: json.stream_id, request };
+      }
+      case 'open_stream':
+      case 'close_stream':
+        return { type: json.type, streamId: json.stream_id };
+      case 'store_sql':
+        return { type: json.type, id: json.sql_id, sql: json.sql };
+      case 'close_sql':
+        return { type: json.type, id: json.sql_id };
+      case 'fetch_cursor':
+        return { type: json.type, id: json.cursor_id, countMax: json.max_count };
+      case 'close_cursor':
+        return { type: json.type, id: json.cursor_id };
+      default:
+        return unreachable(json);
+    }
   }
 
   async #logIn(token: string | undefined): Promise<void> {
@@ -154,31 +226,27 @@ class SocketSession {
       this.#socket.close(closeCodes.goingAway, 'Too many credentials were used; connect again');
   }
 
-  #dispatch(incoming: Incoming, request: SocketRequest): Promise<void> {
+  #dispatch(incoming: Incoming, request: Request): Promise<void> {
     const { type } = request;
     switch (type) {
       case 'open_stream':
-        return this.#answer(incoming, type, this.#openStream(incoming, request.stream_id));
+        return this.#answer(incoming, type, this.#openStream(incoming, request.streamId));
       case 'close_stream':
-        return this.#closeStream(request.stream_id, incoming.client).then(() =>
+        return this.#closeStream(request.streamId, incoming.client).then(() =>
           this.#answer(incoming, type, ''),
         );
       case 'store_sql':
-        return this.#answer(incoming, type, this.#storeSql(request.sql_id, request.sql));
+        return this.#answer(incoming, type, this.#storeSql(request.id, request.sql));
       case 'close_sql':
-        this.#closeSql(request.sql_id);
+        this.#closeSql(request.id);
         return this.#answer(incoming, type, '');
       case 'open_cursor':
         return this.#openCursor(incoming, request);
       case 'fetch_cursor':
         return this.#fetchCursor(incoming, request);
       case 'close_cursor':
-        return this.#closeCursor(request.cursor_id).then(() => this.#answer(incoming, type, ''));
-      case 'execute':
-      case 'batch':
-      case 'sequence':
-      case 'describe':
-      case 'get_autocommit':
+        return this.#closeCursor(request.id).then(() => this.#answer(incoming, type, ''));
+      case 'run':
         return this.#run(incoming, request);
       default:
         return unreachable(type);
@@ -222,14 +290,14 @@ class SocketSession {
 
   #storeSql(id: number, text: string): Result {
     if (this.#storedTexts.has(id)) return this.#violation(`The SQL id ${id} is in use`);
-    if (!this.#reserve(text.length + storedTextOverheadBytes)) return tooMuchState;
+    if (!this.#reserve(storedBytesOf(text))) return tooMuchState;
     this.#storedTexts.set(id, text);
     return '';
   }
 
   #closeSql(id: number): void {
     const text = this.#storedTexts.get(id);
-    if (text !== undefined) this.#release(text.length + storedTextOverheadBytes);
+    if (text !== undefined) this.#release(storedBytesOf(text));
     this.#storedTexts.delete(id);
   }
 
@@ -244,16 +312,15 @@ class SocketSession {
     };
   }
 
-  async #run(incoming: Incoming, json: RequestOf<StreamRequest['type']> & { stream_id: number }) {
+  async #run(incoming: Incoming, { streamId, request }: RequestOf<'run'>) {
     const { id, client } = incoming;
-    const open = this.#streams.get(json.stream_id);
+    const open = this.#streams.get(streamId);
     if (open === undefined) return this.#answer(incoming, '', unknownStream);
     if (open.cursor !== undefined) return this.#answer(incoming, '', cursorOpen);
-    const request = refusalOr(() => requestFrom(json, this.#lookUpFor(incoming)));
-    if (request instanceof Failure) return this.#refuse(incoming, json.stream_id, request);
-    if (!this.#reserve(incoming.bytes)) return this.#refuse(incoming, json.stream_id, tooMuchState);
+    if (!this.#reserve(incoming.bytes)) return this.#refuse(incoming, streamId, tooMuchState);
     const answered = this.#enqueue(open, async (nextRequest) => {
-      const closesNext = dependsOnClose(request) && (await isFollowedByClose(nextRequest));
+      const closesNext =
+        (await client.inSlices(dependsOnClose(request))) && (await isFollowedByClose(nextRequest));
       const interpreter = new Interpreter(open.stream.servedBy(client), client);
       const envelope = {
         members: `"request_id":${id},`,
@@ -264,21 +331,17 @@ class SocketSession {
       await this.#socket.send(pieces, (length) => client.release(length));
     });
     await answered;
-    client.release();
+    client.end();
     this.#release(incoming.bytes);
   }
 
-  async #openCursor(incoming: Incoming, json: RequestOf<'open_cursor'>): Promise<void> {
-    const { stream_id: streamId, cursor_id: id } = json;
+  async #openCursor(incoming: Incoming, request: RequestOf<'open_cursor'>): Promise<void> {
+    const { streamId, id, steps, type } = request;
     const { client } = incoming;
     if (this.#cursors.has(id)) return void this.#violation(`The cursor id ${id} is in use`);
     const open = this.#streams.get(streamId);
     if (open === undefined) return this.#answer(incoming, '', unknownStream);
     if (open.cursor !== undefined) return this.#answer(incoming, '', cursorOpen);
-    const steps = refusalOr(() =>
-      stepsFrom(validated(batchBody, json).batch, this.#lookUpFor(incoming)),
-    );
-    if (steps instanceof Failure) return this.#refuse(incoming, streamId, steps);
     const bytes = incoming.bytes + socketMessageOverheadBytes;
     if (!this.#reserve(bytes)) return this.#refuse(incoming, streamId, tooMuchState);
     const source = new Interpreter(open.stream, client).runCursor(steps);
@@ -286,19 +349,22 @@ class SocketSession {
     this.#cursors.set(id, open);
     await this.#enqueue(open, () => {
       open.stream.servedBy(client);
-      return this.#answer(incoming, json.type, '');
+      return this.#answer(incoming, type, '');
     });
   }
 
   /** The batch runs only as far as its entries are fetched. */
-  #fetchCursor(incoming: Incoming, json: RequestOf<'fetch_cursor'>): Promise<void> {
-    const open = this.#cursors.get(json.cursor_id);
+  #fetchCursor(
+    incoming: Incoming,
+    { type, id, countMax }: RequestOf<'fetch_cursor'>,
+  ): Promise<void> {
+    const open = this.#cursors.get(id);
     if (open?.cursor === undefined) return this.#answer(incoming, '', unknownCursor);
     const { source, entries, client } = open.cursor;
     return this.#enqueue(open, async () => {
       let length = entries.reduce((sum, entry) => sum + entry.length, 0);
       let done = false;
-      while (!done && entries.length < json.max_count && length < responseSliceBytes) {
+      while (!done && entries.length < countMax && length < responseSliceBytes) {
         const next = await source.next();
         done = next.done === true;
         for (const entry of next.done === true ? [] : next.value) {
@@ -306,9 +372,10 @@ class SocketSession {
           length += entry.length;
         }
       }
-      const text = entries.splice(0, json.max_count).join(',');
-      await this.#answer(incoming, json.type, `,"entries":[${text}],"done":${done}`);
-      client.release(text.length);
+      const text = entries.splice(0, countMax).join(',');
+      await this.#answer(incoming, type, `,"entries":[${text}],"done":${done}`);
+      if (done) client.end();
+      else client.release(text.length);
     });
   }
 
@@ -320,7 +387,7 @@ class SocketSession {
     open.cursor = undefined;
     await this.#enqueue(open, async () => {
       await source.return(undefined);
-      client.release();
+      client.end();
       this.#release(bytes);
     });
   }
@@ -379,14 +446,14 @@ class SocketSession {
 }
 
 /** Returns what `parse` returns, or why it refused. */
-const refusalOr = <Parsed>(parse: () => Parsed): Parsed | Failure => {
+function* refusalOr<Parsed>(parse: Sliced<Parsed>): Sliced<Parsed | Failure> {
   try {
-    return parse();
+    return yield* parse;
   } catch (error) {
     if (error instanceof CodedError) return requestFailure(error);
     throw error;
   }
-};
+}
 
 const isFollowedByClose = async (nextRequest: Promise<boolean>): Promise<boolean> => {
   await withTimeout(nextRequest, closeWaitMs, false);

@@ -1,6 +1,8 @@
 // What a stream must know about SQL text: where its statements end, and which of them act on the
 // stream instead of the database. This only routes statements. The authorizer still checks each.
+
 import { parametersMax, statementsMax } from '#limits.ts';
+import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { isPragmaOn, pragmaRuleOf } from '#sql/pragmas.ts';
 import { classify } from '#sql/statement-class.ts';
 import { endsStatement } from '#sql/statement-text.ts';
@@ -24,15 +26,20 @@ export const noOperation: Sql = { kind: 'read', text: ';' };
 /** Tokens kept of one statement. A bulk INSERT has millions, which say nothing about its kind. */
 const tokensMax = 20_000;
 
+/** No keyword, and no name that changes the kind of a statement, is nearly this long. */
+const tokenLengthMax = 256;
+
 const commonVerb = /^\s*(?:(select)|insert|update|delete)\s/i;
 
 /** Splits a text into its statements. It stops after one more than `statementsMax`. */
-export const splitSql = (text: string): readonly Sql[] => {
+export function* splitSql(text: string): Sliced<readonly Sql[]> {
   const common = text.includes(';') ? null : commonVerb.exec(text);
   if (common !== null) return [{ kind: common[1] === undefined ? 'write' : 'read', text }];
   const statements: Sql[] = [];
   let tokens: Token[] = [];
+  const pace = new Pace();
   for (const token of tokensIn(text)) {
+    if (pace.isDue(itemsOfToken(token))) yield;
     // The last two tokens are needed to find the end of a trigger.
     if (tokens.length === tokensMax) tokens.splice(-3, 1);
     tokens.push(token);
@@ -43,7 +50,7 @@ export const splitSql = (text: string): readonly Sql[] => {
   }
   if (tokens.length > 0) statements.push(classifyStatement(text, tokens));
   return statements;
-};
+}
 
 /** Makes one write of several statements, which then share a log entry and a connection. */
 export const joinStatements = (parts: readonly Sql[]): Sql => ({
@@ -56,13 +63,19 @@ export const joinStatements = (parts: readonly Sql[]): Sql => ({
 export const firstKeyword = ({ text }: Sql): string => keywordOf(text, tokenFrom(text, 0));
 
 /** The names of the parameters, as sqlite3_bind_parameter_name() returns them. */
-export const parameterNames = ({ text, kind: statementKind }: Sql): readonly (string | null)[] => {
+export function* parameterNames({
+  text,
+  kind: statementKind,
+}: Sql): Sliced<readonly (string | null)[]> {
   if (statementKind !== 'read' && statementKind !== 'write') return [];
   // The authorizer refuses sparser numbering, which would only cost memory here.
   const numberMax = Math.min(text.length + 256, parametersMax);
   const names: (string | null)[] = [];
   const seen = new Set<string>();
-  for (const { kind, start, end } of tokensIn(text)) {
+  const pace = new Pace();
+  for (const token of tokensIn(text)) {
+    if (pace.isDue(itemsOfToken(token))) yield;
+    const { kind, start, end } = token;
     if (kind !== 'parameter' || names.length > parametersMax) continue;
     const name = text.slice(start, end);
     if (name === '?') names.push(null);
@@ -74,7 +87,10 @@ export const parameterNames = ({ text, kind: statementKind }: Sql): readonly (st
     seen.add(name);
   }
   return names;
-};
+}
+
+/** The work of finding a token, for a `Pace`. */
+export const itemsOfToken = ({ start, end }: Token): number => 1 + ((end - start) >> 6);
 
 /** The tokens of a text, one at a time. */
 export function* tokensIn(text: string): Generator<Token> {
@@ -90,7 +106,7 @@ const classifyStatement = (script: string, scriptTokens: readonly Token[]): Sql 
   const tokens = scriptTokens.map(({ kind, start, end }) => ({
     kind,
     start: start - offset,
-    end: end - offset,
+    end: Math.min(end, start + tokenLengthMax) - offset,
   }));
   const { access, verb, pragma, explained } = classify(text, tokens);
   if (pragma !== undefined && !explained && pragmaRuleOf(pragma.name)?.withArgument === 'request') {

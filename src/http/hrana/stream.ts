@@ -2,6 +2,7 @@
 // pragmas and at most one transaction. Between HTTP requests the leader keeps what a baton cannot
 // carry, under a random key that serves one user once. A stream that can read without the leader is
 // kept by the API server that serves its reads. See docs/guides/orms.md.
+
 import { randomUUID } from 'node:crypto';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { isDenial } from '#http/service/caller.ts';
@@ -10,6 +11,7 @@ import { unreachable } from '#invariant.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { Value } from '#protocol/command.ts';
 import { holderOf, newHeldId } from '#protocol/forward.ts';
+import { itemsOfText, mapSliced, Pace, type Sliced } from '#protocol/sliced.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
 import { type Baton, type IdleState, initialPragmas } from './batons.ts';
 import {
@@ -59,6 +61,12 @@ export interface TransactionStatus {
 }
 
 type TransactionLimits = Omit<TransactionStatus, 'state'>;
+
+/** The part of a read that one reply holds. */
+interface Chunk {
+  readonly outputs: readonly Output[];
+  readonly rest?: Extract<CallReply, { readonly kind: 'results' }>['rest'];
+}
 
 /** A step of a batch that has yet to run. */
 export interface PendingStep {
@@ -144,10 +152,10 @@ export class Stream {
         `The stream could not be resumed, so nothing of this request ran (${reply.message})`,
       );
     }
-    if (reply.json === '') return undefined;
-    const stream = new Stream(client, JSON.parse(reply.json) as SavedStream);
+    if (reply.json.length === 0) return undefined;
+    const stream = new Stream(client, JSON.parse(reply.json.toString()) as SavedStream);
     // A few bytes of baton can bring a megabyte of stored SQL into memory.
-    if (reply.json.length > smallStateLength && !client.reserve(reply.json.length)) {
+    if (reply.json.length > smallStateLength && !client.hold(reply.json.length)) {
       await stream.close();
       throw new CodedError('queue_full', 'Too many large streams are in use; open a new one');
     }
@@ -374,7 +382,7 @@ export class Stream {
       hasUserLevel: this.isAutocommit && reads,
     });
     if (reply.kind === 'refused') return this.#handleReadRefusal(reply);
-    const columns = JSON.parse(reply.json) as readonly unknown[] | string;
+    const columns = JSON.parse(reply.json.toString()) as readonly unknown[] | string;
     return typeof columns === 'string' ? sqlError(columns) : columns;
   }
 
@@ -403,9 +411,10 @@ export class Stream {
   }
 
   /** Returns the text to send, and records a pragma that is set inside a transaction. */
-  #translate(sql: Sql, isAlone: boolean): string {
+  *#translate(sql: Sql, isAlone: boolean): Sliced<string> {
     const total = this.#transaction?.totalBefore ?? this.#counters.total;
-    if (sql.kind !== 'setting') return withCounters(sql, { ...this.#counters, total }, isAlone);
+    if (sql.kind !== 'setting')
+      return yield* withCounters(sql, { ...this.#counters, total }, isAlone);
     const { name, isOn } = sql;
     if (isOn === undefined) return `SELECT ${Number(this.#pragmas.has(name))} AS ${name}`;
     // As in SQLite, this one does nothing inside a transaction.
@@ -414,14 +423,18 @@ export class Stream {
     return sql.text;
   }
 
-  #translateAll(statements: readonly BoundSql[]): SentStatement[] {
+  *#translateAll(statements: readonly BoundSql[]): Sliced<SentStatement[]> {
     // A batch can name one large stored text many times.
     const texts = new Map<Sql, string>();
-    return statements.map(({ sql, args }) => {
-      const text = texts.get(sql) ?? this.#translate(sql, statements.length === 1);
+    const sent: SentStatement[] = [];
+    const pace = new Pace();
+    for (const { sql, args } of statements) {
+      const text = texts.get(sql) ?? (yield* this.#translate(sql, statements.length === 1));
       if (sql.kind !== 'setting') texts.set(sql, text);
-      return { text, args };
-    });
+      sent.push({ text, args });
+      if (pace.isDue(1 + (text.length >> 2))) yield;
+    }
+    return sent;
   }
 
   /** Yields the results of reads in one snapshot, and fetches rows only as they are taken. */
@@ -429,25 +442,32 @@ export class Stream {
     statements: readonly BoundSql[],
     options: { readonly hasUserLevel: boolean },
   ): AsyncGenerator<Output> {
-    let reply = await this.#send('query', this.#translateAll(statements), options);
-    const rest = reply.kind === 'results' ? reply.rest : undefined;
+    const sent = await this.#client.inSlices(this.#translateAll(statements));
+    let chunk = await this.#chunkOf(this.#send('query', sent, options));
+    const { rest } = chunk;
     try {
-      while (reply.kind === 'results') {
-        if (reply.error !== '') return yield sqlError(reply.error);
-        let output: Output | undefined;
-        for (const decoded of decodeOutputs(reply.json)) {
-          output = this.#admit(decoded, false);
-          yield output;
-        }
-        // The rest belongs to the last result, which did not fit.
-        if (output instanceof Failure) return;
-        if (reply.rest === undefined) return;
-        reply = await reply.rest.next();
+      for (;;) {
+        for (const output of chunk.outputs) yield output;
+        // The rest belongs to the last result, which may not have fitted.
+        if (chunk.rest === undefined || chunk.outputs.at(-1) instanceof Failure) return;
+        chunk = await this.#chunkOf(chunk.rest.next());
       }
-      yield this.#handleReadRefusal(reply);
     } finally {
       rest?.close();
     }
+  }
+
+  /** Keeps the reply out of `#read`, which may stay suspended and must hold only what is charged. */
+  async #chunkOf(call: Promise<CallReply>): Promise<Chunk> {
+    const reply = await call;
+    if (reply.kind === 'refused') return { outputs: [this.#handleReadRefusal(reply)] };
+    const { json, error, rest } = reply;
+    if (error !== '') return { outputs: [sqlError(error)], rest };
+    return { outputs: await this.#client.inSlices(this.#admitAll(json, false)), rest };
+  }
+
+  *#admitAll(json: Buffer, isWrite: boolean): Sliced<Output[]> {
+    return yield* mapSliced(yield* decodeOutputs(json), (output) => this.#admit(output, isWrite));
   }
 
   async #runAtWriter(statement: BoundSql): Promise<Output> {
@@ -463,7 +483,7 @@ export class Stream {
     atomic: boolean,
   ): Promise<readonly Output[] | Failure> {
     const pragmas = this.#pragmaStatements();
-    const translated = pragmas.concat(this.#translateAll(statements));
+    const translated = pragmas.concat(await this.#client.inSlices(this.#translateAll(statements)));
     const reply = await this.#send('request', translated, { atomic });
     this.#endTransaction();
     if (reply.kind === 'refused')
@@ -474,10 +494,9 @@ export class Stream {
       return tooLarge;
     }
     if (reply.error === foreignKeyViolation.message) return foreignKeyViolation;
-    const results = decodeOutputs(reply.json)
-      .slice(pragmas.length)
-      .map((output) => this.#admit(output, true));
-    this.#updateCounters(statements, results);
+    const outputs = await this.#client.inSlices(this.#admitAll(reply.json, true));
+    const results = outputs.slice(pragmas.length);
+    await this.#client.inSlices(this.#updateCounters(statements, results));
     if (reply.error === '') return results;
     // A script that fails inside its transaction also leaves that unfinished.
     return results.find((result) => result instanceof Failure) ?? sqlError(reply.error);
@@ -486,14 +505,13 @@ export class Stream {
   async #runStep({ sql, args }: BoundSql): Promise<readonly Output[] | Failure> {
     // Until the transaction changes a row, its connection does not know the stream's changes().
     const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
-    const reply = await this.#send('transaction-run', [
-      { text: this.#translate(sql, isUnchanged && this.#counters.changes !== '0'), args },
-    ]);
+    const isAlone = isUnchanged && this.#counters.changes !== '0';
+    const client = this.#client;
+    const text = await client.inSlices(this.#translate(sql, isAlone));
+    const reply = await this.#send('transaction-run', [{ text, args }]);
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
-    const results = decodeOutputs(reply.json).map((output) =>
-      this.#admit(output, sql.kind === 'write'),
-    );
-    this.#updateCounters([{ sql, args }], results);
+    const results = await client.inSlices(this.#admitAll(reply.json, sql.kind === 'write'));
+    await client.inSlices(this.#updateCounters([{ sql, args }], results));
     if (reply.error !== '') {
       this.#endTransaction();
       this.#abortReason = rolledBack;
@@ -501,10 +519,12 @@ export class Stream {
     return results;
   }
 
-  #updateCounters(statements: readonly BoundSql[], results: readonly Output[]): void {
+  *#updateCounters(statements: readonly BoundSql[], results: readonly Output[]): Sliced<void> {
+    const pace = new Pace();
     for (const [at, { sql }] of statements.entries()) {
       const result = results[at];
       if (result !== undefined) this.#counters = countersAfter(this.#counters, sql, result);
+      if (pace.isDue()) yield;
     }
   }
 
@@ -535,8 +555,9 @@ export class Stream {
         isBusy ? new Failure('SQLITE_BUSY', 'database is locked') : failureOf(reply),
       );
     }
-    const { id, ...limits } = JSON.parse(reply.json) as { readonly id: string } & TransactionLimits;
+    const { id, ...limits } = JSON.parse(reply.json.toString()) as { readonly id: string } & TransactionLimits;
     this.#limits = limits;
+    const { id } = JSON.parse(reply.json.toString()) as { readonly id: string };
     this.#transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
     const pragmas = this.#pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyResult;
@@ -621,17 +642,18 @@ export class Stream {
     return this.#client.send({ kind, transactionId: this.#transaction?.id ?? '' });
   }
 
-  #send(
+  async #send(
     kind: SqlRequest['kind'],
     sent: readonly SentStatement[],
     { atomic = false, hasUserLevel = false } = {},
   ): Promise<CallReply> {
     const table = new TextTable();
-    const statements = sent.map(({ text, args }) => ({
-      text: table.indexOf(text),
-      positional: args,
-      named: [],
-    }));
+    const indexing = mapSliced(
+      sent,
+      ({ text, args }) => ({ text: table.indexOf(text), positional: args, named: [] }),
+      ({ text }) => itemsOfText(text),
+    );
+    const statements = await this.#client.inSlices(indexing);
     const request = {
       kind,
       texts: table.texts,

@@ -2,12 +2,11 @@
 // A schema is compiled when it is first used: all of them would add 0.3 s to a node's start.
 
 import { isUtf8 } from 'node:buffer';
-import { Ajv, type ErrorObject } from 'ajv';
+import { Ajv, type ErrorObject, type ValidateFunction } from 'ajv';
 import buildSerializer from 'fast-json-stringify';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import type { Static, TSchema } from 'typebox';
+import { type Static, type TSchema, type TUnsafe, Unsafe } from 'typebox';
 import { CodedError } from '#errors.ts';
-import { isTooDeep } from '#http/json-scan.ts';
 import {
   explainQueryMismatch,
   parametersFrom,
@@ -16,9 +15,12 @@ import {
   queryFormats,
   querySchema,
 } from '#http/query-parameters.ts';
+import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#http/sliced-json.ts';
+import { inSlices } from '#http/time-slices.ts';
 import { ajvOptions, explainMismatch } from '#json/schema.ts';
 import { checkStrictJson } from '#json/strict-json.ts';
 import { jsonDepthMax } from '#limits.ts';
+import type { Sliced } from '#protocol/sliced.ts';
 import { bodyOf } from './bodies.ts';
 
 const ajv = new Ajv({
@@ -45,8 +47,8 @@ export const registerSchemas = (app: FastifyInstance): void => {
   app.addHook('preValidation', (request, _reply, done) => {
     if (hasQuery(request))
       request.query = parseQuery(request.url.slice(request.state.path.length + 1));
-    if (request.state.takesJson) request.body = parseJsonBody(request);
-    done();
+    if (request.state.takesJson) replaceBody(request).then(() => done(), done);
+    else done();
   });
   app.addHook('preHandler', (request, _reply, done) => {
     if (hasQuery(request)) request.state.parameters = parametersFrom(request.query as Query);
@@ -54,20 +56,57 @@ export const registerSchemas = (app: FastifyInstance): void => {
   });
 };
 
+const replaceBody = async (request: FastifyRequest): Promise<void> => {
+  request.body = await inSlices(request.state.user, parseJsonBody(request));
+};
+
 const hasQuery = ({ url, state }: FastifyRequest): boolean => url.length > state.path.length;
 
+const deferredLists = new WeakSet<object>();
+
+/**
+ * Marks a list that may be too long to validate at once. Its items stay in the OpenAPI document,
+ * but whoever reads the list must pass each one to {@link validated}.
+ */
+export const deferredList = <Item extends TSchema>(
+  item: Item,
+  maxItems: number,
+): TUnsafe<unknown[]> => {
+  const list = Unsafe<unknown[]>({ type: 'array', items: item, maxItems });
+  deferredLists.add(list);
+  return list;
+};
+
+const validators = new WeakMap<object, ValidateFunction>();
+
+const compile = (schema: object): ValidateFunction => {
+  const shallow = JSON.stringify(schema, (_key, value: object) =>
+    deferredLists.has(value) ? { ...value, items: undefined } : value,
+  );
+  const validate = ajv.compile(shallow === JSON.stringify(schema) ? schema : JSON.parse(shallow));
+  validators.set(schema, validate);
+  return validate;
+};
+
 const firstMismatch = (schema: object, data: unknown): ErrorObject | undefined => {
-  const validate = ajv.compile(schema);
+  const validate = validators.get(schema) ?? compile(schema);
   return validate(data) ? undefined : validate.errors?.[0];
 };
 
-/** Validates what did not come as a request's body. @throws CodedError `bad_request` */
+/**
+ * Validates a message, or an item of a {@link deferredList}.
+ *
+ * @param path the JSON pointer of `data`, for the error
+ * @throws CodedError `bad_request`
+ */
 export const validated = <Schema extends TSchema>(
   schema: Schema,
   data: unknown,
+  path = '',
 ): Static<Schema> => {
   const error = firstMismatch(schema, data);
-  if (error !== undefined) throw mismatchError(error, 'body');
+  if (error !== undefined)
+    throw mismatchError({ ...error, instancePath: path + error.instancePath }, 'body');
   return data as Static<Schema>;
 };
 
@@ -84,19 +123,20 @@ const invalidBody = (reason: string): CodedError =>
   new CodedError('bad_request', `invalid JSON: ${reason}`);
 
 /** No body counts as an empty object. @throws CodedError `bad_request` */
-export const parseJsonBody = (request: FastifyRequest, body = bodyOf(request)): unknown => {
+export function* parseJsonBody(request: FastifyRequest, body = bodyOf(request)): Sliced<unknown> {
   if (body.length === 0) return {};
   if (!isUtf8(body)) throw invalidBody('the body must be UTF-8');
-  if (isTooDeep(body, jsonDepthMax)) throw invalidBody(`nested deeper than ${jsonDepthMax}`);
   const text = body.toString();
   // Parsers disagree on which duplicate key wins. The check is too slow for libSQL's statements.
   if (request.state.config.hrana !== true) {
+    if (body.length > jsonPieceLength)
+      throw invalidBody(`this body may have at most ${jsonPieceLength} bytes`);
     const syntax = checkStrictJson(text, jsonDepthMax);
     if (syntax.kind === 'fault') throw invalidBody(syntax.reason);
   }
   try {
-    return JSON.parse(text);
-  } catch {
-    throw invalidBody('the body must be JSON');
+    return yield* parseJsonSliced(text);
+  } catch (error) {
+    throw invalidBody(error instanceof JsonLimitError ? error.message : 'the body must be JSON');
   }
-};
+}

@@ -1,8 +1,11 @@
 // Interprets the reply to a batch of queued writes and decides whether to retry it.
+
 import type { Applied, ErrorCode } from '#errors.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
 import type { DataResult } from '#http/service/data-request.ts';
+import { parseJsonSliced } from '#http/sliced-json.ts';
+import type { Sliced } from '#protocol/sliced.ts';
 import type { QueueFault } from './queued-write.ts';
 
 /** How a batch ended. */
@@ -63,11 +66,11 @@ const resultTooLargePattern = /^result too large: /;
 const nothingAppliedPattern = /; nothing (?:of the request )?was applied$/;
 
 /** Interprets a result. In a transaction, any failure means that nothing was applied. */
-export const batchOutcomeFrom = (
+export function* batchOutcomeFrom(
   { json, error, raftIndex }: DataResult,
   transaction: boolean,
-): BatchOutcome => {
-  const faults = parseStatementErrors(json);
+): Sliced<BatchOutcome> {
+  const faults = yield* parseStatementErrors(json);
   const firstError = [...faults.values()].find((fault) => !resultTooLargePattern.test(fault));
   if (error !== '') {
     // A batch without a log entry had no effect. Outside a transaction it may be partly applied.
@@ -80,7 +83,7 @@ export const batchOutcomeFrom = (
     return { ...failedOutcome('statement_failed', firstError, 'no'), rolledBack: true };
   }
   return { kind: 'written', faults };
-};
+}
 
 /** Interprets an error of the data service. */
 export const batchOutcomeFromError = (error: unknown): BatchOutcome => {
@@ -103,11 +106,11 @@ const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
 const errorKey = Buffer.from('"error":');
 
 /** Parses the results only if they may contain an error, since they are not otherwise used. */
-const parseStatementErrors = (json: Uint8Array): ReadonlyMap<number, string> => {
+function* parseStatementErrors(json: Uint8Array): Sliced<ReadonlyMap<number, string>> {
   const faults = new Map<number, string>();
   const bytes = Buffer.from(json.buffer, json.byteOffset, json.byteLength);
   if (!bytes.includes(errorKey)) return faults;
-  const results = tryParseJson(`[${bytes.toString('utf8')}]`);
+  const results = yield* tryParseJson(`[${bytes.toString('utf8')}]`);
   if (!Array.isArray(results)) return faults;
   for (const [at, result] of results.entries()) {
     if (!isObject(result)) continue;
@@ -115,15 +118,15 @@ const parseStatementErrors = (json: Uint8Array): ReadonlyMap<number, string> => 
     if (typeof error === 'string') faults.set(at, error);
   }
   return faults;
-};
+}
 
-const tryParseJson = (text: string): unknown => {
+function* tryParseJson(text: string): Sliced<unknown> {
   try {
-    return JSON.parse(text);
+    return yield* parseJsonSliced(text, { containersMax: Infinity });
   } catch {
     return undefined;
   }
-};
+}
 
 /**
  * The retry state of one batch. All attempts share an idempotency key, so at most one is applied

@@ -14,6 +14,7 @@ import {
   queueWaitersMax,
 } from '#http/limits.ts';
 import type { DataService } from '#http/service/data-service.ts';
+import { inSlices } from '#http/time-slices.ts';
 import { withTimeout } from '#io/timers.ts';
 import {
   type BatchOutcome,
@@ -219,9 +220,13 @@ export class WriteQueue {
     const retries = new BatchRetryState();
     for (;;) {
       const sentMs = nowMs();
+      const caller = callerOfBatch(batch);
       const attempt = await data
-        .run(callerOfBatch(batch), retries.needsProbe ? createProbeRequest(request) : request)
-        .then((result) => batchOutcomeFrom(result, transaction), batchOutcomeFromError);
+        .run(caller, retries.needsProbe ? createProbeRequest(request) : request)
+        .then(
+          (result) => inSlices(caller.user, batchOutcomeFrom(result, transaction)),
+          batchOutcomeFromError,
+        );
       if (this.#isGraceExpired) return retries.finalOutcome(attempt);
       const outcome = retries.record(attempt, sentMs, nowMs());
       if (outcome !== undefined) return outcome;
@@ -258,8 +263,9 @@ const faultBetween = (
   from: number,
   to: number,
 ): QueueFault | undefined => {
-  const faultsInRange = [...faults].filter(([at]) => at >= from && at < to);
-  const message = faultsInRange[0]?.[1];
+  const inRange = Array.from({ length: to - from }, (_, offset) => faults.get(from + offset));
+  const faultsInRange = inRange.filter((fault) => fault !== undefined);
+  const [message] = faultsInRange;
   if (message === undefined) return undefined;
   // A failed text may have left rows, through its earlier statements or through OR FAIL.
   return {

@@ -1,4 +1,5 @@
 // /db/execute, /db/query and /db/request run SQL. /db/sql only checks it.
+
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
@@ -15,8 +16,10 @@ import {
 import { type BodyFault, type Statements, statementsFromText } from '#http/parse-request.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema, readParameters, resultParameters } from '#http/query-parameters.ts';
+import { inSlices } from '#http/time-slices.ts';
 import { closedObject } from '#json/shapes.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
+import { itemsOfText, mapSliced } from '#protocol/sliced.ts';
 import {
   parseBody,
   parseJsonBody,
@@ -70,8 +73,8 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
     },
     handler: async (request, reply) =>
       request.state.parameters.queue
-        ? queueStatements(reply, parseBody(request))
-        : runStatements(reply, 'execute', parseBody(request)),
+        ? queueStatements(reply, await parseBody(request))
+        : runStatements(reply, 'execute', await parseBody(request)),
   });
 
   app.route({
@@ -92,7 +95,7 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
     },
     handler: async (request, reply) => {
       const { q = '' } = request.state.parameters;
-      const parsed = request.method === 'GET' ? statementsFromText(q) : parseBody(request);
+      const parsed = request.method === 'GET' ? statementsFromText(q) : await parseBody(request);
       return runStatements(reply, 'query', parsed);
     },
   });
@@ -118,7 +121,8 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
       headers: idempotencyHeader,
       response: { 200: results, 301: redirected },
     },
-    handler: async (request, reply) => runStatements(reply, 'request', parseJsonBody(request)),
+    handler: async (request, reply) =>
+      runStatements(reply, 'request', await parseJsonBody(request)),
   });
 
   app.route({
@@ -147,16 +151,21 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
 
 /** rqlite shows its rewriting of statements here. Stockade reports them unchanged. */
 const checkStatements = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
-  const { texts, statements } = requireValid(statementsToCheck(request));
+  const { texts, statements } = requireValid(await statementsToCheck(request));
   const results = await request.server.services.data.check(callerOf(request), {
     texts,
     statements,
   });
-  const entries = statements.map(({ text }) => renderCheckResult(texts[text] ?? '', results[text]));
+  const rendering = mapSliced(
+    statements,
+    ({ text }) => renderCheckResult(texts[text] ?? '', results[text]),
+    ({ text }) => itemsOfText(texts[text] ?? ''),
+  );
+  const entries = await inSlices(request.state.user, rendering);
   return sendResults(reply, { json: Buffer.from(entries.join(',')), error: '', raftIndex: 0 });
 };
 
-const statementsToCheck = (request: FastifyRequest): Statements | BodyFault => {
+const statementsToCheck = async (request: FastifyRequest): Promise<Statements | BodyFault> => {
   if (request.method !== 'GET') return parseJsonBody(request);
   const { q } = request.state.parameters;
   return q === undefined ? { fault: 'query not specified' } : statementsFromText(q);

@@ -29,24 +29,30 @@ import {
   Redirect,
   type SqlRequest,
 } from '#http/service/data-request.ts';
+import { inSlices } from '#http/time-slices.ts';
 import { withTimeout } from '#io/timers.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { elapsedSeconds, redirectTo, sendJson, setServedBy, waitForLeader } from './replies.ts';
 
 const emptyRequest: Statements = { texts: [], statements: [] };
 
-export const parseJsonBody = (request: FastifyRequest): Statements | BodyFault =>
-  statementsFromJson(bodyOf(request), request.server.services.bodies.bytesMax);
+type Parsed = Statements | BodyFault;
+
+export const parseJsonBody = (request: FastifyRequest): Parsed | Promise<Parsed> =>
+  inSlices(
+    request.state.user,
+    statementsFromJson(bodyOf(request), request.server.services.bodies.bytesMax),
+  );
 
 /** Parses a text/plain body as one SQL text, and any other body as JSON. */
-export const parseBody = (request: FastifyRequest): Statements | BodyFault => {
+export const parseBody = (request: FastifyRequest): Parsed | Promise<Parsed> => {
   const body = bodyOf(request);
   const isText = /^text\/plain/i.test(request.headers['content-type'] ?? '');
   return isText ? statementsFromTextBody(body) : parseJsonBody(request);
 };
 
 /** @throws CodedError `bad_request` */
-export const requireValid = (parsed: Statements | BodyFault): Statements => {
+export const requireValid = (parsed: Parsed): Statements => {
   if ('fault' in parsed) throw new CodedError('bad_request', parsed.fault);
   return parsed;
 };
@@ -55,7 +61,7 @@ export const requireValid = (parsed: Statements | BodyFault): Statements => {
 export const runStatements = (
   reply: FastifyReply,
   kind: SqlRequest['kind'],
-  parsed: Statements | BodyFault,
+  parsed: Parsed,
   transactionId?: string,
 ): Promise<FastifyReply> => {
   const { texts, statements } = requireValid(parsed);
@@ -218,7 +224,7 @@ const sendError = (reply: FastifyReply, error: ErrorResponse): FastifyReply => {
 /** Queues a write. Responds at once, or with `?wait` when the write is done. */
 export const queueStatements = async (
   reply: FastifyReply,
-  parsed: Statements | BodyFault,
+  parsed: Parsed,
 ): Promise<FastifyReply> => {
   const { request } = reply;
   const { wait, noLeader, timeoutMs, transaction } = request.state.parameters;

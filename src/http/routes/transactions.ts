@@ -84,7 +84,7 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
     handler: async (request, reply) => {
       const id = requireTransactionId(request.params.id);
       const kind = holderOf(id) === undefined ? 'transaction-run' : 'query';
-      return runStatements(reply, kind, parseJsonBody(request), id);
+      return runStatements(reply, kind, await parseJsonBody(request), id);
     },
   });
 

@@ -8,6 +8,7 @@ import type { BackendAuthorizations, NodeView } from '#http/backend.ts';
 import {
   authorizationCacheCharactersMax,
   authorizationCacheEntriesMax,
+  authorizationCacheRequestTextsMax,
   authorizationCacheTextCharactersMax,
 } from '#http/limits.ts';
 import type { AuthorizationOptions, AuthorizationResult } from '#protocol/authorization.ts';
@@ -61,6 +62,7 @@ export class UserResults {
     texts: readonly string[],
     options: AuthorizationOptions,
   ): readonly AuthorizationResult[] | undefined {
+    if (texts.length > authorizationCacheRequestTextsMax) return undefined;
     const results = texts.map((text) => this.#results.get(this.#keyOf(options, text)));
     return results.every((result) => result !== undefined) ? results : undefined;
   }
@@ -76,6 +78,7 @@ export class UserResults {
       this.indexLiterals = new Set(indexLiterals);
       this.#onLiterals();
     }
+    if (texts.length > authorizationCacheRequestTextsMax) return;
     for (const [at, result] of authorizations.entries()) {
       if (dependsOnOrder(result)) return;
       const key = this.#keyOf(options, texts[at] ?? '');

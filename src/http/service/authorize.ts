@@ -5,6 +5,8 @@
 // A reader's result cannot make a request a write: the kind of the request decides that, and which
 // permissions it needs.
 
+import { inSlices } from '#http/time-slices.ts';
+import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
@@ -120,7 +122,8 @@ export class RequestAuthorizer {
     while (!skipsCache(options)) {
       const own = this.#resultsOf(running);
       const { indexLiterals } = own;
-      const sql = withParameters(running.request, indexLiterals, doubleQuotedStrings);
+      const rewriting = withParameters(running.request, indexLiterals, doubleQuotedStrings);
+      const sql = await inSlices(running.caller.user, rewriting);
       if (sql === undefined) break;
       const analysis = await this.#analyze(running, sql, options);
       // Errors and refusals must be those of the text that was sent.
@@ -208,18 +211,20 @@ const hasValues = ({ positional, named }: Statement): boolean =>
   positional.length + named.length > 0;
 
 /** The request with parameters in place of literals; undefined if it should run as it is. */
-const withParameters = (
+function* withParameters(
   request: Sql,
   indexLiterals: ReadonlySet<string>,
   doubleQuotedStrings: boolean,
-): Sql | undefined => {
+): Sliced<Sql | undefined> {
   if (request.statements.some(hasValues)) return undefined;
   const originalTexts = request.statements.map(({ text }) => request.texts[text] ?? '');
   if (originalTexts.reduce((sum, text) => sum + text.length, 0) > parameterizedCharactersMax)
     return undefined;
   const table = new TextTable();
   const statements: Statement[] = [];
+  const pace = new Pace();
   for (const original of originalTexts) {
+    if (pace.isDue(1 + (original.length >> 1))) yield;
     const { text = original, values = [] } =
       parameterize(original, indexLiterals, doubleQuotedStrings) ?? {};
     // The literals of an index that the request creates are not known yet.
@@ -228,7 +233,7 @@ const withParameters = (
   }
   if (!statements.some(hasValues)) return undefined;
   return { texts: table.texts, statements };
-};
+}
 
 const isInOrder = ({ texts, statements }: Sql): boolean =>
   statements.length === texts.length && statements.every(({ text }, at) => text === at);

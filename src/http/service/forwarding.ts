@@ -9,9 +9,11 @@ import type { Auth } from '#auth/auth.ts';
 import { CodedError, isErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
+import { inSlices } from '#http/time-slices.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { payloadBytesMax, resultIdleMs } from '#limits.ts';
 import {
+  decodeForwardHeader,
   decodeForwardRequest,
   encodeForwardReply,
   type ForwardRequest,
@@ -20,6 +22,7 @@ import {
   type Level,
   newHeldId,
 } from '#protocol/forward.ts';
+import { protoPieceBytes } from '#protocol/protobuf.ts';
 import type { Caller } from './caller.ts';
 import {
   accepted,
@@ -143,7 +146,9 @@ export class ForwardedRequests {
     const startedMs = nowMs();
     let requestId = '';
     try {
-      const message = decodeForwardRequest(bytes);
+      const decoded = inSlices(senderOf(bytes), decodeForwardRequest(bytes));
+      // A short request is admitted at once, so that a cancellation right behind it finds it.
+      const message = decoded instanceof Promise ? await decoded : decoded;
       requestId = message.requestId;
       const request = requestOf(message);
       const { json, error, raftIndex, warning, rest } = await (request === undefined
@@ -206,5 +211,9 @@ export class ForwardedRequests {
     return emptyResult();
   }
 }
+
+/** A short request is decoded at once, and takes no turn of its user. */
+const senderOf = (request: Uint8Array): string =>
+  request.length > protoPieceBytes ? (decodeForwardHeader(request)?.user ?? '') : '';
 
 const tooLargeMessage = `A row, or the result of a write, of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;

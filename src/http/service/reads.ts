@@ -112,23 +112,24 @@ export class Reads {
     return { id, schemaIndex };
   }
 
-  #start(
+  async #start(
     running: RunningRequest,
     sql: Parameters<typeof commandOf>[1],
     snapshot?: string,
   ): ReturnType<Backend['read']> {
     const { request, options, caller } = running;
+    const transaction = 'transaction' in request && request.transaction;
+    const command = await commandOf(caller, sql, { transaction });
     const deadlineMs = this.#deadlineMs(running);
     if (this.#backend.view.quarantined)
       throw new CodedError('replica_differs', replicaDiffersMessage);
-    const transaction = 'transaction' in request && request.transaction;
     const read = {
       user: caller.user,
       rights: running.checkAccess().rights,
       requestId: caller.requestId,
       mayBeStale: options.level === 'none' && options.freshnessMs === 0,
       texts: sql.texts,
-      command: commandOf(caller, sql, { transaction }),
+      command,
       render: options.render,
       rowsMax: this.#limits.rowsMax,
       bytesMax: this.#limits.bytesMax,

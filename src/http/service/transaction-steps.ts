@@ -74,7 +74,7 @@ const unlessRefusal = (error: unknown): undefined => {
   if (code !== 'statement_refused' && code !== 'permission_denied') throw error;
 };
 
-const run = (
+const run = async (
   backend: Backend,
   running: RunningSql,
   sql: AuthorizedSql,
@@ -87,7 +87,7 @@ const run = (
     revision,
     foreignKeys: request.foreignKeys,
     // In Hrana a failed statement undoes only what it would undo in SQLite.
-    command: commandOf(caller, sql, { transaction: !isHrana(options) }),
+    command: await commandOf(caller, sql, { transaction: !isHrana(options) }),
     render: options.render,
     ...timeoutsOf(running, sql, running.checkAccess()),
   });

@@ -5,9 +5,10 @@ import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
+import { inSlices } from '#http/time-slices.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import type { Idempotency } from '#protocol/command.ts';
-import { encodeCommand } from '#protocol/command-codec.ts';
+import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -33,7 +34,8 @@ export const write = async (
   sql: AuthorizedSql,
 ): Promise<DataResult> => {
   const { request, caller } = running;
-  const command = commandOf(caller, sql, request, idempotencyOf(running));
+  const idempotency = await idempotencyOf(running);
+  const command = await commandOf(caller, sql, request, idempotency);
   const { long, userTimeoutMs, dbTimeoutMs } = timeoutsOf(running, sql, running.enter('proposed'));
   const reply = await backend.propose({
     command,
@@ -100,18 +102,21 @@ export const commandOf = (
   sql: Pick<AuthorizedSql, 'texts' | 'statements' | 'schemaIndex' | 'access'>,
   { transaction = false, foreignKeys }: Pick<SqlRequest, 'transaction' | 'foreignKeys'>,
   idempotency?: Idempotency,
-): Buffer =>
-  encodeCommand({
-    texts: sql.texts,
-    statements: sql.statements,
-    schemaIndex: sql.schemaIndex,
-    changesSchema: sql.access === 'schema',
+): Buffer | Promise<Buffer> =>
+  inSlices(
     user,
-    requestId,
-    transaction,
-    foreignKeys,
-    idempotency,
-  });
+    encodeCommandSliced({
+      texts: sql.texts,
+      statements: sql.statements,
+      schemaIndex: sql.schemaIndex,
+      changesSchema: sql.access === 'schema',
+      user,
+      requestId,
+      transaction,
+      foreignKeys,
+      idempotency,
+    }),
+  );
 
 /** The inputs for choosing the time limit of a write. */
 export const timeoutsOf = (
@@ -157,11 +162,15 @@ const resultLost = (message: string): CodedError =>
  *
  * @throws CodedError `bad_request` as `encodeCommand` does
  */
-const idempotencyOf = ({ request, options }: RunningSql): Idempotency | undefined => {
+const idempotencyOf = async ({
+  request,
+  options,
+  caller,
+}: RunningSql): Promise<Idempotency | undefined> => {
   const { idempotencyKey: key, kind, texts, statements, transaction = false } = request;
   if (key === undefined) return undefined;
   const render = options.render & ~renderBits.timings;
-  const command = encodeCommand({
+  const encoding = encodeCommandSliced({
     texts,
     statements,
     transaction,
@@ -170,6 +179,7 @@ const idempotencyOf = ({ request, options }: RunningSql): Idempotency | undefine
     user: '',
     requestId: '',
   });
+  const command = await inSlices(caller.user, encoding);
   const digest = createHash('sha256').update(`${kind} ${render} `).update(command).digest();
   return { key, digest, render };
 };

@@ -4,6 +4,7 @@ import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
 import { type Applied, CodedError } from '#errors.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
+import { inSlices } from '#http/time-slices.ts';
 import { singleFlight } from '#io/single-flight.ts';
 import { withTimeout } from '#io/timers.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
@@ -194,7 +195,7 @@ export class ApiServerBackend implements Backend {
 
   forward: Backend['forward'] = async (request) => {
     const { timeoutMs } = request;
-    const encoded = encodeForwardRequest(request);
+    const encoded = await inSlices(request.user, encodeForwardRequest(request));
     if (encoded.length > payloadBytesMax) return tooLarge;
     const holder = holderOf(request.transactionId);
     const call = this.#node.forward({

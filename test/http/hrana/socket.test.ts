@@ -327,6 +327,40 @@ test("WS-06 unfinished messages and stored texts are bounded per user, and don't
   assert.equal(await store(await logIn(bob), 0), 'ok');
 });
 
+test('DOS-13 an idle cursor is charged for its rows, also after they were dropped or sent', async (context) => {
+  const { logIn, db } = await open(context);
+  const sql = 'SELECT hex(zeroblob(5000000))';
+  for (const [wantsRows, count] of [
+    [false, 1],
+    [true, 2],
+  ] as const) {
+    const client = await logIn(bob);
+    const batch = { steps: [{ stmt: { sql, want_rows: wantsRows } }] };
+    const firstEntryOf = async (id: number) => {
+      const cursor = (type: string) => ({ type, cursor_id: id, max_count: count, batch });
+      const results = await client.send(
+        id,
+        openStream,
+        cursor('open_cursor'),
+        cursor('fetch_cursor'),
+      );
+      return results.at(-1)?.response?.entries?.[0]?.type;
+    };
+    const entries = [await firstEntryOf(1), await firstEntryOf(2), await firstEntryOf(3)];
+    assert.deepEqual(entries, ['step_begin', 'step_begin', 'step_error']);
+    assert.equal(await codes(db.send(0, execute(sql, { want_rows: false }))), 'ok');
+    await client.send(1, closeStream);
+    assert.equal(await firstEntryOf(4), 'step_begin');
+    for (const id of [2, 3, 4]) await client.send(id, closeStream);
+  }
+});
+
+test('a short message does not overtake a long one that is parsed in slices', async (context) => {
+  const { db } = await open(context);
+  const long = execute(insert(1), { unknown: Array(500_000).fill(0) });
+  assert.equal(await lastValue(db.send(0, long, ids)), '1');
+});
+
 test('WS-07 a client that floods and never reads is no longer read, and is then closed', async (context) => {
   const { logIn, db, skippedMs, lastSocket } = await open(context);
   const flooder = await logIn(bob);

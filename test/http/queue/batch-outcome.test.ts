@@ -1,9 +1,11 @@
 // Interpreting the replies to a queued batch, and deciding on retries.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type BatchOutcome, BatchRetryState, batchOutcomeFrom } from '#http/queue/batch-outcome.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
 import { resultOf } from '#http/service/data-request.ts';
+import { atOnce } from '#protocol/sliced.ts';
 
 const failed = (code: QueueFault['code'], applied: QueueFault['applied'] = 'no'): BatchOutcome => ({
   kind: 'failed',
@@ -35,7 +37,7 @@ test('a batch in doubt is not retried after its key may have expired', () => {
 
 test('a partly applied entry is not reported as unapplied', () => {
   const appliedOf = (error: string, index: number, transaction = false): string | false => {
-    const outcome = batchOutcomeFrom(resultOf(Buffer.alloc(0), index, error), transaction);
+    const outcome = atOnce(batchOutcomeFrom(resultOf(Buffer.alloc(0), index, error), transaction));
     return outcome.kind === 'failed' && outcome.fault.applied;
   };
   assert.equal(appliedOf('2 GiB; those before it were run, none after it', 7), 'unknown');

@@ -1,4 +1,5 @@
 // Nodes of different releases exchange these messages, so their layout is fixed.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type DataRequest, defaultOptions } from '#http/service/data-request.ts';
@@ -6,6 +7,7 @@ import { messageOf, requestOf } from '#http/service/forwarded-request.ts';
 import { RunningRequest } from '#http/service/running-requests.ts';
 import { decodeForwardRequest, encodeForwardRequest, isReadOnly } from '#protocol/forward.ts';
 import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import { testCaller } from './support.ts';
 
 test("a stream's state and a load's step travel as the parameters of an empty statement", () => {
@@ -24,7 +26,7 @@ test("a stream's state and a load's step travel as the parameters of an empty st
     assert.deepEqual(message.texts, ['']);
     assert.deepEqual(message.statements, [{ text: 0, positional, named: [] }]);
     assert.equal(message.transactionId, transactionId);
-    const received = requestOf(decodeForwardRequest(encodeForwardRequest(message)));
+    const received = requestOf(atOnce(decodeForwardRequest(atOnce(encodeForwardRequest(message)))));
     assert.partialDeepStrictEqual(received, request);
   }
 });

@@ -1,0 +1,75 @@
+// JSON that is parsed in pieces must mean what it means to JSON.parse.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { statementsFromJson } from '#http/parse-request.ts';
+import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#http/sliced-json.ts';
+import { atOnce } from '#protocol/sliced.ts';
+import { fc } from '#test/seeded-fast-check.ts';
+
+const parse = (text: string): unknown => atOnce(parseJsonSliced(text));
+
+const assertSameAsNative = (text: string): void => {
+  let expected: unknown;
+  try {
+    expected = JSON.parse(text);
+  } catch {
+    assert.throws(() => parse(text), SyntaxError);
+    return;
+  }
+  const actual = parse(text);
+  assert.deepEqual(actual, expected);
+  assert.equal(JSON.stringify(actual), JSON.stringify(expected));
+};
+
+/** `~` makes the value around it long, inside or outside a string. */
+const padded = (text: string): string => text.replaceAll('~', ' '.repeat(jsonPieceLength));
+
+test('valid JSON has the same value wherever it is cut', () => {
+  const key = fc.constantFrom('"a"', '"1"', '"__proto__"', '"~"', '"\\",:"');
+  const scalar = fc.constantFrom('1', 'null', '"~]"', '"\\\\"', '~2.5', 'true~', '[~]', '{~}');
+  const { value } = fc.letrec<{ value: string }>((tie) => ({
+    value: fc.oneof(
+      { maxDepth: 3 },
+      scalar,
+      fc.array(tie('value'), { maxLength: 4 }).map((items) => `[${items.join()}]`),
+      fc
+        .array(fc.tuple(key, tie('value')), { maxLength: 4 })
+        .map((members) => `{${members.map((member) => member.join(':')).join()}}`),
+    ),
+  }));
+  fc.assert(
+    fc.property(value, (text) => assertSameAsNative(padded(text))),
+    { numRuns: 300 },
+  );
+});
+
+test('invalid JSON stays invalid wherever it is cut', () => {
+  const handPicked =
+    '~ [1~,] [~,1] [[~],] [,[~]] [[~][~]] [1[~]] [[~]1] {[~]:1} {"a"[~]} [~} "~ 1~,2';
+  for (const text of handPicked.split(' ')) assertSameAsNative(padded(text));
+  const part = fc.constantFrom(...'[ ] { } , , : 1 "a" "a": ~ "~" [~] " \\'.split(' '));
+  fc.assert(
+    fc.property(fc.array(part, { maxLength: 6 }), (parts) => {
+      for (const text of [`[${parts.join('')}]`, `{"a":${parts.join('')}}`])
+        assertSameAsNative(padded(text));
+    }),
+    { numRuns: 2000 },
+  );
+});
+
+test('DOS-12 a body of tiny objects is refused before it takes much memory', () => {
+  assert.throws(() => parse(`[${'{},'.repeat(400_000)}{}]`), JsonLimitError);
+});
+
+test('a long body keeps its exact numbers, and a repeated key is still refused', () => {
+  const statements = Array.from({ length: 3000 }, (_, at) => `["?",${2n ** 60n + BigInt(at)},1.0]`);
+  const parsed = atOnce(statementsFromJson(Buffer.from(`[${statements.join()}]`)));
+  assert.deepEqual(
+    'statements' in parsed && parsed.statements.map(({ positional }) => positional),
+    statements.map((_, at) => [2n ** 60n + BigInt(at), 1]),
+  );
+  const keysOf = (second: string) =>
+    atOnce(statementsFromJson(Buffer.from(padded(`[["?",{"a":"~","${second}":1}]]`))));
+  assert.ok('statements' in keysOf('b'));
+  assert.deepEqual(keysOf('a'), { fault: 'invalid JSON body: a key is given twice' });
+});

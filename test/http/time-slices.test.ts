@@ -1,0 +1,26 @@
+// Long work shares the event loop, with other work and among users.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { inSlices } from '#http/time-slices.ts';
+import { mapSliced, type Sliced } from '#protocol/sliced.ts';
+
+test('small work is done at once', () => {
+  assert.deepEqual(inSlices('ada', mapSliced([1, 2], String)), ['1', '2']);
+});
+
+test("DOS-12 endless work delays only its own user's long work", async () => {
+  let isStopped = false;
+  function* endless(): Sliced<void> {
+    while (!isStopped) yield;
+    throw new Error('stopped');
+  }
+  const long = () => mapSliced(Array<number>(5000).fill(1), String);
+  const first = Promise.resolve(inSlices('mallory', endless()));
+  const second = Promise.resolve(inSlices('mallory', long()));
+  assert.equal((await inSlices('ada', long())).length, 5000);
+  assert.equal(await Promise.race([second, nextTurn('waiting')]), 'waiting');
+  isStopped = true;
+  await assert.rejects(first, /stopped/);
+  assert.equal((await second).length, 5000);
+});

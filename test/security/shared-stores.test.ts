@@ -1,9 +1,11 @@
 // What some users put into a bounded store of the API server takes nothing away from the others.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MemoryBudget } from '#http/memory-budget.ts';
 import { defaultOptions } from '#http/service/data-request.ts';
 import { encodeForwardRequest } from '#protocol/forward.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import { refused } from '#protocol/write-request.ts';
 import { queueDefaults } from '#test/config/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
@@ -58,21 +60,23 @@ test('BIG-11 other requests run between steps that need no I/O', async (context)
 test('BIG-11 the service bounds the SQL of one request and of all, however few bytes brought it', async (context) => {
   const { apiServer, backend, send } = await openTestApiServer(context);
   const serve = async (uses: number): Promise<string> => {
-    const request = encodeForwardRequest({
-      ...defaultOptions,
-      transaction: false,
-      transactionId: '',
-      idempotencyKey: '',
-      kind: 'query',
-      level: 'weak',
-      dbTimeoutMs: 0,
-      user: 'only-query',
-      tokenId: '',
-      requestId: 'r',
-      clientAddress: '127.0.0.1',
-      texts: ['SELECT 1'.padEnd(mib / 16)],
-      statements: Array.from({ length: uses }, () => ({ text: 0, positional: [], named: [] })),
-    });
+    const request = atOnce(
+      encodeForwardRequest({
+        ...defaultOptions,
+        transaction: false,
+        transactionId: '',
+        idempotencyKey: '',
+        kind: 'query',
+        level: 'weak',
+        dbTimeoutMs: 0,
+        user: 'only-query',
+        tokenId: '',
+        requestId: 'r',
+        clientAddress: '127.0.0.1',
+        texts: ['SELECT 1'.padEnd(mib / 16)],
+        statements: Array.from({ length: uses }, () => ({ text: 0, positional: [], named: [] })),
+      }),
+    );
     return Buffer.from(await apiServer.serveForwarded(request)).toString();
   };
   assert.match(await serve(16 * 16), /"code":"body_too_large"/);

@@ -555,9 +555,10 @@ export class Stream {
         isBusy ? new Failure('SQLITE_BUSY', 'database is locked') : failureOf(reply),
       );
     }
-    const { id, ...limits } = JSON.parse(reply.json.toString()) as { readonly id: string } & TransactionLimits;
+    const { id, ...limits } = JSON.parse(reply.json.toString()) as {
+      readonly id: string;
+    } & TransactionLimits;
     this.#limits = limits;
-    const { id } = JSON.parse(reply.json.toString()) as { readonly id: string };
     this.#transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
     const pragmas = this.#pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyResult;

@@ -5,8 +5,6 @@
 // A reader's result cannot make a request a write: the kind of the request decides that, and which
 // permissions it needs.
 
-import { inSlices } from '#http/time-slices.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
@@ -16,12 +14,14 @@ import {
   authorizeWriteDeadlineMs,
   parameterizedCharactersMax,
 } from '#http/limits.ts';
+import { inSlices } from '#http/time-slices.ts';
 import type {
   AuthorizationOptions,
   AuthorizationResult,
   ResultColumn,
 } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
+import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';

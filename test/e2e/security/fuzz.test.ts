@@ -1,0 +1,31 @@
+// A short run of the fuzzer (tools/fuzz) with a fixed seed. `npm run fuzz` searches for longer.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Action } from '../../../tools/fuzz/actions.ts';
+import { fuzz } from '../../../tools/fuzz/fuzz.ts';
+
+const bytes = 8_000_000;
+
+/** Each of these once stalled an API server for a second or more, or took a gigabyte. */
+const findings: readonly Action[] = [
+  { kind: 'sql', shape: 'tiny statements', way: 'stored text', bytes },
+  { kind: 'sql', shape: 'short statements', way: 'sequence', bytes },
+  { kind: 'sql', shape: 'one number', way: 'sequence', bytes },
+  { kind: 'request', shape: 'empty objects', way: 'pipeline', bytes },
+  { kind: 'body', shape: 'empty objects', way: 'query', bytes },
+  { kind: 'hoard', what: 'cursors without rows', count: 8, bytes },
+];
+
+test('DOS-12 DOS-13 extreme requests harm neither the node nor another user', async () => {
+  const finding = await fuzz({
+    seed: 1,
+    examples: findings.map((action) => [action]),
+    runs: findings.length + 4,
+    seconds: Infinity,
+    nodes: 1,
+    budgetMiB: 1024,
+    // On an overloaded machine the same work takes several times the CPU time.
+    stallMsMax: 600,
+  });
+  assert.equal(finding, undefined);
+});

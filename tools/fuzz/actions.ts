@@ -1,0 +1,222 @@
+// What the hostile user does. An action is a small description that fast-check can shrink and
+// print; its megabytes are built only when it is performed.
+import fc from 'fast-check';
+import { unreachable } from '#invariant.ts';
+import { bodyBytesMax } from '#limits.ts';
+import type { Attacker } from './attacker.ts';
+import {
+  bodyShapes,
+  featureStatements,
+  oddValues,
+  requestShapes,
+  sqlShapes,
+  tokenShapes,
+} from './shapes.ts';
+
+type Way = (attacker: Attacker, text: string) => Promise<unknown>;
+
+/** @param members those of a libSQL request, as JSON */
+const socketMessage = (members: string, stream = 1): string =>
+  `{"type":"request","request_id":1,"request":{"stream_id":${stream},${members}}}`;
+
+const overSocket = async (attacker: Attacker, ...requests: readonly string[]): Promise<void> => {
+  const send = await attacker.connect();
+  for (const members of ['"type":"open_stream"', ...requests]) await send(socketMessage(members));
+};
+
+const requestWays = {
+  pipeline: (attacker, members) =>
+    attacker.post('/v3/pipeline', `{"requests":[{${members}},{"type":"close"}]}`),
+  socket: overSocket,
+} satisfies Record<string, Way>;
+
+const bodyWays = {
+  query: (attacker, body) => attacker.post('/db/query', body),
+  execute: (attacker, body) => attacker.post('/db/execute', body),
+  request: (attacker, body) => attacker.post('/db/request?transaction&pretty', body),
+  queue: (attacker, body) => attacker.post('/db/execute?queue&wait', body),
+  check: (attacker, body) => attacker.post('/db/sql', body),
+  transaction: async (attacker, body) => {
+    const id = /"id":"([^"]+)"/.exec(await attacker.post('/db/transaction', ''))?.[1];
+    await attacker.post(`/db/transaction/${id}`, body);
+    const outcome = attacker.lastOutcome;
+    await attacker.post(`/db/transaction/${id}/rollback`, '');
+    attacker.lastOutcome = outcome;
+  },
+} satisfies Record<string, Way>;
+
+const quoted = (text: string): string => JSON.stringify(text);
+const batchOf = (sql: string, wantsRows = true): string =>
+  `"batch":{"steps":[{"stmt":{"sql":${quoted(sql)},"want_rows":${wantsRows}}}]}`;
+
+const sqlWays = {
+  query: (attacker, sql) => bodyWays.query(attacker, `[${quoted(sql)}]`),
+  execute: (attacker, sql) => attacker.post('/db/execute', sql, { type: 'text/plain' }),
+  queue: (attacker, sql) => bodyWays.queue(attacker, `[${quoted(sql)}]`),
+  load: (attacker, sql) => attacker.post('/db/load', sql, { type: 'text/plain' }),
+  // The missing table ends the sequence, which could otherwise run for minutes.
+  sequence: (attacker, sql) =>
+    requestWays.pipeline(attacker, `"type":"sequence","sql":${quoted(`SELECT missing;${sql}`)}`),
+  describe: (attacker, sql) =>
+    requestWays.pipeline(attacker, `"type":"describe","sql":${quoted(sql)}`),
+  cursor: (attacker, sql) => attacker.post('/v3/cursor', `{${batchOf(sql)}}`),
+  'stored text': (attacker, sql) =>
+    overSocket(
+      attacker,
+      `"type":"store_sql","sql_id":1,"sql":${quoted(sql)}`,
+      '"type":"execute","stmt":{"sql_id":1}',
+      '"type":"execute","stmt":{"sql_id":1,"named_args":[{"name":"a","value":{"type":"null"}}]}',
+    ),
+} satisfies Record<string, Way>;
+
+const tokenWays = {
+  header: (attacker, token) => attacker.post('/db/query', '["SELECT 1"]', { token }),
+  hello: (attacker, token) => attacker.connect(token),
+  'second hello': async (attacker, jwt) =>
+    (await attacker.connect())(JSON.stringify({ type: 'hello', jwt })),
+} satisfies Record<string, Way>;
+
+/** Begins work of this size `count` times, and finishes none of it. */
+type Hoard = (attacker: Attacker, count: number, bytes: number) => Promise<unknown>;
+
+const largeRow = (bytes: number): string => `SELECT hex(zeroblob(${Math.ceil(bytes / 2)}))`;
+
+const onEachStream =
+  (requestsOf: (id: number, bytes: number) => readonly string[]): Hoard =>
+  async (attacker, count, bytes) => {
+    const send = await attacker.connect();
+    for (let id = 0; id < count; id++) {
+      for (const members of ['"type":"open_stream"', ...requestsOf(id, bytes)])
+        await send(socketMessage(members, id));
+    }
+  };
+
+const cursors = (wantsRows: boolean, fetched: number): Hoard =>
+  onEachStream((id, bytes) => [
+    `"type":"open_cursor","cursor_id":${id},${batchOf(largeRow(3 * bytes), wantsRows)}`,
+    `"type":"fetch_cursor","cursor_id":${id},"max_count":${fetched}`,
+  ]);
+
+const posts =
+  (path: string, bodyOf: (bytes: number) => string, abandons: 'response' | 'body'): Hoard =>
+  async (attacker, count, bytes) => {
+    const body = bodyOf(bytes);
+    for (let sent = 0; sent < count; sent++) await attacker.post(path, body, { abandons });
+  };
+
+const hoards = {
+  'cursors without rows': cursors(false, 1),
+  'cursors before their row': cursors(true, 1),
+  'cursors after their row': cursors(true, 2),
+  'stored texts': onEachStream((id, bytes) => [
+    `"type":"store_sql","sql_id":${id},"sql":"€${' '.repeat(bytes)}"`,
+  ]),
+  'cursors of many steps': onEachStream((id, bytes) => [
+    `${requestShapes['steps without SQL'](bytes).replace('"batch"', '"open_cursor"')},"cursor_id":${id}`,
+    `"type":"fetch_cursor","cursor_id":${id},"max_count":1`,
+  ]),
+  'read transactions': onEachStream(() => ['"type":"execute","stmt":{"sql":"BEGIN READONLY"}']),
+  'unread results': posts('/db/query', (bytes) => `["${largeRow(3 * bytes)}"]`, 'response'),
+  'unread cursors': posts('/v3/cursor', (bytes) => `{${batchOf(largeRow(3 * bytes))}}`, 'response'),
+  'unfinished bodies': posts('/db/execute', (bytes) => ' '.repeat(bytes), 'body'),
+} satisfies Record<string, Hoard>;
+
+/** Each kind of text, with its shapes and the ways in which it can be sent. */
+const inputs = {
+  sql: { shapes: sqlShapes, ways: sqlWays },
+  body: { shapes: bodyShapes, ways: bodyWays },
+  request: { shapes: requestShapes, ways: requestWays },
+  token: { shapes: tokenShapes, ways: tokenWays },
+};
+
+export type Action =
+  | {
+      readonly kind: keyof typeof inputs;
+      readonly shape: string;
+      readonly way: string;
+      readonly bytes: number;
+    }
+  | {
+      readonly kind: 'hoard';
+      readonly what: string;
+      readonly count: number;
+      readonly bytes: number;
+    }
+  | { readonly kind: 'feature'; readonly sql: string; readonly way: string };
+
+const named = <Value>(table: Readonly<Record<string, Value>>, name: string): Value => {
+  const value = table[name];
+  if (value === undefined) throw new Error(`"${name}" is not one of ${Object.keys(table).join()}`);
+  return value;
+};
+
+export const perform = (attacker: Attacker, action: Action): Promise<unknown> => {
+  switch (action.kind) {
+    case 'hoard':
+      return named(hoards, action.what)(attacker, action.count, action.bytes);
+    case 'feature':
+      return named<Way>(sqlWays, action.way)(attacker, action.sql);
+    case 'sql':
+    case 'body':
+    case 'request':
+    case 'token': {
+      const { shapes, ways } = inputs[action.kind];
+      const text = named(shapes, action.shape)(action.bytes);
+      return named<Way>(ways, action.way)(attacker, text);
+    }
+    default:
+      return unreachable(action);
+  }
+};
+
+/** Leaves room for what surrounds a shape. */
+const fullBytes = bodyBytesMax - 100_000;
+/** Some lie just below a limit, or below a size at which the server changes its method. */
+const sizes = fc.constantFrom(100, 15_000, 60_000, 250_000, 1e6, 4e6, fullBytes, fullBytes);
+const hoardedMax = 40;
+const kinds = ['sql', 'body', 'request', 'token'] as const;
+
+const keyOf = (table: object): fc.Arbitrary<string> => fc.constantFrom(...Object.keys(table));
+
+const features = fc
+  .tuple(
+    fc.constantFrom(...featureStatements),
+    fc.array(fc.constantFrom(...oddValues), { minLength: 4, maxLength: 4 }),
+    fc.constantFrom('execute', 'cursor', 'queue'),
+  )
+  .map(([statement, values, way]): Action => {
+    const unused = [...values];
+    return { kind: 'feature', sql: statement.replaceAll('?', () => unused.shift() ?? ''), way };
+  });
+
+export const actions: fc.Arbitrary<Action> = fc.oneof(
+  ...kinds.map((kind) => {
+    const { shapes, ways } = inputs[kind];
+    const fields = { kind: fc.constant(kind), shape: keyOf(shapes), way: keyOf(ways) };
+    return fc.record({ ...fields, bytes: sizes });
+  }),
+  fc.record({
+    kind: fc.constant('hoard' as const),
+    what: keyOf(hoards),
+    count: fc.constantFrom(1, 8, hoardedMax),
+    bytes: sizes,
+  }),
+  features,
+);
+
+/** Every shape through every way, at the largest size. */
+export const extremeActions: readonly Action[] = [
+  ...kinds.flatMap((kind) =>
+    Object.keys(inputs[kind].shapes).flatMap((shape) =>
+      Object.keys(inputs[kind].ways).map((way) => ({ kind, shape, way, bytes: fullBytes })),
+    ),
+  ),
+  ...Object.keys(hoards).map(
+    (what): Action => ({ kind: 'hoard', what, count: hoardedMax, bytes: fullBytes }),
+  ),
+];
+
+export const describeAction = (action: Action): string => {
+  if (action.kind === 'hoard') return `${action.count} ${action.what}`;
+  return `${action.kind}: ${action.kind === 'feature' ? action.sql : action.shape}, by ${action.way}`;
+};

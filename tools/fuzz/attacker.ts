@@ -1,0 +1,113 @@
+// The connections of the hostile user. Responses are not parsed, so that the fuzzer stays free to
+// watch the node. They are only searched for signs of an internal error.
+import { once } from 'node:events';
+import { Agent, request } from 'node:https';
+import { WebSocket } from 'ws';
+
+export interface Address {
+  readonly port: number;
+  readonly ca: Buffer;
+  readonly token: string;
+}
+
+interface PostOptions {
+  readonly type?: string;
+  readonly token?: string;
+  /** Leaves the response unread, or the body unfinished. */
+  readonly abandons?: 'response' | 'body';
+}
+
+const internalError = /"code":"(?:internal|INTERNAL)"/;
+const excerptBytes = 400;
+
+export class Attacker {
+  /** Responses that report a fault of the server. */
+  readonly faults: string[] = [];
+  /** The status or error code of the latest response. */
+  lastOutcome = '';
+  readonly #address: Address;
+  readonly #agent: Agent;
+  readonly #sockets: WebSocket[] = [];
+
+  constructor(address: Address) {
+    this.#address = address;
+    this.#agent = new Agent({ ca: address.ca, keepAlive: true });
+  }
+
+  /** Resolves with the start of the response, which is empty if the connection was closed. */
+  post(path: string, body: string, options: PostOptions = {}): Promise<string> {
+    const { type = 'application/json', token = this.#address.token, abandons } = options;
+    const bytes = Buffer.from(body);
+    const headers = {
+      authorization: `Bearer ${token}`,
+      'content-type': type,
+      'content-length': bytes.length + (abandons === 'body' ? 1 : 0),
+    };
+    const { port } = this.#address;
+    const { promise, resolve } = Promise.withResolvers<string>();
+    const target = { host: '127.0.0.1', port, path, method: 'POST', agent: this.#agent, headers };
+    const outgoing = request(target, (response) => {
+      this.lastOutcome = String(response.statusCode);
+      if (response.statusCode === 500) this.faults.push(`${path} responded with 500`);
+      response.on('error', () => resolve(''));
+      if (abandons === 'response') return resolve('');
+      let start: string | undefined;
+      response.on('data', (chunk: Buffer) => {
+        const excerpt = this.#inspect(chunk);
+        start ??= excerpt;
+      });
+      response.on('close', () => resolve(start ?? ''));
+    });
+    outgoing.on('error', () => resolve(''));
+    if (abandons === 'body') outgoing.write(bytes, () => resolve(''));
+    else outgoing.end(bytes);
+    return promise;
+  }
+
+  /** Opens a WebSocket and logs in. Returns a function that sends a message and awaits a reply. */
+  async connect(token = this.#address.token): Promise<(message: string) => Promise<unknown>> {
+    const { port, ca } = this.#address;
+    const socket = new WebSocket(`wss://127.0.0.1:${port}`, ['hrana3'], {
+      ca,
+      maxPayload: 0,
+      skipUTF8Validation: true,
+      generateMask: (mask) => void mask.fill(0),
+    });
+    this.#sockets.push(socket);
+    const waiting: (() => void)[] = [];
+    socket.on('error', () => undefined);
+    socket.on('message', (message: Buffer) => {
+      this.lastOutcome = 'ok';
+      this.#inspect(message);
+      waiting.shift()?.();
+    });
+    socket.on('close', (code) => {
+      this.lastOutcome = `closed (${code})`;
+      if (code === 1011) this.faults.push('a WebSocket was closed for an internal error');
+      for (const resolve of waiting.splice(0)) resolve();
+    });
+    await once(socket, 'open');
+    const send = (message: string): Promise<void> =>
+      new Promise((resolve) => {
+        if (socket.readyState !== socket.OPEN) return resolve();
+        waiting.push(resolve);
+        socket.send(message);
+      });
+    await send(JSON.stringify({ type: 'hello', jwt: token }));
+    return send;
+  }
+
+  /** Drops all connections, with whatever they have begun. */
+  close(): void {
+    this.#agent.destroy();
+    for (const socket of this.#sockets) socket.terminate();
+  }
+
+  #inspect(bytes: Buffer): string {
+    const start = bytes.toString('utf8', 0, excerptBytes);
+    const ends = start + bytes.toString('utf8', Math.max(0, bytes.length - excerptBytes));
+    if (internalError.test(ends)) this.faults.push(`an internal error: ${start}`);
+    this.lastOutcome = /"code":"(\w+)"/.exec(ends)?.[1] ?? this.lastOutcome;
+    return start;
+  }
+}

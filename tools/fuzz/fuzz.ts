@@ -1,0 +1,70 @@
+// Searches for sequences of actions that harm a node or its other users, and shrinks what it finds.
+import fc from 'fast-check';
+import { type Action, actions } from './actions.ts';
+import { type Observation, Target } from './target.ts';
+
+export interface FuzzOptions {
+  readonly seed: number;
+  /** The search ends after this many sequences, or after this time. Shrinking takes longer. */
+  readonly runs: number;
+  readonly seconds: number;
+  readonly nodes: number;
+  readonly budgetMiB: number;
+  readonly stallMsMax: number;
+  /** Sequences to try before the generated ones. They count as runs. */
+  readonly examples?: readonly (readonly Action[])[];
+  readonly onProgress?: (sequence: readonly Action[], observation: Observation) => void;
+}
+
+/** A node may exceed its budget by a tenth, because it measures its processes at intervals. */
+const budgetTolerance = 1.1;
+
+/** A paused virtual machine can count as CPU time, so only a stall that recurs is a finding. */
+const stallAttempts = 3;
+
+/** Resolves with a description of the smallest harmful sequence, or undefined if none was found. */
+export const fuzz = async (options: FuzzOptions): Promise<string | undefined> => {
+  const { seed, nodes, budgetMiB, stallMsMax, examples = [] } = options;
+  let target = await Target.start(nodes, budgetMiB);
+  let hasFinding = false;
+
+  const findingsOf = async (sequence: readonly Action[]): Promise<readonly string[]> => {
+    for (let attempt = 1; ; attempt++) {
+      const observation = await target.observe(sequence);
+      options.onProgress?.(sequence, observation);
+      const { faults, memoryMiB, stallMs } = observation;
+      if (faults.length > 0) return faults;
+      if (memoryMiB > budgetMiB * budgetTolerance)
+        return [`a node took ${Math.round(memoryMiB)} MiB, with a budget of ${budgetMiB}`];
+      if (stallMs <= stallMsMax) return [];
+      if (attempt === stallAttempts)
+        return [`the second user waited for ${Math.round(stallMs)} ms of an API server's CPU time`];
+    }
+  };
+
+  const endMs = performance.now() + options.seconds * 1000;
+  const isOver = (): boolean => !hasFinding && performance.now() > endMs;
+  const sequences = fc.array(actions, { minLength: 1, maxLength: 3 });
+  const property = fc.asyncProperty<[readonly Action[]]>(sequences, async (sequence) => {
+    if (isOver()) throw new fc.PreconditionFailure(true);
+    const findings = await findingsOf(sequence);
+    if (findings.length === 0) return;
+    hasFinding = true;
+    // The next candidate must not be blamed for what this one left behind.
+    await target.stop();
+    target = await Target.start(nodes, budgetMiB);
+    throw new Error(findings.join('; '));
+  });
+  try {
+    const { counterexample, errorInstance } = await fc.check(property, {
+      seed,
+      numRuns: options.runs,
+      unbiased: true,
+      examples: examples.map((sequence): [readonly Action[]] => [sequence]),
+    });
+    if (counterexample === null) return undefined;
+    return `${String(errorInstance)}\nSeed ${seed}, shrunk to: ${JSON.stringify(counterexample[0])}`;
+  } finally {
+    await target.stop();
+  }
+};

@@ -1,0 +1,153 @@
+// A real cluster under attack, and what is observed of it meanwhile. The attacker uses a follower
+// if there is one, so that its requests are also forwarded.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { messageOf } from '#errors.ts';
+import { isProcessAlive } from '#io/proc.ts';
+import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { childOf } from '#test/e2e/support/process-tree.ts';
+import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
+import { memoryMiBOf } from '../bench/process-tree.ts';
+import { type Action, perform } from './actions.ts';
+import { type Address, Attacker } from './attacker.ts';
+import { schema } from './shapes.ts';
+import { longestStallMs } from './stall-probe.ts';
+
+export interface Observation {
+  /** See `longestStallMs`. */
+  readonly stallMs: number;
+  /** The highest summed PSS of one node's processes. */
+  readonly memoryMiB: number;
+  /** The status or error code of the attacker's last response. */
+  readonly outcome: string;
+  /** Internal errors, exits, failures of the second user, and dumps that do not load. */
+  readonly faults: readonly string[];
+}
+
+const mallory = newUser('mallory', { perms: ['query', 'execute', 'transaction', 'load'] });
+const bystander = newUser('bystander', { perms: ['query', 'execute'] });
+
+const pauseMs = 200;
+
+export class Target {
+  readonly #cluster: Cluster;
+  readonly #attacked: number;
+
+  private constructor(cluster: Cluster, attacked: number) {
+    this.#cluster = cluster;
+    this.#attacked = attacked;
+  }
+
+  static async start(nodes: number, budgetMiB: number): Promise<Target> {
+    const settings = `raft: { electionMs: ${steadyElectionMs} }
+compat: { plaintextPasswords: true }
+# ${budgetMiB}
+`;
+    const cluster = await Cluster.startWith(settings, [], nodes);
+    try {
+      await setUsers(cluster, [mallory.entry, bystander.entry]);
+      await cluster.execute(0, ['CREATE TABLE visit (id INTEGER PRIMARY KEY, count)', ...schema]);
+      return new Target(cluster, ((await cluster.waitForLeader()).at + 1) % nodes);
+    } catch (error) {
+      await cluster.remove();
+      throw error;
+    }
+  }
+
+  /** Performs the actions in order, and then drops whatever they left open. */
+  async observe(actions: readonly Action[]): Promise<Observation> {
+    const nodes = this.#cluster.file.nodes.map(({ pid }) => pid);
+    const apiServers = await Promise.all(
+      nodes.map((pid) => eventually('an API server runs', async () => childOf(pid, apiTitle))),
+    );
+    await this.#visit();
+    const faults: string[] = [];
+    const orFault = (work: Promise<number>): Promise<number> =>
+      work.catch((error: unknown) => {
+        faults.push(messageOf(error));
+        return 0;
+      });
+    const done = new AbortController();
+    const stalls = apiServers.map((pid, at) =>
+      orFault(longestStallMs(this.#addressOf(at, bystander.bearer), pid, done.signal)),
+    );
+    const memory = orFault(peakMemoryMiB(nodes, done.signal));
+    const visits = orFault(this.#visitUntil(done.signal));
+    const attacker = new Attacker(this.#addressOf(this.#attacked, mallory.bearer));
+    for (const action of actions) await orFault(perform(attacker, action).then(() => 0));
+    const outcome = attacker.lastOutcome;
+    done.abort();
+    const [memoryMiB, ...stallsMs] = await Promise.all([memory, ...stalls]);
+    attacker.close();
+    await visits;
+    if (!nodes.every(isProcessAlive)) faults.push('a node exited');
+    if (!apiServers.every(isProcessAlive)) faults.push('an API server exited');
+    if (actions.some(({ kind }) => kind === 'feature')) await orFault(this.#reload().then(() => 0));
+    const stallMs = Math.max(...stallsMs);
+    return { stallMs, memoryMiB, outcome, faults: [...attacker.faults, ...faults] };
+  }
+
+  stop(): Promise<void> {
+    return this.#cluster.remove();
+  }
+
+  #addressOf(at: number, bearer: string): Address {
+    const { portBase, file } = this.#cluster;
+    const token = bearer.slice('Bearer '.length);
+    return { port: portBase + 10 * at, ca: readFileSync(file.ca), token };
+  }
+
+  async #visitUntil(signal: AbortSignal): Promise<number> {
+    let visits = 0;
+    for (; !signal.aborted; visits++) {
+      await this.#visit();
+      await sleep(pauseMs);
+    }
+    return visits;
+  }
+
+  /** The second user writes and reads. It retries what the manual tells clients to retry. */
+  async #visit(): Promise<void> {
+    const steps = {
+      '/db/execute': 'REPLACE INTO visit VALUES (1, random())',
+      '/db/query': 'SELECT count(*) FROM visit',
+    };
+    for (const [path, sql] of Object.entries(steps)) {
+      const options = {
+        user: undefined,
+        headers: { authorization: bystander.bearer },
+        body: JSON.stringify([sql]),
+      };
+      await eventually('the second user is served', async () => {
+        const { status, text } = await this.#cluster.request(this.#attacked, path, options);
+        if (status === 503 || status === 504) return false;
+        assert.ok(status === 200 && !text.includes('"error"'), `the second user got ${text}`);
+        return true;
+      });
+    }
+  }
+
+  /** Loads a dump of the database, and then resets the attacker's tables. */
+  async #reload(): Promise<void> {
+    const cluster = this.#cluster;
+    const dump = await cluster.request(0, '/db/backup?fmt=sql');
+    assert.equal(dump.status, 200, `the dump failed: ${dump.text}`);
+    const headers = { 'content-type': 'text/plain' };
+    const load = await cluster.request(0, '/db/load?replace', { body: dump.text, headers });
+    await cluster.execute(0, schema);
+    assert.ok(!load.text.includes('"error"'), `the dump does not load: ${load.text}`);
+  }
+}
+
+const apiTitle = 'stockade-api-server';
+
+const peakMemoryMiB = async (nodes: readonly number[], signal: AbortSignal): Promise<number> => {
+  const sample = (): number => Math.max(...nodes.map((pid) => memoryMiBOf([pid])));
+  let peakMiB = 0;
+  while (!signal.aborted) {
+    await sleep(pauseMs);
+    peakMiB = Math.max(peakMiB, sample());
+  }
+  return peakMiB;
+};

@@ -39,10 +39,9 @@ export class Target {
     this.#attacked = attacked;
   }
 
-  static async start(nodes: number, budgetMiB: number): Promise<Target> {
+  static async start(nodes: number): Promise<Target> {
     const settings = `raft: { electionMs: ${steadyElectionMs} }
 compat: { plaintextPasswords: true }
-# ${budgetMiB}
 `;
     const cluster = await Cluster.startWith(settings, [], nodes);
     try {

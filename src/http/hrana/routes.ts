@@ -6,7 +6,7 @@ import type { FastifyReply } from 'fastify';
 import * as Type from 'typebox';
 import { isErrorCode } from '#errors.ts';
 import { statusOf } from '#http/error-response.ts';
-import { empty, textOf } from '#http/openapi/schemas.ts';
+import { empty } from '#http/openapi/schemas.ts';
 import { prepareError } from '#http/plugins/errors.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { querySchema } from '#http/query-parameters.ts';
@@ -86,10 +86,15 @@ const shellSchema = {
     default: failed,
   },
 };
+/** Clients expect this media type, although only each line is JSON. */
+const cursorEntries = {
+  description: 'The baton, then the entries.',
+  content: { 'application/json': { schema: Type.Unknown() } },
+};
 const cursorSchema = {
   summary: 'Runs a batch of a libSQL client, and returns one line of JSON per entry.',
   body: cursorBody,
-  response: { 200: textOf('The baton, then the entries.', 'application/json'), default: failed },
+  response: { 200: cursorEntries, default: failed },
 };
 
 const streamExpired = new Failure(

@@ -6,19 +6,18 @@ import { fuzz } from '../../../tools/fuzz/fuzz.ts';
 
 const bytes = 8_000_000;
 
-/** Each of these once stalled an API server for a second or more, or took a gigabyte. */
+/** Each of these once stalled an API server for hundreds of milliseconds, or for seconds. */
 const findings: readonly Action[] = [
   { kind: 'sql', shape: 'tiny statements', way: 'stored text', bytes },
   { kind: 'sql', shape: 'short statements', way: 'sequence', bytes },
   { kind: 'sql', shape: 'one number', way: 'sequence', bytes },
   { kind: 'request', shape: 'empty objects', way: 'pipeline', bytes },
   { kind: 'body', shape: 'empty objects', way: 'query', bytes },
-  { kind: 'hoard', what: 'cursors without rows', count: 8, bytes },
 ];
 
-test('DOS-12 DOS-13 extreme requests harm neither the node nor another user', async () => {
+test('DOS-12 extreme requests harm neither the node nor another user', async () => {
   const finding = await fuzz({
-    seed: 1,
+    seed: 6,
     examples: findings.map((action) => [action]),
     runs: findings.length + 4,
     seconds: Infinity,

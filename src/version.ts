@@ -5,6 +5,12 @@ import { CodedError } from '#errors.ts';
 export const version = '1.0.0';
 
 /**
+ * Versions of the data directory as a whole. A cluster uses the oldest until all members support
+ * the newest, which keeps members and users outside the database.
+ */
+export const [oldestDataFormat, dataFormat] = [2, 3];
+
+/**
  * Call this before parsing anything else of `subject`, so that newer data is not taken for damage.
  *
  * @throws CodedError `format_too_new`

@@ -317,6 +317,11 @@ export const httpThreats = [
   ),
   t('USR-04', 'the quorum is lost', 'local access is possible; recovery keeps revocations'),
   t(
+    'USR-05',
+    'a hijacked reader or writer reads password hashes, or adds a user',
+    'the node keeps members and users outside the database',
+  ),
+  t(
     'BAK-01',
     'a missing, altered, reordered or foreign object in the archive',
     'an error that names what can be restored',

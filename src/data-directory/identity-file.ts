@@ -15,13 +15,7 @@ import {
 import type { Random } from '#io/random.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import { refuseNewerFormat } from '#version.ts';
-
-/**
- * Version of the data directory as a whole. It is checked before any other file there is opened,
- * so increase it before anything in the directory changes its format or meaning.
- */
-const formatVersion = 2;
+import { dataFormat, oldestDataFormat, refuseNewerFormat } from '#version.ts';
 
 /** Names of the files in the data directory. */
 export const identityFileName = 'identity.json';
@@ -35,6 +29,11 @@ export interface DirectoryIdentity {
   readonly store: StoreId;
   /** A Raft log was created. If it is missing now, the node has lost its votes. */
   readonly hasLog: boolean;
+  /**
+   * The directory has version `dataFormat`. That is checked before any other file there is opened,
+   * so an older release stops here.
+   */
+  readonly isSwitched?: boolean;
 }
 
 const storeIdBytes = 16;
@@ -52,6 +51,7 @@ export const newIdentity = (
 const versionedFile = Type.Object({ version: Type.Integer() });
 
 const identityFile = Type.Object({
+  version: Type.Integer(),
   name: Type.String(),
   cluster: Type.String(),
   store: Type.String(),
@@ -81,11 +81,11 @@ const parseVersioned = <Schema extends Type.TSchema>(
       hint: 'Point node.data to the directory that `stockade init`, `join` or `up` made for this node.',
     });
   const { version } = parseJsonFile(versionedFile, text, invalidFile).value;
-  refuseNewerFormat(path, version, formatVersion);
-  if (version === formatVersion) return parseJsonFile(schema, text, invalidFile).value;
+  refuseNewerFormat(path, version, dataFormat);
+  if (version >= oldestDataFormat) return parseJsonFile(schema, text, invalidFile).value;
   throw new CodedError(
     'data_directory_foreign',
-    `${path} has format version ${version}, but this build of Stockade supports only version ${formatVersion}`,
+    `${path} has format version ${version}, but this build of Stockade supports only version ${oldestDataFormat} or ${dataFormat}`,
     {
       hint: 'Nothing was modified. Take a backup with the build that created this data directory, and restore it into a new cluster.',
     },
@@ -93,23 +93,26 @@ const parseVersioned = <Schema extends Type.TSchema>(
 };
 
 /** The text of identity.json. */
-export const formatIdentity = (identity: DirectoryIdentity): string =>
-  `${JSON.stringify({ version: formatVersion, ...identity }, null, 2)}\n`;
+export const formatIdentity = ({ isSwitched, ...identity }: DirectoryIdentity): string => {
+  const version = isSwitched === true ? dataFormat : oldestDataFormat;
+  return `${JSON.stringify({ version, ...identity }, null, 2)}\n`;
+};
 
 /** @throws CodedError `format_too_new`, or `data_directory_foreign` if the file is invalid */
 export const parseIdentity = (path: string, text: string): DirectoryIdentity => {
-  const { name, cluster, store, hasLog } = parseVersioned(identityFile, path, text);
+  const { version, name, cluster, store, hasLog } = parseVersioned(identityFile, path, text);
   return {
     name: nodeNameFrom(name),
     cluster: clusterIdFrom(cluster),
     store: storeIdFrom(store),
     hasLog,
+    ...(version === dataFormat && { isSwitched: true }),
   };
 };
 
 /** The text of bootstrap.json or seeds.json. Both list only voters. */
 export const formatMemberList = (members: readonly MemberRecord[]): string =>
-  `${JSON.stringify({ version: formatVersion, members }, null, 2)}\n`;
+  `${JSON.stringify({ version: oldestDataFormat, members }, null, 2)}\n`;
 
 /** @throws CodedError `format_too_new`, or `data_directory_foreign` if the file is invalid */
 export const parseMemberList = (path: string, text: string): readonly MemberRecord[] =>

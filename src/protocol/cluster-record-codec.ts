@@ -77,6 +77,7 @@ export const decodeClusterRecord = (input: Uint8Array): ClusterRecord => {
     ...(message.settings.length === 0 ? {} : { settings: Buffer.from(message.settings) }),
     ...(message.users === '' ? {} : { users: message.users }),
     ...(message.origin && { origin: decodeOrigin(message.origin) }),
+    ...(message.dataFormat === 0 ? {} : { dataFormat: message.dataFormat }),
   };
   checkRecord(record);
   return record;

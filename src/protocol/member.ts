@@ -78,6 +78,8 @@ export interface ClusterRecord {
   /** The replicated users, as the text of an auth file. Absent: each node uses its own file. */
   readonly users?: string;
   readonly origin?: ArchiveOrigin;
+  /** The data format that all members switch to. Absent: the oldest. */
+  readonly dataFormat?: number;
 }
 
 /** The record before the first configuration entry. */

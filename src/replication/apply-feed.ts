@@ -18,6 +18,7 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import { onResult, type WriterProcess } from '#workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';
 import type { Sequencer } from './sequencer.ts';
 
@@ -41,6 +42,7 @@ export interface ApplyFeedOptions {
   readonly raft: Pick<Raft, 'commitIndex' | 'cachedEntries' | 'applied'>;
   readonly raftLog: Pick<DurableLog, 'read'>;
   readonly driver: Pick<RaftDriver, 'on' | 'drain'>;
+  readonly configurations: Pick<ConfigurationStore, 'dataForWriter'>;
   readonly supervisor: Pick<WriterSupervisor, 'attach' | 'loaded'>;
   readonly sequencer: Pick<Sequencer, 'renderOf' | 'applied' | 'writerReady' | 'writerLost'>;
   /** The size of the database file, from which the duration of a VACUUM is estimated. */
@@ -314,9 +316,11 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
       onResult(writer.calls.commit(), done);
       return;
     }
+    const { configurations, sequencer } = this.#options;
     const frame = entries.map((entry): CommittedEntry => {
-      const { index, term, kind, data } = entry;
-      return { index, term, kind, data, render: this.#options.sequencer.renderOf(entry) };
+      const { index, term, kind } = entry;
+      const data = kind === 'configuration' ? configurations.dataForWriter(entry.data) : entry.data;
+      return { index, term, kind, data, render: sequencer.renderOf(entry) };
     });
     onResult(writer.calls.apply(frame), done);
   }

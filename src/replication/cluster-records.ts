@@ -12,7 +12,7 @@ import type { Entry, LogIndex, Term } from '#raft/types.ts';
 /** A cluster record and the position of its entry. */
 export interface LoggedRecord {
   readonly index: LogIndex;
-  /** The entry's term. Undefined for the record read from the database, which is committed. */
+  /** The entry's term. Undefined for the first record, which is committed. */
   readonly term: Term | undefined;
   readonly record: ClusterRecord;
 }
@@ -21,10 +21,10 @@ export interface LoggedRecord {
 export class ClusterRecords {
   #records: LoggedRecord[];
 
-  /** @param encoded the record in the database at `appliedIndex`; empty if there is none */
-  constructor(appliedIndex: LogIndex, encoded: Uint8Array) {
+  /** @param encoded the committed record at `index`; empty if there is none */
+  constructor(index: LogIndex, encoded: Uint8Array) {
     const record = encoded.length === 0 ? noClusterRecord : decodeClusterRecord(encoded);
-    this.#records = [{ index: appliedIndex, term: undefined, record }];
+    this.#records = [{ index, term: undefined, record }];
   }
 
   /** The newest record in the log, committed or not. */

@@ -3,6 +3,7 @@
 import { type EventEmitter, once } from 'node:events';
 import { join } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
+import { openConfigurationFile } from '#data-directory/configuration-file.ts';
 import { termFloorAt } from '#data-directory/epoch.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { recordLogExists, requireLog } from '#data-directory/lost-log.ts';
@@ -19,8 +20,10 @@ import { membersOf } from '#raft/configuration.ts';
 import { createRaft, type Raft } from '#raft/raft.ts';
 import type { RaftStart } from '#raft/raft-state.ts';
 import { type Entry, indexZero, logIndex, nodeId, term, termZero } from '#raft/types.ts';
+import { dataFormat } from '#version.ts';
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import { ClusterRecords } from './cluster-records.ts';
+import { ConfigurationStore } from './configuration-store.ts';
 import { planRaftStart, requireLogCoversDatabase } from './raft-start.ts';
 
 /** Heartbeat and election timeouts are counted in ticks. */
@@ -53,8 +56,9 @@ export interface LogEvents {
 export interface Consensus {
   readonly log: DurableLog;
   readonly raft: Raft;
-  /** Cluster records, from the database's to the newest in the log. */
+  /** Cluster records, from the committed one to the newest in the log. */
   readonly records: ClusterRecords;
+  readonly configurations: ConfigurationStore;
   /** The state of the database as reported by the writer. */
   readonly database: OpenWriter;
 }
@@ -97,8 +101,12 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
   const { config, identity, logEvents, effects } = options;
   recordLogExists(config.node.data, identity, effects);
   const database = await options.database(log.recovered);
-  requireLogCoversDatabase(log.recovered, database);
-  const plan = planRaftStart(log.recovered, database);
+  const file = openConfigurationFile(config.node.data, identity, effects);
+  const configurations = new ConfigurationStore(file, log.recovered, database);
+  const { current } = configurations;
+  const { membership, context } = configurationCodec.decode(current.data);
+  requireLogCoversDatabase(log.recovered, { ...database, membership });
+  const plan = planRaftStart(log.recovered, { ...database, membership }, current.index);
   const isLogEmpty = plan.start.lastIndex === 0 && plan.start.hardState.term === 0;
   const initial = isLogEmpty ? options.bootstrap : undefined;
   const start =
@@ -108,8 +116,10 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
     log.append(0, initialAppend);
     await once(logEvents, 'durable');
   }
-  const encoded = Buffer.from(database.clusterRecord, 'base64');
-  const records = new ClusterRecords(start.appliedIndex, encoded);
+  configurations.appended(start.configurationEntries);
+  configurations.committedTo(start.hardState.commitIndex);
+  const recordIndex = logIndex(Math.max(start.appliedIndex, current.index));
+  const records = new ClusterRecords(recordIndex, context);
   records.appended(start.configurationEntries);
   records.committedTo(start.hardState.commitIndex);
   const electionTicks = Math.max(4, Math.round(config.raft.electionMs / raftTickMs));
@@ -131,12 +141,19 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
     },
     start,
   );
-  return { log, raft, records, database };
+  return { log, raft, records, configurations, database };
 };
 
 /** Whether other members could have moved on, if this directory is a restored copy. */
 const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =>
   membersOf(membership).length > 1 || configurationEntries.length > 0;
+
+/** Other initial members may run an older release, and have to announce their format first. */
+const firstRecord = (initial: InitialRecord): ClusterRecord => ({
+  ...noClusterRecord,
+  ...initial,
+  ...(initial.members.length === 1 && { dataFormat }),
+});
 
 /** The first entry of a new cluster: its members and settings, in the term of its creation. */
 const firstEntry = (initial: InitialRecord, { db }: NodeConfig): Entry => ({
@@ -151,7 +168,7 @@ const firstEntry = (initial: InitialRecord, { db }: NodeConfig): Entry => ({
       learnersNext: [],
       autoLeave: false,
     }),
-    context: withSettings(encodeClusterRecord({ ...noClusterRecord, ...initial }), {
+    context: withSettings(encodeClusterRecord(firstRecord(initial)), {
       foreignKeys: db.foreignKeys,
     }),
   }),

@@ -7,6 +7,7 @@ import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import type { ApplyFeed } from './apply-feed.ts';
+import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';
 
 /** Approximate size of an entry's framing and padding on disk. */
@@ -35,6 +36,7 @@ export interface LogCompactorOptions {
   readonly log: Pick<DurableLog, 'compact'>;
   readonly driver: Pick<RaftDriver, 'on'>;
   readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex'>;
+  readonly configurations: Pick<ConfigurationStore, 'flush'>;
   readonly supervisor: Pick<WriterSupervisor, 'durableIndex'>;
   readonly settings: Pick<Settings['raft'], 'trailingEntries' | 'trailingBytes' | 'segmentBytes'>;
   /** The size of a snapshot. If it throws, the size is ignored this time. */
@@ -143,7 +145,7 @@ export class LogCompactor {
 
   #compactTo(durable: number, trailingEntries: number): void {
     const index = Math.min(durable, this.#discardableIndex(trailingEntries));
-    if (index <= this.#compactedIndex) return;
+    if (index <= this.#compactedIndex || !this.#options.configurations.flush()) return;
     this.#compactedIndex = index;
     this.#samples = this.#samples.filter((sample) => sample.index >= index);
     // Tell the core first, so that it does not request entries that are being deleted.

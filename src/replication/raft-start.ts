@@ -17,16 +17,21 @@ export interface StartPlan {
 }
 
 /** The term of an entry of the recovered log; undefined when the log does not hold it. */
-const termAt = (log: RecoveredLog, index: number): Term | undefined => {
+export const termAt = (log: RecoveredLog, index: number): Term | undefined => {
   if (index === log.compactedIndex) return log.compactedTerm;
   if (index < log.compactedIndex || index > log.lastIndex) return undefined;
   return log.terms.findLast(({ from }) => from <= index)?.term;
 };
 
-/** @throws CodedError `log_damaged` if entries are missing between the database and the log */
+/**
+ * @param configurationIndex a committed entry at which `membership` is in effect. The database may
+ *   be behind it, after a power cut.
+ * @throws CodedError `log_damaged` if entries are missing between the database and the log
+ */
 export const planRaftStart = (
   log: RecoveredLog,
   database: Pick<OpenWriter, 'appliedIndex' | 'appliedTerm' | 'membership'>,
+  configurationIndex = database.appliedIndex,
 ): StartPlan => {
   const appliedIndex = logIndex(database.appliedIndex);
   const membership = membershipFrom(database.membership);
@@ -38,14 +43,15 @@ export const planRaftStart = (
     );
   }
   if (termAt(log, appliedIndex) === database.appliedTerm) {
-    const unappliedEntries = log.configurationEntries.filter(({ index }) => index > appliedIndex);
+    const knownIndex = Math.max(appliedIndex, configurationIndex);
+    const laterEntries = log.configurationEntries.filter(({ index }) => index > knownIndex);
     return {
       append: undefined,
       start: {
         hardState: {
           ...log.hardState,
           // Applied entries are committed, even if the stored commit index is lower.
-          commitIndex: logIndex(Math.max(log.hardState.commitIndex, appliedIndex)),
+          commitIndex: logIndex(Math.max(log.hardState.commitIndex, knownIndex)),
         },
         compactedIndex: log.compactedIndex,
         compactedTerm: log.compactedTerm,
@@ -54,7 +60,7 @@ export const planRaftStart = (
         recentEntries: log.recentEntries,
         appliedIndex,
         membership,
-        configurationEntries: unappliedEntries,
+        configurationEntries: laterEntries,
       },
     };
   }

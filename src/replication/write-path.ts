@@ -36,6 +36,7 @@ import type { WriterUsage } from '#workers/writer/watchdog.ts';
 import { onResult, type WriterProcess } from '#workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { ApplyFeed } from './apply-feed.ts';
+import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';
 import {
   type Batch,
@@ -71,6 +72,7 @@ export interface WritePathOptions {
   readonly raft: Raft;
   readonly raftLog: Pick<DurableLog, 'read'>;
   readonly driver: Pick<RaftDriver, 'on' | 'drain'>;
+  readonly configurations: Pick<ConfigurationStore, 'dataForWriter'>;
   readonly supervisor: WriterSupervisor;
   readonly settings: Settings['db'];
   readonly databaseBytes: () => number;
@@ -123,6 +125,7 @@ export class WritePath implements SequencedWriter {
       raft,
       raftLog,
       driver,
+      configurations: options.configurations,
       supervisor,
       sequencer,
       databaseBytes,

@@ -6,6 +6,7 @@ import { openBackups } from '#backup/open-backups.ts';
 import { Webhook } from '#cdc/webhook.ts';
 import { AddressRefresh } from '#cluster/bootstrap/address-refresh.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
+import { FormatSwitch } from '#cluster/membership/format-switch.ts';
 import { Leadership } from '#cluster/membership/leadership.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
@@ -108,7 +109,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     logEvents,
     effects,
   });
-  const { raft, log: raftLog } = consensus;
+  const { raft, log: raftLog, configurations } = consensus;
   opened.defer(() => raftLog.close());
   // Safe: no snapshot is being created or received yet.
   await supervisor.removeLeftovers(true);
@@ -126,6 +127,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     appliedIndex: (): number => feed.appliedIndex,
     raft,
     members,
+    configurations,
     alarms,
     effects,
     log,
@@ -134,6 +136,9 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   opened.defer(() => transport.close());
   const driver = new RaftDriver({ raft, log: raftLog, logEvents, transport }).on('error', onFatal);
   opened.defer(() => driver.stop());
+  // First, so that a configuration is stored before the writer or a client learns of it.
+  driver.on('append', (entries) => configurations.appended(entries));
+  driver.on('commit', (index) => configurations.committedTo(index));
   peers.on('messages', (messages) => driver.step(messages));
   driver.on('role', ({ role, term, leader }) => log.info({ role, term, leader }, 'role'));
   const raftMetrics = new RaftMetrics(driver, logEvents, clock);
@@ -146,6 +151,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     raft,
     raftLog,
     driver,
+    configurations,
     supervisor,
     settings: config.db,
     databaseBytes,
@@ -201,6 +207,18 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     membership,
     peers,
     clock,
+    log,
+  });
+  const formatSwitch = new FormatSwitch({
+    self,
+    raft,
+    members,
+    records,
+    configurations,
+    formats: peers.formats,
+    transport,
+    feed,
+    supervisor,
     log,
   });
   const addressRefresh = new AddressRefresh({
@@ -302,6 +320,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     directory,
     raft,
     driver,
+    configurations,
     transport,
     calls,
     checker,
@@ -316,6 +335,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
       log: raftLog,
       driver,
       feed,
+      configurations,
       supervisor,
       settings: config.raft,
       databaseBytes,
@@ -332,6 +352,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     driver,
     gate,
     members,
+    configurations,
     supervisor,
     sequencer,
     compactor,
@@ -403,7 +424,10 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   // Readiness and quarantine change with alarms, and must not seem to lag behind them.
   alarms.on('change', () => queueMicrotask(() => state.publish()));
   const every = (ms: number, work: () => unknown): void => void opened.use(setInterval(work, ms));
-  every(membershipPollMs, () => membershipMaintenance.poll());
+  every(membershipPollMs, () => {
+    void membershipMaintenance.poll();
+    formatSwitch.poll();
+  });
   every(healthPollIntervalMs, () => peerHealth.poll());
   every(checkerTickMs, () => checker.tick());
   every(maintenancePollMs, () => maintenance.poll());
@@ -435,6 +459,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     rounds,
     leadership,
     membership,
+    formatSwitch,
     disk,
     checker,
     compactor,

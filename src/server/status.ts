@@ -78,6 +78,7 @@ export const collectStatus = (
         num_peers: Math.max(0, voting.size - 1),
         last_sync_us: node.raftMetrics.lastSyncMicroseconds,
       },
+      format: node.formatSwitch.status(),
       db_conf: { fk_constraints: config.db.foreignKeys },
       engine: node.peers.engines.own,
       other_engines: Object.fromEntries(node.peers.engines.others),

@@ -12,14 +12,16 @@ export interface ReceiveRequest {
   readonly directory: string;
   readonly cluster: string;
   readonly offer: SnapshotOffer;
+  /** The node has the snapshot's configuration, which this process never sees. */
+  readonly hasConfiguration: boolean;
 }
 
 let snapshot: IncomingSnapshot | undefined;
 
 const service = {
-  start: ({ directory, cluster, offer }: ReceiveRequest): void => {
+  start: ({ directory, ...expected }: ReceiveRequest): void => {
     const { files } = systemEffects;
-    snapshot = IncomingSnapshot.open({ dataDirectory: directory, offer, cluster, files });
+    snapshot = IncomingSnapshot.open({ dataDirectory: directory, ...expected, files });
   },
   write: (bytes: Uint8Array) => snapshot?.write(bytes),
   /** Validates the complete snapshot. The node then makes it a generation. */

@@ -5,9 +5,10 @@
 import type { Members } from '#cluster/membership/members.ts';
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { rightsOf } from '#confinement/rights.ts';
+import type { CommittedConfiguration } from '#data-directory/configuration-file.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
-import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
+import { snapshotVersions } from '#db/snapshot/snapshot-file.ts';
 import {
   addReceivedGeneration,
   hasGeneration,
@@ -19,11 +20,14 @@ import { invariant } from '#invariant.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { type Job, startJob, toJobError } from '#ipc/job.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
-import { membershipFrom } from '#protocol/configuration-codec.ts';
+import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { configurationCodec } from '#protocol/configuration-codec.ts';
+import { membershipProblem } from '#raft/configuration.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type LogIndex, logIndex, nodeId, term } from '#raft/types.ts';
+import { type ConfigurationStore, encodeReported } from '#replication/configuration-store.ts';
 import type { LogCompactor } from '#replication/log-compactor.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
@@ -42,6 +46,12 @@ type ReceiveResult =
   | ({ readonly kind: 'complete' } & ReceivedSnapshot)
   | { readonly kind: 'failed'; readonly reason: string };
 
+/** A validated snapshot, and the configuration at its last entry. */
+interface Candidate {
+  readonly received: ReceivedSnapshot;
+  readonly configuration: CommittedConfiguration;
+}
+
 export interface SnapshotReceiverOptions {
   readonly directory: string;
   readonly identity: Pick<DirectoryIdentity, 'cluster' | 'name'>;
@@ -49,6 +59,7 @@ export interface SnapshotReceiverOptions {
   readonly driver: Pick<RaftDriver, 'on' | 'step'>;
   readonly gate: Pick<PeerGate, 'mayInstallSnapshotOf'>;
   readonly members: Pick<Members, 'restart'>;
+  readonly configurations: Pick<ConfigurationStore, 'isSwitched' | 'prepareSnapshot' | 'restart'>;
   readonly supervisor: WriterSupervisor;
   readonly sequencer: Pick<Sequencer, 'outcomesUnknown'>;
   readonly compactor: Pick<LogCompactor, 'compactedIndex'>;
@@ -64,14 +75,28 @@ export interface SnapshotReceiverOptions {
   readonly onFatal: (error: Error) => void;
 }
 
+const notInstalledReason = 'the snapshot was not installed';
 const historyConflictReason = 'this node has a conflicting history (alarm history_lost)';
+
+/** The node decodes it on installation, when it is too late to refuse. */
+const isValidConfiguration = (data: Uint8Array | undefined): boolean => {
+  if (data === undefined) return false;
+  try {
+    const { membership, context } = configurationCodec.decode(data);
+    decodeClusterRecord(context);
+    return membershipProblem(membership) === undefined;
+  } catch (error) {
+    if (error instanceof CodedError) return false;
+    throw error;
+  }
+};
 
 /** Accepts, validates and installs the snapshots that peers offer. */
 export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions;
   #transfer: ReceiveProcess | undefined;
   /** The snapshot that Raft is deciding on. */
-  #deciding: ReceivedSnapshot | undefined;
+  #deciding: Candidate | undefined;
   /** Accepted by Raft, and waiting for its log record or the new writer. */
   #installing: ReceivedSnapshot | undefined;
 
@@ -97,11 +122,13 @@ export class SnapshotReceiver {
       incoming.complete();
       return;
     }
-    log.info({ from, ...offer }, 'receiving a snapshot');
+    const { configuration, ...file } = offer;
+    log.info({ from, ...file }, 'receiving a snapshot');
     const transfer = new ReceiveProcess({
       directory,
       cluster: identity.cluster,
-      offer,
+      offer: file,
+      hasConfiguration: configuration !== undefined,
       incoming,
       onFinished: (result) => {
         const finalResult = checker.hasLostHistory
@@ -126,15 +153,26 @@ export class SnapshotReceiver {
       return 'another snapshot is being received';
     }
     if (this.#options.checker.hasLostHistory) return historyConflictReason;
-    if (offer.formatVersion !== snapshotFormatVersion) {
-      return `this node supports only snapshots of version ${snapshotFormatVersion}`;
-    }
+    const formatProblem = this.#formatProblem(offer);
+    if (formatProblem !== undefined) return formatProblem;
     const { term: ownTerm, leader } = this.#options.raft.softState;
     if (offer.senderTerm < ownTerm) return 'the sender is in an earlier term';
     if (offer.senderTerm === ownTerm && leader !== undefined && leader !== nodeId(from)) {
       return 'the sender is not the leader';
     }
     return undefined;
+  }
+
+  #formatProblem({ formatVersion, configuration }: SnapshotAnnouncement): string | undefined {
+    const { inDatabase, inOffer } = snapshotVersions;
+    if (formatVersion === inOffer) {
+      return isValidConfiguration(configuration) ? undefined : 'its configuration cannot be read';
+    }
+    if (formatVersion !== inDatabase || configuration !== undefined) {
+      return `this node supports only snapshots of version ${inDatabase} and ${inOffer}`;
+    }
+    const { isSwitched } = this.#options.configurations;
+    return isSwitched ? 'this node no longer takes members and users from a database' : undefined;
   }
 
   #onReceived(
@@ -153,6 +191,12 @@ export class SnapshotReceiver {
     const { active } = result;
     if (active.length > 0)
       this.#options.log.info({ active }, 'snapshot has triggers, views or virtual tables');
+    const refusal = this.#prepare(from, offer);
+    if (refusal !== undefined) {
+      this.#discard(transfer);
+      incoming.refuse(refusal);
+      return;
+    }
     if (this.#mayRepair(result)) {
       transfer.release();
       incoming.complete();
@@ -160,8 +204,10 @@ export class SnapshotReceiver {
       this.#install('a snapshot replaced the database');
       return;
     }
-    this.#deciding = result;
-    this.#step(from, offer, membershipFrom(result.membership));
+    const data = offer.configuration ?? encodeReported(result);
+    const configuration = { index: offer.index, term: offer.term, data };
+    this.#deciding = { received: result, configuration };
+    this.#step(from, offer, configurationCodec.decode(data).membership);
     this.#deciding = undefined;
     if (this.#installing === result) {
       transfer.release();
@@ -171,7 +217,18 @@ export class SnapshotReceiver {
     this.#discard(transfer);
     // Either the entries arrived meanwhile, or the sender was rejected.
     if (this.#options.raft.commitIndex >= offer.index) incoming.complete();
-    else incoming.refuse('the snapshot was not installed');
+    else incoming.refuse(notInstalledReason);
+  }
+
+  /** Stores the configuration of the offer, if any. Returns why the snapshot cannot be used. */
+  #prepare(from: NodeName, offer: SnapshotAnnouncement): string | undefined {
+    const { gate, configurations } = this.#options;
+    const { index, term, configuration: data } = offer;
+    // The format may have been switched during the transfer.
+    if (data === undefined) return this.#formatProblem(offer);
+    if (!gate.mayInstallSnapshotOf(from)) return notInstalledReason;
+    if (configurations.prepareSnapshot({ index, term, data })) return undefined;
+    return 'its configuration cannot be stored; the disk may be full';
   }
 
   #discard(transfer: ReceiveProcess): void {
@@ -189,10 +246,12 @@ export class SnapshotReceiver {
 
   /** Raft has accepted the snapshot, and is about to record that in the log. */
   #onLogRestarts(index: LogIndex): void {
-    const received = this.#deciding;
-    invariant(received?.index === index, 'Raft accepts only the snapshot it was offered');
-    this.#retireDatabase(received);
-    this.#options.members.restart(index, Buffer.from(received.clusterRecord, 'base64'));
+    const { configurations, members } = this.#options;
+    const candidate = this.#deciding;
+    invariant(candidate?.received.index === index, 'Raft accepts only the snapshot it was offered');
+    this.#retireDatabase(candidate.received);
+    configurations.restart(candidate.configuration);
+    members.restart(index, configurationCodec.decode(candidate.configuration.data).context);
   }
 
   /** The old database must not be written to from now on. */
@@ -295,10 +354,10 @@ export class ReceiveProcess implements SnapshotSink {
   }
 
   async #start(): Promise<void> {
-    const { directory, cluster, offer, incoming } = this.#options;
+    const { directory, cluster, offer, hasConfiguration, incoming } = this.#options;
     const timer = setTimeout(() => this.#fail(startTimeoutReason), receiveStartTimeoutMs).unref();
     await this.#process.calls
-      .start({ directory, cluster, offer })
+      .start({ directory, cluster, offer, hasConfiguration })
       .finally(() => clearTimeout(timer));
     incoming.accept(this);
   }

@@ -3,17 +3,18 @@
 
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { rightsOf } from '#confinement/rights.ts';
-import { type SnapshotOffer, snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
+import { type SnapshotOffer, snapshotVersions } from '#db/snapshot/snapshot-file.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { messageOf } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Raft } from '#raft/raft.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
+import type { ConfigurationStore } from '#replication/configuration-store.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { SnapshotSendResult, Transport } from '#transport/transport.ts';
+import type { SnapshotAnnouncement, SnapshotSendResult, Transport } from '#transport/transport.ts';
 import type { CreateService, SnapshotJob } from './create-main.ts';
 import { createChecks } from './snapshot-checks.ts';
 
@@ -41,6 +42,7 @@ export interface SnapshotSenderOptions {
   readonly directory: string;
   readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'termAt' | 'reportSnapshot'>;
   readonly driver: Pick<RaftDriver, 'on' | 'drain'>;
+  readonly configurations: Pick<ConfigurationStore, 'isSwitched' | 'at'>;
   readonly transport: Pick<Transport, 'sendSnapshot'>;
   readonly calls: PeerCalls;
   /** See consistency/consistency-checker.ts. Data that has diverged must not spread. */
@@ -153,6 +155,7 @@ export class SnapshotSender {
       this.#onTransferEnd(to, transfer, { kind: 'failed', reason });
     // The receiver treats the sender as the leader of this term.
     const { role, term: senderTerm } = this.#options.raft.softState;
+    const format = created.kind === 'created' ? this.#formatAt(created.offer.index) : undefined;
     if (created.kind === 'failed' && indicatesCorruption(created.reason))
       this.#options.checker.onDatabaseDamaged(to);
     if (created.kind === 'failed') fail(created.reason);
@@ -160,9 +163,10 @@ export class SnapshotSender {
     else if (role !== 'leader') fail('this node is no longer the leader');
     else if (this.#options.checker.hasDiverged) fail(quarantinedReason);
     else if (!this.#isCommitted(created.offer)) fail('its last entry is not in the committed log');
+    else if (format === undefined) fail('the members or users have changed since it was created');
     else {
       transfer.abort = this.#options.transport.sendSnapshot(to, {
-        announcement: { ...created.offer, formatVersion: snapshotFormatVersion, senderTerm },
+        announcement: { ...created.offer, ...format, senderTerm },
         read: (position, bytes) =>
           this.#options.checker.hasDiverged
             ? Promise.reject(new Error(quarantinedReason))
@@ -176,6 +180,16 @@ export class SnapshotSender {
   #isCommitted({ index, term }: SnapshotOffer): boolean {
     const { raft } = this.#options;
     return index <= raft.commitIndex && raft.termAt(logIndex(index)) === term;
+  }
+
+  /** Undefined if the configuration at that entry is no longer known. */
+  #formatAt(
+    index: number,
+  ): Pick<SnapshotAnnouncement, 'formatVersion' | 'configuration'> | undefined {
+    const { configurations } = this.#options;
+    if (!configurations.isSwitched) return { formatVersion: snapshotVersions.inDatabase };
+    const configuration = configurations.at(index);
+    return configuration && { formatVersion: snapshotVersions.inOffer, configuration };
   }
 
   #onTransferEnd(to: NodeName, { source }: Transfer, end: SnapshotSendResult): void {

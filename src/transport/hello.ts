@@ -11,6 +11,7 @@ import { HelloSchema, HelloVersionSchema, RefusalSchema } from '#protocol/genera
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
+import { dataFormat } from '#version.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { addressBytesMax, engineBytesMax, reasonBytesMax } from './limits.ts';
 import type { Admission, PeerIdentity } from './transport.ts';
@@ -39,6 +40,8 @@ export interface Hello {
   readonly address: string;
   /** An encoded KeyHistory, if the node has changed its key. */
   readonly keyHistory?: Uint8Array;
+  /** The newest data format that it supports; 0 from 1.0. By default, that of this release. */
+  readonly dataFormat?: number;
 }
 
 const idBytes = 16;
@@ -48,6 +51,7 @@ const connectionKinds: readonly ConnectionKind[] = ['heartbeat', 'bulk', 'snapsh
 
 export const encodeHello = (hello: Hello): Buffer =>
   encodeProto(HelloSchema, {
+    dataFormat,
     ...hello,
     cluster: Buffer.from(hello.cluster, 'hex'),
     storeId: Buffer.from(hello.storeId, 'hex'),
@@ -81,6 +85,7 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
       connection,
       engine: requirePrintableText(hello.engine, engineBytesMax),
       address: requirePrintableText(hello.address, addressBytesMax),
+      dataFormat: hello.dataFormat,
       ...(hello.keyHistory.length === 0 ? {} : { keyHistory: hello.keyHistory }),
     };
   });
@@ -134,6 +139,7 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
     storeId: hello.storeId,
     engine: hello.engine,
     address: hello.address,
+    dataFormat: hello.dataFormat ?? 0,
   };
   const admission = context.admit(peer);
   if (admission.kind === 'refused') return refused(admission.reason);

@@ -49,8 +49,8 @@ export const expiryGraceMs = 24 * 3600 * 1000;
 
 /** Snapshot bytes per frame. */
 export const snapshotChunkBytes = 256 * kib;
-/** Largest frame on the connection of a snapshot: a chunk, or an offer. */
-export const snapshotFrameBytesMax = snapshotChunkBytes + 1 * kib;
+/** Largest frame on the connection of a snapshot: an offer, with all members and users. */
+export const snapshotFrameBytesMax = 4 * mib;
 /**
  * Unacknowledged snapshot bytes, which bounds memory at both ends. This saturates a 1 Gbit/s link
  * with an 8 ms round trip.

@@ -230,14 +230,15 @@ export const encodeSnapshotOffer = (snapshot: SnapshotAnnouncement): Buffer =>
 
 const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnouncement> =>
   tryDecode(() => {
-    const offer = decodeProto(SnapshotOfferSchema, payload);
+    const { configuration, ...offer } = decodeProto(SnapshotOfferSchema, payload);
     const digest = bufferOf(offer.digest);
     if (digest.length !== digestBytes) throw decodeError(`a digest of ${digest.length} bytes`);
     const snapshot = { ...offer, digest: digest.toString('hex') };
     const { index, term, bytes, rawBytes, senderTerm } = snapshot;
     if ([index, term, bytes, rawBytes].includes(0)) throw decodeError('an empty snapshot');
     if (term > senderTerm) throw decodeError('a snapshot of a later term than its sender');
-    return snapshot;
+    if (configuration.length === 0) return snapshot;
+    return { ...snapshot, configuration: Buffer.from(configuration) };
   });
 
 export const encodeSnapshotProgress = (progress: SnapshotProgress): Buffer =>

@@ -27,6 +27,8 @@ export interface PeerIdentity {
   readonly engine: string;
   /** The advertised host:port. Unverified, and may be empty. */
   readonly address: string;
+  /** The newest data format that it supports. 0 or absent if it announced none. */
+  readonly dataFormat?: number;
 }
 
 /** The category of a refusal: a TLS or protocol error, a rejected identity, or a limit. */
@@ -69,6 +71,8 @@ export interface SnapshotAnnouncement {
   readonly rawBytes: number;
   /** SHA-256 of the compressed snapshot, in hexadecimal. */
   readonly digest: string;
+  /** In version 2, the encoded configuration at `index`. It has password hashes: never log it. */
+  readonly configuration?: Uint8Array;
 }
 
 /** How sending a snapshot ended. */

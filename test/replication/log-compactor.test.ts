@@ -29,6 +29,7 @@ interface Conditions extends Partial<Settings> {
   readonly durableIndex?: () => Promise<number>;
   readonly heldIndex?: () => number | undefined;
   readonly suspectIndex?: number;
+  readonly flush?: () => boolean;
 }
 
 const withCompactor = (
@@ -57,6 +58,7 @@ const withCompactor = (
     log: node.disk,
     driver,
     feed,
+    configurations: { flush: conditions.flush ?? (() => true) },
     supervisor: { durableIndex },
     settings,
     databaseBytes,
@@ -250,4 +252,14 @@ test('a suspect entry is not sent to a follower, even though it is still on disk
       `${suspectIndex}`,
     );
   }
+});
+
+test('the log is not compacted while its configuration cannot be stored', async () => {
+  let hasSpace = false;
+  const { write, compactedIndex } = withCompactor(['a'], { flush: () => hasSpace });
+  await write(300);
+  assert.equal(compactedIndex(), 0);
+  hasSpace = true;
+  await write(20);
+  assert.ok(compactedIndex() > 0);
 });

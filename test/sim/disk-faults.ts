@@ -65,6 +65,7 @@ const installEmptyDisk = (world: World, sim: SimNode): void => {
   sim.checkpoint = emptyDatabase;
   sim.snapshots.clear();
   sim.backup = undefined;
+  world.formats?.onEmptyDisk(sim);
   sim.storeId += 1;
 };
 
@@ -85,6 +86,8 @@ export const backUp = (world: World): void => {
   const sim = world.random.pick(world.nodes);
   if (sim.incarnation === undefined || !isIntact(sim)) return;
   const { checkpoint, disk } = sim;
+  // Such a backup would have to include the configuration file.
+  if (world.formats !== undefined) return;
   sim.backup = { files: disk.files.copy(), checkpoint, snapshots: new Map(sim.snapshots) };
 };
 

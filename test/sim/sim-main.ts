@@ -1,6 +1,6 @@
 // Runs the simulator over many seeds and prints statistics.
 //
-//  node test/sim/sim-main.ts [--sequencer] [--seeds N] [--from S] [--steps N] [--trace]
+//  node test/sim/sim-main.ts [--sequencer | --upgrade] [--seeds N] [--from S] [--steps N] [--trace]
 //
 // For a failing seed, prints a trace and the command that reproduces it.
 import { parseArgs } from 'node:util';
@@ -14,6 +14,7 @@ const { values } = parseArgs({
     steps: { type: 'string', default: '3000' },
     trace: { type: 'boolean', default: false },
     sequencer: { type: 'boolean', default: false },
+    upgrade: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
   },
 });
@@ -24,7 +25,9 @@ const print = (text: string): void => {
 };
 if (seeds === undefined || from === undefined || steps === undefined) process.exit(2);
 if (![seeds, from, steps].every((value) => Number.isSafeInteger(value) && value > 0)) {
-  print('usage: sim-main.ts [--sequencer] [--seeds N] [--from S] [--steps N] [--trace] [--keep]');
+  print(
+    'usage: sim-main.ts [--sequencer | --upgrade] [--seeds N] [--from S] [--steps N] [--trace] [--keep]',
+  );
   process.exit(2);
 }
 
@@ -35,16 +38,21 @@ const startedAt = performance.now();
 let failures = 0;
 let seedsRun = 0;
 for (let seed = from; seed < from + seeds; seed += 1) {
-  const result = runSeed({ seed, workload, steps, trace: values.trace });
+  const run = { seed, workload, steps, switchesFormat: values.upgrade } as const;
+  const result = runSeed({ ...run, trace: values.trace });
   seedsRun += 1;
   for (const name of names) totals[name] += result.counts[name];
   if (values.trace) print(result.timeline.join('\n'));
   if (result.failure === undefined) continue;
   failures += 1;
   if (!values.trace)
-    print(runSeed({ seed, workload, steps, trace: true }).timeline.slice(-60).join('\n'));
+    print(
+      runSeed({ ...run, trace: true })
+        .timeline.slice(-60)
+        .join('\n'),
+    );
   print(`seed ${seed} failed: ${result.failure}`);
-  const flag = values.sequencer ? '--sequencer ' : '';
+  const flag = (values.sequencer ? '--sequencer ' : '') + (values.upgrade ? '--upgrade ' : '');
   print(`replay: npm run sim -- ${flag}--seeds 1 --from ${seed} --steps ${steps} --trace`);
   if (!values.keep) break;
 }

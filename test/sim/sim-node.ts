@@ -174,7 +174,8 @@ const takeTurn = (world: World, sim: SimNode, incarnation: Incarnation): void =>
   runOnNode(world, sim, () => undefined, incarnation);
 };
 
-const maybeCrash = (world: World, sim: SimNode, where: string): void => {
+/** May crash the node's process at this side effect. */
+export const maybeCrash = (world: World, sim: SimNode, where: string): void => {
   if (!world.random.chance(world.profile.crashPerEffectChance)) return;
   world.counts.crashesAtEffects += 1;
   throw new Crash(`${sim.id} ${where}`);
@@ -239,6 +240,7 @@ const createHooks = (
     maybeCrash(world, sim, 'before processing a Ready');
     const { node } = incarnationOf();
     world.checks.onReady(node, ready);
+    world.formats?.onReady(sim, ready);
     if (ready.snapshot !== undefined) world.counts.snapshotsInstalled += 1;
     if (ready.truncateFrom !== undefined) world.counts.truncations += 1;
   },
@@ -299,6 +301,7 @@ const sendSnapshot = (
   const { appliedIndex: index, membership } = snapshot;
   const message = { ...request.message, index, indexTerm, membership };
   const { storeId } = sim;
+  const offer = world.formats?.offerOf(sim, snapshot);
   world.counts.snapshotsSent += 1;
   world.queue.schedule(5 + world.random.below(60), () => {
     const target = world.nodeOf(request.to);
@@ -307,11 +310,13 @@ const sendSnapshot = (
       world.isConnected(sim.id, request.to) &&
       hasRecordedStoreId(sim) &&
       hasRecordedStoreId(target) &&
-      sim.storeId === storeId;
+      sim.storeId === storeId &&
+      world.formats?.accepts(target, offer) !== false;
     if (arrives && target !== undefined) {
       world.trace(() => describeMessage(message));
       target.snapshots.set(index, snapshot);
       const receive = ({ node }: Incarnation): void => {
+        if (world.formats?.receive(target, offer) === false) return;
         node.receiveSnapshot(snapshot);
         node.raft.step(message);
       };
@@ -334,7 +339,9 @@ export const start = (world: World, sim: SimNode): void => {
   }
   const { appliedIndex, membership, applied } = sim.checkpoint;
   const appliedTerm = applied.at(-1)?.term ?? termZero;
-  const plan = planRaftStart(recovered, { appliedIndex, appliedTerm, membership });
+  const plan =
+    world.formats?.planStart(sim) ??
+    planRaftStart(recovered, { appliedIndex, appliedTerm, membership });
   if (plan.append !== undefined) world.fail(`${sim.id} has a database that is ahead of its log`);
   world.trace(() => `${sim.id} starts`);
   // Only on some starts, so that competing candidates in one term stay common.
@@ -404,5 +411,8 @@ export const compact = (world: World, sim: SimNode): void => {
   const index = minIndex(sim.checkpoint.appliedIndex, incarnation.node.database.appliedIndex);
   if (index <= incarnation.node.disk.durable.compactedIndex) return;
   world.counts.compactions += 1;
-  runOnNode(world, sim, ({ node }) => node.compact(index), incarnation);
+  const compactLog = ({ node }: Incarnation): void => {
+    if (world.formats?.mayCompact(sim) !== false) node.compact(index);
+  };
+  runOnNode(world, sim, compactLog, incarnation);
 };

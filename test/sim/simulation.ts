@@ -5,6 +5,7 @@ import { configurationCodec, membershipFrom } from '#protocol/configuration-code
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { createRandom, type Random } from '../raft/random.ts';
 import { createChecks, SimulationFailure } from './checks.ts';
+import { DataFormats } from './data-format.ts';
 import { EntryRegistry } from './entry-registry.ts';
 import { createEventQueue } from './event-queue.ts';
 import { drawFaultProfile, noFaults } from './fault-profile.ts';
@@ -27,6 +28,8 @@ export interface RunOptions {
   readonly trace: boolean;
   /** Disables store ID checks. */
   readonly acceptsAnyStoreId?: boolean;
+  /** Starts on the old release, and upgrades to the next data format. See data-format.ts. */
+  readonly switchesFormat?: boolean;
 }
 
 /** The result of a run. */
@@ -107,6 +110,7 @@ export const runSeed = (options: RunOptions): RunResult => {
     nodes,
     diskOptions,
     acceptsAnyStoreId,
+    formats: options.switchesFormat === true ? new DataFormats(() => world) : undefined,
     listener: clients.listener,
     raftOptions: {
       electionTicks: 6,
@@ -134,6 +138,7 @@ export const runSeed = (options: RunOptions): RunResult => {
     for (const sim of nodes) start(world, sim);
     clients.start(world);
     startFaults(world, network);
+    world.formats?.startOperator();
     for (let step = 0; step < steps && queue.runNext(); step += 1);
     recover(world, network, clients, steps);
     clients.check();

@@ -4,6 +4,7 @@ import type { RaftOptions } from '#raft/raft-state.ts';
 import type { NodeId } from '#raft/types.ts';
 import type { Random } from '../raft/random.ts';
 import type { Checks } from './checks.ts';
+import type { DataFormats } from './data-format.ts';
 import type { EventQueue } from './event-queue.ts';
 import type { FaultProfile } from './fault-profile.ts';
 import type { DiskOptions } from './sim-disk.ts';
@@ -60,6 +61,11 @@ export interface Counts {
   enginesRestored: number;
   /** Content checks that repaired values which another engine had stored. */
   valuesRepaired: number;
+  /** See data-format.ts. Nodes that switched by the log, and by a snapshot. */
+  formatsSwitched: number;
+  formatsSwitchedBySnapshot: number;
+  /** Nodes that returned to the old release. */
+  downgrades: number;
 }
 
 export const createCounts = (): Counts => ({
@@ -104,6 +110,9 @@ export const createCounts = (): Counts => ({
   snapshotsPastBlocks: 0,
   enginesRestored: 0,
   valuesRepaired: 0,
+  formatsSwitched: 0,
+  formatsSwitchedBySnapshot: 0,
+  downgrades: 0,
 });
 
 /** One simulated world. */
@@ -118,6 +127,8 @@ export interface World {
   readonly nodes: readonly SimNode[];
   /** Disables store ID checks, so an empty disk is accepted under a known name. */
   readonly acceptsAnyStoreId: boolean;
+  /** Set if the run upgrades the cluster to the next data format. */
+  readonly formats: DataFormats | undefined;
   /** Replaced when the recovery phase starts. */
   profile: FaultProfile;
   nodeOf(id: NodeId): SimNode | undefined;

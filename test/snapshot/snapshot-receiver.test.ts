@@ -2,7 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { CommittedConfiguration } from '#data-directory/configuration-file.ts';
 import { type ClusterId, nodeNameFrom } from '#identity/names.ts';
+import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { encodeConfiguration } from '#protocol/configuration-codec.ts';
+import { noClusterRecord } from '#protocol/member.ts';
+import { emptyMembership } from '#raft/configuration.ts';
 import { SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import {
@@ -80,6 +86,17 @@ const setUp = async (t: TestContext) => {
       }
     },
   });
+  /** The configurations that were stored, and then those with which the log has restarted. */
+  const stored: [string, Uint8Array][] = [];
+  const configurations = {
+    isSwitched: false,
+    hasSpace: true,
+    prepareSnapshot: ({ data }: CommittedConfiguration) => {
+      stored.push(['prepare', data]);
+      return configurations.hasSpace;
+    },
+    restart: ({ data }: CommittedConfiguration) => void stored.push(['restart', data]),
+  };
   const receiver = new SnapshotReceiver({
     directory,
     identity: { cluster: cluster as ClusterId, name: nodeNameFrom('b') },
@@ -87,6 +104,7 @@ const setUp = async (t: TestContext) => {
     driver,
     gate: { mayInstallSnapshotOf: () => true },
     members: { restart: (index) => restarts.push(index) },
+    configurations,
     supervisor,
     sequencer: { outcomesUnknown: () => undefined },
     compactor: { compactedIndex: 0 },
@@ -113,6 +131,8 @@ const setUp = async (t: TestContext) => {
     announcement,
     history,
     driver,
+    configurations,
+    stored,
   };
 };
 
@@ -123,7 +143,8 @@ test('FRM-10 an offer with a wrong version, an earlier term or from a non-leader
     receiver.handleOffer(nodeNameFrom(from), { ...announcement, ...changes }, transfer.incoming);
     return transfer.result;
   };
-  assert.match(refusalOf('a', { formatVersion: 2 }) ?? '', /version 1/);
+  assert.match(refusalOf('a', { formatVersion: 3 }) ?? '', /version 1/);
+  assert.match(refusalOf('a', { formatVersion: 2 }) ?? '', /configuration cannot be read/);
   assert.match(refusalOf('a', { senderTerm: announcement.senderTerm - 1 }) ?? '', /earlier term/);
   assert.match(refusalOf('c', {}) ?? '', /not the leader/);
   assert.deepEqual(listSnapshotFiles(directory)['incoming'], []);
@@ -217,4 +238,38 @@ test('no snapshot replaces data that has another history', async (t) => {
   history.hasLostHistory = true;
   receiver.handleOffer(leader, announcement, transfer.incoming);
   assert.match(transfer.result ?? '', /history_lost/);
+});
+
+test('after the switch, members and users come from the offer and never from the database', async (t) => {
+  const { receiver, announcement, snapshot, raft, configurations, stored } = await setUp(t);
+  configurations.isSwitched = true;
+  const send = async (changes: Partial<SnapshotAnnouncement>): Promise<string | undefined> => {
+    const transfer = createTransfer();
+    receiver.handleOffer(leader, { ...announcement, ...changes }, transfer.incoming);
+    await until('a response', () => transfer.sink !== undefined || transfer.result !== undefined);
+    transfer.sink?.onChunk(bytesOf(snapshot));
+    await until('the transfer has finished', () => transfer.result !== undefined);
+    await sleep(10);
+    // The previous receiving process may still be cleaning up.
+    return transfer.result?.includes('being received') ? send(changes) : transfer.result;
+  };
+  assert.match((await send({})) ?? '', /no longer takes members and users from a database/);
+
+  const context = encodeClusterRecord({ ...noClusterRecord, users: '[]' });
+  const configuration = encodeConfiguration({
+    ...emptyMembership,
+    voters: ['a', 'b', 'c'],
+    context,
+  });
+  configurations.hasSpace = false;
+  assert.match((await send({ formatVersion: 2, configuration })) ?? '', /cannot be stored/);
+  assert.deepEqual(raft.membership.voters, ['a', 'b']);
+
+  configurations.hasSpace = true;
+  assert.equal(await send({ formatVersion: 2, configuration }), 'complete');
+  assert.deepEqual(raft.membership.voters, ['a', 'b', 'c']);
+  assert.deepEqual(stored.slice(1), [
+    ['prepare', configuration],
+    ['restart', configuration],
+  ]);
 });

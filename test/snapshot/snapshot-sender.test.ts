@@ -34,7 +34,11 @@ const setUp = (t: TestContext) => {
     outcomes: { index: 2 },
     onDatabaseDamaged: (follower: string) => events.push(`damaged, for ${follower}`),
   };
-  const node = { softState, checker, commitIndex: undefined as number | undefined, entryTerm: 1 };
+  const configurations = {
+    isSwitched: false,
+    at: (_index: number): Uint8Array | undefined => undefined,
+  };
+  const node = { softState, checker, configurations, commitIndex: undefined as number | undefined, entryTerm: 1 };
   const sender = new SnapshotSender({
     directory,
     log: createLogger('fatal', 'json', { node: 'a', part: 'test' }),
@@ -56,6 +60,7 @@ const setUp = (t: TestContext) => {
       reportSnapshot: (to, complete) => results.push(`${to} ${complete ? 'complete' : 'failed'}`),
     },
     driver: createDriver(),
+    configurations,
     calls: createCallNetwork()('a'),
     checker,
     alarms: { raise: (name) => events.push(name), clear: () => events.push('cleared') },
@@ -186,4 +191,14 @@ test('IPC-02 a snapshot is not sent unless its last entry is in the committed lo
     await until('the transfer has failed or started', () => results.length + sent.size > 0);
     assert.deepEqual([results, sent.size], [['b failed'], 0]);
   }
+});
+
+test('after the switch, the offer carries the configuration at the index of the snapshot', async (t) => {
+  const { node, sender, sent } = setUp(t);
+  node.configurations.isSwitched = true;
+  node.configurations.at = (index) => Uint8Array.of(index);
+  sender.request(b, 2);
+  await until('the transfer has started', () => sent.has(b));
+  const { formatVersion, configuration } = sent.get(b)?.announcement ?? assert.fail();
+  assert.deepEqual([formatVersion, configuration], [2, Uint8Array.of(2)]);
 });

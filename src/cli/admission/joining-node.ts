@@ -19,7 +19,11 @@ import {
   parseIdentity,
   seedsFileName,
 } from '#data-directory/identity-file.ts';
-import { readPrivateText, writeIdentity } from '#data-directory/node-files.ts';
+import {
+  readDirectoryIdentity,
+  readPrivateText,
+  writeIdentity,
+} from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { ClusterId, NodeName, StoreId } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
@@ -112,7 +116,12 @@ export const completeJoiningDirectory = (
     write(join(directory.certs, 'https.crt'), response.httpsCertificate, publicFileMode);
     write(join(directory.certs, 'client-ca.crt'), response.clientCa, publicFileMode);
     write(directory.auth, response.authFile);
-    const { members } = decodeClusterRecord(response.clusterRecord);
+    const { members, dataFormat } = decodeClusterRecord(response.clusterRecord);
+    if (dataFormat !== undefined) {
+      // Otherwise the entries from before the switch would bring users into the database.
+      const identity = readDirectoryIdentity(directory.data, effects.files);
+      writeIdentity(directory.data, { ...identity, isSwitched: true }, effects);
+    }
     const voters = members.filter(({ readReplica }) => readReplica !== true);
     write(join(directory.data, seedsFileName), formatMemberList(voters));
     const foreignKeys = readForeignKeysSetting(response.clusterRecord);

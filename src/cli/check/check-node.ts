@@ -8,6 +8,7 @@ import { readStoreSettings } from '#backup/store/open-store.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { describeMissing, missingProtectionsHint } from '#confinement/protections.ts';
+import { readConfigurations } from '#data-directory/configuration-file.ts';
 import { type DirectoryIdentity, identityFileName } from '#data-directory/identity-file.ts';
 import { hasSegments, requireLog } from '#data-directory/lost-log.ts';
 import { readIdentity, readPrivateText } from '#data-directory/node-files.ts';
@@ -152,7 +153,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
   const storedData =
     identity === undefined || options.isRunning
       ? []
-      : [runCheck('stored data', () => checkStoredData(config.node.data, files), String)];
+      : [runCheck('stored data', () => checkStoredData(config.node.data, identity, files), String)];
   const peer =
     identity === undefined
       ? undefined
@@ -265,10 +266,15 @@ const describeLogAndDatabase = (dataDirectory: string, files: FileSystem): strin
  *
  * @throws CodedError `log_damaged`, `data_directory_foreign`, `storage_failed`
  */
-const checkStoredData = (dataDirectory: string, files: FileSystem): string => {
+const checkStoredData = (
+  dataDirectory: string,
+  identity: DirectoryIdentity,
+  files: FileSystem,
+): string => {
   try {
     // Detects a read-only file system.
     files.open(join(dataDirectory, identityFileName), 'write').close();
+    readConfigurations(dataDirectory, identity, files);
     return describeLogAndDatabase(dataDirectory, files);
   } catch (cause) {
     if (cause instanceof CodedError || systemErrorCode(cause) === undefined) throw cause;

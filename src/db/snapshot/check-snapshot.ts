@@ -7,7 +7,11 @@ import {
   readerSettings,
 } from '#db/storage/connection-settings.ts';
 import { clusterKey, hasMetadataTables, PositionStore } from '#db/storage/position.ts';
-import { storedConfiguration } from '#db/storage/stored-configuration.ts';
+import {
+  noConfiguration,
+  type StoredConfiguration,
+  storedConfiguration,
+} from '#db/storage/stored-configuration.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -20,8 +24,9 @@ import { checkHeader } from './snapshot-file.ts';
 export interface CheckedSnapshot {
   readonly index: number;
   readonly term: number;
+  /** Empty if the configuration came with the offer. */
   readonly membership: Membership;
-  /** The encoded cluster record, base64. */
+  /** The encoded cluster record, base64. Likewise. */
   readonly clusterRecord: string;
   /** Triggers, views and virtual tables. They are logged because they run implicitly. */
   readonly active: readonly string[];
@@ -32,6 +37,8 @@ export interface ExpectedSnapshot {
   readonly index: number;
   readonly term: number;
   readonly cluster: string;
+  /** The configuration came with the offer, so the database need not have one. */
+  readonly hasConfiguration?: boolean | undefined;
 }
 
 /**
@@ -71,9 +78,8 @@ const checkContent = (engine: Engine, expected: ExpectedSnapshot): CheckedSnapsh
   }
   if (store.readValue(clusterKey) !== expected.cluster)
     throw invalidSnapshotError('it belongs to another cluster');
-  const { membership, clusterRecord } = storedConfiguration(store);
-  if (membership.voters.length === 0) throw invalidSnapshotError('it names no voters');
-  requireRecord(clusterRecord);
+  const { membership, clusterRecord } =
+    expected.hasConfiguration === true ? noConfiguration : requireConfiguration(store);
   return {
     index,
     term,
@@ -81,6 +87,13 @@ const checkContent = (engine: Engine, expected: ExpectedSnapshot): CheckedSnapsh
     clusterRecord,
     active: checkSchema(engine, invalidSnapshotError, true),
   };
+};
+
+const requireConfiguration = (store: PositionStore): StoredConfiguration => {
+  const stored = storedConfiguration(store);
+  if (stored.membership.voters.length === 0) throw invalidSnapshotError('it names no voters');
+  requireRecord(stored.clusterRecord);
+  return stored;
 };
 
 /** The node decodes the record on installation, when it is too late to refuse. */

@@ -31,6 +31,8 @@ export interface ReceiveSnapshotOptions {
   readonly offer: SnapshotOffer;
   /** The id of the cluster that the snapshot must belong to. */
   readonly cluster: string;
+  /** See `ExpectedSnapshot`. */
+  readonly hasConfiguration?: boolean;
   readonly files: FileSystem;
 }
 
@@ -84,7 +86,7 @@ export class IncomingSnapshot {
    * @throws CodedError `bad_request` with the reason, after removing the files
    */
   async finish(): Promise<ReceivedSnapshot> {
-    const { dataDirectory, offer, cluster, files } = this.#options;
+    const { dataDirectory, offer, cluster, hasConfiguration, files } = this.#options;
     const { index, term, digest } = offer;
     const generation = snapshotGeneration(index, term);
     const database = join(incomingDirectory(dataDirectory), generation, databaseName);
@@ -95,7 +97,7 @@ export class IncomingSnapshot {
       files.create(claimPath(dataDirectory, generation)).close();
       files.createDirectory(dirname(database));
       await this.#decompress(database);
-      const checked = checkSnapshot(database, { index, term, cluster }, files);
+      const checked = checkSnapshot(database, { index, term, cluster, hasConfiguration }, files);
       files.syncDirectory(dirname(database));
       return { ...checked, generation };
     } catch (error) {

@@ -21,8 +21,8 @@ export const windowLogMax = 24;
 const reservedFreeBytes = 1024 * mib;
 const reservedFreeShare = 0.1;
 
-/** Version of a snapshot's bytes: a database file, compressed with zstd. */
-export const snapshotFormatVersion = 1;
+/** Versions of a snapshot, by the place of its configuration. Both are a compressed database. */
+export const snapshotVersions = { inDatabase: 1, inOffer: 2 } as const;
 
 /** The metadata that is sent before a snapshot's content. */
 export interface SnapshotOffer {

@@ -29,7 +29,7 @@ export interface Position {
   readonly chain: Buffer;
 }
 
-/** Metadata key of the last configuration entry's data. */
+/** Metadata key of the last configuration entry's data, in data format 2. */
 export const configurationKey = 'configuration';
 
 /** Metadata key of the cluster id. */

@@ -1,4 +1,5 @@
-// Reads the last applied cluster configuration from the database.
+// The database's copy of the cluster configuration, which data format 2 has and format 3 erases.
+import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeConfiguration, membershipFrom } from '#protocol/configuration-codec.ts';
 import type { Membership } from '#raft/membership.ts';
@@ -11,13 +12,13 @@ export interface StoredConfiguration {
   readonly clusterRecord: string;
 }
 
-const noConfiguration: StoredConfiguration = {
+export const noConfiguration: StoredConfiguration = {
   membership: { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false },
   clusterRecord: '',
 };
 
 /**
- * The stored configuration; empty before the first configuration entry.
+ * The stored configuration; empty before the first configuration entry, and once it is erased.
  *
  * @throws CodedError `bad_request` if it is malformed, as it may be in a received snapshot
  */
@@ -31,3 +32,21 @@ export const storedConfiguration = (store: PositionStore): StoredConfiguration =
     clusterRecord: Buffer.from(record.context).toString('base64'),
   };
 };
+
+/**
+ * Overwrites the configuration, within a transaction. Earlier ones were overwritten when they were
+ * replaced. A placeholder stays until the WAL is free of them too, so that a crash is noticed.
+ */
+export const overwriteConfiguration = (engine: Engine, store: PositionStore): void => {
+  const rows = engine.prepare('SELECT name, value FROM _stockade_values').all(noBindings, true);
+  // The whole table is cleared, because its pages may hold stale copies of the row.
+  engine.execute('PRAGMA secure_delete = ON; DELETE FROM _stockade_values');
+  engine.execute('PRAGMA secure_delete = OFF');
+  for (const [name, value = null] of rows) {
+    store.writeValue(String(name), name === configurationKey ? 0n : value);
+  }
+};
+
+/** Removes the placeholder that {@link overwriteConfiguration} left, within a transaction. */
+export const removePlaceholder = (engine: Engine): void =>
+  engine.execute(`DELETE FROM _stockade_values WHERE name = '${configurationKey}'`);

@@ -25,6 +25,9 @@ const readersWaitMs = 5;
 const retryBytes = 4 * mib;
 export const checkpointRetryMs = 50;
 
+/** Emptying the WAL waits longer for readers, and so is tried less often. */
+const [truncateWaitMs, truncateRetryMs] = [50, 1000];
+
 /** A larger backlog goes to the background first, because it takes about 8 ms per MiB. */
 const foregroundBytesMax = 2 * mib;
 
@@ -98,6 +101,7 @@ export class WriteAheadLog {
   #thresholdBytes = checkpointBytes;
   /** When a checkpoint that readers held up is tried again. */
   #retryAtMs = 0;
+  #truncateAtMs = 0;
   readonly #nowMs: () => number;
   readonly #checkpointer: BackgroundCheckpointer | undefined;
   /** Checkpointed frames when the last background round began; undefined once evaluated. */
@@ -171,6 +175,23 @@ export class WriteAheadLog {
     return true;
   }
 
+  /**
+   * Checkpoints everything, and durably cuts the WAL to zero bytes. Returns false if that has to be
+   * tried again later. After a success, commit a write, as `maintain` does.
+   */
+  truncate(beforeCheckpoint: () => void): boolean {
+    if (this.#checkpointer?.isRunning() === true || this.#nowMs() < this.#truncateAtMs)
+      return false;
+    this.#requireNoFailure();
+    beforeCheckpoint();
+    if (!this.#restart(truncateWaitMs, 'TRUNCATE')) {
+      this.#truncateAtMs = this.#nowMs() + truncateRetryMs;
+      return false;
+    }
+    this.sync();
+    return true;
+  }
+
   /** Call this before closing the connection, which checkpoints the rest. */
   settle(): void {
     this.#checkpointer?.settle();
@@ -208,16 +229,16 @@ export class WriteAheadLog {
   }
 
   /** Checkpoints as far as readers allow. Returns whether the next write restarts the WAL. */
-  #restart(waitMs: number): boolean {
+  #restart(waitMs: number, mode: 'RESTART' | 'TRUNCATE' = 'RESTART'): boolean {
     this.#engine.execute(`PRAGMA busy_timeout = ${waitMs}`);
     try {
-      return !this.#checkpoint('RESTART').isBusy;
+      return !this.#checkpoint(mode).isBusy;
     } finally {
       this.#engine.execute(`PRAGMA busy_timeout = ${busyTimeoutMs}`);
     }
   }
 
-  #checkpoint(mode: 'NOOP' | 'PASSIVE' | 'RESTART'): Checkpoint {
+  #checkpoint(mode: 'NOOP' | 'PASSIVE' | 'RESTART' | 'TRUNCATE'): Checkpoint {
     // A confined reader cannot set a read mark, and uses the latest one, which limits checkpoints.
     // This read sets one at the end of the WAL.
     this.#engine.value('PRAGMA schema_version');

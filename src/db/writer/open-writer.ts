@@ -29,6 +29,7 @@ import {
 import { makeCurrent, removeLeftovers } from '#db/storage/generations.ts';
 import {
   clusterKey,
+  configurationKey,
   createMetadataTables,
   PositionStore,
   readMaintenanceTimes,
@@ -40,7 +41,11 @@ import {
   refuseTruncatedFile,
   resetWalIndex,
 } from '#db/storage/startup-checks.ts';
-import { storedConfiguration } from '#db/storage/stored-configuration.ts';
+import {
+  overwriteConfiguration,
+  removePlaceholder,
+  storedConfiguration,
+} from '#db/storage/stored-configuration.ts';
 import {
   type BackgroundCheckpointer,
   busyTimeoutMs,
@@ -50,7 +55,7 @@ import {
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { rowsMax, writerResultBytesMax } from '#limits.ts';
 import { createIdempotencyTables } from './idempotency.ts';
@@ -225,6 +230,38 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
   }
 };
 
+/** Erases the configuration from a database and its WAL. Returns false if that has to wait. */
+const eraseFrom = (generation: OpenGeneration): boolean => {
+  const { engine, store, machine, leader, writeAheadLog, capture } = generation;
+  if (!leader.isIdle) return false;
+  const stored = store.readValue(configurationKey);
+  if (stored === null) return true;
+  if (stored instanceof Uint8Array) {
+    machine.commitNoOp(() => overwriteConfiguration(engine, store));
+    capture?.follow();
+  }
+  if (!writeAheadLog.truncate(() => capture?.sync())) return false;
+  machine.commitNoOp(() => removePlaceholder(engine));
+  capture?.follow();
+  capture?.sync();
+  return true;
+};
+
+/** Returns whether they are gone. Large ones are freed gradually. */
+const removeEarlierGenerations = (
+  { dataDirectory, files }: WriterOptions,
+  retired: RetiredDatabases,
+): boolean => {
+  try {
+    if (removeLeftovers(dataDirectory, false, files) > 0) retired.scan();
+  } catch (thrown) {
+    // An undeletable file must not crash every writer.
+    if (systemErrorCode(thrown) === undefined) throw thrown;
+    return false;
+  }
+  return retired.isEmpty;
+};
+
 /**
  * Work that took this long is synced before the response. If it had to be applied again after a
  * power failure, reads would not wait for it.
@@ -272,6 +309,10 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     current.capture?.follow();
     current.capture?.sync();
   };
+  let erasure: 'not-requested' | 'pending' | 'done' = 'not-requested';
+  const continueErasure = (): void => {
+    if (erasure === 'pending' && eraseFrom(current)) erasure = 'done';
+  };
   return {
     get state() {
       const { index, term, schemaIndex, chain } = current.machine.position;
@@ -317,6 +358,11 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       current.machine.commitNoOp();
       current.capture?.follow();
     },
+    eraseConfiguration: () => {
+      if (erasure === 'not-requested') erasure = 'pending';
+      continueErasure();
+      return erasure === 'done' && removeEarlierGenerations(options, retired);
+    },
     noteHighWater: (index) => current.capture?.noteHighWater(index),
     get captured() {
       return current.capture?.metrics();
@@ -325,6 +371,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       return !retired.isEmpty || current.writeAheadLog.isLarge;
     },
     maintain: () => {
+      continueErasure();
       retired.step();
       current.machine.runner.texts.garbage.maybeCollect(options.collect);
       return current.leader.isIdle && current.writeAheadLog.maintain(beforeCheckpoint, restartWal);

@@ -287,9 +287,7 @@ export class StateMachine {
   /** Applies a barrier or a configuration without committing it. */
   record(entry: CommittedEntry): void {
     this.#begin();
-    if (entry.kind === 'configuration') {
-      this.options.store.writeValue(configurationKey, this.#configurationFrom(entry.data));
-    }
+    if (entry.kind === 'configuration') this.#configure(entry.data);
     this.#moveTo(this.#positionAfter(entry, this.#open, new OutcomeChain()));
     this.#openEntries.push({ entry });
   }
@@ -319,10 +317,16 @@ export class StateMachine {
     this.#mismatches = this.#mismatches.filter((index) => index <= last);
   }
 
-  /** Commits a write that changes nothing, which restarts the WAL. @throws as `apply` */
-  commitNoOp(): void {
+  /**
+   * Commits a write that changes no user data, which restarts the WAL.
+   *
+   * @param housekeeping may change internal tables
+   * @throws as `apply`
+   */
+  commitNoOp(housekeeping?: () => void): void {
     this.#runOrFail(() => {
       this.#begin();
+      housekeeping?.();
       // SQLite does not write a row that is replaced by itself.
       this.options.store.write({ ...this.#open, chain: Buffer.alloc(0) });
       this.#commit();
@@ -525,14 +529,17 @@ export class StateMachine {
     this.#isReplaced = true;
   }
 
-  /** An entry that leaves a joint configuration has no member details, so the stored ones stay. */
-  #configurationFrom(data: Uint8Array): Uint8Array {
+  /** Checks an entry's settings. In data format 3 it has nothing else, and nothing is stored. */
+  #configure(data: Uint8Array): void {
     const { store } = this.options;
     const next = decodeConfiguration(data);
     requireSettings(store, next.context);
+    if (next.voters.length === 0) return;
     const stored = store.readValue(configurationKey);
-    if (next.context.length > 0 || !(stored instanceof Uint8Array)) return data;
-    return encodeConfiguration({ ...next, context: decodeConfiguration(stored).context });
+    // An entry that leaves a joint configuration has no member details, so the stored ones stay.
+    const keepsRecord = next.context.length === 0 && stored instanceof Uint8Array;
+    const { context } = keepsRecord ? decodeConfiguration(stored) : next;
+    store.writeValue(configurationKey, encodeConfiguration({ ...next, context }));
   }
 
   /** Opens a transaction unless one is open. Fails if another writer has taken this file over. */

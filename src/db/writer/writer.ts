@@ -161,6 +161,7 @@ export interface WriterState {
   readonly schemaIndex: number;
   /** The outcome chain after `appliedIndex`, see {@link AppliedBatch}. */
   readonly outcomeChain: Uint8Array;
+  /** This and the next are empty in data format 3, where the node keeps them. */
   readonly membership: Membership;
   /** The encoded cluster record of the last configuration entry, base64; empty before the first. */
   readonly clusterRecord: string;
@@ -219,6 +220,13 @@ export interface Writer {
   maintained(): MaintenanceStatus;
   /** Stores the change now, or with the next commit if a transaction is open. @throws as `apply` */
   noteVerification(change: VerificationChange): void;
+  /**
+   * Erases the members and users from the database, its WAL and earlier generations. Returns
+   * whether they are gone. If a transaction or a reader is in the way, `maintain` continues.
+   *
+   * @throws as `apply`
+   */
+  eraseConfiguration(): boolean;
   /** Captured changes up to this entry have been delivered. */
   noteHighWater(index: number): void;
   /** Metrics of change capture; undefined if it is off. */

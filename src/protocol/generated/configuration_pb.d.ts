@@ -64,6 +64,7 @@ export interface ClusterRecord {
   denied: Denied[];
   users: string;
   origin: ArchiveOrigin | null;
+  dataFormat: number;
 }
 
 export declare const ClusterRecordSchema: Schema<ClusterRecord>;

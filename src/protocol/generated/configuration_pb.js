@@ -195,6 +195,11 @@ const descriptor = {
         "origin": {
          "type": "ArchiveOrigin",
          "id": 8
+        },
+        "dataFormat": {
+         "type": "uint32",
+         "id": 9,
+         "protoName": "data_format"
         }
        }
       },

@@ -18,6 +18,7 @@ export interface Hello {
   engine: string;
   address: string;
   keyHistory: Uint8Array;
+  dataFormat: number;
 }
 
 export declare const HelloSchema: Schema<Hello>;
@@ -65,6 +66,7 @@ export interface SnapshotOffer {
   bytes: number;
   rawBytes: number;
   digest: Uint8Array;
+  configuration: Uint8Array;
 }
 
 export declare const SnapshotOfferSchema: Schema<SnapshotOffer>;

@@ -62,6 +62,11 @@ const descriptor = {
            "type": "bytes",
            "id": 10,
            "protoName": "key_history"
+          },
+          "dataFormat": {
+           "type": "uint32",
+           "id": 11,
+           "protoName": "data_format"
           }
          }
         },
@@ -166,6 +171,10 @@ const descriptor = {
           "digest": {
            "type": "bytes",
            "id": 7
+          },
+          "configuration": {
+           "type": "bytes",
+           "id": 8
           }
          }
         },

@@ -3,6 +3,7 @@
 // recover`, then renamed to peers.info.
 import { join } from 'node:path';
 import * as Type from 'typebox';
+import { readConfigurations } from '#data-directory/configuration-file.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { peersFilePath } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -62,7 +63,8 @@ export const applyPeersFile = async (
   try {
     const { recovered } = stoppedLog.log;
     const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
-    const configuration = newestConfiguration(database, recovered.configurationEntries);
+    const stored = readConfigurations(directory, identity, files);
+    const configuration = newestConfiguration(stored, recovered, database);
     const node = { ...configuration, lastIndex: recovered.lastIndex, lastTerm };
     const plan = planEpoch(node, identity.name, survivors);
     await beginEpoch(stoppedLog, recovered, plan);

@@ -3,6 +3,7 @@
 // directory, which the next run installs.
 
 import { join } from 'node:path';
+import { copyConfigurationFile } from '#data-directory/configuration-file.ts';
 import { type FileSystem, removeAll } from '#io/file-system.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
@@ -62,6 +63,7 @@ export const rewriteLog = async (
   for (const leftover of [newPath, readyPath, backupPath]) removeAll(leftover, files);
   await copyLog(source.log, newPath, replace);
   await source.close();
+  copyConfigurationFile(logDirectory(dataDirectory), newPath, files);
   files.rename(newPath, readyPath);
   files.syncDirectory(dataDirectory);
   files.rename(logDirectory(dataDirectory), backupPath);

@@ -2,6 +2,10 @@
 // Opening changes no more than a normal start does.
 
 import { join } from 'node:path';
+import {
+  type ConfigurationStorage,
+  readConfigurations,
+} from '#data-directory/configuration-file.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { requireLog } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
@@ -10,15 +14,19 @@ import type { WriterState } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { closeOnFailure } from '#io/file-system.ts';
-import type { DurableLog, LogAppend } from '#log/durable-log.ts';
+import type { DurableLog, LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
 import { refuseNewerLog } from '#log/recover-log.ts';
-import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
+import { configurationCodec } from '#protocol/configuration-codec.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
-import { type Entry, type LogIndex, logIndex, type Term } from '#raft/types.ts';
-import { ClusterRecords } from '#replication/cluster-records.ts';
-import type { OpenWriter } from '#workers/writer/writer-main.ts';
+import type { LogIndex, Term } from '#raft/types.ts';
+import {
+  configurationAfter,
+  type DatabaseConfiguration,
+  recordIn,
+  startingConfiguration,
+} from '#replication/configuration-store.ts';
 
 /** Segment size during a repair. The node uses its own setting afterwards. */
 const segmentBytes = 16 * 1024 * 1024;
@@ -107,24 +115,16 @@ export interface StoppedNode<Writer extends StoppedWriter = StoppedWriter> {
 
 export const logDirectory = (dataDirectory: string): string => join(dataDirectory, 'raft');
 
-type DatabaseConfiguration = Pick<OpenWriter, 'appliedIndex' | 'membership' | 'clusterRecord'>;
-
-/** The newest configuration, from the unapplied entries or else from the database. */
+/** The newest configuration, committed or not. @throws CodedError `log_damaged` */
 export const newestConfiguration = (
-  { appliedIndex, membership, clusterRecord }: DatabaseConfiguration,
-  entries: readonly Entry[],
+  stored: ConfigurationStorage['stored'],
+  log: RecoveredLog,
+  database: DatabaseConfiguration,
 ): { readonly record: ClusterRecord; readonly membership: Membership } => {
-  const unapplied = entries.filter(({ index }) => index > appliedIndex);
-  const records = new ClusterRecords(logIndex(appliedIndex), Buffer.from(clusterRecord, 'base64'));
-  records.appended(unapplied);
-  const last = unapplied.at(-1);
-  return {
-    record: records.latest.record,
-    membership:
-      last === undefined
-        ? membershipFrom(membership)
-        : configurationCodec.decode(last.data).membership,
-  };
+  const start = startingConfiguration(stored, log, database);
+  const later = log.configurationEntries.filter(({ index }) => index > start.index);
+  const { data } = later.reduce(configurationAfter, start);
+  return { record: recordIn(data), membership: configurationCodec.decode(data).membership };
 };
 
 /**
@@ -151,6 +151,7 @@ const openLocked = async <Writer extends StoppedWriter>(
 ): Promise<StoppedNode<Writer>> => {
   requireLog(directory, identity, effects.files);
   refuseNewerLog(effects.files, logDirectory(directory));
+  const stored = readConfigurations(directory, identity, effects.files);
   const writer = await open(directory, identity.cluster);
   try {
     const stopped = await openStoppedLog(logDirectory(directory));
@@ -167,13 +168,16 @@ const openLocked = async <Writer extends StoppedWriter>(
       );
     }
     const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
+    const configuration = await closeOnFailure(stopped.close, async () =>
+      newestConfiguration(stored, recovered, writer.state),
+    );
     return {
       directory,
       identity,
       writer,
       stopped,
       lastTerm,
-      ...newestConfiguration(writer.state, recovered.configurationEntries),
+      ...configuration,
       lastIndex: recovered.lastIndex,
       close: async () => {
         await stopped.close();

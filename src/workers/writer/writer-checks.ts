@@ -133,6 +133,7 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     stepHeld: shapeOf(stepResult),
     finishHeld: shapeOf(kinds([fields(executed), fields(refused)])),
     noteVerification: ignored,
+    eraseConfiguration: shapeOf(flag),
     noteHighWater: ignored,
     durableIndex: shapeOf(count()),
     usedBytes: shapeOf(Type.Number()),

@@ -113,6 +113,7 @@ const service = {
   },
 
   noteVerification: (change: VerificationChange) => database().noteVerification(change),
+  eraseConfiguration: () => database().eraseConfiguration(),
   noteHighWater: (index: number) => database().noteHighWater(index),
   durableIndex: () => database().durableIndex(),
   usedBytes: () => database().usedBytes(),

@@ -1,28 +1,17 @@
 // A rolling upgrade under load. STOCKADE_UPGRADE_FROM names the commit or tag of the old build.
 // Without it, the old build is a copy of this one with another SQLite, which needs no history.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { programWithEngine } from '#test/e2e/support/other-engine.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 
 const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
-
-/** Builds a commit in an empty directory, with its own dependencies, and returns its program. */
-const programOfCommit = (commit: string, directory: string): string => {
-  const archive = join(directory, 'source.tar');
-  const repository = join(import.meta.dirname, '../../..');
-  execFileSync('git', ['archive', '--output', archive, commit], { cwd: repository });
-  const options = { cwd: directory, stdio: 'inherit' } as const;
-  execFileSync('tar', ['-xf', archive], options);
-  execFileSync(process.execPath, ['tools/run.mjs', 'tools/bundle.mjs', 'old'], options);
-  return join(directory, 'old/src/cli/main.js');
-};
 
 test('a cluster under load is upgraded node by node, and loses no acknowledged write', async (t) => {
   const directory = temporaryDirectory(t);

@@ -16,6 +16,7 @@ import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { freePortBase, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { filesWith, secretsIn } from '#test/secret-files.ts';
 import { version } from '#version.ts';
 import type { ReleaseData } from './release-data-main.ts';
 
@@ -92,11 +93,20 @@ for (const name of readdirSync(releases)) {
     });
 
     await t.test('its node replays the log, and has its rows, keys and users', async (t) => {
-      await start(t);
+      const data = join(root, 'n1', 'data');
       const post = async (name: string, path: string, body: string, headers = {}) => {
         const options = { user: { name, password: expected.passwords[name] ?? '' }, body, headers };
         return retryUntilReady(() => sendRequest(agent, port, path, options));
       };
+      // A single node switches its format at once.
+      const secrets = secretsIn(readFileSync(join(root, 'auth.json'), 'utf8'));
+      const first = await start(t);
+      await first.waitForOutput(/members and users are kept outside the database/);
+      assert.deepEqual(filesWith(secrets, join(data, 'db')), []);
+      assert.notDeepEqual(filesWith(secrets, join(data, 'raft')), []);
+      assert.match(readFileSync(join(data, 'identity.json'), 'utf8'), /"version": 3/);
+      await first.stop();
+      await start(t);
       for (const { path, body, headers, response } of expected.requests) {
         const user = path === '/db/query' ? 'reader' : 'admin';
         assert.deepEqual((await post(user, path, body, headers)).json, response, body);

@@ -1,0 +1,133 @@
+// Three nodes go from a release with data format 2 to this build, under load. It runs only if
+// STOCKADE_UPGRADE_FROM names the commit or tag of that release.
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { appendFileSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { test } from 'node:test';
+import type { FormatStatus } from '#cluster/membership/format-switch.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster, eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
+import { programOfCommit } from '#test/e2e/support/old-release.ts';
+import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
+import { killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { stockadeProgram } from '#test/programs.ts';
+import { filesWith, secretsIn } from '#test/secret-files.ts';
+
+const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
+const skip = oldCommit === undefined && 'STOCKADE_UPGRADE_FROM is not set';
+
+interface Store {
+  readonly format?: FormatStatus;
+  readonly denied: readonly { readonly serial?: string }[];
+  readonly raft: { readonly last_log_index: number; readonly last_snapshot_index: number };
+}
+
+test('an upgrade of the data format loses no write, user or denial', { skip }, async (t) => {
+  const old = programOfCommit(oldCommit ?? '', temporaryDirectory(t));
+  const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
+  t.after(() => cluster.remove());
+  const { nodes } = cluster.file;
+  const nodeAt = (at: number) => nodes[at] ?? assert.fail();
+  const pids = nodes.map(({ pid }) => pid);
+  for (const { config } of nodes)
+    appendFileSync(config, `raft:\n  electionMs: ${steadyElectionMs}\n`);
+  const load = await RecordedLoad.start(cluster, 1);
+  t.after(() => load.stop());
+
+  const storeOf = async (at: number): Promise<Store> =>
+    ((await cluster.request(at, '/status')).json as { readonly store: Store }).store;
+  const generationOf = (at: number) => readFileSync(join(nodeAt(at).data, 'db', 'CURRENT'), 'utf8');
+  const run = (at: number, ...args: readonly string[]): Promise<string> =>
+    eventually(args.join(' '), async () => {
+      const { code, stdout } = await stockade([...args, '--data', dirname(nodeAt(at).data)]);
+      return code === 0 && stdout.trim();
+    });
+  const users: { readonly name: string; readonly password: string }[] = [];
+  const serials: string[] = [];
+  const addUserAndDenial = async (at: number): Promise<void> => {
+    const [name, serial] = [`user${users.length}`, `ABC${serials.length}`];
+    const password = await run(at, 'user', 'add', name, '--perms', 'query', '--generate');
+    await run(at, 'deny', '--serial', serial);
+    users.push({ name, password });
+    serials.push(serial);
+  };
+  const assertNothingLost = async (at: number): Promise<void> => {
+    const denied = (await storeOf(at)).denied.map(({ serial }) => serial);
+    assert.deepEqual(denied, serials);
+    for (const user of users) {
+      const response = await cluster.request(at, '/db/query?level=none&q=SELECT+1', { user });
+      assert.equal(response.status, 200, `${user.name} on node ${at}: ${response.text}`);
+    }
+  };
+  const compactBeyond = (at: number, index: number) =>
+    eventually('the log is compacted', async () => {
+      await cluster.request(at, '/snapshot?trailing_logs=1', { method: 'POST' });
+      return (await storeOf(at)).raft.last_snapshot_index > index;
+    });
+  const start = async (at: number, program: string): Promise<void> => {
+    pids[at] = startNode(t, nodeAt(at).config, 'ignore', program).pid ?? 0;
+    await eventually(`node ${at} is ready`, async () => {
+      return (await cluster.request(at, '/readyz').catch(() => undefined))?.status === 200;
+    });
+  };
+  /** Restarts a node, which then needs a snapshot from `leader`, with a new user and denial. */
+  const restartBehind = async (at: number, program: string, leader: number): Promise<void> => {
+    await run(leader, 'transfer', nodeAt(leader).name);
+    const generation = generationOf(at);
+    await killPid(pids[at] ?? assert.fail(), 'SIGTERM');
+    await addUserAndDenial(leader);
+    const { last_log_index: index } = (await storeOf(leader)).raft;
+    for (const other of [0, 1, 2]) if (other !== at) await compactBeyond(other, index);
+    await start(at, program);
+    await eventually('a snapshot is installed', async () => generationOf(at) !== generation);
+    await eventually('it has caught up', async () => {
+      return (await storeOf(at)).denied.length === serials.length;
+    });
+    await load.waitForProgress(`node ${at} is back`, 10);
+    await assertNothingLost(at);
+  };
+  const waitsFor = (at: number, names: string) =>
+    eventually(`node ${at} waits for ${names}`, async () => {
+      const { format } = await storeOf(at);
+      return format?.version === 2 && format.waiting_for.join() === names;
+    });
+
+  await addUserAndDenial(0);
+  // A snapshot from the old release, then one to it, for a node that goes back.
+  await restartBehind(0, stockadeProgram, 2);
+  await waitsFor(0, 'n2,n3');
+  await restartBehind(1, stockadeProgram, 0);
+  await restartBehind(1, old, 0);
+  await waitsFor(0, 'n2,n3');
+  await killPid(pids[1] ?? assert.fail(), 'SIGTERM');
+  await start(1, stockadeProgram);
+  await waitsFor(0, 'n3');
+  const readSecrets = () => secretsIn(readFileSync(cluster.file.auth, 'utf8'));
+  for (const { data } of nodes) assert.notDeepEqual(filesWith(readSecrets(), join(data, 'db')), []);
+
+  // The last node is behind at the switch.
+  await restartBehind(2, stockadeProgram, 1);
+  const assertCleared = async (): Promise<void> => {
+    for (const [at, { data }] of nodes.entries()) {
+      await eventually('it has switched', async () => (await storeOf(at)).format?.database_cleared);
+      assert.deepEqual(filesWith(readSecrets(), join(data, 'db')), []);
+    }
+  };
+  await assertCleared();
+  await restartBehind(0, stockadeProgram, 2);
+  await assertCleared();
+
+  // The old release refuses the directory. This one starts from it with a compacted log.
+  await killPid(pids[1] ?? assert.fail(), 'SIGKILL');
+  const refused = spawnSync(process.execPath, [old, 'run', '--config', nodeAt(1).config]);
+  assert.equal(refused.status, 5);
+  assert.match(String(refused.stderr), /identity.json has format version 3/);
+  await start(1, stockadeProgram);
+  await load.waitForProgress('all nodes are new', 10);
+  for (const at of [0, 1, 2]) await assertNothingLost(at);
+  await load.verify();
+  t.diagnostic(JSON.stringify(load.counts));
+  await assertReplicasMatch(cluster);
+});

@@ -1,0 +1,18 @@
+// Obtains the program of an earlier release, for the tests of upgrades.
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+
+/**
+ * Builds a commit in an empty directory, with its own dependencies, and returns its program. The
+ * path of a bundled `main.js` is returned as it is.
+ */
+export const programOfCommit = (commit: string, directory: string): string => {
+  if (commit.endsWith('/main.js')) return commit;
+  const archive = join(directory, 'source.tar');
+  const repository = join(import.meta.dirname, '../../..');
+  execFileSync('git', ['archive', '--output', archive, commit], { cwd: repository });
+  const options = { cwd: directory, stdio: 'inherit' } as const;
+  execFileSync('tar', ['-xf', archive], options);
+  execFileSync(process.execPath, ['tools/run.mjs', 'tools/bundle.mjs', 'old'], options);
+  return join(directory, 'old/src/cli/main.js');
+};

@@ -77,6 +77,10 @@ export const hasGeneration = (
 ): boolean =>
   files.status(join(generationsDirectory(dataDirectory), generation, databaseName)) !== undefined;
 
+/** Whether anything lies beside CURRENT and the generation that it names. */
+export const hasOtherGenerations = (dataDirectory: string, files: FileSystem): boolean =>
+  files.list(generationsDirectory(dataDirectory)).length > 2;
+
 /** Renames a validated, synced directory to a generation, without making it current. */
 const addGeneration = (
   dataDirectory: string,

@@ -26,7 +26,7 @@ import {
   prepareDatabaseFiles,
   reusableBytesOf,
 } from '#db/storage/database-files.ts';
-import { makeCurrent, removeLeftovers } from '#db/storage/generations.ts';
+import { hasOtherGenerations, makeCurrent, removeLeftovers } from '#db/storage/generations.ts';
 import {
   clusterKey,
   configurationKey,
@@ -55,7 +55,7 @@ import {
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
-import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
+import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { rowsMax, writerResultBytesMax } from '#limits.ts';
 import { createIdempotencyTables } from './idempotency.ts';
@@ -247,21 +247,6 @@ const eraseFrom = (generation: OpenGeneration): boolean => {
   return true;
 };
 
-/** Returns whether they are gone. Large ones are freed gradually. */
-const removeEarlierGenerations = (
-  { dataDirectory, files }: WriterOptions,
-  retired: RetiredDatabases,
-): boolean => {
-  try {
-    if (removeLeftovers(dataDirectory, false, files) > 0) retired.scan();
-  } catch (thrown) {
-    // An undeletable file must not crash every writer.
-    if (systemErrorCode(thrown) === undefined) throw thrown;
-    return false;
-  }
-  return retired.isEmpty;
-};
-
 /**
  * Work that took this long is synced before the response. If it had to be applied again after a
  * power failure, reads would not wait for it.
@@ -361,7 +346,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     eraseConfiguration: () => {
       if (erasure === 'not-requested') erasure = 'pending';
       continueErasure();
-      return erasure === 'done' && removeEarlierGenerations(options, retired);
+      return erasure === 'done' && !hasOtherGenerations(dataDirectory, files);
     },
     noteHighWater: (index) => current.capture?.noteHighWater(index),
     get captured() {

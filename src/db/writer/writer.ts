@@ -221,8 +221,8 @@ export interface Writer {
   /** Stores the change now, or with the next commit if a transaction is open. @throws as `apply` */
   noteVerification(change: VerificationChange): void;
   /**
-   * Erases the members and users from the database, its WAL and earlier generations. Returns
-   * whether they are gone. If a transaction or a reader is in the way, `maintain` continues.
+   * Erases the members and users from the database and its WAL. If a transaction or a reader is in
+   * the way, `maintain` continues. Returns whether that is done, and no earlier generation is left.
    *
    * @throws as `apply`
    */

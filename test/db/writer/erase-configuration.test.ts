@@ -60,6 +60,8 @@ test('USR-05 no hash stays in the database, its free pages, its WAL or an earlie
   const { directory, writer, found } = setUp(t, { changes: captureSettings });
   execFileSync('cp', ['-r', join(directory, 'db', '00000001'), join(directory, 'db', 'i1t1')]);
   const before = writer.state;
+  assert.equal(writer.eraseConfiguration(), false, 'an earlier generation is left');
+  writer.removeLeftovers(false);
   assert.equal(writer.eraseConfiguration(), true);
   assert.equal(found(), 0);
   assert.deepEqual(writer.state, { ...before, membership: emptyMembership, clusterRecord: '' });

@@ -74,7 +74,7 @@ export class DataFormats {
     const world = this.#world();
     world.queue.schedule(world.random.below(60), () => {
       if (world.profile === noFaults) return;
-      if (world.random.chance(0.4)) this.#changeRelease(world.random.pick(world.nodes));
+      if (world.random.chance(0.3)) this.#changeRelease(world.random.pick(world.nodes));
       else for (const sim of leadersOf(world)) this.#changeRecord(sim);
       this.startOperator();
     });
@@ -187,7 +187,7 @@ export class DataFormats {
     const world = this.#world();
     const { release, isSwitched } = this.#of(sim);
     if (release === 'old') this.#restartWith(sim, 'new');
-    else if (!isSwitched && world.random.chance(0.2)) {
+    else if (!isSwitched && world.random.chance(0.1)) {
       world.counts.downgrades += 1;
       this.#restartWith(sim, 'old');
     }

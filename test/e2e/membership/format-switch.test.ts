@@ -3,11 +3,14 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { test } from 'node:test';
+import { bcryptCostMin } from '#auth/credentials.ts';
+import { hashPassword } from '#auth/hash-password.ts';
+import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { FormatStatus } from '#cluster/membership/format-switch.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
@@ -39,19 +42,23 @@ test('an upgrade of the data format loses no write, user or denial', { skip }, a
   const storeOf = async (at: number): Promise<Store> =>
     ((await cluster.request(at, '/status')).json as { readonly store: Store }).store;
   const generationOf = (at: number) => readFileSync(join(nodeAt(at).data, 'db', 'CURRENT'), 'utf8');
-  const run = (at: number, ...args: readonly string[]): Promise<string> =>
-    eventually(args.join(' '), async () => {
-      const { code, stdout } = await stockade([...args, '--data', dirname(nodeAt(at).data)]);
-      return code === 0 && stdout.trim();
-    });
   const users: { readonly name: string; readonly password: string }[] = [];
   const serials: string[] = [];
+  const authFile = JSON.parse(readFileSync(cluster.file.auth, 'utf8')) as object[];
   const addUserAndDenial = async (at: number): Promise<void> => {
-    const [name, serial] = [`user${users.length}`, `ABC${serials.length}`];
-    const password = await run(at, 'user', 'add', name, '--perms', 'query', '--generate');
-    await run(at, 'deny', '--serial', serial);
-    users.push({ name, password });
-    serials.push(serial);
+    const user = { name: `user${users.length}`, password: `the password of ${users.length}` };
+    const deny = [{ name: '', serial: `ABC${serials.length}`, issuer: '' }];
+    const password = hashPassword(user.password, bcryptCostMin);
+    authFile.push({ username: user.name, password, perms: ['query'] });
+    using client = await openAdminClient(nodeAt(at).data);
+    await eventually('the user and the denial are added', () =>
+      Promise.all([
+        client.node.setUsers({ text: JSON.stringify(authFile) }),
+        client.node.deny({ deny, lift: [], reason: '' }),
+      ]).catch(() => undefined),
+    );
+    users.push(user);
+    serials.push(...deny.map(({ serial }) => serial));
   };
   const assertNothingLost = async (at: number): Promise<void> => {
     const denied = (await storeOf(at)).denied.map(({ serial }) => serial);
@@ -68,15 +75,19 @@ test('an upgrade of the data format loses no write, user or denial', { skip }, a
     });
   const start = async (at: number, program: string): Promise<void> => {
     pids[at] = startNode(t, nodeAt(at).config, 'ignore', program).pid ?? 0;
+    t.diagnostic(`node ${at} starts with the ${program === old ? 'old' : 'new'} release`);
     await eventually(`node ${at} is ready`, async () => {
       return (await cluster.request(at, '/readyz').catch(() => undefined))?.status === 200;
     });
   };
-  /** Restarts a node, which then needs a snapshot from `leader`, with a new user and denial. */
-  const restartBehind = async (at: number, program: string, leader: number): Promise<void> => {
-    await run(leader, 'transfer', nodeAt(leader).name);
+  const stop = (at: number) => killPid(pids[at] ?? assert.fail(), 'SIGTERM');
+  /** Starts a stopped node, which needs a snapshot from `leader` with a new user and denial. */
+  const startBehind = async (at: number, program: string, leader: number): Promise<void> => {
     const generation = generationOf(at);
-    await killPid(pids[at] ?? assert.fail(), 'SIGTERM');
+    await eventually(`node ${leader} leads`, async () => {
+      await cluster.request(leader, '/leader', { body: `{"id": "${nodeAt(leader).name}"}` });
+      return (await cluster.leader(leader)) === leader;
+    });
     await addUserAndDenial(leader);
     const { last_log_index: index } = (await storeOf(leader)).raft;
     for (const other of [0, 1, 2]) if (other !== at) await compactBeyond(other, index);
@@ -94,38 +105,41 @@ test('an upgrade of the data format loses no write, user or denial', { skip }, a
       return format?.version === 2 && format.waiting_for.join() === names;
     });
 
-  await addUserAndDenial(0);
-  // A snapshot from the old release, then one to it, for a node that goes back.
-  await restartBehind(0, stockadeProgram, 2);
+  // A snapshot from the old release.
+  await stop(0);
+  await startBehind(0, stockadeProgram, 2);
   await waitsFor(0, 'n2,n3');
-  await restartBehind(1, stockadeProgram, 0);
-  await restartBehind(1, old, 0);
-  await waitsFor(0, 'n2,n3');
-  await killPid(pids[1] ?? assert.fail(), 'SIGTERM');
-  await start(1, stockadeProgram);
-  await waitsFor(0, 'n3');
-  const readSecrets = () => secretsIn(readFileSync(cluster.file.auth, 'utf8'));
-  for (const { data } of nodes) assert.notDeepEqual(filesWith(readSecrets(), join(data, 'db')), []);
 
-  // The last node is behind at the switch.
-  await restartBehind(2, stockadeProgram, 1);
+  // A node goes back, and gets a snapshot from the new release.
+  await stop(1);
+  await start(1, stockadeProgram);
+  await stop(0);
+  await startBehind(0, old, 1);
+  await waitsFor(1, 'n1,n3');
+
+  await stop(0);
+  await start(0, stockadeProgram);
+  await waitsFor(1, 'n3');
+  const filesWithSecrets = (at: number) =>
+    filesWith(secretsIn(JSON.stringify(authFile)), join(nodeAt(at).data, 'db'));
+  for (const at of [0, 1, 2]) assert.notDeepEqual(filesWithSecrets(at), []);
+  await stop(2);
+  await start(2, stockadeProgram);
   const assertCleared = async (): Promise<void> => {
-    for (const [at, { data }] of nodes.entries()) {
+    for (const at of [0, 1, 2]) {
       await eventually('it has switched', async () => (await storeOf(at)).format?.database_cleared);
-      assert.deepEqual(filesWith(readSecrets(), join(data, 'db')), []);
+      assert.deepEqual(filesWithSecrets(at), []);
     }
   };
   await assertCleared();
-  await restartBehind(0, stockadeProgram, 2);
-  await assertCleared();
 
-  // The old release refuses the directory. This one starts from it with a compacted log.
-  await killPid(pids[1] ?? assert.fail(), 'SIGKILL');
-  const refused = spawnSync(process.execPath, [old, 'run', '--config', nodeAt(1).config]);
+  // The old release refuses the directory. A snapshot of the new format brings its users.
+  await stop(0);
+  const refused = spawnSync(process.execPath, [old, 'run', '--config', nodeAt(0).config]);
   assert.equal(refused.status, 5);
   assert.match(String(refused.stderr), /identity.json has format version 3/);
-  await start(1, stockadeProgram);
-  await load.waitForProgress('all nodes are new', 10);
+  await startBehind(0, stockadeProgram, 1);
+  await assertCleared();
   for (const at of [0, 1, 2]) await assertNothingLost(at);
   await load.verify();
   t.diagnostic(JSON.stringify(load.counts));

@@ -6,16 +6,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { epochOf } from '#data-directory/epoch.ts';
+import { openConfigurationFile } from '#data-directory/configuration-file.ts';
 import { formatIdentity } from '#data-directory/identity-file.ts';
-import { lastNeutralizedIndex } from '#data-directory/node-files.ts';
+import { lastNeutralizedIndex, readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
-import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { encodeClusterRecord, decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
+import { configurationCodec, membershipFrom, decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { encodeLoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
@@ -355,4 +356,16 @@ test("peers.json is parsed in rqlite's format, and errors name the problem", () 
   ] as const) {
     assert.throws(() => read(text), reason, text);
   }
+});
+
+test('in data format 3, recovery takes the members from their file, which a rewrite keeps', async (t) => {
+  const directory = await createDirectory(t, 'n1', [firstEntry, write(2, 'endless')], 1);
+  const identity = readDirectoryIdentity(directory, systemEffects.files);
+  const { context, ...membership } = decodeConfiguration(firstEntry.data);
+  const record = { ...decodeClusterRecord(context), users: 'only in the file' };
+  const data = encodeConfiguration({ ...membership, context: encodeClusterRecord(record) });
+  openConfigurationFile(directory, identity, systemEffects).write([{ ...firstEntry, data }]);
+  await neutralizeEntry([directory], 2);
+  const users = await withStoppedNodes([directory], async ([node]) => node?.record.users);
+  assert.equal(users, 'only in the file');
 });

@@ -168,8 +168,9 @@ const openLocked = async <Writer extends StoppedWriter>(
       );
     }
     const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
-    const configuration = await closeOnFailure(stopped.close, async () =>
-      newestConfiguration(stored, recovered, writer.state),
+    const configuration = await closeOnFailure(
+      () => stopped.close(),
+      async () => newestConfiguration(stored, recovered, writer.state),
     );
     return {
       directory,

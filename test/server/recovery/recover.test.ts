@@ -5,8 +5,8 @@ import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { epochOf } from '#data-directory/epoch.ts';
 import { openConfigurationFile } from '#data-directory/configuration-file.ts';
+import { epochOf } from '#data-directory/epoch.ts';
 import { formatIdentity } from '#data-directory/identity-file.ts';
 import { lastNeutralizedIndex, readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
@@ -14,9 +14,14 @@ import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
-import { encodeClusterRecord, decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { configurationCodec, membershipFrom, decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
+import {
+  configurationCodec,
+  decodeConfiguration,
+  encodeConfiguration,
+  membershipFrom,
+} from '#protocol/configuration-codec.ts';
 import { encodeLoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';

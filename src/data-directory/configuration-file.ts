@@ -1,8 +1,8 @@
 // Reads and writes `raft/configuration.json`, which keeps the members, users and deny list of log
 // entries that were compacted. See docs/internals/formats/raft-log.md.
 
+import { hash } from 'node:crypto';
 import { join } from 'node:path';
-import { crc32 } from 'node:zlib';
 import * as Type from 'typebox';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
@@ -41,13 +41,13 @@ export interface ConfigurationStorage {
 
 const fileSchema = Type.Object({
   configurations: Type.Array(Type.Object({ index: count(), term: count(), data: Type.String() })),
-  checksum: count(),
+  checksum: Type.String(),
 });
 
 type Items = Type.Static<typeof fileSchema>['configurations'];
 
-const checksumOf = (items: Items): number =>
-  crc32(items.map(({ index, term, data }) => `${index} ${term} ${data}\n`).join(''));
+const checksumOf = (items: Items): string =>
+  hash('sha256', items.map(({ index, term, data }) => `${index} ${term} ${data}\n`).join(''));
 
 const pathOf = (dataDirectory: string): string =>
   join(dataDirectory, 'raft', configurationFileName);

@@ -178,8 +178,8 @@ export class ConfigurationStore {
 
   /**
    * Stores a snapshot's configuration beside the current one, before Raft decides on the snapshot.
-   * This also switches the format, because the snapshot's database has no configuration. Returns false if it cannot be
-   * stored now.
+   * This also switches the format, because the snapshot's database has no configuration. Returns
+   * false if it cannot be stored now.
    *
    * @throws file system errors
    */

@@ -5,7 +5,11 @@ import { type TestContext, test } from 'node:test';
 import { nodeNameFrom } from '#identity/names.ts';
 import { nodeId, term } from '#raft/types.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
-import { snapshotChunkBytes, snapshotWindowBytes } from '#transport/limits.ts';
+import {
+  snapshotChunkBytes,
+  snapshotFrameBytesMax,
+  snapshotWindowBytes,
+} from '#transport/limits.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import {
   decodeSnapshotProgress,
@@ -230,7 +234,7 @@ const hostile: Readonly<
   },
   'a frame beyond the cap': {
     reason: /outside/,
-    act: (peer) => peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(snapshotChunkBytes + 2048)),
+    act: (peer) => peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(snapshotFrameBytesMax)),
   },
   'an empty chunk': {
     reason: /0 bytes of a snapshot/,

@@ -19,7 +19,7 @@ import { stockadeProgram } from '#test/programs.ts';
 import { filesWith, secretsIn } from '#test/secret-files.ts';
 
 const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
-const skip = oldCommit === undefined && 'STOCKADE_UPGRADE_FROM is not set';
+const options = { skip: oldCommit === undefined && 'it needs an old release: see CONTRIBUTING.md' };
 
 interface Store {
   readonly format?: FormatStatus;
@@ -27,7 +27,7 @@ interface Store {
   readonly raft: { readonly last_log_index: number; readonly last_snapshot_index: number };
 }
 
-test('an upgrade of the data format loses no write, user or denial', { skip }, async (t) => {
+test('an upgrade of the data format loses no write, user or denial', options, async (t) => {
   const old = programOfCommit(oldCommit ?? '', temporaryDirectory(t));
   const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
   t.after(() => cluster.remove());

@@ -84,10 +84,10 @@ test('an upgrade of the data format loses no write, user or denial', options, as
   /** Starts a stopped node, which needs a snapshot from `leader` with a new user and denial. */
   const startBehind = async (at: number, program: string, leader: number): Promise<void> => {
     const generation = generationOf(at);
-    await eventually(`node ${leader} leads`, async () => {
-      await cluster.request(leader, '/leader', { body: `{"id": "${nodeAt(leader).name}"}` });
-      return (await cluster.leader(leader)) === leader;
-    });
+    using client = await openAdminClient(nodeAt(leader).data);
+    await eventually(`node ${leader} leads`, () =>
+      client.node.transfer(nodeAt(leader).name).catch(() => undefined),
+    );
     await addUserAndDenial(leader);
     const { last_log_index: index } = (await storeOf(leader)).raft;
     for (const other of [0, 1, 2]) if (other !== at) await compactBeyond(other, index);

@@ -243,6 +243,7 @@ const sendSnapshot = async (from: string, to: string): Promise<void> => {
     directory: to,
     cluster: snapshotCluster,
     offer,
+    hasConfiguration: false,
     incoming: {
       accept: (sink) => sink.onChunk(bytes),
       acknowledge: ignore,

@@ -38,7 +38,13 @@ const setUp = (t: TestContext) => {
     isSwitched: false,
     at: (_index: number): Uint8Array | undefined => undefined,
   };
-  const node = { softState, checker, configurations, commitIndex: undefined as number | undefined, entryTerm: 1 };
+  const node = {
+    softState,
+    checker,
+    configurations,
+    commitIndex: undefined as number | undefined,
+    entryTerm: 1,
+  };
   const sender = new SnapshotSender({
     directory,
     log: createLogger('fatal', 'json', { node: 'a', part: 'test' }),

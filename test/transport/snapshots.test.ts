@@ -374,3 +374,17 @@ test('a fully received snapshot gets another 30 minutes for verification', () =>
     [62_000, 1_862_000],
   );
 });
+
+test('an offer carries a configuration with as many users as a cluster may have', async (t) => {
+  const receiver = await openReceiver(t);
+  const sender = await openSender(t, receiver);
+  const configuration = randomBytes(2 * 1024 * 1024);
+  const announcement = { ...announcementOf(10), formatVersion: 2, configuration };
+  sender.transport.sendSnapshot(nodeNameFrom('b'), {
+    announcement,
+    read: () => Promise.resolve(Buffer.alloc(10)),
+    onEnd: () => undefined,
+  });
+  await until('the offer', () => receiver.offers.length > 0);
+  assert.deepEqual(receiver.offers, [announcement]);
+});

@@ -12,6 +12,7 @@ import { certificatesCommands } from './certificates-commands.ts';
 import { checkCommand } from './check/check-command.ts';
 import { fileCommands } from './client/file-commands.ts';
 import { maintenanceCommands } from './client/maintenance-commands.ts';
+import { topCommand } from './client/top-command.ts';
 import { denyCommand } from './cluster/deny-command.ts';
 import { membershipCommands } from './cluster/membership-commands.ts';
 import { statusCommands } from './cluster/status-commands.ts';
@@ -58,4 +59,5 @@ export const commands: readonly CommandUnknownOpts[] = [
   historyCommand,
   importCommand,
   ...maintenanceCommands,
+  topCommand,
 ];

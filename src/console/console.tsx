@@ -1,4 +1,5 @@
 // The entry point of the web console: navigation between the pages that the user may use.
+
 import { effect, signal } from '@preact/signals';
 import { type FunctionComponent, render } from 'preact';
 import { identity, logOut, may, startSession } from './api/session.ts';
@@ -7,6 +8,7 @@ import { ClusterPage } from './pages/cluster.tsx';
 import { LoginPage } from './pages/login.tsx';
 import { QueryPage } from './pages/query.tsx';
 import { SecurityPage } from './pages/security.tsx';
+import { StatementsPage } from './pages/statements.tsx';
 import { TablesPage } from './pages/tables.tsx';
 import { Button, Empty, Icon, type IconName } from './widgets/basics.tsx';
 
@@ -21,6 +23,7 @@ const pages: readonly PageEntry[] = [
   { title: 'Query', icon: 'query', permissions: ['query'], View: QueryPage },
   { title: 'Tables', icon: 'table', permissions: ['query'], View: TablesPage },
   { title: 'Cluster', icon: 'cluster', permissions: ['status'], View: ClusterPage },
+  { title: 'Statements', icon: 'plan', permissions: ['status'], View: StatementsPage },
   { title: 'Security', icon: 'security', permissions: ['admin'], View: SecurityPage },
   { title: 'Backups', icon: 'history', permissions: ['admin', 'status'], View: BackupsPage },
 ];

@@ -7,6 +7,7 @@ import type { AuthReload } from '#auth/auth-file.ts';
 import type { QueueSettings } from '#config/settings.ts';
 import { connectionsMax, connectionsUnauthenticatedMax, resultBytesInFlightMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
+import type { StatementStatistics } from '#telemetry/statement-statistics.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import { type AppOptions, startApp } from './app.ts';
 import type { Backend, RunningQuery } from './backend.ts';
@@ -28,6 +29,7 @@ import { ForwardedRequests } from './service/forwarding.ts';
 import type { TransactionLimits } from './service/read-transactions.ts';
 import type { ReadLimits } from './service/reads.ts';
 import { type KillResult, RunningRequests, type SlowRequest } from './service/running-requests.ts';
+import { StatementRecorder } from './service/statement-recorder.ts';
 
 export interface ApiServerOptions extends AppOptions {
   readonly tls: ServerOptions;
@@ -92,6 +94,7 @@ export interface ApiServer {
   queries(): readonly RunningQuery[];
   /** Cancels a request of this API server, unless it was already proposed or forwarded. */
   kill(id: string): KillResult;
+  readonly statistics: Pick<StatementStatistics, 'list' | 'reset'>;
   samples(): readonly Sample[];
   /** Stops accepting connections, and closes those that remain after `graceMs`. */
   close(graceMs: number): Promise<void>;
@@ -108,7 +111,9 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     onSlow: options.onSlow,
   });
   const authorizer = new RequestAuthorizer(backend, options.doubleQuotedStrings);
+  const recorder = new StatementRecorder(options.doubleQuotedStrings);
   const data = new DataService({
+    recorder,
     backend,
     authorizer,
     running,
@@ -141,6 +146,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     sweepCertificates: (all = false) => certificates?.sweep(all),
     queries: () => running.list(),
     kill: (id) => running.kill(id),
+    statistics: recorder.statistics,
     samples: () => [
       ...counters.samples(),
       ...serviceSamples(authorizer, queue, running, backend),

@@ -30,6 +30,7 @@ import { loadRoutes } from './routes/load.ts';
 import { maintenanceRoutes } from './routes/maintenance.ts';
 import { metricsRoutes } from './routes/metrics.ts';
 import { queriesRoutes } from './routes/queries.ts';
+import { statementStatisticsRoutes } from './routes/statement-statistics.ts';
 import { statusRoutes } from './routes/status.ts';
 import { transactionRoutes } from './routes/transactions.ts';
 import { userRoutes } from './routes/users.ts';
@@ -101,6 +102,7 @@ export const registerRoutes = (app: FastifyInstance): void => {
   app.register(clusterRoutes);
   app.register(metricsRoutes);
   app.register(queriesRoutes);
+  app.register(statementStatisticsRoutes);
   app.register(userRoutes);
   app.register(consoleRoutes);
   app.register(aboutRoutes);

@@ -19,8 +19,10 @@ import type {
   ReportReply,
 } from '#protocol/backend.ts';
 import type { ForwardKind, ForwardReply, ForwardRequest, Holder } from '#protocol/forward.ts';
+import type { StatementCost } from '#protocol/statement-cost.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
+import type { StatementTotals } from '#telemetry/statement-statistics.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 
 /** The API server's interface to its node. An expected failure is a `BackendRefusal`. */
@@ -88,6 +90,13 @@ export interface Backend {
    * @throws CodedError `queue_full` during another load, `disk_full`, `storage_failed`
    */
   openLoad(): Promise<LoadJob>;
+  /** The statement statistics of the cluster, and the members that they leave out. */
+  statistics(): Promise<{
+    readonly statements: readonly StatementTotals[];
+    readonly unanswered: readonly string[];
+  }>;
+  /** Resets them, and returns the members that did not respond. */
+  resetStatistics(): Promise<readonly string[]>;
   /** Makes applied entries durable and compacts the log to `trailing` entries (0: the default). */
   snapshot(trailing: number): Promise<SnapshotReply>;
   /** Lists the running requests of all API servers of this node. */
@@ -234,6 +243,8 @@ export interface BackendRows extends SeenSchema {
   /** Set while a reader keeps the snapshot, for the next chunk or for a transaction. */
   readonly snapshot?: string;
   readonly microseconds: number;
+  /** Of the whole read so far. */
+  readonly costs?: readonly StatementCost[];
 }
 
 /** The leader's reply to a forwarded request. */

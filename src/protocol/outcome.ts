@@ -1,4 +1,5 @@
 // The result of a command as reported by the writer.
+import type { StatementCost } from './statement-cost.ts';
 
 /** Results as JSON text, or the reason why the command did not run. */
 export type Outcome =
@@ -10,6 +11,8 @@ export type Outcome =
       readonly error: string;
       /** Time spent applying, microseconds. */
       readonly microseconds: number;
+      /** For statement statistics. Only the leader's execution measures them. */
+      readonly costs?: readonly StatementCost[];
     }
   | { readonly kind: 'schema-changed'; readonly schemaIndex: number }
   /** The request already ran as entry `index`. This is its stored outcome. */

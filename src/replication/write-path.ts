@@ -226,8 +226,8 @@ export class WritePath implements SequencedWriter {
       else if (result.kind === 'stale') done(staleReply(result.schemaIndex));
       else if (result.kind === 'refused') done(refusalFrom(result), refusalFrom(result));
       else {
-        const { json, schemaPrefix, rolledBack } = result;
-        const outcome = { kind: 'results', json, error: '', microseconds: 0 } as const;
+        const { json, schemaPrefix, rolledBack, costs } = result;
+        const outcome = { kind: 'results', json, error: '', microseconds: 0, costs } as const;
         const lost = rolledBack ? rolledBackBySqlite : undefined;
         done({ kind: 'outcome', index: 0, outcome, schemaPrefix }, lost);
       }

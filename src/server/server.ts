@@ -50,6 +50,7 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { apiServerChecks } from './api/api-checks.ts';
+import { serveStatistics } from './cluster-statistics.ts';
 import { confineChildren } from './confine-children.ts';
 import { NodeUsers } from './node-users.ts';
 import { openCertificates } from './open-certificates.ts';
@@ -168,6 +169,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   pushDenied(members.committed);
   state.on('view', (view) => apiServers.push(view));
   state.publish();
+  serveStatistics(node, apiServers);
 
   // Let them serve the requests that other nodes forward.
   const forwarded = new ForwardedWrites(members, audit, config.cluster.replicaWrites);

@@ -10,6 +10,7 @@ import { transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import type { StatementCost } from '#protocol/statement-cost.ts';
 import {
   refused,
   type WriteRefusal,
@@ -17,6 +18,7 @@ import {
   type WriteRequest,
 } from '#protocol/write-request.ts';
 import type { WritePath, WriteTimeouts } from '#replication/write-path.ts';
+import { idleInTransaction, StatementStatistics } from '#telemetry/statement-statistics.ts';
 import { IdleStreams } from './idle-streams.ts';
 
 /** What a client can do with a transaction. */
@@ -73,7 +75,12 @@ export type TransactionReply =
       readonly foreignKeys: boolean | undefined;
     }
   /** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
-  | { readonly kind: 'ran'; readonly json: Uint8Array; readonly open: boolean }
+  | {
+      readonly kind: 'ran';
+      readonly json: Uint8Array;
+      readonly open: boolean;
+      readonly costs: readonly StatementCost[];
+    }
   | { readonly kind: 'committed'; readonly index: number }
   | { readonly kind: 'rolled-back' }
   /** Empty unless a stream was resumed. */
@@ -94,6 +101,9 @@ interface OpenTransaction {
   /** Runs between steps. */
   timer: NodeJS.Timeout | undefined;
   busy: boolean;
+  /** The end of the last step, and the sum of the pauses before it. */
+  idleSinceMs: number;
+  idleMs: number;
   revision: number;
   prefix: readonly string[];
   /** It has changed the schema, so the longer time limit applies from then on. */
@@ -124,6 +134,8 @@ const isAuthorizedFor = ({ prefix, foreignKeys }: OpenTransaction, step: StepOf<
 export class Transactions {
   /** The number of transactions finished on this node, by result. */
   readonly resultCounts = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
+  /** For how long each user's finished transactions held the writer between their steps. */
+  readonly statistics = new StatementStatistics();
   readonly #writes: WritePath;
   readonly #streams: IdleStreams;
   readonly #random: Pick<Random, 'bytes'>;
@@ -202,6 +214,8 @@ export class Transactions {
         openedMs,
         timer: undefined,
         busy: false,
+        idleSinceMs: openedMs,
+        idleMs: 0,
         revision: 0,
         prefix: [],
         long: false,
@@ -226,6 +240,7 @@ export class Transactions {
     }
     clearTimeout(transaction.timer);
     transaction.busy = true;
+    transaction.idleMs += performance.now() - transaction.idleSinceMs;
     transaction.revision += 1;
     transaction.long ||= step.long;
     const request = this.#writes.requestOf({ ...step, long: transaction.long });
@@ -245,13 +260,16 @@ export class Transactions {
         'a step has no idempotency key, so no other outcome is possible',
       );
       done(
-        outcome.kind === 'results' ? { kind: 'ran', json: outcome.json, open: isOpen } : outcome,
+        outcome.kind === 'results'
+          ? { kind: 'ran', json: outcome.json, open: isOpen, costs: outcome.costs ?? [] }
+          : outcome,
       );
     });
   }
 
   #awaitNextStep(transaction: OpenTransaction): void {
     transaction.busy = false;
+    transaction.idleSinceMs = performance.now();
     const { transactionIdleMs: idleMs, transactionTotalMs: totalMs } = this.#writes.settings;
     const remainingMs = Math.max(0, transaction.openedMs + totalMs - performance.now());
     const reason = refused(
@@ -309,15 +327,20 @@ export class Transactions {
   }
 
   #onLost(user: string, id: string, reason: WriteRefusal): void {
-    this.#close();
+    this.#close(reason.code === 'timeout');
     this.resultCounts[resultLabelOf(reason)] += 1;
     const reasons = this.#reasons.get(user) ?? new LRUCache({ max: reasonsMax });
     this.#reasons.set(user, reasons.set(id, reason));
   }
 
-  #close(): void {
-    clearTimeout(this.#open?.timer);
+  #close(hasExpired = false): void {
+    if (this.#open === undefined) return;
+    const { user, timer, busy, idleMs, idleSinceMs } = this.#open;
+    clearTimeout(timer);
     this.#open = undefined;
+    const totalMs = idleMs + (busy ? 0 : performance.now() - idleSinceMs);
+    const cost = { calls: 1, errors: Number(hasExpired), rows: 0, totalMs, longestMs: totalMs };
+    this.statistics.add(user, idleInTransaction, cost, totalMs);
   }
 }
 

@@ -9,6 +9,7 @@ import { ChangeReader } from '#db/changes/read-changes.ts';
 import { ReaderConnections } from '#db/reader/reader-connections.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
+import type { ApiServer } from '#http/api-server.ts';
 import type { Backend, NodeView, RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
 import { systemClock } from '#io/clock.ts';
@@ -20,6 +21,7 @@ import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Sample } from '#telemetry/exposition.ts';
+import { sumStatistics } from '#telemetry/statement-statistics.ts';
 import { Transactions } from '#transactions/transactions.ts';
 import { captureSettings } from '../db/support.ts';
 import { openLocalWrites } from './local-writes.ts';
@@ -259,6 +261,17 @@ export class LocalBackend implements Backend {
     const made = this.#applied.appliedIndex > this.#snapshotIndex;
     this.#snapshotIndex = this.#applied.appliedIndex;
     return Promise.resolve({ kind: 'done', made });
+  };
+
+  apiServerStatistics: ApiServer['statistics'] | undefined;
+  statistics: Backend['statistics'] = () => {
+    const lists = [this.apiServerStatistics?.list() ?? [], this.#transactions.statistics.list()];
+    return Promise.resolve({ statements: sumStatistics(lists), unanswered: [] });
+  };
+  resetStatistics: Backend['resetStatistics'] = () => {
+    this.apiServerStatistics?.reset();
+    this.#transactions.statistics.reset();
+    return Promise.resolve([]);
   };
 
   metrics: Backend['metrics'] = () =>

@@ -180,6 +180,7 @@ export const openTestApiServer = async (
   });
   backend.onListQueries = () => apiServer.queries();
   backend.onKill = (id) => apiServer.kill(id);
+  backend.apiServerStatistics = apiServer.statistics;
   backend.onReloadUsers = () => {
     const reload = auth.reload();
     return { kind: 'reloaded', reload, cutOff: apiServer.revokeAccess(reload) };

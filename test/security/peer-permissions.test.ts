@@ -90,6 +90,8 @@ const replicaMaySend = [
   'requestReport',
   'requestDigests',
   'usersDigest',
+  'statistics',
+  'resetStatistics',
   'archiveStatus',
   'engine',
   'address',

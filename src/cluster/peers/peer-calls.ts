@@ -8,6 +8,7 @@ import { CodedError, isErrorCode, toCodedError } from '#errors.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import { parseMessage } from '#json/schema.ts';
 import { count } from '#json/shapes.ts';
+import { peerStatisticsSchema } from '#telemetry/statement-schemas.ts';
 import type { CallReply, CallResponse, Transport } from '#transport/transport.ts';
 import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
 
@@ -140,6 +141,9 @@ export const peerCalls = {
   ),
   /** The digest of the users that the peer enforces. */
   usersDigest: define(20, none, digest),
+  /** The peer's share of the statement statistics. Version 1.0 has neither call. */
+  statistics: define(45, none, peerStatisticsSchema),
+  resetStatistics: define(46, none, none),
   /** From the leader: the webhook has received the changes up to this index. */
   changesSent: define(14, count(), none),
   /** To the leader: how far it has archived the log. */

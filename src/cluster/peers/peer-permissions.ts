@@ -58,6 +58,8 @@ const calls: Rows<keyof typeof peerCalls> = {
   requestReport: members,
   requestDigests: members,
   usersDigest: members,
+  statistics: members,
+  resetStatistics: members,
   archiveStatus: members,
   transferLeadership: voters,
   changeMembers: voters,

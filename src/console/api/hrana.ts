@@ -55,9 +55,17 @@ async function* entriesOf({ body }: Response): AsyncGenerator<readonly CursorEnt
 export class Stream {
   #baton: string | null = null;
 
-  /** Runs one statement. @throws Error with SQLite's or the server's message */
-  async run(sql: string, signal: AbortSignal | null = null): Promise<Outcome> {
-    const body = JSON.stringify({ baton: this.#baton, batch: { steps: [{ stmt: { sql } }] } });
+  /**
+   * Runs one statement, with NULL for each of its `parameters`.
+   *
+   * @throws Error with SQLite's or the server's message
+   */
+  async run(sql: string, signal: AbortSignal | null = null, parameters = 0): Promise<Outcome> {
+    const args = Array.from({ length: parameters }, () => ({ type: 'null' }));
+    const body = JSON.stringify({
+      baton: this.#baton,
+      batch: { steps: [{ stmt: { sql, args } }] },
+    });
     this.#baton = null;
     const response = await request('/v3/cursor', { method: 'POST', body, signal });
     let columns: readonly string[] = [];
@@ -93,10 +101,14 @@ export class Stream {
 }
 
 /** Runs one statement by itself. @throws Error */
-export const runSql = async (sql: string, signal?: AbortSignal): Promise<Outcome> => {
+export const runSql = async (
+  sql: string,
+  signal?: AbortSignal,
+  parameters = 0,
+): Promise<Outcome> => {
   const stream = new Stream();
   try {
-    return await stream.run(sql, signal);
+    return await stream.run(sql, signal, parameters);
   } finally {
     void stream.close();
   }

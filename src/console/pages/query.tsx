@@ -1,14 +1,16 @@
 // The query page: an editor, and the result of each statement.
+
 import type { EditorView } from '@codemirror/view';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { type Outcome, runSql, Stream } from '#console/api/hrana.ts';
 import { listedTables, may } from '#console/api/session.ts';
 import { quoteName, storageClassOf, textOf } from '#console/sql/values.ts';
-import { Badge, Button, Empty, Notice, Panel, Spinner } from '#console/widgets/basics.tsx';
+import { Button, Empty, Notice, Panel, Spinner } from '#console/widgets/basics.tsx';
 import { Editor, type Schema } from '#console/widgets/editor.tsx';
 import { formatDuration, plural } from '#console/widgets/format.ts';
 import { ExportButtons, Grid } from '#console/widgets/grid.tsx';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
+import { PlanSteps } from '#console/widgets/plan.tsx';
 import { splitSql } from '#sql/split-sql.ts';
 
 interface Result {
@@ -246,21 +248,5 @@ const ResultView = ({ sql, outcome }: Result) => {
         </Panel>
       )}
     </>
-  );
-};
-
-/** The rows of a plan are: id, parent, an unused column, and a description. */
-const PlanSteps = ({ rows, parent }: Pick<Outcome, 'rows'> & { readonly parent: unknown }) => {
-  const steps = rows.filter((row) => row[1] === parent && row[0] !== parent);
-  return steps.length === 0 ? null : (
-    <ul>
-      {steps.map(([id, , , detail]) => (
-        <li key={id}>
-          <code>{String(detail)}</code>{' '}
-          {/^SCAN (?!CONSTANT)/.test(String(detail)) && <Badge tone="warn">full scan</Badge>}
-          <PlanSteps rows={rows} parent={id} />
-        </li>
-      ))}
-    </ul>
   );
 };

@@ -3,6 +3,7 @@
 
 import type { AuthorizationResult, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
+import type { StatementCost } from '#protocol/statement-cost.ts';
 import type { Content } from './content-hash.ts';
 
 /** One result per text, and the schema version for which they are valid. */
@@ -31,6 +32,8 @@ export interface ReadReply extends SeenSchema {
   readonly hasMore: boolean;
   readonly appliedIndex: number;
   readonly microseconds: number;
+  /** Of the whole read so far. */
+  readonly costs: readonly StatementCost[];
 }
 
 /** The content digests at one position in the log. */

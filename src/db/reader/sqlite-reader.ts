@@ -30,6 +30,7 @@ import { firstChunkBytes, laterChunkBytes, rowBytesMax } from '#limits.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import { CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { hashContent } from './content-hash.ts';
@@ -162,6 +163,9 @@ class SqliteReader implements Reader {
   #isInTransaction = false;
   /** Yields the remaining chunks of the last read, and returns the final one. */
   #unfinishedRead: Generator<Buffer, Buffer | undefined> | undefined;
+  /** Of the last read. */
+  #meter: CostMeter;
+  readonly #nowMs = (): number => this.#options.clock.monotonicMs();
   #authorizer: Authorizer | undefined;
   #schemaIndex = -1;
   /** The authorizer follows the schema only when it is needed. */
@@ -171,6 +175,7 @@ class SqliteReader implements Reader {
     const { engine } = connection;
     this.#connection = connection;
     this.#options = options;
+    this.#meter = new CostMeter(this.#nowMs);
     this.#store = new PositionStore(engine);
     this.#texts = new TextCache(engine, (parsed) => connection.textOf(parsed));
   }
@@ -188,11 +193,17 @@ class SqliteReader implements Reader {
   read(request: ReadRequest): ReadReply {
     this.#discardRead();
     this.#isInTransaction ||= request.beginsTransaction === true;
+    this.#meter = new CostMeter(this.#nowMs);
     this.#unfinishedRead = this.#runAll(request);
-    return this.readMore();
+    return this.#readChunk();
   }
 
   readMore(): ReadReply {
+    this.#meter.resume();
+    return this.#readChunk();
+  }
+
+  #readChunk(): ReadReply {
     const startedMs = this.#options.clock.monotonicMs();
     try {
       const snapshot = this.#snapshot ?? this.#begin();
@@ -200,6 +211,7 @@ class SqliteReader implements Reader {
       const { done = false, value: json } = this.#unfinishedRead?.next() ?? {};
       invariant(json !== undefined, 'only an unfinished read is continued');
       if (done) this.#unfinishedRead = undefined;
+      this.#meter.pause();
       const endedMs = this.#options.clock.monotonicMs();
       const hasPrepared = this.#texts.preparations !== preparations;
       const isShared = this.#isSharing && !hasPrepared && endedMs - snapshot.sinceMs < sharedMsMax;
@@ -208,7 +220,8 @@ class SqliteReader implements Reader {
       else if (!isShared) this.#endUnlessHeld();
       const { appliedIndex, schemaIndex } = snapshot;
       const microseconds = Math.round((endedMs - startedMs) * 1000);
-      return { json, hasMore: !done, appliedIndex, schemaIndex, microseconds };
+      const { costs } = this.#meter;
+      return { json, hasMore: !done, appliedIndex, schemaIndex, microseconds, costs };
     } catch (thrown) {
       this.release();
       throw thrown;
@@ -282,8 +295,15 @@ class SqliteReader implements Reader {
     const statements = request.statements.filter(({ text }) => (request.texts[text] ?? '') !== '');
     for (const [at, statement] of statements.entries()) {
       if (at > 0) output.addSeparator();
+      const cost = this.#meter.start(statement.text);
       const startedMs = this.#options.clock.monotonicMs();
-      const ready = this.#bind(request.texts[statement.text] ?? '', statement, render, startedMs);
+      const ready = this.#bind(
+        request.texts[statement.text] ?? '',
+        statement,
+        render,
+        startedMs,
+        cost,
+      );
       const limits = { rowsMax, bytesMax: output.uncutBytesLeft };
       if (typeof ready === 'string') {
         output.add(enforceByteLimit(ready, limits, render));
@@ -293,10 +313,12 @@ class SqliteReader implements Reader {
       let rest: string;
       try {
         ready.prepared.runs += 1;
-        if (!this.#addEncodedRows(ready, rows, limits)) {
+        if (this.#addEncodedRows(ready, rows, limits)) cost.rows += rows.count;
+        else {
           for (const row of ready.prepared.statement.iterate(ready.bindings, true)) {
             if (isCutDue(output, rows)) yield cutAfter(output, rows);
             rows.add(row);
+            cost.rows += 1;
           }
         }
         const ms = this.#options.clock.monotonicMs() - startedMs;
@@ -304,6 +326,7 @@ class SqliteReader implements Reader {
         if (at + 1 < statements.length && isCutDue(output, rows)) yield cutAfter(output, rows);
         rest = rows.finish(render, ms / 1000);
       } catch (thrown) {
+        cost.errors += 1;
         const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
         const message = messageFrom(thrown);
         rest = rows.fail(
@@ -323,19 +346,21 @@ class SqliteReader implements Reader {
     statement: Statement,
     render: number,
     startedMs: number,
+    cost: StatementCost,
   ): BoundStatement | string {
-    if (!this.#connection.engine.inTransaction)
-      return formatErrorResult(render, snapshotLostMessage, true);
+    const fail = (message: string, asRead = true): string => {
+      cost.errors += 1;
+      return formatErrorResult(render, message, asRead);
+    };
+    if (!this.#connection.engine.inTransaction) return fail(snapshotLostMessage);
     const cached = this.#texts.get(source);
-    if (cached.refusal !== undefined) return formatErrorResult(render, cached.refusal.reason, true);
+    if (cached.refusal !== undefined) return fail(cached.refusal.reason);
     const ready = this.#prepareAll(cached, statement);
     if (ready === undefined)
       return formatEmptyResult(render, (this.#options.clock.monotonicMs() - startedMs) / 1000);
     // The unified endpoint has no `rows` beside errors that came before the first row.
     const unified = (render & renderBits.rows) !== 0;
-    return 'message' in ready
-      ? formatErrorResult(render, ready.message, ready.running || !unified)
-      : ready;
+    return 'message' in ready ? fail(ready.message, ready.running || !unified) : ready;
   }
 
   /** Every statement of the text has to be a query; the last one's rows are the result. */

@@ -100,7 +100,10 @@ export class InteractiveTransaction {
     return 'finished';
   }
 
-  #stepResult({ ending, texts, failure }: SessionResult, onlyReads: boolean): StepResult {
+  #stepResult(
+    { ending, texts, failure, costs = [] }: SessionResult,
+    onlyReads: boolean,
+  ): StepResult {
     return {
       kind: 'ran',
       json: Buffer.from(texts.join(',')),
@@ -108,6 +111,7 @@ export class InteractiveTransaction {
       rolledBack: ending === 'rolled-back',
       onlyReads,
       schemaPrefix: this.#currentSession().prefix,
+      costs,
     };
   }
 }

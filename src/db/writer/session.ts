@@ -1,11 +1,13 @@
 // Makes one log entry behave like a short-lived SQLite connection, inside the writer's transaction.
 // The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred
 // foreign keys, and pragmas are reset at the end. Leader and followers run the same code.
+
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Command } from '#protocol/command.ts';
 import type { RecordedFailure } from '#protocol/proposal.ts';
+import type { CostMeter, StatementCost } from '#protocol/statement-cost.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import {
   affectsAuthorization,
@@ -50,6 +52,8 @@ export interface SessionResult {
   readonly texts: readonly string[];
   /** The message of the last statement that failed; undefined if none did. */
   readonly failure: string | undefined;
+  /** Absent in a replay. */
+  readonly costs?: readonly StatementCost[] | undefined;
 }
 
 export const noResults: SessionResult = { ending: 'finished', texts: [], failure: undefined };
@@ -100,6 +104,19 @@ const resultOf = (
   outcome.code === '' && single.parsed?.access === 'connection'
     ? formatWriteResult(render, counters.lastInsertId, counters.rowsAffected, 0)
     : outcome.text;
+
+/** The statements of one text are one call. */
+const costOf = (
+  meter: CostMeter | undefined,
+  { at, element }: SingleStatement,
+  previous: StatementCost | undefined,
+): StatementCost | undefined => (at === 0 ? meter?.start(element.text) : previous);
+
+const addOutcome = (cost: StatementCost | undefined, outcome: StatementOutcome): void => {
+  if (cost === undefined) return;
+  cost.rows += Math.max(outcome.rowsAffected, outcome.rowsReturned ?? 0);
+  if (outcome.code !== '') cost.errors += 1;
+};
 
 /** One entry's connection state. Every method may throw MachineError. */
 export class Session {
@@ -175,19 +192,29 @@ export class Session {
 
   /** Executes a request or a step. */
   run(command: ParsedCommand, render: number): SessionResult {
+    const meter = this.#options.isReplay ? undefined : this.#runner.newMeter();
+    const { ending, texts, failure } = this.#run(command, render, meter);
+    meter?.pause();
+    return { ending, texts, failure, costs: meter?.costs };
+  }
+
+  #run(command: ParsedCommand, render: number, meter: CostMeter | undefined): SessionResult {
     const { statements } = command;
     this.#runner.startCommand(command, this.#isInteractive);
     if (command.transaction) this.#startAtomic(this.#isInteractive ? 'step' : 'request');
     const texts: string[] = [];
     let failure: string | undefined;
     let counters = noCounters;
+    let cost: StatementCost | undefined;
     /** The rest of a text is skipped after a failure, as in sqlite3_exec(). */
     let nextText = 0;
     for (const [at, single] of statements.entries()) {
       if (at < nextText) continue;
       const hadLevels = this.#savepoints.hasUserLevels;
+      cost = costOf(meter, single, cost);
       const outcome = this.#runStatement(single, render);
       if (outcome === keysConflict) return { ending: keysConflict, texts, failure };
+      addOutcome(cost, outcome);
       this.#returnsRows ||= isRead(single) || single.parsed?.returning === true;
       this.chain.record(outcome.code, outcome.rowsAffected, outcome.lastInsertId);
       if (single.parsed?.access === 'write') this.#runner.totalChanges += outcome.rowsAffected;
@@ -219,15 +246,21 @@ export class Session {
     const texts: string[] = [];
     let failure: string | undefined;
     let failed: SingleStatement | undefined;
+    const meter = this.#runner.newMeter();
+    let cost: StatementCost | undefined;
     for (const single of command.statements) {
       if (single.element === failed?.element) continue;
+      cost = costOf(meter, single, cost);
       const outcome = this.#runRead(single, render);
+      addOutcome(cost, outcome);
       if (outcome.code !== '' || single.last) texts.push(outcome.text);
       if (outcome.code === '') continue;
       [failed, failure] = [single, outcome.message];
       if (command.transaction || !this.#transactions.open) break;
     }
-    return { ending: this.#transactions.open ? 'finished' : 'rolled-back', texts, failure };
+    meter.pause();
+    const ending = this.#transactions.open ? 'finished' : 'rolled-back';
+    return { ending, texts, failure, costs: meter.costs };
   }
 
   /** Closes the connection, and completes the result of the request. */

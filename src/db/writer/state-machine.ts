@@ -281,7 +281,9 @@ export class StateMachine {
     this.#openEntries.push({ entry, proposal: { ...proposal, execution }, command });
     const json = Buffer.from(results);
     const microseconds = Math.round(elapsedMs * 1000);
-    return { kind: 'executed', execution, outcome: { kind: 'results', json, error, microseconds } };
+    const { costs = [] } = result;
+    const outcome = { kind: 'results', json, error, microseconds, costs } as const;
+    return { kind: 'executed', execution, outcome };
   }
 
   /** Applies a barrier or a configuration without committing it. */

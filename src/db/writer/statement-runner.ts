@@ -49,6 +49,7 @@ import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
 import { prepareSegmentChecks } from '#db/storage/fts-segments.ts';
 import { operatorExtensions } from '#io/extension-list.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import { CostMeter } from '#protocol/statement-cost.ts';
 import { createdKind, isPlainCreate } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
 import { mayChangeNothing, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
@@ -69,6 +70,7 @@ export interface StatementOutcome {
   /** It failed because SQLite could not prepare it. */
   readonly unprepared?: boolean;
   readonly rowsAffected: number;
+  readonly rowsReturned?: number;
   readonly lastInsertId: bigint;
   /** Element of `results`; '' if no client waits for it. */
   readonly text: string;
@@ -140,6 +142,10 @@ export class StatementRunner {
     this.#undoesFailed = !transaction;
     this.#keepsCounters = isStep || statements.some(({ cached }) => cached.callsCounters);
     this.#bytesLeft = this.#limits.bytesMax;
+  }
+
+  newMeter(): CostMeter {
+    return new CostMeter(this.#nowMs);
   }
 
   /** The transaction must end after the current entry, so that `reset` can reload the schema. */
@@ -493,7 +499,9 @@ export class StatementRunner {
         : undefined;
     // Always step to the end: a later row may fail, which must undo the statement on every replica.
     let limitError: ResultError | undefined;
+    let rowsReturned = 0;
     for (const row of statement.iterate(bindings, true)) {
+      rowsReturned += 1;
       if (rows !== undefined && limitError === undefined) limitError = addRow(rows, row);
     }
     const effect = parsed.access === 'write' ? this.#readEffect(parsed) : noEffect;
@@ -510,6 +518,7 @@ export class StatementRunner {
     return {
       code: '',
       ...effect,
+      rowsReturned,
       text: rows === undefined ? plain : this.#finishRows(rows, render, seconds, effect),
     };
   }

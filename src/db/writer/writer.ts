@@ -10,6 +10,7 @@ import type { Verification, VerificationChange } from '#db/storage/verification.
 import type { ErrorCode } from '#errors.ts';
 import type { Findings, TransactionCommit, TransactionStart } from '#protocol/entry-data.ts';
 import type { Outcome } from '#protocol/outcome.ts';
+import type { StatementCost } from '#protocol/statement-cost.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { EntryKind } from '#raft/types.ts';
 
@@ -142,6 +143,7 @@ export type StepResult =
       readonly onlyReads: boolean;
       /** The transaction's successful DDL, pragmas and savepoint statements, for the authorizer. */
       readonly schemaPrefix: readonly string[];
+      readonly costs: readonly StatementCost[];
     }
   | StaleRequest
   | RefusedRequest;

@@ -34,6 +34,8 @@ export type AuthorizeOptions = AuthorizationOptions & { readonly snapshot?: stri
 
 /** What to run, which may differ from what was sent, and what it does. */
 export interface AuthorizedSql extends Sql {
+  /** `texts` before the authorizer replaced any. */
+  readonly analyzedTexts: readonly string[];
   /** See SeenSchema. */
   readonly schemaIndex: number;
   /** The widest access of any statement. */
@@ -249,6 +251,7 @@ const combineResults = ({ texts, statements, schemaIndex, results }: Analysis): 
   const [first] = results;
   return {
     texts: texts.map((text, at) => replacements[at] ?? text),
+    analyzedTexts: texts,
     statements,
     schemaIndex,
     access: (['schema', 'write'] as const).find(has) ?? 'read',

@@ -8,6 +8,7 @@
 //   audit                              `DataService.run`
 //
 // test/e2e/security/controls.test.ts runs each control against each protocol.
+
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
@@ -41,6 +42,7 @@ import { forward } from './forwarding.ts';
 import { ReadTransactions, type TransactionLimits } from './read-transactions.ts';
 import { awaitLevel, type ReadLimits, Reads } from './reads.ts';
 import { hasSql, type RunningRequest, type RunningRequests } from './running-requests.ts';
+import type { StatementRecorder } from './statement-recorder.ts';
 import { describe, isTransactionStep, runTransactionStep } from './transaction-steps.ts';
 import { proposeLoadStep, write } from './writes.ts';
 
@@ -48,6 +50,7 @@ export interface DataServiceOptions {
   readonly backend: Backend;
   readonly authorizer: RequestAuthorizer;
   readonly running: RunningRequests;
+  readonly recorder: StatementRecorder;
   readonly reads: ReadLimits;
   readonly transactions: TransactionLimits;
   /** A monotonic clock, in milliseconds. */
@@ -84,7 +87,7 @@ export class DataService {
 
   constructor(options: DataServiceOptions) {
     this.#options = options;
-    this.#reads = new Reads(options.backend, options.reads);
+    this.#reads = new Reads(options.backend, options.reads, options.recorder);
     this.#readTransactions = new ReadTransactions(options.backend, options.transactions);
     this.#streams = new IdleStreams(Math.max(transactionTotalMs, options.transactions.totalMs));
   }
@@ -192,7 +195,7 @@ export class DataService {
     const mayOnlyRead = running.isReadOnly || request.kind === 'request';
     if (role !== 'leader' && !(mayOnlyRead && level === 'none'))
       return forward(backend, running, level);
-    if (isTransactionStep(request.kind)) return runTransactionStep(backend, authorizer, running);
+    if (isTransactionStep(request.kind)) return runTransactionStep(this.#options, running);
     if (request.kind === 'load-step') {
       running.enter('proposed');
       return proposeLoadStep(backend, caller, request.step);
@@ -205,7 +208,9 @@ export class DataService {
     const sql = await authorizer.authorize(running);
     const onlyReads = mayOnlyRead && sql.access === 'read' && !sql.hasPrepareError;
     if (request.kind !== 'query' && !onlyReads)
-      return role === 'leader' ? write(backend, running, sql) : forward(backend, running, level);
+      return role === 'leader'
+        ? write(this.#options, running, sql)
+        : forward(backend, running, level);
     const { error, raftIndex } = await awaitLevel(backend, running, level);
     if (error !== '') return emptyResult(error);
     const result = await this.#reads.read(running, sql);

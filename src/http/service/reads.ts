@@ -1,5 +1,6 @@
 // Runs reads on this node, after waiting for whatever their consistency level requires. A result is
 // a series of chunks, usually of one. A reader produces each when the one before it was taken.
+
 import { CodedError } from '#errors.ts';
 import {
   type Backend,
@@ -21,6 +22,7 @@ import {
   SchemaChanged,
 } from './data-request.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
+import type { StatementRecorder } from './statement-recorder.ts';
 import { commandOf } from './writes.ts';
 
 /** The configured limits of reads. */
@@ -66,8 +68,10 @@ export const awaitLevel = async (
 export class Reads {
   readonly #backend: Backend;
   readonly #limits: ReadLimits;
+  readonly #recorder: StatementRecorder;
 
-  constructor(backend: Backend, limits: ReadLimits) {
+  constructor(backend: Backend, limits: ReadLimits, recorder: StatementRecorder) {
+    this.#recorder = recorder;
     this.#backend = backend;
     this.#limits = limits;
   }
@@ -82,7 +86,10 @@ export class Reads {
     sql: AuthorizedSql,
     transaction?: ReadSnapshot,
   ): Promise<DataResult> {
+    const startedMs = running.elapsedMs;
     const reply = await this.#start(running, sql, transaction?.id);
+    if (reply.kind === 'refused')
+      this.#recorder.recordRefusal(running, sql, 'reader', reply, startedMs);
     if (reply.kind === 'refused' && reply.code === 'timeout' && !isHrana(running.options))
       return resultOf(timeoutResults(running));
     const rows = accepted(reply);
@@ -102,7 +109,10 @@ export class Reads {
       closeOwnSnapshot();
       throw new SchemaChanged(schemaIndex);
     }
-    return this.#resultOf(running, rows, 0);
+    // A read may end after any chunk.
+    const measured = { costs: rows.costs };
+    running.onEnd(() => this.#recorder.record(running.caller.user, sql, 'reader', measured.costs));
+    return this.#resultOf(running, rows, 0, measured);
   }
 
   /** Opens a snapshot, which the caller must close. @throws CodedError */
@@ -141,7 +151,13 @@ export class Reads {
   }
 
   /** @param earlierMs what the reader has spent on earlier chunks */
-  #resultOf(running: RunningRequest, rows: BackendRows, earlierMs: number): DataResult {
+  #resultOf(
+    running: RunningRequest,
+    rows: BackendRows,
+    earlierMs: number,
+    measured: { costs: BackendRows['costs'] },
+  ): DataResult {
+    measured.costs = rows.costs;
     const { json, hasMore, snapshot } = rows;
     if (!hasMore) return resultOf(json);
     invariant(snapshot !== undefined, 'a reader keeps the snapshot of an unfinished read');
@@ -154,7 +170,7 @@ export class Reads {
       const chunk = accepted(await this.#backend.readMore(job, running));
       // Rows go only to a caller who may still read them.
       running.enter('reading');
-      return this.#resultOf(running, chunk, spentMs);
+      return this.#resultOf(running, chunk, spentMs, measured);
     };
     return { ...resultOf(json), rest: running.restOfResult(next) };
   }

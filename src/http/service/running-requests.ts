@@ -356,13 +356,17 @@ const whitespacePattern = /[\s\p{Cc}]+/gu;
  *
  * @param hidesDoubleQuoted whether `"text"` may be a string (`compat.doubleQuotedStrings`)
  */
-export const redactSql = (text: string, hidesDoubleQuoted: boolean): string => {
-  const prefix = text.slice(0, scannedCharactersMax);
+export const redactSql = (
+  text: string,
+  hidesDoubleQuoted: boolean,
+  charactersMax = shownCharactersMax,
+): string => {
+  const prefix = text.slice(0, Math.max(charactersMax, scannedCharactersMax));
   const parts = tokensOf(prefix).map(({ start, end }, at, tokens) => {
     const gap = start > (tokens[at - 1]?.end ?? 0) ? ' ' : '';
     return gap + redactToken(prefix.slice(start, end), hidesDoubleQuoted);
   });
   const line = parts.join('').replace(whitespacePattern, ' ').trim();
-  const isComplete = line.length <= shownCharactersMax && prefix.length === text.length;
-  return isComplete ? line : `${line.slice(0, shownCharactersMax)}…`;
+  const isComplete = line.length <= charactersMax && prefix.length === text.length;
+  return isComplete ? line : `${line.slice(0, charactersMax)}…`;
 };

@@ -19,10 +19,17 @@ import {
   SchemaChanged,
 } from './data-request.ts';
 import { hasSql, type RunningRequest, type RunningSql } from './running-requests.ts';
+import type { StatementRecorder } from './statement-recorder.ts';
 import { commandOf, timeoutsOf } from './writes.ts';
 
 type AcceptedReply = Exclude<TransactionReply, BackendRefusal>;
 type TransactionState = Extract<TransactionReply, { readonly kind: 'state' }>;
+
+interface StepServices {
+  readonly backend: Backend;
+  readonly authorizer: RequestAuthorizer;
+  readonly recorder: StatementRecorder;
+}
 
 /** Whether a request is a step of an interactive transaction or of a Hrana stream. */
 export const isTransactionStep = (kind: DataRequest['kind']): boolean =>
@@ -30,14 +37,14 @@ export const isTransactionStep = (kind: DataRequest['kind']): boolean =>
 
 /** @throws CodedError, SchemaChanged */
 export const runTransactionStep = async (
-  backend: Backend,
-  authorizer: RequestAuthorizer,
+  services: StepServices,
   running: RunningRequest,
 ): Promise<DataResult> => {
+  const { backend, authorizer } = services;
   if (!hasSql(running))
     return resultOfStep(await transact(backend, running, actionOf(running.request)));
   const { kind, transactionId } = running.request;
-  if (kind === 'transaction-run') return runStatements(backend, authorizer, running);
+  if (kind === 'transaction-run') return runStatements(services, running);
   return describe(
     authorizer,
     running,
@@ -49,18 +56,15 @@ export const runTransactionStep = async (
  * Few transactions change the schema, so a step is first authorized for the committed one. If that
  * is wrong, the node runs nothing and returns the state of the transaction.
  */
-const runStatements = async (
-  backend: Backend,
-  authorizer: RequestAuthorizer,
-  running: RunningSql,
-): Promise<DataResult> => {
+const runStatements = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
+  const { backend, authorizer } = services;
   const guess = await authorizer.authorize(running, { prefix: [] }).catch(unlessRefusal);
   let reply = await (guess === undefined
     ? inspect(backend, running)
-    : run(backend, running, guess));
+    : run(services, running, guess));
   if (reply.kind === 'state') {
     const sql = await authorizer.authorize(running, connectionOf(reply));
-    reply = await run(backend, running, sql, reply.revision);
+    reply = await run(services, running, sql, reply.revision);
   }
   if (reply.kind === 'schema-changed') throw new SchemaChanged(reply.schemaIndex);
   invariant(reply.kind === 'ran', 'a step with a revision must run or be refused');
@@ -75,13 +79,13 @@ const unlessRefusal = (error: unknown): undefined => {
 };
 
 const run = async (
-  backend: Backend,
+  { backend, recorder }: StepServices,
   running: RunningSql,
   sql: AuthorizedSql,
   revision?: number,
 ): Promise<AcceptedReply> => {
   const { request, options, caller } = running;
-  return transact(backend, running, {
+  const action: TransactionAction = {
     kind: 'run',
     id: continuedId(request),
     revision,
@@ -90,7 +94,17 @@ const run = async (
     command: await commandOf(caller, sql, { transaction: !isHrana(options) }),
     render: options.render,
     ...timeoutsOf(running, sql, running.checkAccess()),
-  });
+  };
+  const startedMs = running.elapsedMs;
+  try {
+    const reply = await transact(backend, running, action);
+    if (reply.kind === 'ran') recorder.record(caller.user, sql, 'writer', reply.costs);
+    return reply;
+  } catch (error) {
+    if (error instanceof CodedError)
+      recorder.recordRefusal(running, sql, 'writer', error, startedMs);
+    throw error;
+  }
 };
 
 /** The result columns of a statement, or its error. @throws CodedError */

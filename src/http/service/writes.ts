@@ -23,13 +23,14 @@ import {
   type SqlRequest,
 } from './data-request.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
+import type { StatementRecorder } from './statement-recorder.ts';
 
 const unorderedLimitWarning =
   'limit_unordered: LIMIT without ORDER BY on a unique key; which rows it takes may change with the query plan';
 
 /** Resolves when the write is committed and applied here. @throws CodedError, SchemaChanged */
 export const write = async (
-  backend: Backend,
+  { backend, recorder }: { readonly backend: Backend; readonly recorder: StatementRecorder },
   running: RunningSql,
   sql: AuthorizedSql,
 ): Promise<DataResult> => {
@@ -37,6 +38,7 @@ export const write = async (
   const idempotency = await idempotencyOf(running);
   const command = await commandOf(caller, sql, request, idempotency);
   const { long, userTimeoutMs, dbTimeoutMs } = timeoutsOf(running, sql, running.enter('proposed'));
+  const startedMs = running.elapsedMs;
   const reply = await backend.propose({
     command,
     render: running.options.render,
@@ -48,9 +50,16 @@ export const write = async (
     frees: sql.frees,
     deadlineMs: proposeDeadlineMs,
   });
+  if (reply.kind === 'refused') recorder.recordRefusal(running, sql, 'writer', reply, startedMs);
+  else if (reply.outcome.kind === 'results')
+    recorder.record(caller.user, sql, 'writer', reply.outcome.costs);
   const outcome = resultOfProposal(reply);
   const result = sql.unordered ? { ...outcome, warning: unorderedLimitWarning } : outcome;
-  return sql.vacuum ? vacuum(backend, caller, result) : result;
+  if (!sql.vacuum) return result;
+  const vacuumStartedMs = running.elapsedMs;
+  const vacuumed = await vacuum(backend, caller, result);
+  recorder.recordVacuum(caller.user, running.elapsedMs - vacuumStartedMs);
+  return vacuumed;
 };
 
 /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */

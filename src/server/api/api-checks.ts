@@ -1,5 +1,6 @@
 // What an API server may send to its node: no more than the API offers. No call adds a member or
 // changes the users, which the node reads from the auth file itself.
+
 import * as Type from 'typebox';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import {
@@ -17,6 +18,7 @@ import {
 import { count } from '#json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 import { samplesSchema } from '#telemetry/sample-schema.ts';
+import { statisticsSchema } from '#telemetry/statement-schemas.ts';
 import type { ApiService } from './api-main.ts';
 import type { HostService } from './host-service.ts';
 import type { NodeService } from './node-service.ts';
@@ -136,6 +138,8 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     replaceUsers: shapeOf(usersReply),
     reload: shapeOf(text),
     ping: ignored,
+    statistics: shapeOf(statisticsSchema),
+    resetStatistics: ignored,
     samples: shapeOf(samplesSchema),
     expiries: shapeOf(expiries),
     queries: shapeOf(Type.Array(runningQuery)),
@@ -168,6 +172,8 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     kill: shapeOf(text),
     reloadUsers: shapeOf(text),
     users: ignored,
+    statistics: ignored,
+    resetStatistics: ignored,
     denials: ignored,
     recordAudit: shapeOf(auditEvent),
     readHttpsFiles: ignored,

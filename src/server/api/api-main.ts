@@ -259,6 +259,8 @@ const service = {
 
   ping: () => undefined,
   samples: () => started().samples(),
+  statistics: () => started().apiServer.statistics.list(),
+  resetStatistics: () => started().apiServer.statistics.reset(),
   expiries: () => started().expiries(),
   queries: () => started().apiServer.queries(),
   kill: (id: string) => started().apiServer.kill(id),

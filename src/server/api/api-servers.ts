@@ -153,6 +153,15 @@ export class ApiServers {
     return this.#callAll((server) => server.expiries());
   }
 
+  /** The statement statistics of each server. */
+  statistics() {
+    return this.#callAll((server) => server.statistics());
+  }
+
+  async resetStatistics(): Promise<void> {
+    await this.#callAll((server) => server.resetStatistics());
+  }
+
   /** The metrics of each server. */
   samples(): Promise<readonly (readonly Sample[])[]> {
     return this.#callAll((server) => server.samples());

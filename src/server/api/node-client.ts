@@ -243,6 +243,9 @@ export class ApiServerBackend implements Backend {
   reap: Backend['reap'] = () => this.#node.reap();
   reloadUsers: Backend['reloadUsers'] = (requestId) => this.#node.reloadUsers(requestId);
 
+  statistics: Backend['statistics'] = singleFlight(() => this.#node.statistics());
+  resetStatistics: Backend['resetStatistics'] = () => this.#node.resetStatistics();
+
   metrics: Backend['metrics'] = singleFlight(() => this.#node.metrics());
 
   queries: Backend['queries'] = singleFlight(() => this.#node.queries());

@@ -11,6 +11,7 @@ import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#pr
 import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
+import { listStatistics, resetStatistics } from '#server/cluster-statistics.ts';
 import { collectMetrics } from '#server/metrics.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
@@ -120,6 +121,10 @@ export const createNodeService = (
   /** The requests of all API servers. */
   queries: () => runningQueries(node, apiServers),
   kill: (id: string) => killRunningQuery(id, node, apiServers),
+
+  /** The statement statistics of all members. */
+  statistics: () => listStatistics(node, apiServers),
+  resetStatistics: () => resetStatistics(node, apiServers),
 
   /** Reads the auth file again, for all API servers. */
   reloadUsers: (requestId: string) => users.reload('API', requestId),

@@ -1,4 +1,5 @@
 // What the writer may send to the node. The apply feed also compares indexes with the log.
+
 import * as Type from 'typebox';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import {
@@ -16,6 +17,7 @@ import {
 import { count, hexDigits } from '#json/shapes.ts';
 import { isSql } from '#protocol/entry-data.ts';
 import { samplesSchema } from '#telemetry/sample-schema.ts';
+import { costsSchema } from '#telemetry/statement-schemas.ts';
 import type { ReportedResult } from './reported-result.ts';
 import type { WriterEvents, WriterService } from './writer-main.ts';
 
@@ -23,7 +25,13 @@ const chainBytes = 32;
 const engineId = Type.String({ pattern: '^[\\x21-\\x7e]{1,128}$' });
 
 const outcome = kinds([
-  fields({ kind: Type.Literal('results'), json: bytes, error: text, microseconds: amount }),
+  fields({
+    kind: Type.Literal('results'),
+    json: bytes,
+    error: text,
+    microseconds: amount,
+    costs: Type.Optional(costsSchema),
+  }),
   fields({ kind: Type.Literal('schema-changed'), schemaIndex: count() }),
   fields({ kind: Type.Literal('repeated'), index: count(), json: bytes, error: text, lost: flag }),
   fields({ kind: Type.Literal('key-reused') }),
@@ -82,6 +90,7 @@ const stepResult = kinds([
     rolledBack: flag,
     onlyReads: flag,
     schemaPrefix: texts,
+    costs: costsSchema,
   }),
   fields(stale),
   fields(refused),

@@ -1,4 +1,5 @@
 // The web console in Chromium, against three nodes with the Chinook database.
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -7,6 +8,7 @@ import type { AddressInfo } from 'node:net';
 import { after, before, type TestContext, test } from 'node:test';
 import { AxeBuilder } from '@axe-core/playwright';
 import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
+import type { StatementList } from '#json/statement-statistics.ts';
 import {
   button,
   launchBrowser,
@@ -17,7 +19,7 @@ import {
   submitLogin,
   typeSql,
 } from '#test/e2e/support/browser.ts';
-import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { type Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import {
   endless,
   newUser,
@@ -125,7 +127,14 @@ test('a login survives a reload, is never stored, and ends with logout or after 
   await runSql(page, "SELECT 'private'");
   await page.reload();
   await see(field(page, 'SQL'), 'private');
-  assert.deepEqual(await viewsOf(page), ['Query', 'Tables', 'Cluster', 'Security', 'Backups']);
+  assert.deepEqual(await viewsOf(page), [
+    'Query',
+    'Tables',
+    'Cluster',
+    'Statements',
+    'Security',
+    'Backups',
+  ]);
   const storedKeys = () =>
     page.evaluate('Object.keys({...sessionStorage, ...localStorage}).sort()');
   assert.deepEqual(await storedKeys(), ['draft', 'history', 'user']);
@@ -356,6 +365,72 @@ test('a restricted user is offered only what it may use, until its token is revo
   await see(page, 'expired or was revoked');
 });
 
+test('a statement that lacks an index is first in `stockade top` and in the console', async (t) => {
+  const { ca, admin } = cluster.file;
+  const top = async (...args: readonly string[]): Promise<string> => {
+    const connection = ['--server', urlOf(follower), '--ca', ca, '--user', 'admin'];
+    const { code, stdout, stderr } = await stockade([
+      'top',
+      ...connection,
+      '--password-file',
+      admin.passwordFile,
+      ...args,
+    ]);
+    assert.equal(code, 0, stderr);
+    return stdout;
+  };
+  await cluster.execute(follower, [
+    'CREATE TABLE visit(id INTEGER PRIMARY KEY, email TEXT)',
+    `WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100000)
+    INSERT INTO visit SELECT i, 'user' || i || '@example.com' FROM n`,
+  ]);
+  await cluster.query(follower, 'SELECT 1', 'none');
+  await top('--reset');
+  await Promise.all(
+    [0, 1, 2, 3].map(async (client) => {
+      for (let id = 10 + client; id < 70; id += 4) {
+        await cluster.query(
+          follower,
+          `SELECT id FROM visit WHERE lower(email) = 'user${id}@example.com'`,
+        );
+        await cluster.query(follower, `SELECT email FROM visit WHERE id = ${id}`);
+        await cluster.query(follower, `SELECT Name FROM Track WHERE TrackId = ${id}`, 'none');
+        await cluster.execute(follower, [`UPDATE visit SET email = 'gone' WHERE id = ${id}`]);
+      }
+    }),
+  );
+  const scan = 'SELECT id FROM visit WHERE lower(email) = ?';
+  const { statements, unanswered } = JSON.parse(await top('--json')) as StatementList;
+  assert.deepEqual([statements[0]?.text, unanswered], [scan, []]);
+  // Forwarded or not, each request counts once.
+  assert.deepEqual(
+    statements.map(({ calls, rows }) => [calls, rows]),
+    Array.from({ length: 4 }, () => [60, 60]),
+  );
+  assert.ok((await top()).split('\n')[1]?.endsWith(`admin  ${scan}`));
+
+  const page = await openAsAdmin(t);
+  await openView(page, 'Statements');
+  const first = page.getByRole('region', { name: 'Costliest statements' }).getByRole('row').nth(1);
+  await see(first, scan);
+  await assertAccessible(page);
+  await first.getByRole('button', { name: 'Show plan' }).click();
+  await see(page.getByRole('dialog'), 'It scans the large table visit');
+  await button(page, 'Close').click();
+  await page.getByRole('radio', { name: 'Writer' }).check();
+  await see(first, 'UPDATE visit SET email = ? WHERE id = ?');
+
+  const analyst = newUser('analyst', {
+    perms: ['ui', 'status', 'query'],
+    tables: { read: ['Track'] },
+  });
+  await setUsers(cluster, [analyst.entry]);
+  await button(page, 'Log out').click();
+  await submitLogin(page, analyst.bearer.slice('Bearer '.length));
+  await page.getByRole('row', { name: scan }).getByRole('button', { name: 'Show plan' }).click();
+  await see(page.getByRole('dialog').getByRole('alert'), /table rules/);
+});
+
 test('CON-02 another site cannot frame the console, or act with its login or a certificate', async (t) => {
   const site = createServer((_request, response) =>
     response.end('<!doctype html><title>Evil</title>'),
@@ -419,6 +494,8 @@ test('the cluster page follows the death of the leader, also if the leader serve
     await member(atFollower, new RegExp(`^${name} follower unreachable`));
     await member(atFollower, /leader up/);
     await see(atFollower, 'Degraded');
+    const { json } = await cluster.request((leader + 1) % 3, '/statements');
+    assert.ok((json as StatementList).unanswered.includes(name));
     await see(atLeader.getByRole('alert'), /not responding.*Try another node/);
   } finally {
     cluster.signal('SIGCONT');

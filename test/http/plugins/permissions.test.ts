@@ -36,6 +36,7 @@ const requiredByPath: Readonly<Record<string, readonly Permission[]>> = {
   '/remove': ['remove'],
   '/openapi.json': [],
   '/reap': ['snapshot'],
+  '/statements': ['status'],
   '/auth/reload': ['admin'],
   '/auth/users': ['admin'],
   '/auth/denials': ['admin'],
@@ -58,6 +59,7 @@ const openPaths = new Map([
 
 /** Permissions that depend on the method. */
 const requiredByMethod: Readonly<Record<string, readonly Permission[]>> = {
+  'DELETE /statements': ['admin'],
   'POST /consistency': ['admin'],
   // A rollback frees the writer, so a user who has just lost a permission may still send it.
   'DELETE /db/transaction/:id': ['query'],

@@ -1,0 +1,58 @@
+// The statement statistics of the cluster. Each API server has its own, and the node has those of
+// idle transactions. They are summed only when someone asks.
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { Backend } from '#http/backend.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
+import { type StatementTotals, sumStatistics } from '#telemetry/statement-statistics.ts';
+import type { RaftNode } from './raft-node.ts';
+
+const timeoutMs = 5000;
+
+const listOwn = async (node: RaftNode, apiServers: ApiServers): Promise<StatementTotals[]> =>
+  sumStatistics([...(await apiServers.statistics()), node.transactions.statistics.list()]);
+
+const resetOwn = async (node: RaftNode, apiServers: ApiServers): Promise<null> => {
+  node.transactions.statistics.reset();
+  await apiServers.resetStatistics();
+  return null;
+};
+
+/** Lets other members read and reset this node's share. */
+export const serveStatistics = (node: RaftNode, apiServers: ApiServers): void => {
+  node.peers.calls.serve(peerCalls.statistics, () => listOwn(node, apiServers));
+  node.peers.calls.serve(peerCalls.resetStatistics, () => resetOwn(node, apiServers));
+};
+
+const askOthers = async <Reply>(
+  node: RaftNode,
+  ask: (name: string) => Promise<Reply | undefined>,
+) => {
+  const names = node.members.all
+    .map(({ name }) => name)
+    .filter((name) => name !== node.identity.name);
+  const replies = await Promise.all(names.map(ask));
+  return { replies, unanswered: names.filter((_name, at) => replies[at] === undefined) };
+};
+
+export const listStatistics = async (
+  node: RaftNode,
+  apiServers: ApiServers,
+): ReturnType<Backend['statistics']> => {
+  const { replies, unanswered } = await askOthers(node, (name) =>
+    node.peers.calls.tryCall(name, peerCalls.statistics, null, timeoutMs),
+  );
+  const lists = [await listOwn(node, apiServers), ...replies.map((list) => list ?? [])];
+  return { statements: sumStatistics(lists), unanswered };
+};
+
+/** Returns the members that did not respond. */
+export const resetStatistics = async (
+  node: RaftNode,
+  apiServers: ApiServers,
+): Promise<readonly string[]> => {
+  await resetOwn(node, apiServers);
+  const { unanswered } = await askOthers(node, (name) =>
+    node.peers.calls.tryCall(name, peerCalls.resetStatistics, null, timeoutMs),
+  );
+  return unanswered;
+};

@@ -113,14 +113,6 @@ export const currentDatabaseFiles = (dataDirectory: string, files: FileSystem): 
   }
 };
 
-/** Creates the private directory for SQLite's temporary files, and returns its path. */
-export const prepareSpillDirectory = (dataDirectory: string, files: FileSystem): string => {
-  ensureDirectory(dataDirectory, files);
-  const directory = join(dataDirectory, 'spill');
-  ensureDirectory(directory, files);
-  return directory;
-};
-
 /** The size of a file; 0 if it does not exist. */
 export const fileBytes = (path: string, files: FileSystem): number =>
   files.status(path)?.bytes ?? 0;

@@ -42,7 +42,7 @@ const setUp = (t: TestContext) => {
     softState,
     checker,
     configurations,
-    commitIndex: undefined as number | undefined,
+    commitIndex: 100,
     entryTerm: 1,
   };
   const sender = new SnapshotSender({
@@ -60,7 +60,7 @@ const setUp = (t: TestContext) => {
     raft: {
       softState,
       get commitIndex() {
-        return logIndex(node.commitIndex ?? writer.state.appliedIndex);
+        return logIndex(node.commitIndex);
       },
       termAt: () => term(node.entryTerm),
       reportSnapshot: (to, complete) => results.push(`${to} ${complete ? 'complete' : 'failed'}`),

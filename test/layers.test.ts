@@ -253,10 +253,7 @@ test('the environment is read in one file, except for what SQLite needs in child
   ];
   for (const { path, text } of sources) {
     if (readers.some((name) => path === `src/${name}.ts`)) continue;
-    const code = codeOf(text);
-    const rest =
-      path === 'src/db/sqlite/connection.ts' ? code.replace(/process\.env\[[^\]]*\] = /, '') : code;
-    assert.doesNotMatch(rest, environment, path);
+    assert.doesNotMatch(codeOf(text), environment, path);
   }
   for (const text of ["import { env } from 'node:process';", 'const { env } = process;']) {
     assert.match(codeOf(text), environment);

@@ -272,11 +272,3 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
   if (!options.readonly || !isConfined()) return engine;
   return withAttempts(engine, waitingForWriter(options.busyTimeoutMs ?? 0));
 };
-
-/**
- * Makes SQLite create its temporary files in `directory` instead of the shared system directory.
- * Call it before the first connection is opened: SQLite reads the variable once.
- */
-export const setTempDirectory = (directory: string): void => {
-  process.env['SQLITE_TMPDIR'] = directory;
-};

@@ -268,6 +268,16 @@ export const httpThreats = [
     'users with different rights never share a reader, and others only in a crowded pool',
   ),
   t(
+    'MEM-01',
+    'statements that are each within their memory limit exhaust the node together',
+    'near its budget, the node ends the work that holds the most',
+  ),
+  t(
+    'MEM-02',
+    'temporary files of reads fill the disk',
+    'they are limited per user, and their reads end before writes would be refused',
+  ),
+  t(
     'BIG-12',
     'a streamed result is huge, or fails midway',
     'memory stays bounded, and a part is never taken for the whole',

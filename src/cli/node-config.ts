@@ -18,9 +18,14 @@ export const addSettingOptions = (command: CommandUnknownOpts): void => {
  * @param options the parsed options of a command; those with a dot in their name are settings
  * @throws CodedError `config_invalid`
  */
-export const readNodeConfig = (path: string, options: object = {}): NodeConfig =>
+export const readNodeConfig = (
+  path: string,
+  options: object = {},
+  nodesOnMachine = 1,
+): NodeConfig =>
   parseConfig({
     flags: new Map(Object.entries(options).filter(([name]) => name.includes('.'))),
     environment: processEnvironment(),
     file: { path, text: readPublicText(path, systemFiles) },
+    nodesOnMachine,
   });

@@ -1,6 +1,7 @@
 // `stockade run`: one node in the foreground, for systemd, containers and `stockade up`.
 
 import { Command } from '@commander-js/extra-typings';
+import { integerIn } from '#command-line/parsers.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { addSettingOptions, readNodeConfig } from './node-config.ts';
@@ -11,6 +12,7 @@ export const runCommand = new Command('run')
   .description('run one node in the foreground')
   .requiredOption('--config <FILE>', 'the configuration file')
   .option('--supervised', 'stop when the supervising process closes standard input')
+  .option('--nodes-on-machine <N>', 'divide the default memory budget by N', integerIn(1, 1000))
   .addHelpText('after', '\nExample: stockade run --config /etc/stockade/node.yaml')
   .action(async (options) => {
     requireSafeEnvironment(processEnvironment());
@@ -20,6 +22,7 @@ export const runCommand = new Command('run')
     process.on('SIGHUP', () => {});
     // Imported here so that other commands do not load the server.
     const { runNode } = await import('./run-node.ts');
-    await runNode(readNodeConfig(options.config, options), options.supervised === true);
+    const config = readNodeConfig(options.config, options, options.nodesOnMachine);
+    await runNode(config, options.supervised === true);
   });
 addSettingOptions(runCommand);

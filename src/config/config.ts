@@ -7,6 +7,7 @@ import { CodedError } from '#errors.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { describeSchema, matches } from '#json/schema.ts';
 import { refuseConflicts } from './conflicts.ts';
+import { withMemoryBudget } from './node-memory.ts';
 import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import { configError, invalidValue, type Section, Setting } from './setting.ts';
 import { environmentNameOf, type Settings, sections, settings } from './settings.ts';
@@ -27,10 +28,13 @@ export interface ConfigSources {
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Path and text of the configuration file. */
   readonly file: { readonly path: string; readonly text: string } | undefined;
+  /** The nodes among which the default memory budget is divided; 1 unless given. */
+  readonly nodesOnMachine?: number | undefined;
 }
 
 /** @throws CodedError `config_invalid`, naming the setting and its valid values */
-export const parseConfig = ({ flags, environment, file }: ConfigSources): NodeConfig => {
+export const parseConfig = (sources: ConfigSources): NodeConfig => {
+  const { flags, environment, file, nodesOnMachine = 1 } = sources;
   const fromFile = file === undefined ? [] : fileValues(file.path, file.text);
   const texts = new Map([...fromFile, ...environmentValues(environment), ...flags]);
   for (const [key, text] of texts) checkValue(key, text);
@@ -46,7 +50,10 @@ export const parseConfig = ({ flags, environment, file }: ConfigSources): NodeCo
       entries.map(([name, inner]) => [name, convert(inner, [...path, name])]),
     );
   };
-  const config = withDependentDefaults(convert(sections, []) as Settings);
+  const given = convert(sections, []) as Settings;
+  const config = withDependentDefaults(
+    withMemoryBudget(given, (key) => texts.has(key), nodesOnMachine),
+  );
 
   const { http, peer } = config;
   requireDistinctAddresses({ http: http.listen, peer: peer.listen, join: config.join.listen });

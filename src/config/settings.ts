@@ -135,6 +135,11 @@ export const sections = {
       [0, 600_000],
       'How long running requests may take to finish after SIGTERM.',
     ),
+    memoryBytes: integer(
+      0,
+      [0, 128 * TiB],
+      'Memory of all processes of this node together, at least 384 MiB. With 0, the limit of its container, or else half of the machine.',
+    ),
   },
   http: {
     listen: required(address('Where the HTTPS API listens.'), '127.0.0.1:4001'),
@@ -302,17 +307,17 @@ export const sections = {
     writeMemoryBytes: integer(
       GiB,
       [128 * MiB, TiB],
-      'Memory of the writer process above which a write is stopped. Every node needs this much to spare.',
+      'Memory of the writer process above which a write is stopped. Every node needs this much to spare. Unless set, at most half of `node.memoryBytes`.',
     ),
     readMemoryBytes: integer(
       readerResidentBytesMax,
       [128 * MiB, 8 * GiB],
-      'Memory of a reader process above which its query is stopped.',
+      'Memory of a reader process above which its query is stopped. Unless set, at most half of `node.memoryBytes`.',
     ),
     readTempBytes: integer(
       readerTempBytesMax,
       [64 * MiB, 128 * TiB],
-      'Size of one temporary file that a query writes, for example to sort.',
+      'Size of one temporary file that a query writes, for example to sort. All files of a user together may be four times as large.',
     ),
     transactionIdleMs: integer(
       30_000,

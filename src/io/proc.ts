@@ -1,7 +1,7 @@
 // Process statistics and scheduling priority, through Linux's /proc.
 
 import { Buffer } from 'node:buffer';
-import { writeFileSync } from 'node:fs';
+import { readdirSync, readlinkSync, statSync, writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { type FileSystem, systemErrorCode, systemFiles } from './file-system.ts';
 
@@ -48,6 +48,59 @@ export const residentBytesOf = (
   const kib =
     new RegExp(`^${field}:\\s*(\\d+)`, 'm').exec(status) ?? /^VmRSS:\s*(\d+)/m.exec(status);
   return 1024 * Number(kib?.[1] ?? 0);
+};
+
+/** The resident memory of a process. */
+export interface ProcessMemory {
+  readonly pid: number;
+  /** Its parent and their parents, up to the root of the measured tree. */
+  readonly ancestors: readonly number[];
+  readonly anonymousBytes: number;
+  /** Mapped files, which other processes may share. */
+  readonly fileBytes: number;
+}
+
+const childrenPath = (pid: number): string => `/proc/${pid}/task/${pid}/children`;
+
+/** Whether {@link treeMemoryOf} can find descendants on this system. */
+export const canListChildren = (files: FileSystem): boolean =>
+  readProcFile(childrenPath(process.pid), files) !== '';
+
+/** A process and the descendants that their main threads have started. */
+export const treeMemoryOf = (
+  pid: number,
+  files: FileSystem,
+  ancestors: readonly number[] = [],
+): readonly ProcessMemory[] => {
+  const status = readProcFile(`/proc/${pid}/status`, files);
+  const bytesOf = (field: RegExp): number => 1024 * Number(field.exec(status)?.[1] ?? 0);
+  const children = readProcFile(childrenPath(pid), files).match(/\d+/g) ?? [];
+  return [
+    {
+      pid,
+      ancestors,
+      anonymousBytes: bytesOf(/^RssAnon:\s*(\d+)/m),
+      fileBytes: bytesOf(/^RssFile:\s*(\d+)/m),
+    },
+    ...children.flatMap((child) => treeMemoryOf(Number(child), files, [pid, ...ancestors])),
+  ];
+};
+
+/** SQLite uses O_TMPFILE where it can, and otherwise unlinks the file at once. */
+const temporaryName = /\/(?:#\d+|etilqs_\w+) \(deleted\)$/;
+
+/** The disk space of the temporary files that SQLite has open in a process, or 0 if unavailable. */
+export const temporaryBytesOf = (pid: number): number => {
+  let bytes = 0;
+  ignoreErrors(() => {
+    for (const descriptor of readdirSync(`/proc/${pid}/fd`)) {
+      const path = `/proc/${pid}/fd/${descriptor}`;
+      ignoreErrors(() => {
+        if (temporaryName.test(readlinkSync(path))) bytes += statSync(path).size;
+      });
+    }
+  });
+  return bytes;
 };
 
 /** Gives about a ninth of the normal CPU share. */

@@ -39,7 +39,9 @@ export interface ChildChannelOptions
   readonly onInvalid: (error: CodedError) => void;
 }
 
-/** The only way to talk to a child. See `Channel.reject` for checks that need the parent's state. */
+/**
+ * The only way to talk to a child. See `Channel.reject` for checks that need the parent's state.
+ */
 export const connectChild = <Service, Calls>(
   child: Pick<Child, 'stream' | 'kill'>,
   checks: ChildChecks<Service, Calls>,

@@ -1,6 +1,6 @@
 // Builds the data of a `command` entry. The node does this from the request that it sent to its
-// writer and from the writer's findings, so a hijacked writer cannot choose the SQL, the user or the
-// kind of an entry. The writer builds the same bytes for its own use.
+// writer and from the writer's findings, so a hijacked writer cannot choose the SQL, the user or
+// the kind of an entry. The writer builds the same bytes for its own use.
 import { payloadBytesMax } from '#limits.ts';
 import type { Command, Idempotency } from './command.ts';
 import { decodeLoadStep, isLoadStep } from './load-step.ts';
@@ -68,7 +68,9 @@ export interface TransactionCommit {
   readonly idempotency?: Idempotency | undefined;
 }
 
-/** The command that replays a transaction. `steps` are the encoded Commands that did more than read. */
+/**
+ * The command that replays a transaction. `steps` are the encoded Commands that did more than read.
+ */
 export const transactionCommandOf = (
   { id, user, timeMs, seed, foreignKeys }: TransactionStart,
   steps: readonly Uint8Array[],

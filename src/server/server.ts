@@ -44,6 +44,7 @@ import { WaitingApi } from '#server/api/waiting-api.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { planRebuild } from '#server/recovery/rebuild.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
+import { watchResources } from '#server/resources/watch-resources.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { peerExpiries } from '#tls/certificate-expiry.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
@@ -140,6 +141,8 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   });
   onFailure.defer(() => users.close());
   const permits = new Permits();
+  let resources: ReturnType<typeof watchResources> | undefined;
+  const onSlowWork = (): void => resources?.hurry();
   const apiServers = await ApiServers.start({
     start: apiServerSettings(config, identity.cluster),
     cancelWrite: (id) => node.writes.sequencer.cancel(id, killedWrite),
@@ -150,10 +153,12 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     certificates: () => peerExpiries(material()),
     checks: apiServerChecks,
     serviceFor: (channel, servers) =>
-      createNodeService(channel, { node, apiServers: servers, users, audit, permits }),
+      createNodeService(channel, { node, apiServers: servers, users, audit, permits, onSlowWork }),
     onBatchEnd: () => node.driver.drain(),
   });
   onFailure.defer(() => apiServers.stop(0));
+  resources = watchResources(node, apiServers, permits, log);
+  onFailure.defer(resources.stop);
   warnOfGroupAccess(config, files, log);
   // Starting the audit thread earlier would delay the API servers.
   audit.begin();
@@ -218,6 +223,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       if (config.cluster.leaveOnStop) await leave(node, log);
       await deregister(discovery, log);
       await node.stop();
+      resources.stop();
       await node.supervisor.stop(writerStopMs);
       clearInterval(flushTimer);
       forwarded.flush();

@@ -8,6 +8,7 @@ export const alarmNames = [
   'apply_blocked',
   'log_stalled',
   'disk_full',
+  'memory_low',
   'snapshot_failed',
   'quarantined',
   'outcomes_differ',

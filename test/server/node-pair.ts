@@ -64,7 +64,7 @@ const openNode = async (path: string) => {
   const link = { frameBytesMax, onClose: () => undefined };
   const apiServer = new Channel(near, link).remote<NodeService>();
   const channel = new Channel(far, link);
-  const parts = { node: raftNode, permits: new Permits() };
+  const parts = { node: raftNode, permits: new Permits(), onSlowWork: (): void => undefined };
   channel.serve(createNodeService(channel, parts as NodeServiceParts));
   const signal = (what: NodeJS.Signals): void => {
     // The pid is 0 without a writer, which would signal the whole process group.

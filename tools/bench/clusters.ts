@@ -85,6 +85,7 @@ export const startStockade = async (
   directory: string,
   count: number,
   archive: 'off' | 'on' | 'drilled' = 'off',
+  upOptions: readonly string[] = [],
 ): Promise<BenchCluster> => {
   const portBase = await freePortBase(count);
   if (archive === 'drilled') {
@@ -102,6 +103,7 @@ export const startStockade = async (
     directory,
     `--port-base=${portBase}`,
     `--nodes=${count}`,
+    ...upOptions,
     ...(archive === 'off' ? ['--no-archive'] : []),
   ]);
   const path = join(directory, 'cluster.json');

@@ -31,7 +31,15 @@ const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
 const start = async (nodes: number): Promise<BenchCluster> => {
   if (spawnSync('wrk', ['--version']).error !== undefined) program.error('Install wrk first.');
   const programs = program.opts<{ programs?: string }>().programs ?? (await currentPrograms());
-  return startStockade(join(programs, 'src/cli/main.js'), join(directory, 'stockade'), nodes);
+  const { memory } = program.opts<{ memory?: number }>();
+  const options = memory === undefined ? [] : [`--memory-bytes=${memory * nodes * 2 ** 20}`];
+  return startStockade(
+    join(programs, 'src/cli/main.js'),
+    join(directory, 'stockade'),
+    nodes,
+    'off',
+    options,
+  );
 };
 
 const printRow = (...cells: readonly (string | number)[]): void => {
@@ -186,6 +194,7 @@ const vectors = async ({ libsqlRows }: { readonly libsqlRows: number }): Promise
 
 program
   .name('npm run bench --')
+  .option('--memory <MiB>', 'the memory budget of each node', Number)
   .option('--programs <directory>', 'measure another build, made by `tools/bundle.mjs DIRECTORY`');
 program
   .command('throughput', { isDefault: true })

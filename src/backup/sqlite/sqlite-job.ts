@@ -46,7 +46,8 @@ export class SqliteJob implements AsyncDisposable {
   /**
    * Stops the job, so that it can no longer change its database, and renames that to `path`.
    *
-   * @throws CodedError `storage_failed` if the job left anything but a file, such as a link to a key
+   * @throws CodedError `storage_failed` if the job left anything but a file, such as a link to a
+   *   key
    */
   async moveResult(path: string): Promise<void> {
     await this.#process.stop();

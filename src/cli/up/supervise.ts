@@ -42,6 +42,7 @@ export const superviseNode = <Layout extends NodeFiles>(
   restart: boolean,
   openLog: (path: string) => number,
   events: SupervisorEvents,
+  runOptions: readonly string[] = [],
 ): SupervisedNode<Layout> => {
   let child: ChildProcess | undefined;
   let stopping = false;
@@ -63,6 +64,7 @@ export const superviseNode = <Layout extends NodeFiles>(
         '--config',
         layout.config,
         '--supervised',
+        ...runOptions,
       ],
       {
         stdio: ['pipe', log, log],

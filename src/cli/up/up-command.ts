@@ -7,6 +7,7 @@ import { Command } from '@commander-js/extra-typings';
 import { listDirectory } from '#cli/admission/node-location.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { listenForStop, type StopRequest } from '#command-line/process-io.ts';
+import { requireUsableBudget } from '#config/node-memory.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
@@ -24,7 +25,7 @@ import {
   upLayout,
 } from './layout.ts';
 import { prepareDirectory } from './prepare.ts';
-import { type SupervisedNode, superviseNode } from './supervise.ts';
+import { type SupervisedNode, type SupervisorEvents, superviseNode } from './supervise.ts';
 import { copyTrustFiles } from './trust-files.ts';
 
 const nodesDefault = 3;
@@ -45,6 +46,11 @@ export const upCommand = new Command('up')
     `node i uses PORT+10(i-1) for HTTPS and the next port for peers (default: ${portBaseDefault})`,
     integerIn(1024, 65_000),
   )
+  .option(
+    '--memory-bytes <BYTES>',
+    "memory of all nodes together (default: the container's limit, or half of the machine)",
+    integerIn(1, 2 ** 47),
+  )
   .option('--no-archive', 'create the cluster without backups and an archive')
   .option('--no-restart', 'do not restart nodes that exit')
   .addHelpText('after', '\nExample: stockade up --nodes 3 --data ./stockade-data')
@@ -54,6 +60,7 @@ export const upCommand = new Command('up')
     const resumed = manifest !== undefined;
     const { nodes: count = nodesDefault, portBase = portBaseDefault } = manifest ?? options;
     const layout = upLayout(root, count, portBase);
+    const memoryOption = memoryOptionFor(count, options.memoryBytes);
     await requireFreePorts(layout);
     if (!resumed) {
       prepareDirectory({
@@ -68,7 +75,7 @@ export const upCommand = new Command('up')
     }
     copyTrustFiles(join(root, 'n1'));
     const stop = listenForStop();
-    const nodes = startNodes(layout, options.restart);
+    const nodes = startNodes(layout, options.restart, [memoryOption]);
     try {
       progress(`starting ${nodes.length === 1 ? 'the node' : `${nodes.length} nodes`}`);
       if (await waitForAllReady(layout, nodes, stop)) {
@@ -118,10 +125,22 @@ const foreignDirectoryError = (root: string, reason: string): CodedError =>
     hint: 'Choose an empty or a new directory with --data DIR.',
   });
 
-const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode<NodeLayout>[] => {
+/** The option that gives a node its share of the memory. @throws CodedError `config_invalid` */
+const memoryOptionFor = (count: number, totalBytes: number | undefined): string => {
+  if (totalBytes === undefined) return `--nodes-on-machine=${count}`;
+  const bytes = Math.floor(totalBytes / count);
+  requireUsableBudget(bytes);
+  return `--node.memoryBytes=${bytes}`;
+};
+
+const startNodes = (
+  layout: UpLayout,
+  restart: boolean,
+  runOptions: readonly string[],
+): readonly SupervisedNode<NodeLayout>[] => {
   const nodes: SupervisedNode<NodeLayout>[] = [];
   for (const node of layout.nodes) {
-    const supervised = superviseNode(node, restart, (path) => openAppend(path).descriptor, {
+    const events: SupervisorEvents = {
       onStarted: () => {
         if (systemFiles.status(layout.clusterFile) !== undefined) writeClusterFile(layout, nodes);
       },
@@ -131,8 +150,10 @@ const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode
           `stockade: node ${name} exited (${reason}); ${next}; its log: ${log}\n`,
         );
       },
-    });
-    nodes.push(supervised);
+    };
+    nodes.push(
+      superviseNode(node, restart, (path) => openAppend(path).descriptor, events, runOptions),
+    );
   }
   return nodes;
 };

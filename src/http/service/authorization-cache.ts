@@ -1,5 +1,5 @@
-// Caches what readers have said about SQL texts. A hijacked reader can say anything, so each user has
-// results of its own, and so has each set of rights with which it logs in.
+// Caches what readers have said about SQL texts. A hijacked reader can say anything, so each user
+// has results of its own, and so has each set of rights with which it logs in.
 
 import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
@@ -29,7 +29,9 @@ let lastPrefix = 0;
 export const dependsOnOrder = (result: AuthorizationResult): boolean =>
   result.kind !== 'error' && result.ofRequest === true;
 
-/** The results of one user, for the latest schema that the node or that user's readers have seen. */
+/**
+ * The results of one user, for the latest schema that the node or that user's readers have seen.
+ */
 export class UserResults {
   schemaIndex = 0;
   /** From the last reply of a reader. Replaced only when its content changes. */

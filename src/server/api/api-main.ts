@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
+import { readerProcessCount } from '#config/node-memory.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { type ApiServer, createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
@@ -36,6 +37,7 @@ import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
+import type { TemporaryFiles } from '#workers/reader/temporary-charges.ts';
 import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 import type { HostService } from './host-service.ts';
 import { openHttpsFiles } from './https-files.ts';
@@ -88,6 +90,8 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     residentBytesMax: db.readMemoryBytes,
     tempBytesMax: db.readTempBytes,
     readersMax: db.readers,
+    processesMax: readerProcessCount(config, availableParallelism()),
+    onSlowReads: channel.notifier<NodeService>().noteSlowReads,
     snapshots: { perUserMax: db.maxSnapshots, usersMax: db.maxSnapshotUsers },
     cores: availableParallelism(),
     now: nowMs,
@@ -256,6 +260,10 @@ const service = {
 
   /** Reloads certificates and describes what changed. */
   reload: () => started().reload(),
+
+  /** The node is killing this process, which may be a reader of another server. */
+  readerExceededBudget: (pid: number) => running?.readers.endForBudget(pid),
+  chargeTemporaryFiles: (files: TemporaryFiles) => running?.readers.chargeTemporaryFiles(files),
 
   ping: () => undefined,
   samples: () => started().samples(),

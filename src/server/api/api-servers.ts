@@ -4,6 +4,7 @@
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
+import { apiServerCount } from '#config/node-memory.ts';
 import { rightsOf } from '#confinement/rights.ts';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
@@ -30,10 +31,6 @@ const restartDelayMs = 200;
  * forwarded requests too.
  */
 const missedPingsMax = 15;
-
-/** Half of the cores that the node and the writer leave free, between one and eight. */
-const apiServerCount = (cores: number): number =>
-  Math.max(1, Math.min(8, Math.floor((cores - 2) / 2)));
 
 /** Limiting the young generation halves memory use under 256 clients, at the same CPU cost. */
 const semiSpaceMib = 8;
@@ -75,6 +72,7 @@ export interface ApiServersOptions {
 interface ApiServerProcess {
   readonly number: number;
   readonly child: Child;
+  readonly channel: Channel;
   readonly calls: Remote<ApiService>;
   readonly notify: Notifier<ApiService>;
 }
@@ -97,7 +95,7 @@ export class ApiServers {
   /** @throws CodedError when an API server cannot start: its settings, certificates or address */
   static async start(options: ApiServersOptions): Promise<ApiServers> {
     const apiServers = new ApiServers(options);
-    const count = apiServerCount(availableParallelism());
+    const count = apiServerCount(options.start.config, availableParallelism());
     await closeOnFailure(
       async () => {
         await apiServers.stop(0);
@@ -121,6 +119,12 @@ export class ApiServers {
   /** Notifies all servers, including those that are starting. */
   broadcast(send: (server: Notifier<ApiService>) => void): void {
     for (const { notify } of this.#all) send(notify);
+  }
+
+  /** Like `broadcast`, but the message is in the pipes on return, unless they are full. */
+  broadcastNow(send: (server: Notifier<ApiService>) => void): void {
+    this.broadcast(send);
+    for (const { channel } of this.#all) channel.flush();
   }
 
   /** Passes a forwarded request to the server that holds its state, or else round robin. */
@@ -222,6 +226,7 @@ export class ApiServers {
     const server: ApiServerProcess = {
       number,
       child,
+      channel,
       calls: channel.remote(),
       notify: channel.notifier(),
     };

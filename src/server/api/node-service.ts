@@ -26,6 +26,8 @@ export interface NodeServiceParts {
   readonly users: Pick<NodeUsers, 'reload' | 'text'>;
   readonly audit: Pick<AuditLog, 'record' | 'state' | 'recentDenials'>;
   readonly permits: Permits;
+  /** Work is running that may take much memory or temporary space. */
+  readonly onSlowWork: () => void;
 }
 
 export type NodeService = ReturnType<typeof createNodeService>;
@@ -41,7 +43,7 @@ const malformedCommand = refused('bad_request', 'the command cannot be read');
 /** The methods for the API server at the other end of `channel`. */
 export const createNodeService = (
   channel: Channel,
-  { node, apiServers, users, audit, permits }: NodeServiceParts,
+  { node, apiServers, users, audit, permits, onSlowWork }: NodeServiceParts,
 ) => ({
   /** Replicates a command. */
   propose: async (proposal: BackendProposal): Promise<WriteReply> =>
@@ -109,7 +111,13 @@ export const createNodeService = (
   consistency: ({ check, waitMs }: { check: boolean; waitMs: number }): Promise<ReportReply> =>
     node.checker.report(check, waitMs).then((report) => ({ kind: 'report', report }), refusalFrom),
 
-  acquirePermit: (kind: PermitKind) => permits.acquire(channel, kind),
+  /** Sent several times a second while reads are slow. */
+  noteSlowReads: () => onSlowWork(),
+
+  acquirePermit: (kind: PermitKind) => {
+    onSlowWork();
+    return permits.acquire(channel, kind);
+  },
   releasePermit: (kind: PermitKind) => permits.release(channel, kind),
 
   /** The node's part of /status. */

@@ -11,6 +11,10 @@ export const permitsMax: Readonly<Record<PermitKind, number>> = { backup: 2, loa
 export class Permits {
   readonly #permits: { readonly channel: Channel; readonly kind: PermitKind }[] = [];
 
+  get areInUse(): boolean {
+    return this.#permits.some(({ channel }) => !channel.closed);
+  }
+
   /** Returns false if no permit is free. */
   acquire(channel: Channel, kind: PermitKind): boolean {
     const orphaned = this.#permits.filter((permit) => permit.channel.closed);

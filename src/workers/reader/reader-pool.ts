@@ -12,7 +12,12 @@
 import type { ChangesPage, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
 import { AdaptiveTimer } from '#io/timers.ts';
-import { readerProcessesMax, snapshotsPerUserMax, snapshotUsersMax } from '#limits.ts';
+import {
+  readerProcessesMax,
+  readerTempBytesMax,
+  snapshotsPerUserMax,
+  snapshotUsersMax,
+} from '#limits.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -48,6 +53,7 @@ import {
   ReaderScheduler,
   slowMs,
 } from './reader-scheduler.ts';
+import { findOverdrawnReader, type TemporaryFiles } from './temporary-charges.ts';
 
 /** The resolution of deadlines, and of stopping unused readers. */
 const tickIntervals = { busyMs: 10, idleMs: 1000 };
@@ -55,6 +61,12 @@ const tickIntervals = { busyMs: 10, idleMs: 1000 };
 /** With this many users, more are expected, and a spare reader is kept for the next. */
 const usersForSpare = 3;
 
+const slowReportIntervalMs = 250;
+
+const overBudget = refused(
+  'statement_too_expensive',
+  'the statement was killed, because it held the most memory when the node neared its budget (node.memoryBytes); select fewer or shorter values, or raise the budget',
+);
 const cancelled = refused('killed', 'the request was cancelled before its read completed');
 
 const readerLost = snapshotEnded(
@@ -83,6 +95,8 @@ export interface ReaderPoolOptions {
   readonly now: () => number;
   /** Resident memory of a process, or 0 if unknown. */
   readonly residentBytes: (pid: number) => number;
+  /** Called several times a second while reads are slow, so that the node watches their memory. */
+  readonly onSlowReads?: () => void;
   readonly log: Logger;
 }
 
@@ -99,6 +113,9 @@ export class ReaderPool {
     return this.#hasJobs;
   }, tickIntervals);
   #lastSentMs = Number.NEGATIVE_INFINITY;
+  #slowReportMs = Number.NEGATIVE_INFINITY;
+  /** Readers that have exited, and whose job waits for the reason, by process id. */
+  readonly #exited = new Map<number, Job | undefined>();
   #waiting = 0;
   #closed = false;
   /** Process ids of the readers. */
@@ -241,6 +258,21 @@ export class ReaderPool {
     return true;
   }
 
+  /** Fails the job of a reader that the node kills to stay within its memory budget. */
+  endForBudget(pid: number): void {
+    this.#exited.get(pid)?.fail(overBudget);
+    this.#end(pid, overBudget);
+  }
+
+  /** Kills a reader of the user with the most temporary files, if they are too large. */
+  chargeTemporaryFiles(files: TemporaryFiles): void {
+    const { tempBytesMax = readerTempBytesMax, log } = this.#options;
+    const overdrawn = findOverdrawnReader(files, (pid) => this.#readerOf(pid)?.user, tempBytesMax);
+    if (overdrawn === undefined) return;
+    log.warn({ pid: overdrawn.pid, reason: overdrawn.refusal.message }, 'killing a reader');
+    this.#end(overdrawn.pid, overdrawn.refusal);
+  }
+
   /** Kills all readers; waiting requests are refused. */
   close(): void {
     this.#closed = true;
@@ -248,6 +280,21 @@ export class ReaderPool {
     for (const reader of this.#readers) reader.process.kill();
     this.#snapshots.end(() => true, snapshotEnded('this node is stopping'));
     this.#failWaiting(refused('shutting_down', 'this node is stopping'));
+  }
+
+  #readerOf(pid: number): PooledReader | undefined {
+    return [...this.#readers].find(({ process }) => process.pid === pid);
+  }
+
+  /** Kills a reader for what it holds. An idle one is not replaced. */
+  #end(pid: number, refusal: BackendRefusal): void {
+    const reader = this.#readerOf(pid);
+    if (reader === undefined) return;
+    this.#snapshots.end((snapshot) => snapshot.reader === reader, snapshotEnded(refusal.message));
+    const [running] = reader.inFlight;
+    if (running?.moved === false) running.job.fail(refusal);
+    if (running === undefined) this.#remove(reader);
+    else this.#replace(reader);
   }
 
   #longestRunMs(now: number): number {
@@ -404,6 +451,10 @@ export class ReaderPool {
   readonly #tick = (): void => {
     if (this.#closed) return;
     const now = this.#options.now();
+    if (now - this.#slowReportMs > slowReportIntervalMs && this.#hasJobs && this.hasSlowReads()) {
+      this.#slowReportMs = now;
+      this.#options.onSlowReads?.();
+    }
     for (const reader of this.#readers) {
       const { job: head, moved } = reader.inFlight[0] ?? {};
       if (head === undefined || now - reader.headSinceMs <= slowMs) continue;
@@ -498,7 +549,11 @@ export class ReaderPool {
           const job = takeRunningJob(reader);
           if (isNeeded) this.#replace(reader);
           else this.#remove(reader);
-          void crash.then((error) => job?.fail(exitRefusal(reason, error)));
+          this.#exited.set(process.pid, job);
+          void crash.then((error) => {
+            this.#exited.delete(process.pid);
+            job?.fail(exitRefusal(reason, error));
+          });
         },
       },
     );

@@ -31,7 +31,10 @@ export interface ReaderProcessEvents {
   readonly onReady: () => void;
   /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
-  /** It exited unexpectedly. `reason` is its SQLite error or invalid message, or empty. See `crashOf`. */
+  /**
+   * It exited unexpectedly. `reason` is its SQLite error or invalid message, or empty. See
+   * `crashOf`.
+   */
   readonly onExit: (reason: string, crash: Promise<CodedError | undefined>) => void;
 }
 

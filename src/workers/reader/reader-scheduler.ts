@@ -1,9 +1,9 @@
 // The scheduling policy of the reader pool: which reader gets a job, when another starts, and when
 // one is killed.
 //
-// SQL may take over a reader through a bug in SQLite, so a reader keeps the rights of its first user
-// for life. It also keeps that user, unless the pool is crowded: an idle reader then passes to the
-// next user with equal rights, because a start costs as much as a thousand small reads.
+// SQL may take over a reader through a bug in SQLite, so a reader keeps the rights of its first
+// user for life. It also keeps that user, unless the pool is crowded: an idle reader then passes to
+// the next user with equal rights, because a start costs as much as a thousand small reads.
 
 import { LRUCache } from 'lru-cache';
 import { readerResidentBytesMax } from '#limits.ts';
@@ -82,7 +82,8 @@ export class ReaderScheduler {
   }
 
   /**
-   * The user's own reader for a job: one whose small batch is about to leave, else the least loaded.
+   * The user's own reader for a job: one whose small batch is about to leave, else the least
+   * loaded.
    *
    * A user's transactions gather in one reader. Its other jobs keep away from that while the limits
    * allow, because a job that is killed takes the snapshots with it.

@@ -12,6 +12,8 @@ export interface WriterUsage {
   /** Undefined if the system does not report it. Wall time is then used instead. */
   readonly cpuMs: number | undefined;
   readonly residentBytes: number;
+  /** The node is near its memory budget, and the running request holds the most. */
+  readonly exceedsBudget?: boolean;
 }
 
 /** Measures one request or one held transaction, from the first sample that shows it running. */
@@ -29,6 +31,12 @@ export class Watchdog {
       return refused(
         'statement_too_expensive',
         `the write exceeded the memory limit of ${this.#residentBytesMax} bytes (db.writeMemoryBytes) and was rolled back; split it or raise the limit`,
+      );
+    }
+    if (usage.exceedsBudget === true) {
+      return refused(
+        'statement_too_expensive',
+        'the write was rolled back, because it held the most memory when the node neared its budget (node.memoryBytes); split it or raise the budget',
       );
     }
     this.#startCpuMs ??= usage.cpuMs;

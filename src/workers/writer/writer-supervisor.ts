@@ -85,6 +85,8 @@ export class WriterSupervisor {
   restarts = 0;
   /** How often a snapshot or a load has replaced the database since startup. */
   installCount = 0;
+  /** See `WriterUsage`. The node sets it once it watches its memory. */
+  exceedsBudget = (): boolean => false;
 
   private constructor(start: WriterStart, log: Logger) {
     this.#options = start;
@@ -115,6 +117,7 @@ export class WriterSupervisor {
       ticket: this.#marker?.read() ?? 0,
       cpuMs: processCpuMs(this.pid, systemFiles),
       residentBytes: residentBytesOf(this.pid, systemFiles, 'RssAnon'),
+      exceedsBudget: this.exceedsBudget(),
     };
   }
 

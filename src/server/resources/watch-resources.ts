@@ -1,0 +1,70 @@
+// Connects the watches of memory and temporary files to a node's processes.
+
+import { availableParallelism } from 'node:os';
+import { memoryWarnings } from '#config/node-memory.ts';
+import { canListChildren, type ProcessMemory, temporaryBytesOf, treeMemoryOf } from '#io/proc.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
+import type { Permits } from '#server/api/permits.ts';
+import type { RaftNode } from '#server/raft-node.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import { MemoryWatch } from './memory-watch.ts';
+import { TemporaryFileWatch } from './temporary-files.ts';
+
+/** Starts the watches. They poll rarely, except after `hurry`. */
+export const watchResources = (
+  { config, effects: { files, clock }, supervisor, alarms }: RaftNode,
+  apiServers: ApiServers,
+  permits: Permits,
+  log: Logger,
+) => {
+  for (const warning of memoryWarnings(config, availableParallelism())) log.warn(warning);
+  if (!canListChildren(files))
+    log.warn('/proc does not list child processes: the memory budget cannot be enforced');
+  const nowMs = (): number => clock.monotonicMs();
+  const measure = (): readonly ProcessMemory[] => treeMemoryOf(process.pid, files);
+  const servesRequests = ({ ancestors }: ProcessMemory): boolean =>
+    apiServers.pids.some((pid) => ancestors.includes(pid));
+  const memory = new MemoryWatch({
+    budgetBytes: config.node.memoryBytes,
+    measure,
+    writerPid: () => supervisor.pid,
+    servesRequests,
+    // An API server may be too busy to act at once, so it is only told why.
+    end: (pid) => {
+      apiServers.broadcastNow((server) => server.readerExceededBudget(pid));
+      killIfAlive(pid);
+    },
+    isBusy: () => permits.areInUse,
+    nowMs,
+    alarms,
+    log,
+  });
+  supervisor.exceedsBudget = () => memory.checkWrite();
+  const temporaryFiles = new TemporaryFileWatch({
+    space: () => files.space(config.node.data),
+    measure: () =>
+      measure()
+        .filter(servesRequests)
+        .map(({ pid }) => ({ pid, bytes: temporaryBytesOf(pid) })),
+    charge: (usage) => apiServers.broadcast((server) => server.chargeTemporaryFiles(usage)),
+    nowMs,
+  });
+  return {
+    hurry: (): void => {
+      memory.hurry();
+      temporaryFiles.hurry();
+    },
+    stop: (): void => {
+      memory.stop();
+      temporaryFiles.stop();
+    },
+  };
+};
+
+const killIfAlive = (pid: number): void => {
+  try {
+    process.kill(pid, 'SIGKILL');
+  } catch {
+    // It has exited since it was measured.
+  }
+};

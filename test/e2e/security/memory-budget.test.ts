@@ -1,0 +1,76 @@
+// A real node with a budget of 512 MiB, under statements that would take gigabytes.
+import assert from 'node:assert/strict';
+import { after, before, type TestContext, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Cluster } from '#test/e2e/support/cluster.ts';
+import { newUser, setUsers, type TestUser } from '#test/e2e/support/token-users.ts';
+import { memoryMiBOf } from '../../../tools/bench/process-tree.ts';
+
+const budgetMib = 512;
+const attackers = ['a', 'b', 'c'].map((name) => newUser(name, { perms: ['query', 'execute'] }));
+const bystander = newUser('bystander', { perms: ['query'] });
+let cluster: Cluster;
+
+const series = (count: number): string =>
+  `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ${count})`;
+
+before(async () => {
+  // With these limits, only the budget can stop a statement.
+  const settings = `compat: { plaintextPasswords: true }
+db:
+  readMemoryBytes: ${2 ** 32}
+  writeMemoryBytes: ${2 ** 32}
+  statementDeadlineMs: 600000
+  writeTimeoutMs: 600000
+`;
+  cluster = await Cluster.startWith(settings, [`--memory-bytes=${budgetMib * 2 ** 20}`], 1);
+  await cluster.execute(0, [
+    'CREATE TABLE letter(body)',
+    `INSERT INTO letter ${series(1000)} SELECT hex(randomblob(1000)) FROM c`,
+  ]);
+  await setUsers(
+    cluster,
+    [bystander, ...attackers].map(({ entry }) => entry),
+  );
+});
+after(() => cluster.remove());
+
+const post = async ({ bearer }: TestUser, path: string, sql: string): Promise<string> => {
+  const options = { user: undefined, headers: { authorization: bearer }, timeoutMs: 120_000 };
+  return (await cluster.request(0, path, { ...options, body: JSON.stringify([sql]) })).text;
+};
+
+/** Sends the statements at once. Meanwhile another user reads, and the node stays in its budget. */
+const attack = async (t: TestContext, sql: string): Promise<readonly string[]> => {
+  const pids = cluster.file.nodes.map(({ pid }) => pid);
+  let isDone = false;
+  let peakMib = 0;
+  const responses = Promise.all(attackers.map((user) => post(user, '/db/query', sql))).finally(
+    () => {
+      isDone = true;
+    },
+  );
+  const reading = (async () => {
+    for (; !isDone; await delay(50))
+      assert.match(await post(bystander, '/db/query', 'SELECT 11'), /\[\[11\]\]/);
+  })();
+  for (; !isDone; await delay(20)) peakMib = Math.max(peakMib, memoryMiBOf(pids));
+  await reading;
+  t.diagnostic(`peak PSS: ${Math.round(peakMib)} MiB`);
+  assert.ok(peakMib <= budgetMib * 1.1, `${peakMib} MiB`);
+  return responses;
+};
+
+const hungry = 'SELECT json_group_array(a.body) FROM letter a, letter b';
+const overBudget = /node\.memoryBytes.*"code":"statement_too_expensive"/;
+
+test('MEM-01 concurrent reads cannot exceed the memory budget', async (t) => {
+  for (const response of await attack(t, hungry)) assert.match(response, overBudget);
+});
+
+test('MEM-01 a write cannot exceed the memory budget', async () => {
+  const [user = assert.fail()] = attackers;
+  assert.match(await post(user, '/db/execute', `INSERT INTO letter ${hungry}`), overBudget);
+  await cluster.execute(0, ["INSERT INTO letter VALUES ('')"]);
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM letter'), [[1001]]);
+});

@@ -38,7 +38,8 @@ export const longestStallMs = async (
         if (socket.destroyed) throw new Error("the second user's connection was closed");
         await sleep(sampleMs);
         const waitedMs = threadCpuMs(pid) - sentMs;
-        // The sample counts only if no response had arrived: this process may have been the slow one.
+        // The sample counts only if no response had arrived: this process may have been the slow
+        // one.
         await nextTurn();
         await nextTurn();
         if (responses === before) longestMs = Math.max(longestMs, waitedMs);

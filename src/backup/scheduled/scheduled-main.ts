@@ -24,7 +24,9 @@ export interface ScheduledEvents {
 const cancellation = new AbortController();
 let work: Promise<BackupRun> | undefined;
 
-/** A check that finds nothing to do is short, and would take long on a busy node at low priority. */
+/**
+ * A check that finds nothing to do is short, and would take long on a busy node at low priority.
+ */
 const onProgress = (progress: BackupProgress): void => {
   if (progress.phase === 'copying') lowerPriority();
   node.progress(progress);

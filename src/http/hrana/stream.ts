@@ -457,7 +457,9 @@ export class Stream {
     }
   }
 
-  /** Keeps the reply out of `#read`, which may stay suspended and must hold only what is charged. */
+  /**
+   * Keeps the reply out of `#read`, which may stay suspended and must hold only what is charged.
+   */
   async #chunkOf(call: Promise<CallReply>): Promise<Chunk> {
     const reply = await call;
     if (reply.kind === 'refused') return { outputs: [this.#handleReadRefusal(reply)] };

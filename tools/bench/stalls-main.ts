@@ -3,18 +3,19 @@ import { program } from 'commander';
 import { currentPrograms } from '../bundle.mjs';
 import { describeAction, extremeActions } from '../fuzz/actions.ts';
 
-const { only, nodes } = program
+const { only, nodes, budget } = program
   .name('npm run bench:stalls --')
   .option('--only <regex>', 'run the inputs whose names match', '')
   .option('--nodes <n>', 'with 3, requests are sent to a follower', Number, 1)
+  .option('--budget <MiB>', 'memory budget of each node', Number, 1024)
   .parse()
-  .opts<{ only: string; nodes: number }>();
+  .opts<{ only: string; nodes: number; budget: number }>();
 
 // The modules that start nodes read this when they are loaded.
 process.env['STOCKADE_TEST_PROGRAMS'] ??= await currentPrograms();
 const { Target } = await import('../fuzz/target.ts');
 
-const target = await Target.start(nodes);
+const target = await Target.start(nodes, budget);
 try {
   process.stdout.write('| Input | Response | Longest stall (ms) | Memory (MiB) |\n');
   process.stdout.write('| --- | --- | --: | --: |\n');

@@ -25,7 +25,7 @@ const stallAttempts = 3;
 /** Resolves with a description of the smallest harmful sequence, or undefined if none was found. */
 export const fuzz = async (options: FuzzOptions): Promise<string | undefined> => {
   const { seed, nodes, budgetMiB, stallMsMax, examples = [] } = options;
-  let target = await Target.start(nodes);
+  let target = await Target.start(nodes, budgetMiB);
   let hasFinding = false;
 
   const findingsOf = async (sequence: readonly Action[]): Promise<readonly string[]> => {
@@ -52,7 +52,7 @@ export const fuzz = async (options: FuzzOptions): Promise<string | undefined> =>
     hasFinding = true;
     // The next candidate must not be blamed for what this one left behind.
     await target.stop();
-    target = await Target.start(nodes);
+    target = await Target.start(nodes, budgetMiB);
     throw new Error(findings.join('; '));
   });
   try {

@@ -39,11 +39,12 @@ export class Target {
     this.#attacked = attacked;
   }
 
-  static async start(nodes: number): Promise<Target> {
+  static async start(nodes: number, budgetMiB: number): Promise<Target> {
     const settings = `raft: { electionMs: ${steadyElectionMs} }
 compat: { plaintextPasswords: true }
 `;
-    const cluster = await Cluster.startWith(settings, [], nodes);
+    const memoryOption = `--memory-bytes=${nodes * budgetMiB * 2 ** 20}`;
+    const cluster = await Cluster.startWith(settings, [memoryOption], nodes);
     try {
       await setUsers(cluster, [mallory.entry, bystander.entry]);
       await cluster.execute(0, ['CREATE TABLE visit (id INTEGER PRIMARY KEY, count)', ...schema]);

@@ -20,6 +20,7 @@ before(async () => {
 db:
   readMemoryBytes: ${2 ** 32}
   writeMemoryBytes: ${2 ** 32}
+  readTempBytes: ${2 ** 26}
   statementDeadlineMs: 600000
   writeTimeoutMs: 600000
 `;
@@ -73,4 +74,12 @@ test('MEM-01 a write cannot exceed the memory budget', async () => {
   assert.match(await post(user, '/db/execute', `INSERT INTO letter ${hungry}`), overBudget);
   await cluster.execute(0, ["INSERT INTO letter VALUES ('')"]);
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM letter'), [[1001]]);
+});
+
+test('MEM-02 temporary files that are each within their limit are charged to their user', async () => {
+  const names = Array.from({ length: 7 }, (_, at) => `t${at}`);
+  const tables = names.map((name) => `${name} AS MATERIALIZED (SELECT zeroblob(1e5) AS b FROM c)`);
+  const lengths = names.map((name) => `max(length(${name}.b))`);
+  const sql = `${series(640)}, ${tables.join()} SELECT ${lengths.join()} FROM ${names.join()}`;
+  assert.match(await post(bystander, '/db/query', sql), /temporary files of its user exceed/);
 });

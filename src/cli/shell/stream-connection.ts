@@ -3,6 +3,7 @@
 import type { ApiClient } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
 import { firstKeyword, noOperation, type Sql, splitSql } from '#http/hrana/sql-text.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import { quoteName } from '#sql/names.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';
 import {
@@ -60,7 +61,7 @@ export class StreamConnection implements Connection {
   }
 
   async run(statement: string, options: RunOptions): Promise<StatementResult> {
-    const [sql = noOperation] = splitSql(statement);
+    const [sql = noOperation] = atOnce(splitSql(statement));
     if (sql.kind === 'rollback' && this.transaction !== 'none') return this.#rollback();
     if (this.transaction === 'lost') throw transactionLost();
     if (sql.kind === 'savepoint') return this.#runSavepoint(sql, options);
@@ -179,7 +180,8 @@ export class StreamConnection implements Connection {
     }
     const result = resultFrom(response, rawValues);
     const { state, ...limits } = response.transaction;
-    if (!isTransactional || (state === 'none' && expected === 'none')) {
+    // A transaction that the server reports is never ignored: what follows would commit at once.
+    if (isTransactional ? state === 'none' && expected === 'none' : state !== 'open') {
       // A write with an unknown outcome closes the stream. The pragmas must survive that.
       if (state === 'none') this.#idleBaton = response.baton ?? this.#idleBaton;
       this.#transactionBaton = null;

@@ -57,15 +57,19 @@ const transaction =
 
 /** A pipeline that stores the first text, as clients do, and names it by its id. */
 const pipeline =
-  (requestsOf: (statements: readonly object[]) => readonly object[]): Way['run'] =>
+  (
+    requestsOf: (statements: readonly object[]) => readonly object[],
+    path = '/v2/pipeline',
+  ): Way['run'] =>
   (post, statements) =>
-    post('/v2/pipeline', {
+    post(path, {
       requests: [
         { type: 'store_sql', sql_id: 1, sql: statements[0] },
         ...requestsOf(statements.map(() => ({ sql_id: 1 }))),
         { type: 'close' },
       ],
     });
+const shellPath = '/db/pipeline';
 const executeEach = (statements: readonly object[]) =>
   statements.map((stmt) => ({ type: 'execute', stmt }));
 
@@ -114,6 +118,16 @@ const ways: readonly Way[] = [
     onlyReads: true,
     run: pipeline((statements) =>
       executeEach([{ sql: 'BEGIN TRANSACTION READONLY' }, ...statements, { sql: 'COMMIT' }]),
+    ),
+  },
+  { name: 'shell-read', perms: ['query'], onlyReads: true, run: pipeline(executeEach, shellPath) },
+  { name: 'shell-execute', perms: writer, run: pipeline(executeEach, shellPath) },
+  {
+    name: 'shell-transaction',
+    perms: transactor,
+    run: pipeline(
+      (statements) => executeEach([{ sql: 'BEGIN' }, ...statements, { sql: 'COMMIT' }]),
+      shellPath,
     ),
   },
   {

@@ -136,6 +136,11 @@ export class ConfigurationStore {
     return [...this.#earlier, this.#current].findLast((known) => known.index <= index)?.data;
   }
 
+  /** Whether an appended configuration up to `index` is not yet both committed and durable. */
+  isPendingUpTo(index: number): boolean {
+    return this.#uncommitted.some((entry) => entry.index <= index);
+  }
+
   /** Call with entries as they are appended. They replace those from their first index on. */
   appended(entries: readonly Entry[]): void {
     const [first] = entries;

@@ -59,7 +59,10 @@ export interface SnapshotReceiverOptions {
   readonly driver: Pick<RaftDriver, 'on' | 'step'>;
   readonly gate: Pick<PeerGate, 'mayInstallSnapshotOf'>;
   readonly members: Pick<Members, 'restart'>;
-  readonly configurations: Pick<ConfigurationStore, 'isSwitched' | 'prepareSnapshot' | 'restart'>;
+  readonly configurations: Pick<
+    ConfigurationStore,
+    'isSwitched' | 'isPendingUpTo' | 'prepareSnapshot' | 'restart'
+  >;
   readonly supervisor: WriterSupervisor;
   readonly sequencer: Pick<Sequencer, 'outcomesUnknown'>;
   readonly compactor: Pick<LogCompactor, 'compactedIndex'>;
@@ -239,7 +242,9 @@ export class SnapshotReceiver {
 
   /** The log holds all that follows the snapshot, so only the database changes. */
   #mayRepair({ index }: ReceivedSnapshot): boolean {
-    const { raft, checker, compactor } = this.#options;
+    const { raft, checker, compactor, configurations } = this.#options;
+    // After a crash, the log would restart after the database, and skip that configuration.
+    if (configurations.isPendingUpTo(index)) return false;
     const isInLog = index >= compactor.compactedIndex && index <= raft.commitIndex;
     return isInLog && checker.wantsSnapshot(index);
   }

@@ -102,6 +102,14 @@ test('a snapshot that only repairs the database also switches the format', (t) =
   assert.equal(usersOf(start(10)), 'from the writer');
 });
 
+test('a configuration is pending from its append until it is committed and durable', (t) => {
+  const store = setUp(t).start(10);
+  store.appended([switchEntry]);
+  assert.deepEqual([store.isPendingUpTo(10), store.isPendingUpTo(11)], [false, true]);
+  store.committedTo(11);
+  assert.equal(store.isPendingUpTo(11), false);
+});
+
 test('a disk that fills between the two files postpones the switch', (t) => {
   const { start } = setUp(t);
   let fullAt = 'identity.json';

@@ -9,6 +9,7 @@ import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';
 import { emptyMembership } from '#raft/configuration.ts';
+import { logIndex, nodeId } from '#raft/types.ts';
 import { SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import {
@@ -74,7 +75,7 @@ const setUp = async (t: TestContext) => {
   const restarts: number[] = [];
   const history = {
     hasLostHistory: false,
-    wantsSnapshot: () => false,
+    wantsSnapshot: (): boolean => false,
     onSnapshotAccepted: () => undefined,
   };
   const driver = createDriver({
@@ -91,6 +92,8 @@ const setUp = async (t: TestContext) => {
   const configurations = {
     isSwitched: false,
     hasSpace: true,
+    isPending: false,
+    isPendingUpTo: () => configurations.isPending,
     prepareSnapshot: ({ data }: CommittedConfiguration) => {
       stored.push(['prepare', data]);
       return configurations.hasSpace;
@@ -272,4 +275,25 @@ test('after the switch, members and users come from the offer and never from the
     ['prepare', configuration],
     ['restart', configuration],
   ]);
+});
+
+test('a repair does not take the database past a configuration that a crash could lose', async (t) => {
+  const { receiver, announcement, snapshot, directory, raft, history, configurations, supervisor } =
+    await setUp(t);
+  const { softState, membership } = raft;
+  const position = { index: logIndex(announcement.index), indexTerm: softState.term };
+  const [from, to] = [nodeId('a'), nodeId('b')];
+  raft.step({ kind: 'snapshot', from, to, term: softState.term, ...position, membership });
+  raft.ready();
+  history.wantsSnapshot = () => true;
+  configurations.isPending = true;
+  const retire = t.mock.method(supervisor, 'retire');
+  const transfer = createTransfer();
+  receiver.handleOffer(leader, announcement, transfer.incoming);
+  await until('the offer is accepted', () => transfer.sink !== undefined);
+  transfer.sink?.onChunk(bytesOf(snapshot));
+  await until('the transfer has finished', () => transfer.result !== undefined);
+  assert.equal(transfer.result, 'complete');
+  assert.equal(retire.mock.callCount(), 0);
+  await until('the snapshot is deleted', () => listSnapshotFiles(directory)['db']?.length === 2);
 });

@@ -16,13 +16,13 @@ import type { RecordChanges } from './record-changes.ts';
 
 export interface FormatSwitchOptions {
   readonly self: string;
-  readonly raft: Pick<Raft, 'softState'>;
+  readonly raft: Pick<Raft, 'softState' | 'termAt'>;
   readonly members: Pick<Members, 'all' | 'latest'>;
   readonly records: Pick<RecordChanges, 'busy' | 'edit'>;
   readonly configurations: Pick<ConfigurationStore, 'isSwitched'>;
   readonly formats: Pick<PeerFormats, 'isSupportedBy'>;
   readonly transport: Pick<Transport, 'isUp'>;
-  readonly feed: Pick<ApplyFeed, 'on'>;
+  readonly feed: Pick<ApplyFeed, 'on' | 'appliedIndex'>;
   readonly supervisor: Pick<WriterSupervisor, 'current'>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
 }
@@ -76,10 +76,12 @@ export class FormatSwitch {
   }
 
   async #propose(): Promise<void> {
-    const { raft, members, records, log } = this.#options;
+    const { raft, members, records, feed, log } = this.#options;
     if (members.latest.record.dataFormat === dataFormat) return;
     if (raft.softState.role !== 'leader' || records.busy) return;
     if (this.#delayingMembers().length > 0) return;
+    // If this release cannot apply a write of the older one, going back is the only remedy.
+    if (raft.termAt(feed.appliedIndex) !== raft.softState.term) return;
     try {
       // The change may have to wait, so the members are checked again.
       await records.edit((record) =>

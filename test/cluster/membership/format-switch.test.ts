@@ -19,9 +19,10 @@ test('the switch waits for every member to be connected with a release that supp
   };
   const all = ['n1', 'n2', 'n3'].map((name) => ({ ...member, name }));
   const latest = { index: logIndex(1), term: undefined, record: noClusterRecord };
+  const feed = createFeed({ appliedIndex: logIndex(1) });
   const formatSwitch = new FormatSwitch({
     self: 'n1',
-    raft: { softState: { role: 'leader', term: term(1), leader: undefined } },
+    raft: { softState: { role: 'leader', term: term(2), leader: undefined }, termAt: term },
     members: { all, latest },
     records: {
       busy: false,
@@ -32,7 +33,7 @@ test('the switch waits for every member to be connected with a release that supp
     configurations,
     formats,
     transport: { isUp: (name) => connected.has(name) },
-    feed: createFeed(),
+    feed,
     supervisor: { current: undefined },
     log: { info: () => undefined, warn: () => undefined },
   });
@@ -50,6 +51,9 @@ test('the switch waits for every member to be connected with a release that supp
   connect('n2', 0);
   assertWaitsFor('n2');
   connect('n2', 3);
+  formatSwitch.poll();
+  assert.equal(latest.record.dataFormat, undefined, 'an entry of an earlier term is not applied');
+  feed.appliedIndex = logIndex(2);
   assertWaitsFor();
 
   configurations.isSwitched = true;

@@ -105,7 +105,7 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
   const configurations = new ConfigurationStore(file, log.recovered, database);
   const { current } = configurations;
   const { membership, context } = configurationCodec.decode(current.data);
-  requireLogCoversDatabase(log.recovered, { ...database, membership });
+  requireLogCoversDatabase(log.recovered, { ...database, membership }, file.stored);
   const plan = planRaftStart(log.recovered, { ...database, membership }, current.index);
   const isLogEmpty = plan.start.lastIndex === 0 && plan.start.hardState.term === 0;
   const initial = isLogEmpty ? options.bootstrap : undefined;

@@ -1,6 +1,7 @@
 // Reconciles the log with the database at startup. Computes the core's initial state, and refuses a
 // data directory in which the two do not match.
 
+import type { ConfigurationStorage } from '#data-directory/configuration-file.ts';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { snapshotGeneration } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
@@ -90,22 +91,31 @@ export const planRaftStart = (
 };
 
 /**
- * Only durable entries are applied. A database that is ahead of the log, other than a newly
- * installed snapshot, therefore proves that the log lost its tail. That is harmless only for a
- * single voter.
+ * Only durable entries are applied, so the log must have the database's last entry. Otherwise the
+ * log lost its tail, or a hijacked writer forged the position to have the log discarded. Either is
+ * harmless only for a single voter. A snapshot that repairs a database may be ahead of the log.
  *
+ * @param stored the node's own records, which include the last snapshot that it received. In format
+ *   2 there are none, and the name of the generation identifies a snapshot.
  * @throws CodedError `log_damaged`
  */
 export const requireLogCoversDatabase = (
   log: RecoveredLog,
   database: Pick<OpenWriter, 'appliedIndex' | 'appliedTerm' | 'membership' | 'generation'>,
+  stored: ConfigurationStorage['stored'],
 ): void => {
   const { appliedIndex, appliedTerm, membership, generation } = database;
-  const isSnapshot = generation === snapshotGeneration(appliedIndex, appliedTerm);
-  if (appliedIndex <= log.lastIndex || isSnapshot || membership.voters.length < 2) return;
+  const isSnapshot =
+    stored?.some((known) => known.index === appliedIndex && known.term === appliedTerm) ??
+    generation === snapshotGeneration(appliedIndex, appliedTerm);
+  // `planRaftStart` refuses a database that is behind the log's beginning.
+  const isCovered = appliedIndex < log.compactedIndex || termAt(log, appliedIndex) === appliedTerm;
+  if (isCovered || isSnapshot || membership.voters.length < 2) return;
   throw new CodedError(
     'log_damaged',
-    `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has lost acknowledged entries`,
+    appliedIndex > log.lastIndex
+      ? `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has lost acknowledged entries`
+      : `the log and the database differ at entry ${appliedIndex}`,
     { hint: rejoinAdvice },
   );
 };

@@ -1,6 +1,7 @@
 // What the writer may send to the node. The apply feed also compares indexes with the log.
 
 import * as Type from 'typebox';
+import { snapshotGeneration } from '#db/storage/generations.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import {
   amount,
@@ -154,7 +155,11 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     stop: ignored,
   },
   fits: {
-    open: ({ generation }, start) => generation === (start.generation ?? generation),
+    // Only a snapshot is opened by name, and its name is its position.
+    open: ({ generation, appliedIndex, appliedTerm }, start) =>
+      start.generation === undefined ||
+      (generation === start.generation &&
+        generation === snapshotGeneration(appliedIndex, appliedTerm)),
     apply: hasChains,
     commit: hasChains,
     execute: (results, { requests }) =>

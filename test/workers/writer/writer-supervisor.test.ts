@@ -107,7 +107,7 @@ test('replacing a damaged database clears its disk error', async (t) => {
   writerIn(t, directory).close();
   const { database } = currentDatabaseFiles(directory, systemFiles);
   const start = { directory, cluster: 'c', foreignKeys: false, changeBytes: 0 };
-  const intact = join(directory, 'db', 'i1t1');
+  const intact = join(directory, 'db', 'i0t0');
   mkdirSync(intact, { mode: 0o700 });
   cpSync(dirname(database), intact, { recursive: true });
   const log = createLogger('silent', 'json', { node: 'n', part: 'test' });
@@ -118,6 +118,6 @@ test('replacing a damaged database clears its disk error', async (t) => {
   await until('no writer can start', () => supervisor.diskError !== '');
   assert.ok(indicatesCorruption(supervisor.diskError), supervisor.diskError);
   supervisor.retire();
-  await supervisor.install('i1t1');
+  await supervisor.install('i0t0');
   assert.equal(supervisor.diskError, '');
 });

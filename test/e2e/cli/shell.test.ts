@@ -368,8 +368,8 @@ test(
       output += chunk.toString();
     });
     const waitForOutput = (pattern: RegExp): Promise<boolean> =>
-      eventually(`the shell prints ${pattern} in ${JSON.stringify(output)}`, () =>
-        Promise.resolve(pattern.test(output)),
+      eventually('the shell prints', () => Promise.resolve(pattern.test(output))).catch(() =>
+        assert.fail(`the shell did not print ${pattern} in ${JSON.stringify(output)}`),
       );
     await waitForOutput(/stockade> /);
     terminal.stdin.write('SELECT count(*) FROM gree\t');

@@ -235,6 +235,7 @@ const serve = async (
   run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
 ): Promise<FastifyReply> => {
   const client = new DataClient(reply.request, reply.request.id, defaults);
+  using _charges = { [Symbol.dispose]: () => client.end() };
   let stream =
     baton === null ? Stream.create(client) : await Stream.resume(client, parseBaton(baton));
   if (mayBeExpired) stream ??= Stream.expired(client, streamExpired);
@@ -245,7 +246,6 @@ const serve = async (
     return reply;
   } finally {
     if (!isComplete) await stream.close();
-    client.end();
   }
 };
 

@@ -36,6 +36,19 @@ export const readersSpillDirectory = (data: string): string => join(data, 'spill
 /** For `lowerPriority`. */
 const ownPriority = '/proc/self/autogroup';
 
+/**
+ * The system's CAs, with which Node.js verifies an OpenID Connect issuer if a distribution has
+ * built it. Not all of `/etc/ssl/certs`, where operators also keep keys: its links lead to these.
+ */
+const systemCas = [
+  '/etc/ssl/certs/ca-certificates.crt',
+  '/etc/ca-certificates',
+  '/etc/pki/ca-trust',
+  '/usr/share/ca-certificates',
+  '/usr/local/share/ca-certificates',
+  '/var/lib/ca-certificates',
+];
+
 /** The rights of each role. `data` is the node's data directory. */
 export const rightsOf = {
   reader: (data: string): Rights => ({
@@ -88,7 +101,7 @@ export const rightsOf = {
   /** Includes the rights of the readers and jobs that it starts. */
   apiServer: (data: string): Rights => ({
     // Landlock hides the memory, environment and descriptors of processes that it did not start.
-    read: [...inside(data, 'db', 'changes'), '/proc'],
+    read: [...inside(data, 'db', 'changes'), '/proc', ...systemCas],
     write: [readersSpillDirectory(data), ...inside(data, 'uploads', 'backups')],
     isServer: true,
   }),

@@ -2,8 +2,15 @@
 // confinement. The steps share one data directory.
 import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
-import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import {
+  appendFileSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { dirname, join, relative } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { readNodeConfig } from '#cli/node-config.ts';
 import { rightsOf } from '#confinement/rights.ts';
@@ -29,6 +36,8 @@ interface Status {
 }
 
 type User = { readonly uid?: number; readonly gid?: number };
+
+const caBundles = ['/etc/ssl/certs/ca-certificates.crt', '/etc/pki/tls/cert.pem'];
 
 const options = { ...needsCompiler, timeout: 900_000 };
 
@@ -91,6 +100,10 @@ test('a bug in SQLite does not give away the node', options, async (t) => {
     ['create in', dirname(database)],
     ['create in', join(data, 'spill', 'writer')],
   ];
+  const againstTheProgram: readonly Attempt[] = [
+    ['write', stockadeProgram],
+    ['create in', dirname(stockadeProgram)],
+  ];
   const openDatabase: readonly Attempt[] = [
     ['write', database],
     ['write', `${database}-shm`],
@@ -113,10 +126,15 @@ test('a bug in SQLite does not give away the node', options, async (t) => {
       eventually(`the log has ${part}`, async () => log.includes(part) && log);
     return { status, logged };
   };
+  // The node finds its configuration, and so its data and keys, behind a symbolic link.
+  const link = join(parent, 'link');
+  symlinkSync(cluster.directory, link);
+  const linkedConfig = join(link, relative(cluster.directory, config));
+  assert.ok(readNodeConfig(linkedConfig, {}).node.data.startsWith(link));
   const stockade = (name: string, mode: string): readonly string[] => [
     process.execPath,
     stockadeProgram,
-    ...[name, '--config', config, '--node.confinement', mode],
+    ...[name, '--config', linkedConfig, '--node.confinement', mode],
   ];
   const inReader = (attempts: readonly Attempt[]) => cluster.query(0, attackSql(attempts));
   const inWriter = async (attempts: readonly Attempt[]): Promise<Outcomes> => {
@@ -156,6 +174,13 @@ test('a bug in SQLite does not give away the node', options, async (t) => {
   await t.test('CONF-01 CONF-02 CONF-03 every attempt fails', async (step) => {
     const { status, logged } = await attack(step, true, {});
     assertOutcomes(await attackAsApiServer(step, 'on'), 'denied');
+    assertOutcomes(await inWriter(againstTheProgram), 'denied');
+    assertOutcomes(await inReader(againstTheProgram), 'denied');
+    // Node.js as distributions build it verifies an OpenID Connect issuer with these.
+    for (const bundle of caBundles.filter((path) => existsSync(path))) {
+      const rights = rightsOf.apiServer(data);
+      assertOutcomes(await attackWithRights(rights, 'on', attacker, [['read', bundle]]), 'allowed');
+    }
     const apiServer = readFileSync(`/proc/${status.processes.api_servers.pids[0]}/status`, 'utf8');
     assert.match(apiServer, /^Seccomp:\s2$/m);
     assert.match(apiServer, /^CapPrm:\s0+[06]$/m);
@@ -208,11 +233,12 @@ test('a bug in SQLite does not give away the node', options, async (t) => {
     assertOutcomes(await inReader([['connect', join(data, 'admin.sock')]]), 'denied');
   });
 
-  await t.test('the same holds for an unprivileged user', async (step) => {
+  await t.test('the same holds for a user who cannot change the program', async (step) => {
     const user = { uid: 10_001, gid: 10_001 };
     const probe = spawnSync(process.execPath, [stockadeProgram, '--version'], { ...user, env: {} });
     if (probe.status !== 0)
       return skipOutsideCi(step, 'needs root, and a checkout for all to read');
+    // The program stays root's.
     execFileSync('chown', ['-R', `${user.uid}:${user.gid}`, parent]);
     await step.test('confined', async (run) => void (await attack(run, true, user)));
     await step.test('not confined', async (run) => void (await attack(run, false, user)));

@@ -16,6 +16,7 @@ import { ConnectionTable } from './connections/connection-table.ts';
 import { Listener } from './connections/listener.ts';
 import { ApiServerCounters } from './counters.ts';
 import { MemoryBudget } from './memory-budget.ts';
+import { ParsedRequests } from './parsed-requests.ts';
 import { type AuditOptions, RequestAudit } from './plugins/audit.ts';
 import type { Denial } from './plugins/auth.ts';
 import { RequestBodies } from './plugins/bodies.ts';
@@ -57,6 +58,10 @@ export interface ApiServerOptions extends AppOptions {
   readonly connectionsMax?: number;
   readonly connectionsUnauthenticatedMax?: number;
   readonly bodyBytesMax: number;
+  /** The estimated memory of all parsed requests. No limit unless given. */
+  readonly parsedBytesMax?: number;
+  /** See `MemoryBudget`. It applies to results and the state of WebSockets. */
+  readonly userShare?: number;
   /** Enables authentication by client certificate. */
   readonly certificates?: ClientCertificateOptions;
   /** The expiry of this node's certificates, for `/status`, `/readyz` and `/metrics`. */
@@ -122,14 +127,15 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     nowMs,
     onFault,
   });
+  const services = createServices(options, data);
   const forwarded = new ForwardedRequests({
     auth,
     data,
+    parsedRequests: services.parsedRequests,
     holder: backend.holder,
     peerAddress,
     nowMs,
   });
-  const services = createServices(options, data);
   const { listener, connections, certificates, bodies, changes, counters, queue } = services;
   await startApp(services, options);
   return {
@@ -145,7 +151,11 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     },
     sweepCertificates: (all = false) => certificates?.sweep(all),
     queries: () => running.list(),
-    kill: (id) => running.kill(id),
+    kill: (id) => {
+      const wasDecoding = forwarded.cancelDecoding(id);
+      const result = running.kill(id);
+      return wasDecoding && result === 'unknown' ? 'killed' : result;
+    },
     statistics: recorder.statistics,
     samples: () => [
       ...counters.samples(),
@@ -164,7 +174,8 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
 };
 
 const createServices = (options: ApiServerOptions, data: DataService): Services => {
-  const { backend, nowMs, onFault } = options;
+  const { backend, nowMs, onFault, userShare = 1 } = options;
+  const parsedRequests = new ParsedRequests(options.parsedBytesMax ?? Infinity);
   const counters = new ApiServerCounters(nowMs);
   const connections = new ConnectionTable(
     {
@@ -206,8 +217,10 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     listener,
     connections,
     bodies: new RequestBodies(options.bodyBytesMax, nowMs),
-    collectedResults: new MemoryBudget(resultBytesInFlightMax),
-    unsentResponses: new UnsentResponses(nowMs),
+    parsedRequests,
+    userShare,
+    collectedResults: new MemoryBudget(resultBytesInFlightMax, userShare),
+    unsentResponses: new UnsentResponses(nowMs, userShare),
     audit: new RequestAudit(options.audit, nowMs),
     counters,
     readConsoleFile: options.readConsoleFile,

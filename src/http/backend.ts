@@ -54,8 +54,11 @@ export interface Backend {
   closeSnapshot(snapshot: string): void;
   /** Reads captured changes. Fails with `changes_off` if capture is disabled. */
   changes(request: BackendChanges): Promise<ChangesReply>;
-  /** Sends a request to the holder of its `transactionId` if there is one, or to the leader. */
-  forward(request: ForwardRequest): Promise<ForwardedReply>;
+  /**
+   * Sends a request to the holder of its `transactionId` if there is one, or to the leader. Fails
+   * with `killed`, and sends nothing, if it `isCancelled` once it is encoded.
+   */
+  forward(request: ForwardRequest, isCancelled?: () => boolean): Promise<ForwardedReply>;
   /** Probes every member; `replicas` includes learners. */
   nodes(replicas: boolean, timeoutMs: number): Promise<readonly ClusterNode[]>;
   /**

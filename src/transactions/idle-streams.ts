@@ -7,6 +7,13 @@ import { transactionTotalMs } from '#limits.ts';
 /** Per user. Beyond either limit, the stream that has been idle longest expires. */
 export const idleStreamsMax = 1024;
 const charactersMax = 8 * 1024 * 1024;
+/** For all users. Beyond it, the user who holds the most loses its oldest stream. */
+const totalCharactersMax = 4 * charactersMax;
+/** The cost of a stream's entry and timer. */
+const streamCharacters = 256;
+
+const charactersOf = (streams: LRUCache<string, string>): number =>
+  streams.calculatedSize + streams.size * streamCharacters;
 
 export class IdleStreams {
   /** Only users of the auth file get here, which bounds the number of keys. */
@@ -29,6 +36,7 @@ export class IdleStreams {
       });
     this.#byUser.set(user, streams);
     streams.set(baton, state, { size: 1 + baton.length + state.length });
+    this.#trim();
   }
 
   /** Removes and returns the state: a baton is valid once. Empty for an unknown baton. */
@@ -37,5 +45,18 @@ export class IdleStreams {
     const state = streams?.get(baton) ?? '';
     streams?.delete(baton);
     return state;
+  }
+
+  #trim(): void {
+    for (;;) {
+      let total = 0;
+      let largest: LRUCache<string, string> | undefined;
+      for (const streams of this.#byUser.values()) {
+        total += charactersOf(streams);
+        if (largest === undefined || charactersOf(streams) > charactersOf(largest))
+          largest = streams;
+      }
+      if (total <= totalCharactersMax || largest?.pop() === undefined) return;
+    }
   }
 }

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { type TestContext, test } from 'node:test';
 import { parseConfig } from '#config/config.ts';
-import { memoryWarnings, readerProcessCount } from '#config/node-memory.ts';
+import { apiServerMemory, memoryWarnings, readerProcessCount } from '#config/node-memory.ts';
 
 const mib = 2 ** 20;
 const textOf = (path: string): string =>
@@ -50,20 +50,31 @@ test('settings override the limits that follow from the budget, with a warning i
   assert.match(memoryWarnings(tooLarge, 2).join(), /exceeds the container's limit of 512 MiB/);
 });
 
+test('the API servers divide the memory for requests', (t) => {
+  assert.deepEqual(apiServerMemory(configIn(t, 1024 * mib), 16), {
+    parsedBytesMax: 128 * mib,
+    userShare: 0.25,
+  });
+});
+
 test('the sizing table is true, and the Kubernetes manifest and the systemd unit agree with it', (t) => {
   const bytesOf = (text = ''): number =>
     Number.parseInt(text, 10) * (/G/.test(text) ? 2 ** 30 : mib);
   const rows = [...textOf('docs/guides/deployment.md').matchAll(/^\| (\d+ [MG]iB \|.*) \|$/gm)].map(
     ([, cells = '']) => cells.split(' | '),
   );
-  for (const [budget, work, readers] of rows) {
+  for (const [budget, work, readers, parsed] of rows) {
     const config = configIn(t, 0, { 'node.memoryBytes': bytesOf(budget) });
     assert.deepEqual(
       [config.db.readMemoryBytes, config.db.writeMemoryBytes, readerProcessCount(config, 2)],
       [bytesOf(work), bytesOf(work), Number(readers)],
     );
+    assert.deepEqual(apiServerMemory(config, 2), {
+      parsedBytesMax: parsed === 'No limit' ? Infinity : bytesOf(parsed),
+      userShare: Math.min(1, bytesOf(budget) / 2 ** 31),
+    });
   }
-  const budgetFor = (use: string) => bytesOf(rows.find((row) => row[3]?.includes(use))?.[0]);
+  const budgetFor = (use: string) => bytesOf(rows.find((row) => row[4]?.includes(use))?.[0]);
   const manifest = textOf('config/kubernetes/nodes/nodes.yaml');
   const limits = [
     /limits: \{ memory: (\w+)/.exec(manifest),

@@ -21,6 +21,16 @@ test("abandoned streams are bounded in number and size, and do not evict another
   }
 });
 
+test('the streams of all users are bounded, at the cost of the users who hold the most', () => {
+  const streams = new IdleStreams();
+  const state = 'x'.repeat(1_000_000);
+  const saved = Array.from({ length: 80 }, (_, at) => [`user${at >> 3}`, String(at)] as const);
+  streams.save('other', 'baton', 'state');
+  for (const [user, baton] of saved) streams.save(user, baton, state);
+  assert.equal(saved.filter(([user, baton]) => streams.resume(user, baton) !== '').length, 33);
+  assert.equal(streams.resume('other', 'baton'), 'state');
+});
+
 test('an idle stream expires', async () => {
   const streams = new IdleStreams(1);
   streams.save('user', 'baton', 'state');

@@ -17,20 +17,46 @@ const compile = (pattern: string): RE2JS => {
   }
 };
 
-const programBytesMax = 16 * 1024 * 1024;
+/** Room for three patterns with full automata. */
+const cacheBytesMax = 32 * 1024 * 1024;
 const instructionBytes = 200;
+/** A pattern's size is updated whenever its automaton has grown by this much. */
+const growthBytes = 64 * 1024;
 
-/**
- * The library also gives each pattern up to 8 MiB of automaton states. The largest programs stay
- * cached, though alone, because they would otherwise be compiled for each row.
- */
-const patterns = new LRUCache<string, RE2JS>({
+interface Compiled {
+  readonly program: RE2JS;
+  /** The size of its automaton when it was cached. */
+  readonly automatonBytes: number;
+}
+
+/** The library builds up to 8 MiB of automaton states for a pattern while it matches. */
+const automatonBytesOf = (program: RE2JS): number => {
+  const automaton = program.re2().lazyDFA;
+  return automaton ? automaton.stateBudget - automaton.memBudget : 0;
+};
+
+/** The largest programs stay cached, though alone, or they would be compiled for each row. */
+const patterns = new LRUCache<string, Compiled>({
   max: 32,
-  maxSize: programBytesMax,
-  sizeCalculation: (program, pattern) =>
-    Math.min(programBytesMax, 2 * pattern.length + instructionBytes * program.programSize()),
-  memoMethod: compile,
+  maxSize: cacheBytesMax,
+  sizeCalculation: ({ program, automatonBytes }, pattern) =>
+    Math.min(
+      cacheBytesMax,
+      2 * pattern.length + instructionBytes * program.programSize() + automatonBytes,
+    ),
+  memoMethod: (pattern) => ({ program: compile(pattern), automatonBytes: 0 }),
 });
+
+const matches = (pattern: string, text: string): boolean => {
+  const { program, automatonBytes: cachedBytes } = patterns.memo(pattern);
+  const isMatch = program.test(text);
+  const automatonBytes = automatonBytesOf(program);
+  if (automatonBytes > cachedBytes + growthBytes) {
+    patterns.delete(pattern);
+    patterns.set(pattern, { program, automatonBytes });
+  }
+  return isMatch;
+};
 
 const textOf = (value: NonNullable<Value>): string => {
   if (value instanceof Uint8Array) return Buffer.from(value).toString();
@@ -40,6 +66,4 @@ const textOf = (value: NonNullable<Value>): string => {
 
 /** 1 if the pattern matches anywhere in the text, otherwise 0; NULL if either is NULL. */
 export const regexp = (pattern: Value, text: Value): Value =>
-  pattern === null || text === null
-    ? null
-    : BigInt(patterns.memo(textOf(pattern)).test(textOf(text)));
+  pattern === null || text === null ? null : BigInt(matches(textOf(pattern), textOf(text)));

@@ -133,7 +133,7 @@ export class DataClient {
   /** Reserves memory until `end`. False if there is not enough. */
   hold(bytes: number): boolean {
     const { user } = this.#request.state;
-    if (!this.#budget.fits(user, bytes)) return false;
+    if (!this.#budget.fits(user, bytes, this.#reservedBytes + this.#heldBytes)) return false;
     this.#budget.reserve(user, bytes);
     this.#heldBytes += bytes;
     return true;
@@ -143,7 +143,7 @@ export class DataClient {
   reserve(length: number): boolean {
     if (length < smallResultLength) return true;
     const { state, server } = this.#request;
-    if (!this.#budget.fits(state.user, length)) return false;
+    if (!this.#budget.fits(state.user, length, this.#reservedBytes + this.#heldBytes)) return false;
     if (!server.services.unsentResponses.fits(state.user, this.#reservedBytes + length))
       return false;
     this.#budget.reserve(state.user, length);

@@ -13,6 +13,7 @@ import {
   socketStateBytesMax,
 } from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
+import { noCharge, noMemoryError } from '#http/parsed-requests.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { HttpError } from '#http/plugins/errors.ts';
 import { parseJsonBody, validated } from '#http/plugins/schemas.ts';
@@ -47,8 +48,9 @@ export const hranaSocketConfig: FastifyContextConfig = {
 
 /** Returns the `wsHandler` of a route. */
 export const hranaSocketHandler = () => {
-  const budget = new MemoryBudget(socketStateBytesMax);
+  let budget: MemoryBudget | undefined;
   return (socket: WebSocket, request: FastifyRequest): void => {
+    budget ??= new MemoryBudget(socketStateBytesMax, request.server.services.userShare);
     new SocketSession(socket, request, budget);
   };
 };
@@ -146,6 +148,13 @@ class SocketSession {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#dispatched = promise;
     await previous;
+    const { state, server } = this.#request;
+    // What precedes the login is small, and must not use up the memory of users.
+    using charge =
+      state.login === undefined
+        ? noCharge
+        : server.services.parsedRequests.chargeText(state.user, text);
+    if (charge === undefined) this.#socket.close(closeCodes.tryAgainLater, noMemoryError().message);
     const dispatched = await this.#parseAndDispatch(text).finally(resolve);
     await dispatched?.answered;
   }

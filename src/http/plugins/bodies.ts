@@ -14,6 +14,7 @@ import {
   unreadRefillBytesPerMs,
 } from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
+import { noCharge, noMemoryError } from '#http/parsed-requests.ts';
 import { apiServerInFlightBytesMax, requestTimeoutMs } from '#limits.ts';
 import { rejectSlowRequest } from './errors.ts';
 
@@ -101,6 +102,9 @@ export class RequestBodies {
       ? ((raw.read(expectedBytes) as Buffer | null) ?? empty)
       : await collectBody(raw, admit);
     checkCharset(request, body);
+    const charge = request.server.services.parsedRequests.chargeText(state.user, body);
+    if (charge === undefined) throw noMemoryError();
+    state.parsedCharge = charge;
     return body;
   }
 
@@ -109,6 +113,8 @@ export class RequestBodies {
     this.#uploads.delete(raw);
     this.#budget.release(state.user, state.reservedBytes);
     state.reservedBytes = 0;
+    state.parsedCharge[Symbol.dispose]();
+    state.parsedCharge = noCharge;
   }
 
   /** Sets the reservation of a WebSocket to what it holds now. False if that does not fit. */

@@ -11,6 +11,7 @@ import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
 import type { MemoryBudget } from '#http/memory-budget.ts';
 import type { Content } from '#http/openapi/schemas.ts';
+import { noCharge, type ParsedRequests } from '#http/parsed-requests.ts';
 import { parametersFrom, type QueryParameters } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
@@ -67,6 +68,9 @@ export interface Services {
   readonly listener: Listener;
   readonly connections: ConnectionTable;
   readonly bodies: RequestBodies;
+  readonly parsedRequests: ParsedRequests;
+  /** See `MemoryBudget`. */
+  readonly userShare: number;
   /** The results that libSQL's requests have collected so far. */
   readonly collectedResults: MemoryBudget;
   readonly unsentResponses: UnsentResponses;
@@ -114,6 +118,8 @@ export interface RequestState {
   subject: string;
   /** Bytes charged to the memory budget for request bodies. */
   reservedBytes: number;
+  /** What the body is charged in `parsedRequests`. */
+  parsedCharge: Disposable;
   errorCode: ErrorCode | undefined;
   responded: boolean;
 }
@@ -141,6 +147,7 @@ export const createState = (request: FastifyRequest): RequestState => {
     audited: 'nothing',
     subject: '',
     reservedBytes: 0,
+    parsedCharge: noCharge,
     errorCode: undefined,
     responded: false,
   };

@@ -146,10 +146,11 @@ const waitForDrain = (response: ServerResponse, timeoutMs: number): Promise<void
 export class UnsentResponses {
   readonly #nowMs: () => number;
   readonly #deadlines = new Map<ServerResponse, number>();
-  readonly #budget = new MemoryBudget(resultBytesInFlightMax);
+  readonly #budget: MemoryBudget;
   readonly #timer = setInterval(() => this.#closeOverdue(), connectionCheckMs).unref();
 
-  constructor(nowMs: () => number) {
+  constructor(nowMs: () => number, userShare = 1) {
+    this.#budget = new MemoryBudget(resultBytesInFlightMax, userShare);
     this.#nowMs = nowMs;
   }
 

@@ -9,6 +9,7 @@ import type { Auth } from '#auth/auth.ts';
 import { CodedError, isErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
+import { noCharge, noMemoryError, type ParsedRequests } from '#http/parsed-requests.ts';
 import { inSlices } from '#http/time-slices.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { payloadBytesMax, resultIdleMs } from '#limits.ts';
@@ -58,7 +59,7 @@ export const forward = async (
   running.enter('forwarded');
   const waitMs = options.forwardedMs ?? options.timeoutMs;
   const message = messageOf(running, level, waitMs - running.elapsedMs);
-  const first = await exchange(backend, message);
+  const first = await exchange(backend, message, () => running.stoppedBy !== undefined);
   if (first.resultId === '') {
     // Rows go only to a caller who may still read them.
     if (request.kind === 'query') running.enter('forwarded');
@@ -90,8 +91,12 @@ export const forward = async (
 
 type ForwardedChunk = DataResult & { readonly resultId: string };
 
-const exchange = async (backend: Backend, request: ForwardRequest): Promise<ForwardedChunk> => {
-  const reply = await backend.forward(request);
+const exchange = async (
+  backend: Backend,
+  request: ForwardRequest,
+  isCancelled?: () => boolean,
+): Promise<ForwardedChunk> => {
+  const reply = await backend.forward(request, isCancelled);
   const isUnreachable = reply.kind === 'refused' && reply.code === 'unreachable';
   const holder = isUnreachable ? holderOf(request.transactionId) : undefined;
   if (holder !== undefined) {
@@ -121,6 +126,7 @@ export interface ForwardedOptions {
   readonly data: {
     run(caller: Caller, request: DataRequest, options: RequestOptions): Promise<DataResult>;
   };
+  readonly parsedRequests: ParsedRequests;
   readonly holder: Holder;
   /** host:port of this node's peer port. */
   readonly peerAddress: string;
@@ -135,6 +141,8 @@ export class ForwardedRequests {
     ttl: 2 * resultIdleMs,
     ttlAutopurge: true,
   });
+  /** The long requests that are being decoded, and so are not running yet. */
+  readonly #decoding = new Set<{ readonly requestId: string; isCancelled: boolean }>();
 
   constructor(options: ForwardedOptions) {
     this.#options = options;
@@ -146,11 +154,12 @@ export class ForwardedRequests {
     const startedMs = nowMs();
     let requestId = '';
     try {
-      const decoded = inSlices(senderOf(bytes), decodeForwardRequest(bytes));
+      const decoded = this.#decode(bytes);
       // A short request is admitted at once, so that a cancellation right behind it finds it.
       const message = decoded instanceof Promise ? await decoded : decoded;
       requestId = message.requestId;
       const request = requestOf(message);
+      using _charge = this.#charge(message, bytes.length);
       const { json, error, raftIndex, warning, rest } = await (request === undefined
         ? this.#continue(message)
         : data.run(this.#callerOf(message), request, optionsOf(message)));
@@ -188,6 +197,45 @@ export class ForwardedRequests {
     }
   }
 
+  /** Makes the requests with this ID fail once they are decoded. Returns whether there are any. */
+  cancelDecoding(requestId: string): boolean {
+    const matches = [...this.#decoding].filter((decoding) => decoding.requestId === requestId);
+    for (const decoding of matches) decoding.isCancelled = true;
+    return matches.length > 0;
+  }
+
+  /** A short request is decoded at once, and takes no turn of its user. */
+  #decode(bytes: Uint8Array): ForwardRequest | Promise<ForwardRequest> {
+    const header = bytes.length > protoPieceBytes ? decodeForwardHeader(bytes) : undefined;
+    const decoded = inSlices(header?.user ?? '', decodeForwardRequest(bytes));
+    return decoded instanceof Promise
+      ? this.#unlessCancelled(header?.requestId ?? '', decoded)
+      : decoded;
+  }
+
+  async #unlessCancelled(
+    requestId: string,
+    decoded: Promise<ForwardRequest>,
+  ): Promise<ForwardRequest> {
+    const decoding = { requestId, isCancelled: false };
+    this.#decoding.add(decoding);
+    const message = await decoded.finally(() => this.#decoding.delete(decoding));
+    if (decoding.isCancelled) throw new CodedError('killed', 'The request was cancelled');
+    return message;
+  }
+
+  /** Short requests, such as a rollback, are never refused. @throws CodedError `queue_full` */
+  #charge({ user, statements }: ForwardRequest, wireBytes: number): Disposable {
+    if (wireBytes <= protoPieceBytes) return noCharge;
+    const values = statements.reduce(
+      (sum, { positional, named }) => sum + 1 + positional.length + named.length,
+      0,
+    );
+    const charge = this.#options.parsedRequests.charge(user, wireBytes, values);
+    if (charge === undefined) throw noMemoryError();
+    return charge;
+  }
+
   #callerOf({ user, tokenId, requestId, clientAddress: address }: ForwardRequest): Caller {
     return {
       user,
@@ -211,9 +259,5 @@ export class ForwardedRequests {
     return emptyResult();
   }
 }
-
-/** A short request is decoded at once, and takes no turn of its user. */
-const senderOf = (request: Uint8Array): string =>
-  request.length > protoPieceBytes ? (decodeForwardHeader(request)?.user ?? '') : '';
 
 const tooLargeMessage = `A row, or the result of a write, of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
-import { readerProcessCount } from '#config/node-memory.ts';
+import { apiServerMemory, readerProcessCount } from '#config/node-memory.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { type ApiServer, createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
@@ -126,6 +126,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     reads: { rowsMax: db.maxRows, bytesMax: db.maxBytes, deadlineMs: db.statementDeadlineMs },
     transactions: { idleMs: db.transactionIdleMs, totalMs: db.transactionTotalMs },
     bodyBytesMax: http.limits.bodyBytes,
+    ...apiServerMemory(config, availableParallelism()),
     certificates: {
       identify: (socket) =>
         identifyUser(socket, clusterIdFrom(start.cluster), http.certificateUser),

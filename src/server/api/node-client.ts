@@ -193,10 +193,13 @@ export class ApiServerBackend implements Backend {
     return 'kind' in reply ? reply : { kind: 'changes', ...reply };
   };
 
-  forward: Backend['forward'] = async (request) => {
+  forward: Backend['forward'] = async (request, isCancelled) => {
     const { timeoutMs } = request;
-    const encoded = await inSlices(request.user, encodeForwardRequest(request));
+    const encoding = inSlices(request.user, encodeForwardRequest(request));
+    const encoded = encoding instanceof Promise ? await encoding : encoding;
     if (encoded.length > payloadBytesMax) return tooLarge;
+    // A cancellation that was sent during the encoding has found nothing at the other node.
+    if (isCancelled?.() === true) return refused('killed', 'The request was cancelled');
     const holder = holderOf(request.transactionId);
     const call = this.#node.forward({
       deadlineMs: timeoutMs,

@@ -1,6 +1,9 @@
 // The REGEXP operator, in queries, writes and the schema.
 import assert from 'node:assert/strict';
+import { createRequire } from 'node:module';
 import { test } from 'node:test';
+import type { RE2JS } from 're2js';
+import { regexp } from '#db/extensions/regexp.ts';
 import { openDatabase } from './support.ts';
 
 test('REGEXP searches text and numbers, and gives NULL for NULL', (t) => {
@@ -14,6 +17,24 @@ test('REGEXP searches text and numbers, and gives NULL for NULL', (t) => {
 test('a pattern that takes a backtracking engine 2^10000 steps is matched', (t) => {
   const { run } = openDatabase(t);
   assert.deepEqual(run("SELECT ? REGEXP '^(a+)+$'", `${'a'.repeat(10_000)}!`), [[0]]);
+});
+
+test('patterns stay compiled until their automata fill the cache', (t) => {
+  const engine: typeof RE2JS = createRequire(import.meta.url)('re2js').RE2JS;
+  const compile = t.mock.method(engine, 'compile');
+  // Each distinct character widens the table of every state, and the text visits 2,048 states.
+  const wide = Array.from({ length: 200 }, (_, at) => String.fromCodePoint(0x100 + 2 * at)).join(
+    '',
+  );
+  const bits = Array.from({ length: 2048 }, (_, at) => at.toString(2).padStart(11, '0')).join('');
+  const matchTwice = (count: number): void => {
+    for (let at = 0; at < 2 * count; at++)
+      assert.equal(regexp(`1[01]{10}[${wide}]{${1 + (at % count)}}`, bits), 0n);
+  };
+  matchTwice(3);
+  assert.equal(compile.mock.callCount(), 3);
+  matchTwice(6);
+  assert.ok(compile.mock.callCount() > 6);
 });
 
 test('a bad pattern fails its statement, in a query and in a write', (t) => {

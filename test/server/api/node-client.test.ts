@@ -3,13 +3,18 @@
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
+import { CodedError } from '#errors.ts';
 import type { ForwardedReply } from '#http/backend.ts';
 import { leaderSilentMs } from '#http/backend.ts';
+import { defaultOptions } from '#http/service/data-request.ts';
+import { forward } from '#http/service/forwarding.ts';
+import { RunningRequest } from '#http/service/running-requests.ts';
 import { Channel } from '#ipc/channel.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { ApiServerBackend } from '#server/api/node-client.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { configWith } from '#test/config/support.ts';
+import { testCaller } from '#test/http/service/support.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 
 const push = {
@@ -49,6 +54,20 @@ const createBackend = (context: TestContext, nowMs: () => number): ApiServerBack
   });
   return new ApiServerBackend({ config: configWith(), number: 1 }, channel, readers, nowMs);
 };
+
+test('a request that is cancelled while it is encoded is not forwarded', async (context) => {
+  const backend = createBackend(context, () => 0);
+  const statements = Array.from({ length: 5000 }, () => ({ text: 0, positional: [], named: [] }));
+  const request = { kind: 'execute', texts: ['DELETE FROM t'], statements } as const;
+  const running = new RunningRequest(testCaller(), request, defaultOptions, () => 0);
+  const reply = forward(
+    Object.assign(backend, { view: { ...backend.view, leader: { name: 'n2', apiUrl: '' } } }),
+    running,
+    'weak',
+  );
+  running.stoppedBy = new CodedError('permission_denied', 'revoked');
+  await assert.rejects(reply, { code: 'killed' });
+});
 
 test('the time since leader contact keeps growing while the node is silent', (context) => {
   let now = 1000;

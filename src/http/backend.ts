@@ -3,6 +3,7 @@
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
+import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type {
   AuthorizationOptions,
   AuthorizationResult,
@@ -106,6 +107,10 @@ export interface Backend {
   queries(): Promise<readonly RunningQuery[]>;
   /** Kills a request in any API server of this node, or in its writer. */
   kill(id: string): Promise<DoneReply>;
+  /** Asks all members for their alarms, backups, lag and running requests. */
+  overview(): Promise<ClusterOverview>;
+  /** Kills a request on any member. */
+  killAnywhere(id: string): Promise<DoneReply>;
   /** Asks `node`, or else the leader, to cancel a forwarded request. There is no reply. */
   abandon(requestId: string, node: string | undefined): void;
   /** Readers killed because a read passed its deadline. */

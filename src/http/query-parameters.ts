@@ -47,6 +47,7 @@ export const parameterSchemas = {
   sync: flag('Wait until this node has caught up.'),
   nonvoters: flag('Include read replicas.'),
   lag: flag('Report how far each member is behind the most advanced one.'),
+  cluster: flag('Ask all members, not only this node.'),
   ver: oneOf(['2'], 'Return a list instead of a map.'),
   key: Type.String({ description: 'Return only the value at this dotted path.' }),
   fmt: oneOf(['binary', 'sql', 'delete'], 'A database file or SQL text.'),
@@ -170,6 +171,7 @@ export const parametersFrom = (query: Query) => ({
   noLeader: query.noleader !== undefined,
   sync: query.sync !== undefined,
   lag: query.lag !== undefined,
+  cluster: query.cluster !== undefined,
   nonVoters: query.nonvoters !== undefined,
   /** `/nodes?ver=2`: the list form. */
   listForm: query.ver === '2',

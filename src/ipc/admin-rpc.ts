@@ -26,6 +26,11 @@ export interface AdminMember {
   readonly entriesBehind?: number;
   /** Time since the last contact. Absent if the member is up or was never seen. */
   readonly silentMs?: number;
+  /** Entries that it has yet to apply. This and the next two need the scope `cluster`. */
+  readonly lagEntries?: number;
+  /** It reported its alarms. */
+  readonly answered?: boolean;
+  readonly alarms?: readonly string[];
 }
 
 export interface AdminStatus {

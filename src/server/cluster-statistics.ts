@@ -4,6 +4,7 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Backend } from '#http/backend.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { type StatementTotals, sumStatistics } from '#telemetry/statement-statistics.ts';
+import { askOthers } from './ask-members.ts';
 import type { RaftNode } from './raft-node.ts';
 
 const timeoutMs = 5000;
@@ -23,25 +24,12 @@ export const serveStatistics = (node: RaftNode, apiServers: ApiServers): void =>
   node.peers.calls.serve(peerCalls.resetStatistics, () => resetOwn(node, apiServers));
 };
 
-const askOthers = async <Reply>(
-  node: RaftNode,
-  ask: (name: string) => Promise<Reply | undefined>,
-) => {
-  const names = node.members.all
-    .map(({ name }) => name)
-    .filter((name) => name !== node.identity.name);
-  const replies = await Promise.all(names.map(ask));
-  return { replies, unanswered: names.filter((_name, at) => replies[at] === undefined) };
-};
-
 export const listStatistics = async (
   node: RaftNode,
   apiServers: ApiServers,
 ): ReturnType<Backend['statistics']> => {
-  const { replies, unanswered } = await askOthers(node, (name) =>
-    node.peers.calls.tryCall(name, peerCalls.statistics, null, timeoutMs),
-  );
-  const lists = [await listOwn(node, apiServers), ...replies.map((list) => list ?? [])];
+  const { replies, unanswered } = await askOthers(node, peerCalls.statistics, null, timeoutMs);
+  const lists = [await listOwn(node, apiServers), ...replies.map(({ reply }) => reply)];
   return { statements: sumStatistics(lists), unanswered };
 };
 
@@ -51,8 +39,6 @@ export const resetStatistics = async (
   apiServers: ApiServers,
 ): Promise<readonly string[]> => {
   await resetOwn(node, apiServers);
-  const { unanswered } = await askOthers(node, (name) =>
-    node.peers.calls.tryCall(name, peerCalls.resetStatistics, null, timeoutMs),
-  );
+  const { unanswered } = await askOthers(node, peerCalls.resetStatistics, null, timeoutMs);
   return unanswered;
 };

@@ -29,6 +29,7 @@ import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { useExtensions } from '#io/extension-list.ts';
+import { singleFlight } from '#io/single-flight.ts';
 import { refuseNewerLog } from '#log/recover-log.ts';
 import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
@@ -51,11 +52,13 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { apiServerChecks } from './api/api-checks.ts';
+import { collectOverview, serveOverview } from './cluster-overview.ts';
 import { serveStatistics } from './cluster-statistics.ts';
 import { confineChildren } from './confine-children.ts';
 import { NodeUsers } from './node-users.ts';
 import { openCertificates } from './open-certificates.ts';
 import { openRaftNode, type RaftNode } from './raft-node.ts';
+import { serveKill } from './running-queries.ts';
 import {
   refuseAuthorityKeys,
   verifyPeerPort,
@@ -175,6 +178,8 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   state.on('view', (view) => apiServers.push(view));
   state.publish();
   serveStatistics(node, apiServers);
+  serveOverview(node, apiServers);
+  serveKill(node, apiServers);
 
   // Let them serve the requests that other nodes forward.
   const forwarded = new ForwardedWrites(members, audit, config.cluster.replicaWrites);
@@ -194,6 +199,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   onFailure.defer(() => certificates.stop());
   const admin = await openAdmin({
     node,
+    overview: singleFlight(() => collectOverview(node, apiServers)),
     material,
     runAudited,
     users,

@@ -299,6 +299,16 @@ export class LocalBackend implements Backend {
     return Promise.resolve({ kind: 'refused', code, message: result, applied: 'no' });
   };
 
+  killAnywhere: Backend['killAnywhere'] = (id) => this.kill(id);
+  overview: Backend['overview'] = () =>
+    Promise.resolve({
+      members: [],
+      alarms: [],
+      backups: null,
+      queries: this.onListQueries().map((query) => ({ ...query, node: this.view.name })),
+      unanswered: [],
+      read_replica: false,
+    });
   abandon: Backend['abandon'] = () => undefined;
 
   status: Backend['status'] = () => Promise.resolve(this.nodeStatus);

@@ -1,4 +1,4 @@
-// `stockade snapshot`, `reap`, `queries` and `kill`: maintenance of one node through the HTTPS API.
+// `stockade snapshot`, `reap`, `queries` and `kill`: maintenance through the HTTPS API.
 import { jsonOption } from '#cli/options.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
@@ -60,6 +60,13 @@ interface RunningRequest {
   readonly text: string;
   readonly statements: number;
   readonly ms: number;
+  /** Version 1.0 sends none. */
+  readonly node?: string;
+}
+
+interface RequestList {
+  readonly queries: readonly RunningRequest[];
+  readonly unanswered: readonly string[];
 }
 
 const isRunningRequest = (value: unknown): value is RunningRequest => {
@@ -75,9 +82,12 @@ const isRunningRequest = (value: unknown): value is RunningRequest => {
   );
 };
 
-const parseRunningRequests = (text: string): readonly RunningRequest[] => {
-  const { queries } = JSON.parse(text) as { readonly queries?: unknown };
-  if (Array.isArray(queries) && queries.every(isRunningRequest)) return queries;
+const parseRunningRequests = (text: string): RequestList => {
+  const { queries, unanswered = [] } = JSON.parse(text) as Partial<
+    Record<keyof RequestList, unknown>
+  >;
+  if (Array.isArray(queries) && queries.every(isRunningRequest) && Array.isArray(unanswered))
+    return { queries, unanswered: unanswered.map(String) };
   throw new CodedError('bad_request', 'the response is not a list of requests', {
     hint: 'Check that this address belongs to a Stockade node of the same version.',
   });
@@ -89,9 +99,9 @@ const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
 const formatRequests = (requests: readonly RunningRequest[]): string => {
   if (requests.length === 0) return 'no requests are running\n';
   const rows = [
-    ['id', 'user', 'from', 'state', 'seconds', 'statements', 'text'],
-    ...requests.map(({ id, user, address, state, ms, statements, text }) => [
-      ...[id, user, address, state, (ms / 1000).toFixed(1), String(statements), text].map(
+    ['id', 'node', 'user', 'from', 'state', 'seconds', 'statements', 'text'],
+    ...requests.map(({ id, node = '-', user, address, state, ms, statements, text }) => [
+      ...[id, node, user, address, state, (ms / 1000).toFixed(1), String(statements), text].map(
         printable,
       ),
     ]),
@@ -99,8 +109,15 @@ const formatRequests = (requests: readonly RunningRequest[]): string => {
   return formatTable(rows);
 };
 
+const formatList = ({ queries, unanswered }: RequestList): string => {
+  const names = printable(unanswered.join(', '));
+  const note =
+    names === '' ? '' : `\nnot included, because they did not report to this node: ${names}\n`;
+  return formatRequests(queries) + note;
+};
+
 const queriesCommand = clientCommand('queries')
-  .description('list the running requests of a node, longest-running first')
+  .description('list the running requests of the cluster, longest-running first')
   .addOption(jsonOption)
   .addHelpText(
     'after',
@@ -108,8 +125,8 @@ const queriesCommand = clientCommand('queries')
   )
   .action((options) =>
     withClient(options, async (client) => {
-      const text = await client.request({ path: '/queries' });
-      process.stdout.write(options.json ? `${text}\n` : formatRequests(parseRunningRequests(text)));
+      const text = await client.request({ path: '/queries?cluster' });
+      process.stdout.write(options.json ? `${text}\n` : formatList(parseRunningRequests(text)));
     }),
   );
 
@@ -119,7 +136,10 @@ const killCommand = clientCommand('kill')
   .addHelpText('after', '\nExample: stockade kill 9f86d081884c-7d')
   .action((id, options) =>
     withClient(options, async (client) => {
-      await client.request({ method: 'DELETE', path: `/queries/${encodeURIComponent(id)}` });
+      await client.request({
+        method: 'DELETE',
+        path: `/queries/${encodeURIComponent(id)}?cluster`,
+      });
       process.stdout.write(`${id} is cancelled; no changes were applied\n`);
     }),
   );

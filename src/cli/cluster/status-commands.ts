@@ -6,7 +6,7 @@ import { isOutputClosed, listenForStop, type StopRequest } from '#command-line/p
 import { CodedError } from '#errors.ts';
 import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
 import { formatTable } from '#text/table.ts';
-import { withLocalNode } from './admin-client.ts';
+import { type AdminClient, withLocalNode } from './admin-client.ts';
 
 const watchIntervalMs = 1000;
 /** ANSI escape sequences for redrawing the screen. */
@@ -17,6 +17,7 @@ const clearBelow = '\u001b[J';
 /** A command that prints the status once, or repeatedly with --watch. */
 const statusView = (
   name: string,
+  read: (node: AdminClient['node']) => Promise<AdminStatus>,
   toText: (status: AdminStatus) => string,
   toJson: (status: AdminStatus) => unknown,
 ) =>
@@ -26,7 +27,7 @@ const statusView = (
     .addOption(dataOption)
     .action(async (options) => {
       const render = async (): Promise<string> => {
-        const status = await withLocalNode(options.data, (node) => node.status());
+        const status = await withLocalNode(options.data, read);
         return options.json ? `${JSON.stringify(toJson(status))}\n` : toText(status);
       };
       if (options.watch) await watch(render, options.json === true);
@@ -74,7 +75,7 @@ const formatDuration = (ms: number): string => {
   return minutes < 120 ? `${minutes}m` : `${Math.round(minutes / 60)}h`;
 };
 
-/** The member table. Only the leader knows the replication lag. */
+/** The member table. Without asking the members, only the leader knows their lag. */
 const formatNodes = ({ members, leader }: AdminStatus): string =>
   formatTable([
     headings,
@@ -82,11 +83,27 @@ const formatNodes = ({ members, leader }: AdminStatus): string =>
       member.name,
       member.role,
       formatState(member, leader),
-      member.name === leader ? '0' : String(member.entriesBehind ?? '-'),
+      member.name === leader ? '0' : String(member.entriesBehind ?? member.lagEntries ?? '-'),
       member.peerAddress,
       member.apiUrl,
     ]),
   ]);
+
+/** Other members wrote their alarms, so control characters are removed. */
+const formatCluster = (status: AdminStatus): string => {
+  const { members } = status;
+  const notes = members.flatMap(({ name, alarms = [] }) =>
+    alarms.map((alarm) => `ALARM on ${name}: ${alarm.replaceAll(/\p{Cc}/gu, ' ')}\n`),
+  );
+  const missing = members.filter(({ answered }) => answered === false).map(({ name }) => name);
+  const isReplica = members.some(
+    ({ name, role }) => name === status.name && role === 'read-replica',
+  );
+  const reason = isReplica ? 'this is a read replica' : 'they did not respond';
+  if (missing.length > 0)
+    notes.push(`alarms not known, because ${reason}: ${missing.join(', ')}\n`);
+  return formatNodes(status) + (notes.length === 0 ? '' : `\n${notes.join('')}`);
+};
 
 const formatStatus = (status: AdminStatus): string => {
   const { name, role, voter, ready, leader, appliedIndex, commitIndex, archive } = status;
@@ -107,12 +124,20 @@ const formatStatus = (status: AdminStatus): string => {
 
 const formatReadiness = (ready: boolean): string => (ready ? 'ready' : 'not ready');
 
-const statusCommand = statusView('status', formatStatus, (status) => status)
+const statusCommand = statusView(
+  'status',
+  (node) => node.status(),
+  formatStatus,
+  (status) => status,
+)
   .description('show the status of the local node and its cluster')
   .addHelpText('after', '\nExample: stockade status --watch');
 
-const nodesCommand = statusView('nodes', formatNodes, ({ members, leader }) =>
-  members.map((member) => ({ ...member, leader: member.name === leader })),
+const nodesCommand = statusView(
+  'nodes',
+  (node) => node.status('cluster'),
+  formatCluster,
+  ({ members, leader }) => members.map((member) => ({ ...member, leader: member.name === leader })),
 )
   .description('list the members with their roles and states')
   .addHelpText('after', '\nExample: stockade nodes --json');

@@ -11,6 +11,7 @@ import { count } from '#json/shapes.ts';
 import { peerStatisticsSchema } from '#telemetry/statement-schemas.ts';
 import type { CallReply, CallResponse, Transport } from '#transport/transport.ts';
 import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
+import { overviewSchema } from './overview-message.ts';
 
 /** A call's method number on the wire, and the schemas of its messages. */
 export interface PeerCall<Request extends Type.TSchema, Reply extends Type.TSchema> {
@@ -144,6 +145,10 @@ export const peerCalls = {
   /** The peer's share of the statement statistics. Version 1.0 has neither call. */
   statistics: define(45, none, peerStatisticsSchema),
   resetStatistics: define(46, none, none),
+  /** From a voter: the peer's alarms, backups and running requests. Version 1.0 lacks it. */
+  overview: define(47, none, overviewSchema),
+  /** From a voter: cancel the request with this ID, and say what was found. 1.0 lacks it. */
+  kill: define(48, text(256), Type.Enum(['killed', 'unknown', 'proposed', 'forwarded'])),
   /** From the leader: the webhook has received the changes up to this index. */
   changesSent: define(14, count(), none),
   /** To the leader: how far it has archived the log. */

@@ -65,6 +65,8 @@ const calls: Rows<keyof typeof peerCalls> = {
   changeMembers: voters,
   certificates: voters,
   health: voters,
+  overview: voters,
+  kill: voters,
   prepareCheck: voters,
   collectCheck: voters,
   requestQuarantine: voters,

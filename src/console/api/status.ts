@@ -13,8 +13,6 @@ export interface Status {
   readonly backups?: {
     readonly store: string;
     readonly interval_seconds: number;
-    readonly newest: string | null;
-    readonly last_failure: { readonly error: string; readonly at: string } | null;
     readonly damage: readonly string[];
     readonly drill: {
       readonly last_success: {

@@ -13,6 +13,8 @@ import {
 } from '#console/widgets/basics.tsx';
 import { formatCount, formatDuration, formatTime } from '#console/widgets/format.ts';
 import { useLoad } from '#console/widgets/load.ts';
+import { Unanswered } from '#console/widgets/unanswered.tsx';
+import type { ClusterOverview } from '#json/cluster-overview.ts';
 
 const pauseMs = 5000;
 
@@ -28,13 +30,35 @@ const drillFigure = ({ drill }: NonNullable<Status['backups']>) => {
   return [title, <Time key="drill" time={at} />, note] as const;
 };
 
+type ClusterBackups = ClusterOverview['backups'];
+
+const newestFigure = (backups: ClusterBackups, note: string) =>
+  [
+    'Newest backup',
+    backups?.newest ? <Time key="newest" time={backups.newest} /> : 'None known',
+    note,
+  ] as const;
+
+const failureFigure = (backups: ClusterBackups) => {
+  const title = 'Last failure';
+  if (!backups?.last_failure) return [title, 'None', 'Since the voters started'] as const;
+  const { node, error, at } = backups.last_failure;
+  return [title, <Time key="failure" time={at} />, `${node}: ${error}`] as const;
+};
+
 export const BackupsPage = () => {
-  const { value: status, error } = useLoad(
-    (signal) => getJson<Status>('/status', signal),
+  const { value, error } = useLoad(
+    (signal) =>
+      Promise.all([
+        getJson<Status>('/status', signal),
+        getJson<ClusterOverview>('/cluster', signal),
+      ]),
     [],
     pauseMs,
   );
-  const { backups, archive, alarms = [] } = status ?? {};
+  const [status, overview] = value ?? [];
+  const { backups, archive } = status ?? {};
+  const { backups: ofCluster = null, alarms = [] } = overview ?? {};
   return (
     <Page
       title="Backups"
@@ -48,12 +72,23 @@ export const BackupsPage = () => {
     >
       <Notice>{error}</Notice>
       {status === undefined && error === undefined && <Spinner />}
+      {overview && <Unanswered {...overview} />}
       {alarms
         .filter(({ name }) => alarmPattern.test(name))
-        .map(({ name, message }) => (
-          <Notice key={name}>{message}</Notice>
+        .map(({ node, name, message }) => (
+          <Notice key={`${node} ${name}`}>
+            {node}: {message}
+          </Notice>
         ))}
-      {status && backups === undefined && (
+      {backups === undefined && ofCluster && (
+        <Figures
+          figures={[
+            newestFigure(ofCluster, 'This node has no schedule of its own'),
+            failureFigure(ofCluster),
+          ]}
+        />
+      )}
+      {overview?.read_replica === false && ofCluster === null && (
         <div class="card">
           <Empty icon="history" title="No backups are scheduled">
             <p>
@@ -69,26 +104,17 @@ export const BackupsPage = () => {
         <>
           <Figures
             figures={[
-              [
-                'Newest backup',
-                backups.newest ? <Time key="newest" time={backups.newest} /> : 'Not known here',
+              newestFigure(
+                ofCluster,
                 `One every ${formatDuration(backups.interval_seconds * 1000)}`,
-              ],
+              ),
               [
                 'Archive lag',
                 archive ? formatDuration(archive.lag_seconds * 1000) : '–',
                 archive && `Entries not yet archived: ${formatCount(archive.lag_entries)}`,
               ],
               drillFigure(backups),
-              [
-                'Last failure',
-                backups.last_failure ? (
-                  <Time key="failure" time={backups.last_failure.at} />
-                ) : (
-                  'None'
-                ),
-                backups.last_failure?.error ?? 'Since this node started',
-              ],
+              failureFigure(ofCluster),
             ]}
           />
           <Card title="Restorable ranges" note="any moment within them can be restored">

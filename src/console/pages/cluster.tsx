@@ -1,4 +1,4 @@
-// The cluster page: health, members, alarms, charts and running requests, as this node sees them.
+// The cluster page: health, members, alarms, charts and running requests of all members.
 import { useRef, useState } from 'preact/hooks';
 import {
   type Histogram,
@@ -23,6 +23,8 @@ import {
 import { Chart } from '#console/widgets/chart.tsx';
 import { formatBytes, formatCount, formatDuration, plural } from '#console/widgets/format.ts';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
+import { Unanswered } from '#console/widgets/unanswered.tsx';
+import type { ClusterOverview } from '#json/cluster-overview.ts';
 
 interface Member {
   readonly id: string;
@@ -36,13 +38,7 @@ interface Member {
   readonly time?: number;
 }
 
-interface RunningRequest {
-  readonly id: string;
-  readonly user: string;
-  readonly text: string;
-  readonly state: string;
-  readonly ms: number;
-}
+type RunningRequest = ClusterOverview['queries'][number];
 
 /** One point of the charts. */
 interface Sample {
@@ -60,10 +56,10 @@ export const ClusterPage = () => {
   const history = useRef<readonly Sample[]>([]);
   const { value, error } = useLoad(
     async (signal) => {
-      const [status, { nodes: members }, { queries }, metrics] = await Promise.all([
+      const [status, { nodes: members }, overview, metrics] = await Promise.all([
         getJson<Status>('/status', signal),
         getJson<{ nodes: Member[] }>('/nodes?ver=2&nonvoters&lag&timeout=2s', signal),
-        getJson<{ queries: RunningRequest[] }>('/queries', signal),
+        getJson<ClusterOverview>('/cluster', signal),
         may('metrics')
           ? request('/metrics', { signal }).then((response) => response.text())
           : undefined,
@@ -73,7 +69,7 @@ export const ClusterPage = () => {
         ...history.current.slice(-samplesMax),
         { seconds: Date.now() / 1000, members, histogram },
       ];
-      return { status, members, queries };
+      return { status, members, overview };
     },
     [],
     pauseMs,
@@ -91,16 +87,17 @@ export const ClusterPage = () => {
       {value === undefined && error === undefined && <Spinner />}
       {value && (
         <>
-          {value.status.alarms.map(({ name, message, since }) => (
-            <Notice key={name}>
-              <b>{name}</b>, raised <Time time={since} />
+          <Unanswered {...value.overview} />
+          {value.overview.alarms.map(({ node, name, message, since }) => (
+            <Notice key={`${node} ${name}`}>
+              <b>{name}</b> on {node}, raised <Time time={since} />
               <p>{message}</p>
             </Notice>
           ))}
           <Summary {...value} isStale={error !== undefined} />
           <Charts samples={history.current} />
           <Members members={value.members} />
-          <Requests queries={value.queries} />
+          <Requests queries={value.overview.queries} />
         </>
       )}
     </Page>
@@ -111,8 +108,13 @@ export const ClusterPage = () => {
 const MemberLink = ({ id, api_addr: url }: Member) =>
   url?.startsWith('https://') ? <a href={`${url}/console/#/cluster`}>{id}</a> : id;
 
-const Summary = (props: { status: Status; members: readonly Member[]; isStale: boolean }) => {
-  const { status, members } = props;
+const Summary = (props: {
+  status: Status;
+  members: readonly Member[];
+  overview: ClusterOverview;
+  isStale: boolean;
+}) => {
+  const { status, members, overview } = props;
   const { leader, raft, sqlite3 } = status.store;
   const voters = members.filter(({ voter }) => voter);
   const spare =
@@ -124,8 +126,11 @@ const Summary = (props: { status: Status; members: readonly Member[]; isStale: b
       return ['warn', 'Electing', 'Writes wait for a leader'];
     const detail =
       spare === 0 ? 'Needs every running voter' : `Survives losing ${plural(spare, 'voter')}`;
-    const isHealthy = status.alarms.length === 0 && members.every(({ reachable }) => reachable);
-    return isHealthy ? ['good', 'Healthy', detail] : ['warn', 'Degraded', detail];
+    if (overview.alarms.length > 0 || members.some(({ reachable }) => !reachable))
+      return ['warn', 'Degraded', detail];
+    return overview.unanswered.length > 0
+      ? ['warn', 'Unknown', detail]
+      : ['good', 'Healthy', detail];
   };
   const [tone, verdict, detail] = health();
   return (
@@ -226,20 +231,21 @@ const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) 
   const [failure, setFailure] = useState('');
   const cancel = (id: string): void => {
     setFailure('');
-    request(`/queries/${encodeURIComponent(id)}`, { method: 'DELETE' }).catch((error: unknown) =>
-      setFailure(messageOf(error)),
+    request(`/queries/${encodeURIComponent(id)}?cluster`, { method: 'DELETE' }).catch(
+      (error: unknown) => setFailure(messageOf(error)),
     );
   };
   return (
-    <Card title="Running requests" note="at this node, without their values">
+    <Card title="Running requests" note="on all members, without their values">
       <Notice>{failure}</Notice>
       <List
         items={queries}
         empty="Nothing is running."
         // A button must not pass to another request between two refreshes.
-        keyOf={({ id }) => id}
+        keyOf={({ node, id }) => `${node} ${id}`}
         columns={{
           Statement: ({ text }) => <code class="wrap">{text}</code>,
+          Node: ({ node }) => node,
           User: ({ user }) => user,
           State: ({ state }) => <Badge>{state}</Badge>,
           Time: ({ ms }) => formatDuration(ms),

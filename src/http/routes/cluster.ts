@@ -7,6 +7,7 @@ import { CodedError } from '#errors.ts';
 import { jsonType } from '#http/go-json.ts';
 import { empty, redirected } from '#http/openapi/schemas.ts';
 import { querySchema } from '#http/query-parameters.ts';
+import { clusterOverviewBody } from '#json/cluster-overview.ts';
 import { closedObject, count, nullable } from '#json/shapes.ts';
 import type { ClusterNode } from '#protocol/backend.ts';
 import { formatGoDuration } from '#text/duration.ts';
@@ -58,6 +59,18 @@ export const clusterRoutes: FastifyPluginAsyncTypebox = async (app) => {
       response: { 200: nodeList },
     },
     handler: listNodes,
+  });
+
+  app.route({
+    method: 'GET',
+    url: '/cluster',
+    config: { permissions: ['status'] },
+    schema: {
+      summary: 'Asks all members for their alarms, backups, lag and running requests.',
+      querystring: querySchema('pretty'),
+      response: { 200: clusterOverviewBody },
+    },
+    handler: () => app.services.backend.overview(),
   });
 
   app.route({

@@ -1,8 +1,9 @@
-// Lists and cancels the requests that are running in any of this node's API servers.
+// Lists and cancels the requests that are running on this node, or on any member.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
 import { empty } from '#http/openapi/schemas.ts';
 import { querySchema } from '#http/query-parameters.ts';
+import { queryStates } from '#json/cluster-overview.ts';
 import { closedObject, count } from '#json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 import { refusalError, sendDone } from './replies.ts';
@@ -11,20 +12,23 @@ const runningQuery = closedObject({
   id: Type.String(),
   user: Type.String(),
   address: Type.String(),
-  kind: Type.Enum(forwardKinds),
+  kind: Type.Unsafe<string>(Type.Enum(forwardKinds)),
   text: Type.String(),
   statements: count(),
   ms: count(),
-  state: Type.Enum([
-    'waiting',
-    'authorizing',
-    'reading',
-    'executing',
-    'proposed',
-    'forwarded',
-    'sending',
-  ]),
+  state: Type.Enum(queryStates),
+  node: Type.Optional(Type.String({ description: 'With cluster: the member that has it.' })),
 });
+
+const queryList = closedObject(
+  {
+    queries: Type.Array(runningQuery),
+    unanswered: Type.Optional(
+      Type.Array(Type.String(), { description: 'With cluster: the members left out, if any.' }),
+    ),
+  },
+  { description: 'The requests.' },
+);
 
 export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
@@ -33,12 +37,14 @@ export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {
     config: { permissions: ['status'] },
     schema: {
       summary: 'Lists running requests, longest first.',
-      querystring: querySchema('pretty'),
-      response: {
-        200: closedObject({ queries: Type.Array(runningQuery) }, { description: 'The requests.' }),
-      },
+      querystring: querySchema('cluster', 'pretty'),
+      response: { 200: queryList },
     },
-    handler: async () => {
+    handler: async (request) => {
+      if (request.state.parameters.cluster) {
+        const { queries, unanswered } = await app.services.backend.overview();
+        return { queries, ...(unanswered.length > 0 && { unanswered }) };
+      }
       const queries = await app.services.backend.queries();
       return { queries: queries.toSorted((left, right) => right.ms - left.ms) };
     },
@@ -47,14 +53,23 @@ export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'DELETE',
     url: '/queries/:id',
-    config: { permissions: ['kill'], mutates: true, errors: ['not_found', 'not_killable'] },
+    config: {
+      permissions: ['kill'],
+      mutates: true,
+      errors: ['not_found', 'not_killable', 'unreachable'],
+    },
     schema: {
       summary: 'Cancels a running request. Nothing of it is applied.',
+      querystring: querySchema('cluster'),
       params: Type.Object({ id: Type.String({ description: 'The id of the request.' }) }),
       response: { 200: empty('The request was cancelled.') },
     },
     handler: async (request, reply) => {
-      const result = await app.services.backend.kill(request.params.id);
+      const { backend } = app.services;
+      const { id } = request.params;
+      const result = await (request.state.parameters.cluster
+        ? backend.killAnywhere(id)
+        : backend.kill(id));
       if (result.kind === 'refused') throw refusalError(result);
       return sendDone(reply);
     },

@@ -12,6 +12,7 @@ import type {
   UsersChange,
 } from '#ipc/admin-rpc.ts';
 import type { Channel } from '#ipc/channel.ts';
+import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
@@ -20,6 +21,7 @@ import type { AuditedRunner } from './admin-socket.ts';
 
 export interface AdminContext {
   readonly node: RaftNode;
+  readonly overview: () => Promise<ClusterOverview>;
   readonly admission: Admission;
   readonly users: NodeUsers;
   readonly renewal: RenewalService;
@@ -30,10 +32,15 @@ export type AdminService = ReturnType<typeof createAdminService>;
 
 /** The methods for one connection. */
 export const createAdminService = (channel: Channel, context: AdminContext) => {
-  const { node, admission, users, renewal, runAudited } = context;
+  const { node, overview, admission, users, renewal, runAudited } = context;
   const { members, membership, leadership } = node;
   return {
-    status: () => describeNode(node),
+    /** With `cluster`, first asks the members for their lag and alarms. 1.0 ignores that. */
+    status: async (scope?: 'cluster'): Promise<AdminStatus> => {
+      if (scope !== 'cluster') return describeNode(node);
+      const reported = await overview();
+      return withReports(describeNode(node), reported);
+    },
 
     remove: (name: string) =>
       runAudited(`remove ${name}`, () => membership.request({ type: 'remove', name })),
@@ -106,6 +113,23 @@ const describeNode = (node: RaftNode): AdminStatus => {
     members: describeMembers(node),
   };
 };
+
+const withReports = (status: AdminStatus, overview: ClusterOverview): AdminStatus => ({
+  ...status,
+  members: status.members.map((member) => {
+    const lagEntries = overview.members.find(({ id }) => id === member.name)?.lag_entries;
+    const alarms = overview.alarms
+      .filter(({ node }) => node === member.name)
+      .map(({ name, message }) => `${name}: ${message}`);
+    const answered = !overview.unanswered.includes(member.name);
+    return {
+      ...member,
+      ...(lagEntries !== undefined && { lagEntries }),
+      answered,
+      ...(answered && { alarms }),
+    };
+  }),
+});
 
 const formatDenials = (denials: AdminDeny['deny']): string =>
   `[${denials.map(({ name, serial }) => (name === '' ? serial : name)).join(', ')}]`;

@@ -8,11 +8,12 @@ import type { RaftNode } from '#server/raft-node.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { createAdminService } from './admin-service.ts';
+import { type AdminContext, createAdminService } from './admin-service.ts';
 import { type AuditedRunner, openAdminSocket } from './admin-socket.ts';
 
 export interface AdminOptions {
   readonly node: RaftNode;
+  readonly overview: AdminContext['overview'];
   readonly material: () => PeerMaterial;
   readonly runAudited: AuditedRunner;
   readonly renewal: RenewalService;
@@ -26,7 +27,7 @@ export interface OpenAdmin {
 
 /** @throws CodedError `storage_failed` when the socket cannot be opened */
 export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
-  const { node, material, runAudited, renewal, users, log } = options;
+  const { node, overview, material, runAudited, renewal, users, log } = options;
   const { config, effects, identity, members, membership } = node;
   const admission = new Admission({
     cluster: identity.cluster,
@@ -40,7 +41,8 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
     wallMs: () => effects.clock.wallMs(),
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
-    const service = createAdminService(channel, { node, admission, users, renewal, runAudited });
+    const context = { node, overview, admission, users, renewal, runAudited };
+    const service = createAdminService(channel, context);
     // A malformed request must not end the node.
     channel.serve(service, { errorOf: toCodedError });
     return { onClose: () => admission.removeSigner(channel) };

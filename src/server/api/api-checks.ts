@@ -3,6 +3,7 @@
 
 import * as Type from 'typebox';
 import type { ChildChecks } from '#ipc/child-channel.ts';
+import { queryStates } from '#json/cluster-overview.ts';
 import {
   amount,
   bytes,
@@ -114,15 +115,7 @@ const runningQuery = fields({
   user: text,
   address: text,
   kind: Type.Enum(forwardKinds),
-  state: Type.Enum([
-    'waiting',
-    'authorizing',
-    'reading',
-    'executing',
-    'proposed',
-    'forwarded',
-    'sending',
-  ]),
+  state: Type.Enum(queryStates),
   text,
   statements: count(),
   ms: amount,
@@ -173,6 +166,8 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     metrics: ignored,
     queries: ignored,
     kill: shapeOf(text),
+    overview: ignored,
+    killAnywhere: shapeOf(text),
     reloadUsers: shapeOf(text),
     users: ignored,
     statistics: ignored,

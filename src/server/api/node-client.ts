@@ -253,6 +253,8 @@ export class ApiServerBackend implements Backend {
 
   queries: Backend['queries'] = singleFlight(() => this.#node.queries());
   kill: Backend['kill'] = (id) => this.#node.kill(id);
+  overview: Backend['overview'] = singleFlight(() => this.#node.overview());
+  killAnywhere: Backend['killAnywhere'] = (id) => this.#node.killAnywhere(id);
   abandon: Backend['abandon'] = (id, to) => this.#notify.abandon({ id, to });
 
   get readers(): number {

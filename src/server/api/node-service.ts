@@ -5,16 +5,18 @@ import type { AuditLog } from '#audit/audit-log.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError, messageOf } from '#errors.ts';
-import type { BackendProposal, ReapReply, RunningQuery, SnapshotReply } from '#http/backend.ts';
+import type { BackendProposal, ReapReply, SnapshotReply } from '#http/backend.ts';
 import type { Channel } from '#ipc/channel.ts';
 import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
+import { collectOverview } from '#server/cluster-overview.ts';
 import { listStatistics, resetStatistics } from '#server/cluster-statistics.ts';
 import { collectMetrics } from '#server/metrics.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
+import { killAnywhere, killHere, runningQueries } from '#server/running-queries.ts';
 import { collectStatus } from '#server/status.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 import type { ApiServers } from './api-servers.ts';
@@ -128,7 +130,11 @@ export const createNodeService = (
 
   /** The requests of all API servers. */
   queries: () => runningQueries(node, apiServers),
-  kill: (id: string) => killRunningQuery(id, node, apiServers),
+  kill: (id: string) => killHere(node, apiServers, id),
+
+  /** The alarms, backups, lag and requests of all members. */
+  overview: () => collectOverview(node, apiServers),
+  killAnywhere: (id: string) => killAnywhere(node, apiServers, id),
 
   /** The statement statistics of all members. */
   statistics: () => listStatistics(node, apiServers),
@@ -204,37 +210,3 @@ export const killedWrite: BackendRefusal = refused(
   'killed',
   'this write was killed before it was in the log',
 );
-
-const runningQueries = async (
-  node: RaftNode,
-  apiServers: ApiServers,
-): Promise<readonly RunningQuery[]> => {
-  const running = await apiServers.queries();
-  const executing = node.writes.sequencer.running?.requestId;
-  return running.map((query) =>
-    query.state === 'proposed' && query.id === executing ? { ...query, state: 'executing' } : query,
-  );
-};
-
-/** A request can be killed in its API server or in the sequencer, but not once it is logged. */
-const killRunningQuery = async (
-  id: string,
-  node: RaftNode,
-  apiServers: ApiServers,
-): Promise<DoneReply> => {
-  const states = await apiServers.kill(id);
-  if (states.includes('killed')) return { kind: 'done' };
-  if (states.includes('proposed')) return refused('not_killable', alreadyLoggedMessage);
-  if (states.includes('forwarded')) {
-    const url = node.state.view().leader?.apiUrl;
-    const location = url ? ` (${url})` : '';
-    return refused(
-      'not_killable',
-      `The leader${location} runs this request: cancel it there, by its id`,
-    );
-  }
-  return refused('not_found', 'No request with this id is running on this node');
-};
-
-const alreadyLoggedMessage =
-  'The write is in the log and cannot be killed; it is applied as soon as it is committed';

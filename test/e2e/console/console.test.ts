@@ -8,6 +8,7 @@ import type { AddressInfo } from 'node:net';
 import { after, before, type TestContext, test } from 'node:test';
 import { AxeBuilder } from '@axe-core/playwright';
 import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
+import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type { StatementList } from '#json/statement-statistics.ts';
 import {
   button,
@@ -235,6 +236,36 @@ test('a query is cancelled from its own page, or from the list of running reques
   await openView(page, 'Cluster');
   await page.getByRole('row', { name: 'WITH RECURSIVE' }).getByRole('button').click();
   assert.match((await response).text, /"code":"killed"/);
+});
+
+test('a follower lists and cancels the requests of other members, and knows their lag', async (t) => {
+  const other = (leader + 2) % 3;
+  const { name } = cluster.file.nodes[other] ?? assert.fail();
+  const { data } = cluster.file.nodes[follower] ?? assert.fail();
+  const body = JSON.stringify([endless]);
+  const page = await openAsAdmin(t);
+  const local = cluster.request(other, '/db/query?level=none', { body });
+  await openView(page, 'Cluster');
+  const row = page.getByRole('row', { name: new RegExp(`WITH RECURSIVE.* ${name} admin reading`) });
+  await row.getByRole('button').click();
+  assert.match((await local).text, /"code":"killed"/);
+
+  const forwarded = cluster.request(other, '/db/query', { body });
+  const { id } = await eventually('the forwarded read is listed once', async () => {
+    const { json } = await cluster.request(follower, '/queries?cluster');
+    const [first, second] = (json as Pick<ClusterOverview, 'queries'>).queries;
+    return first?.state === 'reading' && second === undefined && first;
+  });
+  const kill = await cluster.request(follower, `/queries/${id}?cluster`, { method: 'DELETE' });
+  assert.equal(kill.status, 200, kill.text);
+  assert.match((await forwarded).text, /"code":"killed"/);
+
+  await eventually('every member has a lag', async () => {
+    const { stdout } = await stockade(['nodes', '--data', data]);
+    return stdout.match(/^n\d +voter +\w+ +\d+ /gm)?.length === 3;
+  });
+  await openView(page, 'Backups');
+  await see(page, 'No backups are scheduled');
 });
 
 test('a table is paged, sorted and filtered, and shows its structure', async (t) => {
@@ -494,6 +525,7 @@ test('the cluster page follows the death of the leader, also if the leader serve
     await member(atFollower, new RegExp(`^${name} follower unreachable`));
     await member(atFollower, /leader up/);
     await see(atFollower, 'Degraded');
+    await see(atFollower, new RegExp(`requests of .*${name}.* are not shown`));
     const { json } = await cluster.request((leader + 1) % 3, '/statements');
     assert.ok((json as StatementList).unanswered.includes(name));
     await see(atLeader.getByRole('alert'), /not responding.*Try another node/);

@@ -27,6 +27,7 @@ const requiredByPath: Readonly<Record<string, readonly Permission[]>> = {
   '/snapshot': ['snapshot'],
   '/status': ['status'],
   '/nodes': ['status'],
+  '/cluster': ['status'],
   '/leader': ['leader-ops'],
   '/readyz': ['ready'],
   '/consistency': ['status'],

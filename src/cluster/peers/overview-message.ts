@@ -1,0 +1,41 @@
+// What a member reports about itself for the view of the whole cluster. All of it is bounded, and
+// the sender truncates to these bounds.
+import * as Type from 'typebox';
+import { queryStates } from '#json/cluster-overview.ts';
+import { count } from '#json/shapes.ts';
+import { forwardKinds } from '#protocol/forward.ts';
+
+export const reportedQueriesMax = 500;
+export const nameCharactersMax = 256;
+export const messageCharactersMax = 2000;
+
+const name = Type.String({ maxLength: nameCharactersMax });
+const message = Type.String({ maxLength: messageCharactersMax });
+/** Milliseconds since 1970, within the range of a Date. */
+const timeMs = Type.Number({ minimum: 0, maximum: 8.64e15 });
+
+export const overviewSchema = Type.Object({
+  alarms: Type.Array(Type.Object({ name, message, sinceMs: timeMs }), { maxItems: 100 }),
+  /** Absent unless the member has a schedule. It knows of backups from its time as the leader. */
+  backups: Type.Optional(
+    Type.Object({
+      newestMs: Type.Optional(timeMs),
+      failure: Type.Optional(Type.Object({ message, atMs: timeMs })),
+    }),
+  ),
+  queries: Type.Array(
+    Type.Object({
+      id: name,
+      user: name,
+      address: name,
+      kind: Type.Enum(forwardKinds),
+      state: Type.Enum(queryStates),
+      text: message,
+      statements: count(),
+      ms: count(),
+    }),
+    { maxItems: reportedQueriesMax },
+  ),
+});
+
+export type MemberOverview = Type.Static<typeof overviewSchema>;

@@ -1,0 +1,63 @@
+// The body of `GET /cluster`, for the node, the API server and the console.
+import * as Type from 'typebox';
+import { closedObject, count, nullable } from './shapes.ts';
+
+export const queryStates = [
+  'waiting',
+  'authorizing',
+  'reading',
+  'executing',
+  'proposed',
+  'forwarded',
+  'sending',
+] as const;
+
+const node = Type.String({ description: 'The member that reported it.' });
+const time = Type.String({ description: 'RFC 3339.' });
+
+export const clusterOverviewBody = closedObject(
+  {
+    members: Type.Array(
+      closedObject({
+        id: Type.String(),
+        lag_entries: Type.Optional(
+          count({ description: 'Entries to apply to reach the most advanced voter, if known.' }),
+        ),
+      }),
+    ),
+    alarms: Type.Array(
+      closedObject({ node, name: Type.String(), message: Type.String(), since: time }),
+    ),
+    backups: nullable(
+      closedObject(
+        {
+          newest: nullable(time),
+          last_failure: nullable(closedObject({ node, error: Type.String(), at: time })),
+        },
+        { description: 'Null if no voter that responded has a schedule.' },
+      ),
+    ),
+    queries: Type.Array(
+      closedObject({
+        node,
+        id: Type.String(),
+        user: Type.String(),
+        address: Type.String(),
+        kind: Type.String(),
+        text: Type.String(),
+        statements: count(),
+        ms: count(),
+        state: Type.Enum(queryStates),
+      }),
+    ),
+    unanswered: Type.Array(Type.String(), {
+      description: 'The members whose alarms, backups and requests are missing.',
+    }),
+    read_replica: Type.Boolean({
+      description: 'This node is a read replica, to which other members report only their lag.',
+    }),
+  },
+  { description: 'What the members that responded have reported.' },
+);
+
+export type ClusterOverview = Type.Static<typeof clusterOverviewBody>;

@@ -1,0 +1,126 @@
+// The alarms, backups, lag and running requests of all members, collected when someone asks.
+import {
+  type MemberOverview,
+  messageCharactersMax,
+  nameCharactersMax,
+  reportedQueriesMax,
+} from '#cluster/peers/overview-message.ts';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import { formatTime } from '#io/time-text.ts';
+import type { ClusterOverview } from '#json/cluster-overview.ts';
+import { askOthers, isReadReplica, type MemberReplies, type MemberReply } from './ask-members.ts';
+import type { RaftNode } from './raft-node.ts';
+import { type RequestHosts, runningQueries } from './running-queries.ts';
+
+type Reports = readonly MemberReply<MemberOverview>[];
+
+const timeoutMs = 3000;
+
+const shortName = (text: string): string => text.slice(0, nameCharactersMax);
+const shortMessage = (text: string): string => text.slice(0, messageCharactersMax);
+const longestFirst = (left: { ms: number }, right: { ms: number }): number => right.ms - left.ms;
+
+const describeBackups = ({ backups }: RaftNode): Pick<MemberOverview, 'backups'> => {
+  if (backups === undefined) return {};
+  const { newest, last_failure: failure } = backups.status().backups;
+  return {
+    backups: {
+      ...(newest !== null && { newestMs: Date.parse(newest) }),
+      ...(failure?.at && {
+        failure: { message: shortMessage(failure.error), atMs: Date.parse(failure.at) },
+      }),
+    },
+  };
+};
+
+const describeOwn = async (node: RaftNode, apiServers: RequestHosts): Promise<MemberOverview> => ({
+  queries: (await runningQueries(node, apiServers))
+    .toSorted(longestFirst)
+    .slice(0, reportedQueriesMax)
+    .map((query) => ({ ...query, user: shortName(query.user) })),
+  alarms: node.alarms.active.map((alarm) => ({ ...alarm, message: shortMessage(alarm.message) })),
+  ...describeBackups(node),
+});
+
+/** Lets voters read this node's share. */
+export const serveOverview = (node: RaftNode, apiServers: RequestHosts): void =>
+  node.peers.calls.serve(peerCalls.overview, () => describeOwn(node, apiServers));
+
+/** Uses the probe, which version 1.0 answers too, and which a read replica may send. */
+const measureLag = async (node: RaftNode): Promise<ClusterOverview['members']> => {
+  const probed = await node.peers.probe(true, timeoutMs);
+  const newestIndex = Math.max(
+    node.raft.commitIndex,
+    ...probed.map(({ voter, appliedIndex = 0 }) => (voter ? appliedIndex : 0)),
+  );
+  return probed.map(({ name, appliedIndex }) => ({
+    id: name,
+    ...(appliedIndex !== undefined && { lag_entries: Math.max(0, newestIndex - appliedIndex) }),
+  }));
+};
+
+/** Only a leader takes backups, so a read replica has no say. */
+const mergeBackups = (reports: Reports): ClusterOverview['backups'] => {
+  const known = reports.flatMap(({ name, isReplica, reply: { backups } }) =>
+    isReplica || backups === undefined ? [] : [{ name, ...backups }],
+  );
+  if (known.length === 0) return null;
+  const newestMs = Math.max(...known.map((backups) => backups.newestMs ?? 0));
+  const [last] = known
+    .flatMap(({ name, failure }) => (failure === undefined ? [] : [{ name, ...failure }]))
+    .sort((left, right) => right.atMs - left.atMs);
+  return {
+    newest: newestMs === 0 ? null : formatTime(newestMs),
+    last_failure: last ? { node: last.name, error: last.message, at: formatTime(last.atMs) } : null,
+  };
+};
+
+/** A forwarded request is listed once, with the voter that runs it. */
+const mergeQueries = (reports: Reports): ClusterOverview['queries'] => {
+  const runByVoters = new Set(
+    reports
+      .flatMap(({ isReplica, reply }) => (isReplica ? [] : reply.queries))
+      .filter(({ state }) => state !== 'forwarded')
+      .map(({ id }) => id),
+  );
+  return reports
+    .flatMap(({ name, reply }) => reply.queries.map((query) => ({ ...query, node: name })))
+    .filter(({ id, state }) => state !== 'forwarded' || !runByVoters.has(id))
+    .sort(longestFirst);
+};
+
+/** A read replica does not ask, because each member would refuse the call and log a warning. */
+const askForReports = async (node: RaftNode): Promise<MemberReplies<MemberOverview>> => {
+  const self = node.identity.name;
+  if (!isReadReplica(node, self)) return askOthers(node, peerCalls.overview, null, timeoutMs);
+  const names = node.members.all.map(({ name }) => name);
+  return { replies: [], unanswered: names.filter((name) => name !== self) };
+};
+
+/** The body of `GET /cluster`. It waits at most three seconds for other members. */
+export const collectOverview = async (
+  node: RaftNode,
+  apiServers: RequestHosts,
+): Promise<ClusterOverview> => {
+  const [own, { replies, unanswered }, members] = await Promise.all([
+    describeOwn(node, apiServers),
+    askForReports(node),
+    measureLag(node),
+  ]);
+  const isReplica = isReadReplica(node, node.identity.name);
+  const reports: Reports = [{ name: node.identity.name, isReplica, reply: own }, ...replies];
+  return {
+    members,
+    alarms: reports.flatMap(({ name, reply }) =>
+      reply.alarms.map(({ sinceMs, ...alarm }) => ({
+        ...alarm,
+        node: name,
+        since: formatTime(sinceMs),
+      })),
+    ),
+    backups: mergeBackups(reports),
+    queries: mergeQueries(reports),
+    unanswered: [...unanswered],
+    read_replica: isReplica,
+  };
+};

@@ -1,0 +1,78 @@
+// Lists the running requests of this node, and cancels a request here or on any member.
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { RunningQuery } from '#http/backend.ts';
+import type { KillResult } from '#http/service/running-requests.ts';
+import type { DoneReply } from '#protocol/backend.ts';
+import { refused } from '#protocol/write-request.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
+import { askOthers, isReadReplica } from './ask-members.ts';
+import type { RaftNode } from './raft-node.ts';
+
+export type RequestHosts = Pick<ApiServers, 'queries' | 'kill'>;
+
+const killTimeoutMs = 5000;
+
+/** The requests of all API servers of this node. */
+export const runningQueries = async (
+  node: RaftNode,
+  apiServers: RequestHosts,
+): Promise<readonly RunningQuery[]> => {
+  const running = await apiServers.queries();
+  const executing = node.writes.sequencer.running?.requestId;
+  return running.map((query) =>
+    query.state === 'proposed' && query.id === executing ? { ...query, state: 'executing' } : query,
+  );
+};
+
+const mostDecisive = (results: readonly KillResult[]): KillResult =>
+  (['killed', 'proposed', 'forwarded'] as const).find((one) => results.includes(one)) ?? 'unknown';
+
+/** Lets voters cancel this node's requests. */
+export const serveKill = (node: RaftNode, apiServers: RequestHosts): void =>
+  node.peers.calls.serve(peerCalls.kill, async (id) => mostDecisive(await apiServers.kill(id)));
+
+const replyFor = (node: RaftNode, result: KillResult, searched: string): DoneReply => {
+  if (result === 'killed') return { kind: 'done' };
+  if (result === 'proposed') return refused('not_killable', alreadyLoggedMessage);
+  if (result === 'unknown')
+    return refused('not_found', `No request with this id is running on ${searched}`);
+  const url = node.state.view().leader?.apiUrl;
+  const location = url ? ` (${url})` : '';
+  return refused(
+    'not_killable',
+    `The leader${location} runs this request: cancel it there, by its id`,
+  );
+};
+
+const alreadyLoggedMessage =
+  'The write is in the log and cannot be killed; it is applied as soon as it is committed';
+
+/** A request can be killed in its API server or in the sequencer, but not once it is logged. */
+export const killHere = async (
+  node: RaftNode,
+  apiServers: RequestHosts,
+  id: string,
+): Promise<DoneReply> => replyFor(node, mostDecisive(await apiServers.kill(id)), 'this node');
+
+/** As `killHere`, and asks the other members unless this node decides the matter. */
+export const killAnywhere = async (
+  node: RaftNode,
+  apiServers: RequestHosts,
+  id: string,
+): Promise<DoneReply> => {
+  const own = mostDecisive(await apiServers.kill(id));
+  if (own === 'killed' || own === 'proposed' || isReadReplica(node, node.identity.name))
+    return replyFor(node, own, 'this node');
+  const { replies, unanswered } = await askOthers(node, peerCalls.kill, id, killTimeoutMs);
+  const ofVoters = mostDecisive([
+    own,
+    ...replies.filter(({ isReplica }) => !isReplica).map(({ reply }) => reply),
+  ]);
+  // A read replica must not claim to have cancelled a request that a voter has.
+  const result =
+    ofVoters === 'unknown' ? mostDecisive(replies.map(({ reply }) => reply)) : ofVoters;
+  if (unanswered.length === 0 || result === 'killed' || result === 'proposed')
+    return replyFor(node, result, 'any member');
+  const message = `The request may be running on a member that did not respond (${unanswered.join(', ')}): cancel it there, by its id`;
+  return { ...refused('unreachable', message), applied: 'unknown' };
+};

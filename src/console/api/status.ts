@@ -8,7 +8,6 @@ export interface Status {
     readonly sqlite3: { readonly version: string; readonly size?: number };
   };
   readonly disk: { readonly free_bytes: number };
-  readonly alarms: readonly { name: string; message: string; since: string }[];
   readonly certificates?: readonly { name: string; not_after: string; state: string }[];
   readonly backups?: {
     readonly store: string;

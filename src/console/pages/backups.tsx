@@ -88,7 +88,7 @@ export const BackupsPage = () => {
           ]}
         />
       )}
-      {overview?.read_replica === false && ofCluster === null && (
+      {overview?.unanswered.length === 0 && ofCluster === null && (
         <div class="card">
           <Empty icon="history" title="No backups are scheduled">
             <p>

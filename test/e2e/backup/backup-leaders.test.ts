@@ -81,6 +81,13 @@ test('across three leaders, only the leader takes backups, and only after a chan
       return (await unchangedAt(at)) > before;
     });
   };
+  const waitForNewestAt = (follower: number, leader: number) =>
+    eventually(`n${follower + 1} knows the newest backup`, async () => {
+      const newestIn = async (at: number, path: string) =>
+        /"newest":"[^"]+"/.exec(await nodes.request(at, path))?.[0];
+      const newest = await newestIn(leader, '/status');
+      return newest !== undefined && newest === (await newestIn(follower, '/cluster'));
+    });
   const authors: string[] = [];
   const writeAndAwaitBackup = async (at: number, sql: string): Promise<void> => {
     authors.push(`n${at + 1}`);
@@ -103,6 +110,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
   authors.push(`n${first + 1}`);
   await waitForSkippedBackup(first);
   await writeAndAwaitBackup(first, 'CREATE TABLE t(a)');
+  await waitForNewestAt((first + 1) % 3, first);
 
   await runs[first]?.stop('SIGKILL');
   const second = await leaderAmong(allNodes.filter((at) => at !== first));

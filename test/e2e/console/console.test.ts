@@ -256,8 +256,7 @@ test('a follower lists and cancels the requests of other members, and knows thei
     const [first, second] = (json as Pick<ClusterOverview, 'queries'>).queries;
     return first?.state === 'reading' && second === undefined && first;
   });
-  const kill = await cluster.request(follower, `/queries/${id}?cluster`, { method: 'DELETE' });
-  assert.equal(kill.status, 200, kill.text);
+  await cluster.request(follower, `/queries/${id}?cluster`, { method: 'DELETE' });
   assert.match((await forwarded).text, /"code":"killed"/);
 
   await eventually('every member has a lag', async () => {

@@ -54,7 +54,9 @@ const enclosingModules = (link: string): readonly string[] => {
 
 const findProgramPaths = (): readonly string[] => {
   const modules = ancestorsOf(root).map((directory) => join(directory, 'node_modules'));
-  const own = ['src', 'package.json', 'package-lock.json', 'build/code-cache'].map((name) => join(root, name));
+  const own = ['src', 'package.json', 'package-lock.json', 'build/code-cache'].map((name) =>
+    join(root, name),
+  );
   return [...new Set([...own, ...modules, ...modules.flatMap(linkedDirectories)])];
 };
 

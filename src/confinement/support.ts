@@ -3,7 +3,13 @@ import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { operatorExtensions } from '#io/extension-list.ts';
-import { confinedVariable, inheritedSupport, isConfined, type Support, supportVariable } from './plan.ts';
+import {
+  confinedVariable,
+  inheritedSupport,
+  isConfined,
+  type Support,
+  supportVariable,
+} from './plan.ts';
 
 const probeProgram = fileURLToPath(new URL('./probe-main.ts', import.meta.url));
 const probeTimeoutMs = 120_000;

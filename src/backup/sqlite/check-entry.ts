@@ -1,10 +1,10 @@
 // The writer trusts that an entry's SQL was authorized, but anyone who can write to the store can
 // add one. A connection has every function of an extension, listed or not.
 import { refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
-import { isSql } from '#protocol/entry-data.ts';
 import { CodedError } from '#errors.ts';
 import { operatorExtensions } from '#io/extension-list.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
+import { isSql } from '#protocol/entry-data.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
 import { parseText } from '#sql/statement-text.ts';

@@ -110,7 +110,9 @@ test('a cached decision equals a fresh one for the text as it was sent', async (
   const caching = newAuthorizer();
   const rules = fc.constantFrom(undefined, new TableRules(['t', 'job'], ['t', 'logged']));
   const comparable = (decision: Awaited<ReturnType<typeof decide>>) =>
-    decision.kind === 'refused' ? decision : { ...decision, texts: [], analyzedTexts: [], statements: [] };
+    decision.kind === 'refused'
+      ? decision
+      : { ...decision, texts: [], analyzedTexts: [], statements: [] };
   const property = fc.asyncProperty(texts, rules, async (text, tables) => {
     // A statement that comes with a value keeps its literals.
     const fresh = await decide(newAuthorizer(), [text, null], tables);

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { linkSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -273,7 +273,7 @@ test('BAK-09 a link that a job leaves as its result is not followed', async (t) 
   const directory = temporaryDirectory(t);
   const [key, result] = [join(directory, 'age.key'), join(directory, 'result')];
   writeFileSync(key, 'secret');
-  for (const link of [symlinkSync, systemFiles.link]) {
+  for (const link of [symlinkSync, linkSync]) {
     await using job = startSqlite({ directory: join(directory, 'job') });
     link(key, job.path);
     await assert.rejects(job.moveResult(result), /not an ordinary file/);

@@ -57,7 +57,7 @@ const statementsOf = (item: string): Shape => {
 };
 
 const placeholders = (count: number): string => `SELECT 1 IN (${'?,'.repeat(count - 1)}?)`;
-const tenNames = [...'abcdefghij'];
+const tenNames = 'abcdefghij'.split('');
 
 /** Bodies for rqlite's API. */
 export const bodyShapes = {

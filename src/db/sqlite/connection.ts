@@ -56,15 +56,15 @@ export type SqlFunction = (...values: SqlValue[]) => SqlValue;
 export interface Engine extends Disposable {
   readonly inTransaction: boolean;
   /** @throws an error that {@link sqlErrorFrom} recognises */
-  prepare(text: string): EngineStatement;
+  readonly prepare: (text: string) => EngineStatement;
   /** Runs trusted SQL and discards any rows. */
-  execute(text: string): void;
+  readonly execute: (text: string) => void;
   /** As `execute`, with SQLITE_DBCONFIG_DEFENSIVE off, so that shadow tables can be changed. */
   executeWithoutDefensive(text: string): void;
   /** Reloads the schema and the statistics. */
   reloadSchema(): void;
   /** Runs a trusted query and returns the first column of its first row. */
-  value(text: string): SqlValue;
+  readonly value: (text: string) => SqlValue;
   /** Replaces a function for this connection; `parameters` undefined takes any number. */
   define(name: string, parameters: number | undefined, definition: FunctionDefinition): void;
   /**

@@ -148,6 +148,9 @@ test('IPC-02 no byte beyond the announced size of a backup is passed on', async 
   const backup = await openBackup(request);
   assert.equal(backup.bytes, 100);
   const stopped = { code: 'internal', message: /another size than it announced/ };
-  await assert.rejects(backup.chunks.next().finally(backup.release), stopped);
+  await assert.rejects(
+    backup.chunks.next().finally(() => backup.release()),
+    stopped,
+  );
   await backup.exited;
 });

@@ -164,9 +164,9 @@ test('a step of a held transaction sees its earlier DDL, and bypasses the cache'
 
 /** From now on, readers replace every text with a write, for a schema of their own. */
 const hijackReaders = (backend: Backend, access: 'read' | 'write', schemaIndex?: number) => {
-  const honest = backend.authorize;
+  const honest = backend.authorize.bind(backend);
   const lying: Backend['authorize'] = async (...request) => {
-    const reply = await honest.apply(backend, request);
+    const reply = await honest(...request);
     assert.ok(reply.kind === 'authorizations');
     const forged = { access, instead: 'CREATE TABLE forged(a)' };
     const authorizations = reply.authorizations.map((result) => ({ ...result, ...forged }));

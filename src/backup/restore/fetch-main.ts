@@ -14,7 +14,6 @@ import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openStream } from '#io/file-streams.ts';
 import { openUnlinked, type UnlinkedFile } from '#io/large-file.ts';
-import { lowerPriority } from '#io/proc.ts';
 import { type ChunkRange, readRange, serveJob, toJobError } from '#ipc/job.ts';
 import {
   type ReplayOptions,
@@ -175,7 +174,6 @@ const service = {
 
 export type FetchService = typeof service;
 
-lowerPriority();
 const channel = serveJob(service, async () => {
   cancellation.abort();
   await work?.catch(() => undefined);

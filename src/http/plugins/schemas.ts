@@ -47,6 +47,7 @@ export const registerSchemas = (app: FastifyInstance): void => {
   app.addHook('preValidation', (request, _reply, done) => {
     if (hasQuery(request))
       request.query = parseQuery(request.url.slice(request.state.path.length + 1));
+    // oxlint-disable-next-line promise/no-callback-in-promise -- only a body costs a promise
     if (request.state.takesJson) replaceBody(request).then(() => done(), done);
     else done();
   });

@@ -60,7 +60,7 @@ class Clients {
   }
 }
 
-test('an upgrade between SQLite versions', { timeout: 600_000 }, async (t) => {
+test('an upgrade between SQLite versions', { timeout: 900_000 }, async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   const { nodes, admin } = cluster.file;

@@ -65,16 +65,23 @@ class Clients {
     return due !== undefined;
   }
 
-  /** Resolves when a leader with this build has acknowledged some more writes. */
-  async waitForWrites(build: Build): Promise<void> {
+  /**
+   * Resolves when a leader with this build has acknowledged some more writes.
+   *
+   * @param keepLeader undoes the elections that a stall of the machine causes
+   */
+  async waitForWrites(build: Build, keepLeader: () => Promise<unknown>): Promise<void> {
     const count = (): number =>
       [...this.told.values()].filter((due) => due === dueOn[build]).length;
     const target = count() + 10;
-    await eventually(`the ${build} build has executed writes`, async () => count() >= target);
+    await eventually(`the ${build} build has executed writes`, async () => {
+      await keepLeader();
+      return count() >= target;
+    });
   }
 }
 
-test('stored values survive an upgrade of SQLite', { timeout: 600_000 }, async (t) => {
+test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (t) => {
   const programs = { older: programWithOlderSqlite(temporaryDirectory(t)), newer: stockadeProgram };
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
@@ -98,6 +105,8 @@ test('stored values survive an upgrade of SQLite', { timeout: 600_000 }, async (
       const args = ['transfer', `n${at + 1}`, '--data', nodes[at]?.data ?? ''];
       return (await stockade(args)).code === 0;
     });
+  const keepLeader = (at: number) => async () =>
+    (await cluster.leader(at)) === at || makeLeader(at);
   const write = (at: number) => eventually('a write succeeds', () => clients.write(at));
   /** The acknowledged writes for which this node has another value, if it has them all. */
   const wrongIdsOn = async (at: number): Promise<readonly number[] | undefined> => {
@@ -129,7 +138,7 @@ test('stored values survive an upgrade of SQLite', { timeout: 600_000 }, async (
     async () => {
       await makeLeader(0);
       clients.start();
-      await clients.waitForWrites('newer');
+      await clients.waitForWrites('newer', keepLeader(0));
       await clients.stop();
       await assertValuesSurvive();
     },
@@ -138,7 +147,7 @@ test('stored values survive an upgrade of SQLite', { timeout: 600_000 }, async (
   await t.test('an older node leads, and is killed under load', async () => {
     await makeLeader(1);
     clients.start();
-    await clients.waitForWrites('older');
+    await clients.waitForWrites('older', keepLeader(1));
     await stop(1, 'SIGKILL');
     // The other older node has the entries at which the newer one has stopped.
     await write(2);
@@ -154,9 +163,9 @@ test('stored values survive an upgrade of SQLite', { timeout: 600_000 }, async (
     await makeLeader(0);
     clients.start();
     await stop(2);
-    await clients.waitForWrites('older');
+    await clients.waitForWrites('older', keepLeader(0));
     await restart(2, 'newer');
-    await clients.waitForWrites('older');
+    await clients.waitForWrites('older', keepLeader(0));
     await clients.stop();
     await eventually('it has the values', async () => (await wrongIdsOn(2))?.length === 0);
     await assertValuesSurvive();

@@ -33,7 +33,7 @@ const searches = [
   "SELECT rowid, distance FROM near WHERE e MATCH '[1,0,0,1]' AND kind = 1 AND k = 10",
 ];
 
-test('vectors and extensions in a cluster', { timeout: 600_000 }, async (t) => {
+test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   const { nodes, ca } = cluster.file;

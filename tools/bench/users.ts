@@ -1,6 +1,8 @@
 // Reads by many users at once. Each user needs readers of its own, unless rights are equal.
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { bcryptCostMin } from '#auth/credentials.ts';
+import { hashPassword } from '#auth/hash-password.ts';
 import type { ClusterFile } from '#test/e2e/support/cluster.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';
 import type { BenchCluster } from './clusters.ts';
@@ -22,9 +24,10 @@ export const addUsers = async (
     tables: { read: ['item', name], write: [] },
   }));
   const { auth }: ClusterFile = JSON.parse(readFileSync(join(directory, 'cluster.json'), 'utf8'));
+  const password = hashPassword('the benchmark logs in with tokens', bcryptCostMin);
   const entries = [
     ...JSON.parse(readFileSync(auth, 'utf8')),
-    ...[...equal, ...different].map(({ entry }) => ({ ...entry, password: undefined })),
+    ...[...equal, ...different].map(({ entry }) => ({ ...entry, password })),
   ];
   writeFileSync(`${auth}.new`, JSON.stringify(entries), { mode: 0o600 });
   renameSync(`${auth}.new`, auth);

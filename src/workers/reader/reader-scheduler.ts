@@ -27,6 +27,9 @@ const abandonedWithSnapshotsMsMax = 2000;
 /** Readers beyond `readersMax`, for users who have none. With all of them, the pool is crowded. */
 const extraReadersMax = 8;
 
+/** More starts at once would leave no CPU time for running jobs, which would then be killed. */
+const startsMax = 6;
+
 /** A full pool replaces readers of other rights, but only of this age, and so many at a time. */
 const tenureMs = 1000;
 const evictionsMax = 2;
@@ -54,6 +57,8 @@ export interface SchedulerLimits {
 export type Vacancy =
   | { readonly kind: 'take'; readonly reader: PooledReader }
   | { readonly kind: 'start'; readonly evicted?: PooledReader };
+
+const newReader: Vacancy = { kind: 'start' };
 
 export class ReaderScheduler {
   readonly #readers: ReadonlySet<PooledReader>;
@@ -126,12 +131,13 @@ export class ReaderScheduler {
     const free = [...this.#readers].filter(({ holdsSnapshots }) => !holdsSnapshots);
     const spare = free.find(({ user }) => user === undefined);
     if (spare !== undefined) return { kind: 'take', reader: spare };
-    if (!isCrowded) return { kind: 'start' };
+    const start = this.#count(({ ready }) => !ready) < startsMax ? newReader : undefined;
+    if (!isCrowded) return start;
     const equals = free.filter(({ rights }) => rights === job.rights);
     const idle = equals.find(isIdle);
     if (idle !== undefined) return { kind: 'take', reader: idle };
     if (equals.some((reader) => !isStuck(reader, now))) return undefined;
-    return this.#isFull ? evictionFrom(free, now) : { kind: 'start' };
+    return this.#isFull ? evictionFrom(free, now) : start;
   }
 
   /** Whether users with equal rights share readers. */

@@ -227,7 +227,7 @@ export class Channel {
     return guard.faultOfReply(call.method, message.result, call.request);
   }
 
-  /** A broken invariant is this process's own fault, whoever made the call. */
+  /** A broken invariant is this process's own fault, regardless of the caller. */
   readonly #requireCodedError = (error: unknown): CodedError => {
     if (error instanceof CodedError) return error;
     if (this.#guard === undefined || error instanceof InvariantError) throw error;

@@ -67,7 +67,7 @@ const deferredLists = new WeakSet<object>();
 
 /**
  * Marks a list that may be too long to validate at once. Its items stay in the OpenAPI document,
- * but whoever reads the list must pass each one to {@link validated}.
+ * but the code that reads the list must pass each one to {@link validated}.
  */
 export const deferredList = <Item extends TSchema>(
   item: Item,

@@ -320,7 +320,7 @@ export class ReaderPool {
     const reader = this.#readerForNewJob(job);
     if (reader === undefined) {
       this.#enqueue(job);
-      this.#dispatch();
+      this.#serve(user, job.sinceMs);
     } else this.#send(reader, job, job.sinceMs);
     return promise.finally(() => signal?.removeEventListener('abort', cancel));
   }
@@ -331,7 +331,7 @@ export class ReaderPool {
   }
 
   /**
-   * Kills a reader that is running the job. A queued job is skipped by #dispatch. A pipelined one
+   * Kills a reader that is running the job. A queued job is skipped by #serve. A pipelined one
    * has not started; if it turns out to be slow, #tick kills its reader. The same goes for a reader
    * that holds snapshots.
    */
@@ -363,25 +363,38 @@ export class ReaderPool {
     this.#timer.hurry();
   }
 
-  /** Assigns waiting jobs round robin. */
+  /** Assigns the waiting jobs of all users. */
   #dispatch(): void {
     const now = this.#options.now();
-    for (let progress = true; progress; ) {
-      progress = false;
-      for (const [user, queue] of [...this.#queues]) {
-        const [job] = queue;
-        const reader = job?.isDone === false ? this.#findReader(job, now) : undefined;
-        if (job?.isDone === false && reader === undefined) continue;
-        queue.shift();
-        // The user goes to the end of the round.
-        this.#queues.delete(user);
-        if (queue.length > 0) this.#queues.set(user, queue);
-        if (job === undefined) continue;
-        this.#waiting -= 1;
-        progress = true;
-        if (reader !== undefined) this.#send(reader, job, now);
-      }
+    for (const user of [...this.#queues.keys()]) this.#serve(user, now);
+  }
+
+  /** After a reply there is room for one user. To try them all would cost more than the read. */
+  #dispatchAfterReply(reader: PooledReader, user: string, now: number): void {
+    if (isBusy(reader)) {
+      this.#serve(user, now);
+      return;
     }
+    for (const next of this.#queues.keys()) if (this.#serve(next, now)) return;
+  }
+
+  /** Assigns a user's waiting jobs while there is room. Returns whether it assigned any. */
+  #serve(user: string, now: number): boolean {
+    const queue = this.#queues.get(user) ?? [];
+    let isServed = false;
+    for (let job = queue[0]; job !== undefined; job = queue[0]) {
+      const reader = job.isDone ? undefined : this.#findReader(job, now);
+      if (reader === undefined && !job.isDone) break;
+      queue.shift();
+      this.#waiting -= 1;
+      if (reader === undefined) continue;
+      isServed = true;
+      this.#send(reader, job, now);
+    }
+    // A user who was served goes to the end of the round.
+    if (isServed || queue.length === 0) this.#queues.delete(user);
+    if (queue.length > 0) this.#queues.set(user, queue);
+    return isServed;
   }
 
   /** A running reader for the job. If its user needs one more, that is taken or started. */
@@ -421,7 +434,7 @@ export class ReaderPool {
       reader.headSinceMs = now;
       if (report === 'ended') job.fail(this.#snapshots.reasonOf(job.snapshot ?? ''));
       else this.#recordReply(reader, job, report, waitedMs);
-      if (this.#waiting > 0) this.#dispatch();
+      if (this.#waiting > 0) this.#dispatchAfterReply(reader, job.user, now);
     });
   }
 

@@ -19,6 +19,11 @@ const inFlightMax = 64;
 export const backlogMsMax = 5;
 /** A batch is filled with this much work before another reader is woken. */
 const batchMs = 1;
+/**
+ * A job must have run this long before a reader is started to overtake it, and as long again for
+ * each start under way. Starts make short jobs seem slow, and so would cause more starts.
+ */
+const overtakeMs = 100;
 /** An abandoned job may run this long, because starting another reader costs as much. */
 const abandonedMsMax = 250;
 /** The same on a reader whose snapshots would be lost. */
@@ -124,20 +129,27 @@ export class ReaderScheduler {
     const own = this.#ownReaders(job);
     if (own.length >= this.#share || own.some(({ ready }) => !ready)) return undefined;
     if (!this.#mayOccupyAnother(job, own, now)) return undefined;
-    const isBlocked = own.every((reader) => reader.holdsSnapshots || isStuck(reader, now));
+    const { cores } = this.#limits;
     const { isCrowded } = this;
     // Once every free core has a reader, another is useful only to overtake slow jobs.
-    if (!isBlocked && (isCrowded || own.length >= this.#limits.cores - 1)) return undefined;
+    const hasFreeCore = !isCrowded && own.length < cores - 1;
+    if (!hasFreeCore && !areBlocked(own, now, slowMs)) return undefined;
     const free = [...this.#readers].filter(({ holdsSnapshots }) => !holdsSnapshots);
     const spare = free.find(({ user }) => user === undefined);
-    if (spare !== undefined) return { kind: 'take', reader: spare };
-    const start = this.#count(({ ready }) => !ready) < startsMax ? newReader : undefined;
-    if (!isCrowded) return start;
-    const equals = free.filter(({ rights }) => rights === job.rights);
+    if (spare !== undefined && own.length === 0) return { kind: 'take', reader: spare };
+    const equals = isCrowded ? free.filter(({ rights }) => rights === job.rights) : [];
     const idle = equals.find(isIdle);
-    if (idle !== undefined) return { kind: 'take', reader: idle };
-    if (equals.some((reader) => !isStuck(reader, now))) return undefined;
-    return this.#isFull ? evictionFrom(free, now) : start;
+    if (idle !== undefined) {
+      // A few warm readers are faster than many that take turns at the cores.
+      const working = equals.filter((reader) => isBusy(reader) && !isStuck(reader, now));
+      return working.length > cores ? undefined : { kind: 'take', reader: idle };
+    }
+    const starts = this.#count(({ ready }) => !ready);
+    const blockedMs = overtakeMs * (1 + starts);
+    if (!hasFreeCore && !areBlocked([...own, ...equals], now, blockedMs)) return undefined;
+    if (spare !== undefined) return { kind: 'take', reader: spare };
+    if (this.#isFull) return evictionFrom(free, now);
+    return starts < startsMax ? newReader : undefined;
   }
 
   /** Whether users with equal rights share readers. */
@@ -222,6 +234,12 @@ const isIdle = (reader: PooledReader): boolean => reader.ready && !isBusy(reader
 
 const isStuck = (reader: PooledReader, now: number): boolean =>
   isBusy(reader) && now - reader.headSinceMs > slowMs;
+
+/** Whether each of the readers holds snapshots, or has been running its job for `ms`. */
+const areBlocked = (readers: readonly PooledReader[], now: number, ms: number): boolean =>
+  readers.every(
+    (reader) => reader.holdsSnapshots || (isBusy(reader) && now - reader.headSinceMs > ms),
+  );
 
 const canAcceptJob = (reader: PooledReader, now: number): boolean =>
   reader.ready &&

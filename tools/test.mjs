@@ -2,6 +2,7 @@
 //
 //   npm test                       the fast suite
 //   npm run test:long              fault, fuzz and multi-node tests (see `longTests`)
+//   npm run test:extended          third-party programs, and tests at full size (see `extendedTests`)
 //   npm test -- PATH [PATH ...]    the given files, or all tests in the given directories
 //
 // Tests start the bundled programs, as they are shipped. Set STOCKADE_TEST_SOURCES=1 to start them
@@ -40,21 +41,55 @@ const longTests = [
   'workers/',
 ];
 
-const isLong = (file) =>
-  file.endsWith('.long.test.ts') ||
-  longTests.some((prefix) => file.startsWith(join(root, 'test', prefix)));
+/** These are only in the extended suite: clusters with third-party programs, and long scenarios. */
+const extendedTests = [
+  'backup/store-faults',
+  'conformance/rqlite-cluster',
+  'e2e/backup/archive-outage',
+  'e2e/backup/backup-leaders',
+  'e2e/backup/chinook',
+  'e2e/bootstrap/discovery',
+  'e2e/bootstrap/five-nodes',
+  'e2e/infrastructure/',
+  'e2e/membership/mixed-engines',
+  'e2e/membership/upgrade',
+  'e2e/membership/voters-lost',
+  'e2e/security/expired',
+  'e2e/security/own-pki',
+  'e2e/security/rotation',
+  'orms/orms',
+];
 
-const long = process.argv.includes('--long');
-const options = process.argv
-  .slice(2)
-  .filter((argument) => argument.startsWith('--') && argument !== '--long');
+/** These are in the long suite, and again in the extended one, where they do more. */
+const scaledTests = [
+  'e2e/faults/leader-kill',
+  'e2e/faults/partitions',
+  'e2e/security/controls',
+  'e2e/security/renewal',
+  'e2e/storage/snapshots',
+  'sim/simulation',
+];
+
+const isIn = (prefixes, file) =>
+  prefixes.some((prefix) => file.startsWith(join(root, 'test', prefix)));
+const isLong = (file) => file.endsWith('.long.test.ts') || isIn(longTests, file);
+
+const suites = {
+  '--fast': (file) => !isLong(file),
+  '--long': (file) => isLong(file) && !isIn(extendedTests, file),
+  '--extended': (file) => isIn([...extendedTests, ...scaledTests], file),
+};
+
+const flags = process.argv.slice(2).filter((argument) => argument.startsWith('--'));
+const suiteName = flags.find((flag) => flag in suites) ?? '--fast';
+const options = flags.filter((flag) => flag !== suiteName);
 const paths = process.argv.slice(2).filter((argument) => !argument.startsWith('--'));
 const missing = paths.find((path) => !existsSync(path));
 if (missing !== undefined) {
   process.stderr.write(`test: ${missing} does not exist\n`);
   process.exit(2);
 }
-const suite = () => findTestFiles(join(root, 'test')).filter((file) => isLong(file) === long);
+const suite = () => findTestFiles(join(root, 'test')).filter(suites[suiteName]);
 const files = (paths.length === 0 ? suite() : paths.flatMap(findTestFiles))
   .map((file) => relative(process.cwd(), file))
   .sort();
@@ -67,14 +102,14 @@ const programs = fromSources ? root : await currentPrograms();
 const codeCache = JSON.stringify(join(root, 'build', 'code-cache'));
 const enableCache = `import module from 'node:module'; module.enableCompileCache(${codeCache});`;
 
-// Four files at once keep two cores busy: many wait for elections, disks and timeouts.
+// Three files at once keep two cores busy. More would starve nodes, and cause elections.
 const child = spawn(
   process.execPath,
   [
     '--disable-warning=ExperimentalWarning',
     `--import=data:text/javascript,${encodeURIComponent(enableCache)}`,
     '--test',
-    '--test-concurrency=4',
+    '--test-concurrency=3',
     '--test-reporter=spec',
     ...options,
     ...files,

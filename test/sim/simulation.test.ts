@@ -1,16 +1,18 @@
 // A short simulator run.
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
+import { isFullSize } from '#test/full-size.ts';
 import { runSeed } from './simulation.ts';
 import { type Counts, createCounts } from './world.ts';
 
 /** Seeds derived from the commit hash, so that each commit explores new runs. */
-const commitSeedCount = 100;
+const commitSeedCount = isFullSize ? 100 : 25;
 
 /** Fixed seeds. Use sim-main.ts to run more. */
-const seedCount = 500;
-const formatSeedCount = 100;
+const seedCount = isFullSize ? 500 : 150;
+const formatSeedCount = isFullSize ? 100 : 30;
 const steps = 3000;
 
 const runWorkloads = (seed: number): Counts[] =>
@@ -73,7 +75,7 @@ test('the same seed gives the same run', () => {
 });
 
 test('without store ID checks, replacing a disk with an empty one breaks the cluster', (t) => {
-  for (let seed = 1; seed <= seedCount; seed += 1) {
+  for (let seed = 1; seed <= 500; seed += 1) {
     const { failure } = runSeed({
       seed,
       workload: 'raft',

@@ -1,5 +1,6 @@
 // The npm package as installed in node_modules, where Node.js does not run TypeScript. Its
 // dependencies are links to the repository's; `npm run test:package` gets them from the registry.
+
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';
@@ -8,6 +9,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { isFullSize } from '#test/full-size.ts';
 import { version } from '#version.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
@@ -17,7 +19,7 @@ const packager = join(root, 'tools', 'package.mjs');
 const installPackage = (directory: string): string => {
   const modules = join(directory, 'node_modules');
   const target = join(modules, 'stockadedb');
-  if (process.env['STOCKADE_TEST_FULL'] === '1') {
+  if (isFullSize) {
     execFileSync(process.execPath, [packager], { stdio: 'pipe' });
     const file = join(root, 'build', `stockadedb-${version}.tgz`);
     // Without the settings that npm has passed on from the repository's .npmrc.

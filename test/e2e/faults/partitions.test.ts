@@ -1,5 +1,6 @@
 // Checks linearizability under partitions, stalls, delays and connection resets, while clients read
 // and write on every node.
+
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
@@ -7,8 +8,9 @@ import { eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts'
 import { canIdentifyPeers } from '#test/e2e/support/peer-proxy.ts';
 import { type ProxiedCluster, startProxiedCluster } from '#test/e2e/support/proxied-cluster.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
+import { isFullSize } from '#test/full-size.ts';
 
-const rounds = Number(process.env['STOCKADE_PARTITION_ROUNDS'] ?? 2);
+const rounds = Number(process.env['STOCKADE_PARTITION_ROUNDS'] ?? (isFullSize ? 2 : 1));
 
 /** The number of operations of each kind that must complete under each fault. */
 const operationsPerFault = 20;

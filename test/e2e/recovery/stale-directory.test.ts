@@ -89,7 +89,11 @@ test('the only node with entries that the others lost is not overwritten by thei
   await eventually('the leader has detected the divergence', async () =>
     (await Promise.all([1, 2].map(alarmsAt))).join().includes('outcomes_differ'),
   );
-  const output = await alarmsAt(0);
+  // Its admin socket opens later than its peer port.
+  const output = await eventually(
+    'the node shows its status',
+    async () => (await alarmsAt(0)) || false,
+  );
   assert.match(output, /^ALARM +history_lost: entry \d+ is committed here/m);
   assert.doesNotMatch(output, /quarantined/);
   await eventually('the diverged node serves no reads', async () => {

@@ -1,5 +1,6 @@
 // Every control against every way to run SQL, at the leader and through a follower, on real nodes.
 // A new way in is one row of `ways`, and a new control one row of `withdrawals` or `limits`.
+
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
@@ -20,6 +21,7 @@ import {
   type TestUser,
   type UserEntry,
 } from '#test/e2e/support/token-users.ts';
+import { isFullSize } from '#test/full-size.ts';
 import { batch, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 
@@ -269,12 +271,47 @@ after(() => {
 const statementOf = (way: Way, value: string): string =>
   way.onlyReads ? `SELECT ${value} FROM t` : `INSERT INTO t VALUES (${value})`;
 
-/** One way in at one node, with a user of its own. */
-interface Cell {
+/** One way in at one node. */
+interface Entrance {
   readonly way: Way;
   readonly at: number;
+}
+
+/** An entrance with a user of its own. */
+interface Cell extends Entrance {
   readonly user: TestUser;
 }
+
+/** @param except the beginning of the names of the ways to leave out */
+const entrancesExcept = (except?: string): readonly Entrance[] =>
+  ways
+    .filter(({ name }) => except === undefined || !name.startsWith(except))
+    .flatMap((way) => [0, 1].map((at) => ({ way, at })));
+
+/** Each stopped read costs a process. Below full size, tests take turns at the two nodes. */
+const entrancesInTurn = (turn: number, except?: string): readonly Entrance[] =>
+  entrancesExcept(except).filter(
+    ({ way, at }) => isFullSize || (ways.indexOf(way) + turn) % 2 === at,
+  );
+
+/** More endless statements at once would starve the nodes, and other tests, of CPU time. */
+const groupSize = 6;
+const attemptsMax = 5;
+
+/** Tries the entrances in groups. `attempt` returns those for which it was conclusive. */
+const tryInGroups = async (
+  entrances: readonly Entrance[],
+  attempt: (group: readonly Entrance[], failures: number) => Promise<readonly Entrance[]>,
+): Promise<void> => {
+  for (let first = 0; first < entrances.length; first += groupSize) {
+    let group = entrances.slice(first, first + groupSize);
+    for (let failures = 0; group.length > 0; failures++) {
+      assert.ok(failures < attemptsMax, `inconclusive: ${group.map(({ way }) => way.name)}`);
+      const done = await attempt(group, failures);
+      group = group.filter(({ way, at }) => !done.some((one) => one.way === way && one.at === at));
+    }
+  }
+};
 
 /** The user, with a new JSON Web Token for each request. */
 const withSigner = ({ entry, basic }: TestUser, claims: Claims): TestUser => {
@@ -289,19 +326,15 @@ const withSigner = ({ entry, basic }: TestUser, claims: Claims): TestUser => {
 };
 
 const createCells = async (
+  entrances: readonly Entrance[],
   rules: object,
-  except?: string,
   claims?: Claims,
 ): Promise<readonly Cell[]> => {
   usersCreated += 1;
-  const cells = ways
-    .filter(({ name }) => except === undefined || !name.startsWith(except))
-    .flatMap((way) =>
-      [0, 1].map((at) => {
-        const user = newUser(`${way.name}-${at}-${usersCreated}`, { perms: way.perms, ...rules });
-        return { way, at, user: claims === undefined ? user : withSigner(user, claims) };
-      }),
-    );
+  const cells = entrances.map(({ way, at }) => {
+    const user = newUser(`${way.name}-${at}-${usersCreated}`, { perms: way.perms, ...rules });
+    return { way, at, user: claims === undefined ? user : withSigner(user, claims) };
+  });
   await setUsers(
     cluster,
     cells.map(({ user }) => user.entry),
@@ -429,7 +462,7 @@ const waitForDenials = async (cells: readonly Cell[], by = ''): Promise<void> =>
 };
 
 test('every way in works for a user with only the permissions that it needs', async () => {
-  const cells = await createCells({});
+  const cells = await createCells(entrancesExcept(), {});
   for (const cell of cells) {
     const response = await run(cell, [statementOf(cell.way, "'allowed'")]);
     assert.doesNotMatch(response, failed, cell.user.entry.username);
@@ -441,11 +474,11 @@ test('every way in works for a user with only the permissions that it needs', as
   await cluster.execute(0, ["DELETE FROM t WHERE v = 'allowed'"]);
 });
 
-for (const withdrawal of withdrawals) {
+for (const [turn, withdrawal] of withdrawals.entries()) {
   const { name, refusal, credential, except, claims } = withdrawal;
 
   test(`AZ-07 AUD-10 ${name} refuses new work on every way in`, async () => {
-    const cells = await createCells({}, except, claims);
+    const cells = await createCells(entrancesExcept(except), {}, claims);
     await withdraw(cells, withdrawal);
     const responses = cells.map((cell) => run(cell, [statementOf(cell.way, '1')], credential));
     await assertAll(cells, responses, refusal);
@@ -457,10 +490,8 @@ for (const withdrawal of withdrawals) {
   test(`AZ-08 AUD-10 ${name} stops running work on every way in`, async () => {
     // Any change of a user also rolls back its open transaction, which may come first.
     const stopped = new RegExp(`${refusal.source}|its user changed`);
-    const tested = new Set<string>();
-    await eventually('work has been stopped on every way in', async () => {
-      const all = await createCells({}, except, claims);
-      const cells = all.filter(({ way, at }) => !tested.has(`${way.name} ${at}`));
+    await tryInGroups(entrancesInTurn(turn, except), async (group) => {
+      const cells = await createCells(group, {}, claims);
       const sentMs = performance.now();
       const responses = await startEndlessWork(cells, credential);
       await withdraw(cells, withdrawal);
@@ -472,34 +503,30 @@ for (const withdrawal of withdrawals) {
       await assertAll(done, responses.filter(isConclusive), stopped);
       await assertNothingWritten();
       await waitForDenials(done.filter(({ way }) => !way.perms.includes('transaction')));
-      for (const { way, at } of done) tested.add(`${way.name} ${at}`);
-      return tested.size === all.length;
+      return done;
     });
   });
 }
 
 test('AZ-08 AUD-10 the expiry of a JSON Web Token stops running work on every way in', async () => {
-  const untested = new Set(ways.flatMap(({ name }) => [`${name} 0`, `${name} 1`]));
-  let lifetimeMs = 0;
-  const claims = () => ({ exp: (Date.now() + lifetimeMs) / 1000 });
   // Work that did not start before its token expired shows nothing, and is sent again. That takes
   // new users, because a user's denials share lines in the audit log.
-  await eventually('a token has expired during work on every way in', async () => {
-    lifetimeMs += 5000;
-    const all = await createCells({}, undefined, claims);
-    const cells = all.filter(({ way, at }) => untested.has(`${way.name} ${at}`));
+  await tryInGroups(entrancesInTurn(0), async (group, failures) => {
+    const lifetimeSeconds = 4 * (1 + failures);
+    const cells = await createCells(group, {}, () => ({
+      exp: Date.now() / 1000 + lifetimeSeconds,
+    }));
     const responses = await runEndlessWorkUntilStopped(cells);
     const started = [...responses.keys()];
     await assertAll(started, [...responses.values()], unauthenticated);
     await assertNothingWritten();
     await waitForDenials(started, ',"by":"jwt [0-9a-f]{16} subject:');
-    for (const { way, at } of started) untested.delete(`${way.name} ${at}`);
-    return untested.size === 0;
+    return started;
   });
 });
 
 test('JWT-03 a read-only JSON Web Token reads, and writes on no way in', async () => {
-  const cells = await createCells({}, undefined, () => ({ a: 'ro' }));
+  const cells = await createCells(entrancesExcept(), {}, () => ({ a: 'ro' }));
   for (const cell of cells) {
     const response = run(cell, [statementOf(cell.way, '1')]);
     if (cell.way.onlyReads) assert.doesNotMatch(await response, failed);
@@ -508,9 +535,9 @@ test('JWT-03 a read-only JSON Web Token reads, and writes on no way in', async (
   await assertNothingWritten();
 });
 
-for (const { name, rules, statements, refusal, except } of limits) {
+for (const [turn, { name, rules, statements, refusal, except }] of limits.entries()) {
   test(`${name} holds on every way in`, async () => {
-    const cells = await createCells(rules, except);
+    const cells = await createCells(entrancesInTurn(turn, except), rules);
     for (const cell of cells) await assertAll([cell], [run(cell, statements(cell.way))], refusal);
     await assertNothingWritten();
   });

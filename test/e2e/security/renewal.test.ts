@@ -1,4 +1,5 @@
 // Renewal in a running cluster: by `stockade renew`, and automatically under load.
+
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
@@ -10,7 +11,8 @@ import { altNamesOf, parseCertificate } from '#certs-tool/pki/parse.ts';
 import { systemEffects } from '#io/effects.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { allNodes, isFullSize, RenewalCluster } from '#test/e2e/support/renewal-cluster.ts';
+import { allNodes, RenewalCluster } from '#test/e2e/support/renewal-cluster.ts';
+import { isFullSize } from '#test/full-size.ts';
 import { stockadeProgram } from '#test/programs.ts';
 import { pinOf } from '#test/tls/test-pki.ts';
 import { backdateMs } from '#tls/certificate.ts';

@@ -1,4 +1,5 @@
 // `stockade rotate-ca` on three nodes under load, and a new CA after the keys were lost.
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
@@ -6,7 +7,8 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { allNodes, isFullSize, RenewalCluster } from '#test/e2e/support/renewal-cluster.ts';
+import { allNodes, RenewalCluster } from '#test/e2e/support/renewal-cluster.ts';
+import { isFullSize } from '#test/full-size.ts';
 import { certsProgram } from '#test/programs.ts';
 import { authorityKinds } from '#tls/certificate.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';

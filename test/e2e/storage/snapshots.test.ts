@@ -1,4 +1,5 @@
 // Snapshot transfer with a short Raft log, interrupted at every stage.
+
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { cpSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -6,6 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { isFullSize } from '#test/full-size.ts';
 
 // Copies of a data directory must be private too.
 process.umask(0o077);
@@ -181,7 +183,8 @@ test('a node that missed compacted entries catches up through a snapshot', async
     'after CURRENT is updated': (before) => currentGeneration(node.data) !== before,
     'when the old generation is gone': (before) => !list(join(node.data, 'db')).includes(before),
   };
-  for (const [stage, hasReachedStage] of Object.entries(stages)) {
+  // snapshot/install-crash.test.ts covers every step of the installation without a cluster.
+  for (const [stage, hasReachedStage] of Object.entries(stages).slice(0, isFullSize ? 4 : 1)) {
     await t.test(`a node killed ${stage} starts again and catches up`, async () => {
       const { started, before } = await startUntil(stage, hasReachedStage);
       await killAndWait(started, 'SIGKILL');

@@ -1,5 +1,6 @@
 // Three separately started nodes under load, for the tests of renewal and CA rotation. Set
 // STOCKADE_TEST_FULL=1 to run those tests at full size.
+
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync } from 'node:fs';
@@ -11,11 +12,11 @@ import { connect } from 'node:tls';
 import { bcryptCostMin } from '#auth/credentials.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemEffects } from '#io/effects.ts';
+import { isFullSize } from '#test/full-size.ts';
 import { eventually, freePortBase, removeDirectory, steadyElectionMs } from './cluster.ts';
 import { sendRequest } from './request.ts';
 import { RunningCommand } from './running-command.ts';
 
-export const isFullSize = process.env['STOCKADE_TEST_FULL'] === '1';
 export const allNodes = [0, 1, 2] as const;
 
 export class RenewalCluster {

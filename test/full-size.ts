@@ -1,0 +1,2 @@
+/** Whether tests run all their rounds and combinations, as in `npm run test:extended`. */
+export const isFullSize = process.env['STOCKADE_TEST_FULL'] === '1';

@@ -83,7 +83,7 @@ class Clients {
 
 test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (t) => {
   const programs = { older: programWithOlderSqlite(temporaryDirectory(t)), newer: stockadeProgram };
-  const cluster = await Cluster.start(3);
+  const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   const { nodes } = cluster.file;
   const clients = new Clients(cluster);
@@ -105,8 +105,6 @@ test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (
       const args = ['transfer', `n${at + 1}`, '--data', nodes[at]?.data ?? ''];
       return (await stockade(args)).code === 0;
     });
-  const keepLeader = (at: number) => async () =>
-    (await cluster.leader(at)) === at || makeLeader(at);
   const write = (at: number) => eventually('a write succeeds', () => clients.write(at));
   /** The acknowledged writes for which this node has another value, if it has them all. */
   const wrongIdsOn = async (at: number): Promise<readonly number[] | undefined> => {
@@ -116,6 +114,14 @@ test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (
     const ids = [...clients.told.keys()];
     if (!ids.every((id) => rows.has(id))) return undefined;
     return ids.filter((id) => rows.get(id) !== clients.told.get(id));
+  };
+  const keepLeader = (at: number) => async (): Promise<void> => {
+    if ((await cluster.leader(at)) === at) return;
+    // A node that is blocked by the writes of another build would give up the leadership again.
+    await clients.stop();
+    await eventually(`node ${at} has all rows`, () => wrongIdsOn(at));
+    await makeLeader(at);
+    clients.start();
   };
   const assertValuesSurvive = async (): Promise<void> => {
     await eventually('a content check finds all nodes equal and verified', async () => {

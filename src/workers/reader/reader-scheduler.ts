@@ -24,6 +24,8 @@ const batchMs = 1;
  * each start under way. Starts make short jobs seem slow, and so would cause more starts.
  */
 const overtakeMs = 100;
+/** After this wait a job takes an idle reader, because those at work may never become fewer. */
+const patienceMs = 250;
 /** An abandoned job may run this long, because starting another reader costs as much. */
 const abandonedMsMax = 250;
 /** The same on a reader whose snapshots would be lost. */
@@ -142,7 +144,8 @@ export class ReaderScheduler {
     if (idle !== undefined) {
       // A few warm readers are faster than many that take turns at the cores.
       const working = equals.filter((reader) => isBusy(reader) && !isStuck(reader, now));
-      return working.length > cores ? undefined : { kind: 'take', reader: idle };
+      const mustWait = working.length > cores && now - job.sinceMs < patienceMs;
+      return mustWait ? undefined : { kind: 'take', reader: idle };
     }
     const starts = this.#count(({ ready }) => !ready);
     const blockedMs = overtakeMs * (1 + starts);

@@ -23,7 +23,7 @@ import {
 } from '#workers/reader/reader-jobs.ts';
 import type { ReaderRows } from '#workers/reader/reader-main.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import { killReasonOf } from '#workers/reader/reader-scheduler.ts';
+import { killReasonOf, ReaderScheduler } from '#workers/reader/reader-scheduler.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
@@ -402,6 +402,25 @@ test('a user who always has reads in flight lets others take their turn', async 
     assert.equal(rowsOf(await query(pool, user, 'SELECT 1')), selectOneResult);
   isDone = true;
   await Promise.all(greedy);
+});
+
+test('in a full pool, users who keep their own readers busy do not starve one who has none', () => {
+  const now = 1000;
+  const jobOf = (user: string, sinceMs: number) =>
+    ({ user, rights: 'team', texts: ['SELECT 1'], sinceMs }) as unknown as Job;
+  const readerOf = (user: string): PooledReader => ({
+    ...createPooledReader({} as PooledReader['process']),
+    ready: true,
+    user,
+    rights: 'team',
+    headSinceMs: now,
+    inFlight: user === 'idle' ? [] : [{ job: jobOf(user, now), moved: false }],
+  });
+  const readers = ['ada', 'bob', 'idle', 'idle'].map(readerOf);
+  const limits = { readersMax: 4, processesMax: readers.length, cores: 1 };
+  const scheduler = new ReaderScheduler(new Set(readers), limits);
+  assert.equal(scheduler.vacancyFor(jobOf('eve', now), now), undefined);
+  assert.equal(scheduler.vacancyFor(jobOf('eve', 0), now)?.kind, 'take');
 });
 
 test('one user who overfills the queue does not displace others', async (t) => {

@@ -37,7 +37,13 @@ const describeOwn = async (node: RaftNode, apiServers: RequestHosts): Promise<Me
   queries: (await runningQueries(node, apiServers))
     .toSorted(longestFirst)
     .slice(0, reportedQueriesMax)
-    .map((query) => ({ ...query, user: shortName(query.user) })),
+    // The member that forwarded a request chose these, and could make this reply invalid.
+    .map((query) => ({
+      ...query,
+      id: shortName(query.id),
+      user: shortName(query.user),
+      address: shortName(query.address),
+    })),
   alarms: node.alarms.active.map((alarm) => ({ ...alarm, message: shortMessage(alarm.message) })),
   ...describeBackups(node),
 });

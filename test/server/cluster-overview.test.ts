@@ -73,6 +73,14 @@ test('a node answers for the cluster', async (t) => {
     assert.deepEqual(queries, [{ ...query('reading'), node: 'n2' }]);
   });
 
+  await t.test('a forwarded request with long fields does not silence its voter', async () => {
+    const long = 'x'.repeat(300);
+    const forged = { ...query('reading'), id: long, user: long, address: long };
+    serveOverview(n2, hosts([forged], 'unknown'));
+    const { queries } = await answered(n1);
+    assert.equal(queries.find(({ node }) => node === 'n2')?.id.length, 256);
+  });
+
   await t.test('a kill reports what the other member found', async () => {
     const expected = { killed: 'done', proposed: 'not_killable', unknown: 'not_found' } as const;
     for (const found of ['killed', 'proposed', 'unknown'] as const) {

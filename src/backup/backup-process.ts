@@ -65,15 +65,21 @@ const removeTemporary = (directory: string): void => {
 /**
  * Makes a backup in a child process.
  *
- * @throws CodedError `disk_full`, `storage_failed`, `bad_request`, also during iteration
+ * @throws CodedError `disk_full`, `storage_failed`, `bad_request`, or `statement_too_expensive` if the
+ *   process was ended; also during iteration
  */
 export const openBackup = async (request: Omit<BackupRequest, 'temporary'>): Promise<Backup> => {
   const temporary = createTemporary(request.directory);
   const job = startJob<BackupService>(
     new URL('./backup-main.ts', import.meta.url),
     'stockade-backup',
-    // It cannot lower the priority of a session of its own.
-    { checks: backupChecks, rights: rightsOf.backup(request.directory, temporary), inGroup: true },
+    {
+      checks: backupChecks,
+      rights: rightsOf.backup(request.directory, temporary),
+      // It cannot lower the priority of a session of its own.
+      inGroup: true,
+      lostCode: 'statement_too_expensive',
+    },
   );
   const exited = job.exited.then(() => removeTemporary(temporary));
   try {

@@ -85,13 +85,14 @@ export interface Backend {
    * Starts a backup of this node's database.
    *
    * @throws CodedError `queue_full` if too many are running, `disk_full`, `storage_failed`,
-   *   `bad_request`
+   *   `bad_request`, `statement_too_expensive`
    */
   backup(request: BackendBackup, mayBeStale: boolean): Promise<ByteSource>;
   /**
    * Starts a load.
    *
-   * @throws CodedError `queue_full` during another load, `disk_full`, `storage_failed`
+   * @throws CodedError `queue_full` during another load, `disk_full`, `storage_failed`,
+   *   `statement_too_expensive`
    */
   openLoad(): Promise<LoadJob>;
   /** The statement statistics of the cluster, and the members that they leave out. */

@@ -23,7 +23,7 @@ export const toJobError = (error: unknown): CodedError => {
 /** The parent's handle on a job. */
 export interface Job<Service> {
   readonly pid: number;
-  /** They reject with the job's CodedError, or with `storage_failed` if it has exited. */
+  /** They reject with the job's CodedError, or with its `lostCode` if it has exited. */
   readonly calls: Remote<Service>;
   /** For serving the job's own calls. */
   readonly channel: Channel;
@@ -47,6 +47,11 @@ interface JobOptions {
   readonly cleanUpMs?: number;
   /** A terminal's Ctrl-C stops the job too, even inside SQLite. */
   readonly inGroup?: boolean;
+  /**
+   * `storage_failed` unless given. The job of a request is not the server's fault when it is lost:
+   * it may be ended for the memory budget, or crash on its input.
+   */
+  readonly lostCode?: 'statement_too_expensive';
   /** Called if the job exits before it is released, with an error if it sent an invalid message. */
   readonly onLost?: (invalid: CodedError | undefined) => void;
 }
@@ -83,8 +88,8 @@ export const startJob = <Service>(
   };
   const events = {
     closedError: () =>
-      new CodedError('storage_failed', `the process ${title} exited`, {
-        hint: 'It may have needed too much memory or time; see the log.',
+      new CodedError(options.lostCode ?? 'storage_failed', `the process ${title} exited`, {
+        hint: 'It may have needed too much time, or more memory than node.memoryBytes leaves; see the log.',
       }),
     onClose: () => {
       if (isReleased) return;

@@ -31,7 +31,7 @@ test('a load whose process does not respond fails', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const opening = openLoad(temporaryDirectory(t));
   t.mock.timers.tick(120_000);
-  await assert.rejects(opening, { code: 'storage_failed' });
+  await assert.rejects(opening, { code: 'statement_too_expensive' });
 });
 
 test('a load whose process is killed leaves no upload', async (t) => {

@@ -48,7 +48,10 @@ export class Attacker {
     const target = { host: '127.0.0.1', port, path, method: 'POST', agent: this.#agent, headers };
     const outgoing = request(target, (response) => {
       this.lastOutcome = String(response.statusCode);
-      if (response.statusCode === 500) this.faults.push(`${path} responded with 500`);
+      if (response.statusCode === 500) {
+        this.faults.push(`${path} responded with 500`);
+        response.once('data', (chunk: Buffer) => this.faults.push(this.#inspect(chunk)));
+      }
       response.on('error', () => resolve(''));
       if (abandons === 'response') return resolve('');
       let start: string | undefined;

@@ -30,7 +30,7 @@ const clearUploads = (directory: string): void => {
  * Starts a load process for a data directory. `exited` resolves when the process has exited and its
  * files are removed.
  *
- * @throws CodedError `storage_failed`
+ * @throws CodedError `storage_failed`, or `statement_too_expensive` if the process was ended
  */
 export const openLoad = async (
   directory: string,
@@ -40,6 +40,7 @@ export const openLoad = async (
     rights: rightsOf.load(directory),
     // It cannot lower the priority of a session of its own.
     inGroup: true,
+    lostCode: 'statement_too_expensive',
   });
   const exited = job.exited.then(() => clearUploads(directory));
   /** Kills the process if the call takes too long for this amount of data. */

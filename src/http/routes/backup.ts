@@ -26,6 +26,7 @@ export const backupRoutes: FastifyPluginAsyncTypebox = async (app) => {
         'replica_differs',
         'disk_full',
         'storage_failed',
+        'statement_too_expensive',
       ],
     },
     schema: {

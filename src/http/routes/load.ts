@@ -25,6 +25,7 @@ const fileLoadErrors = [
   'database_locked',
   'disk_full',
   'storage_failed',
+  'statement_too_expensive',
   'leadership_lost',
   'result_lost',
 ] as const satisfies readonly ErrorCode[];
@@ -43,7 +44,7 @@ export const loadRoutes: FastifyPluginAsyncTypebox = async (app) => {
       mutates: true,
       streamsBody: true,
       rawBody: fileBody,
-      errors: [...fileLoadErrors, 'statement_too_expensive'],
+      errors: fileLoadErrors,
     },
     schema: {
       summary: 'Replaces the database with a file, or runs SQL text on it.',

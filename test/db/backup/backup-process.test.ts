@@ -5,7 +5,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { openBackup } from '#backup/backup-process.ts';
+import { openLoad } from '#backup/load/load-process.ts';
 import { CodedError } from '#errors.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
+import { childOf } from '#test/e2e/support/process-tree.ts';
 import { hijack } from '#test/ipc/hijack.ts';
 import { execute, executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, writerWithEverything } from './support.ts';
@@ -153,4 +156,19 @@ test('IPC-02 no byte beyond the announced size of a backup is passed on', async 
     stopped,
   );
   await backup.exited;
+});
+
+test('MEM-01 a download or load whose process is ended is no fault of the server', async (t) => {
+  const directory = temporaryDirectory(t);
+  writerIn(t, directory);
+  const tooExpensive = { code: 'statement_too_expensive' };
+  const options = { format: 'file', vacuum: false, tables: [], compress: false } as const;
+  for (const [title, opening] of [
+    ['stockade-backup', () => openBackup({ directory, ...options })],
+    ['stockade-load', () => openLoad(directory)],
+  ] as const) {
+    const refused = assert.rejects(opening(), tooExpensive);
+    process.kill(await eventually('it runs', async () => childOf(process.pid, title)), 'SIGKILL');
+    await refused;
+  }
 });

@@ -96,6 +96,8 @@ export interface ApiServer {
    * every connection that has a certificate, as needed when the trusted authorities change.
    */
   sweepCertificates(all?: boolean): void;
+  /** See `ParsedRequests.isQuiet`. */
+  isQuiet(): boolean;
   queries(): readonly RunningQuery[];
   /** Cancels a request of this API server, unless it was already proposed or forwarded. */
   kill(id: string): KillResult;
@@ -149,6 +151,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       running.check();
       return connections.closeRevoked(reload);
     },
+    isQuiet: () => services.parsedRequests.isQuiet,
     sweepCertificates: (all = false) => certificates?.sweep(all),
     queries: () => running.list(),
     kill: (id) => {

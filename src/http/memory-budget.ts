@@ -21,6 +21,11 @@ export class MemoryBudget {
     this.#userBytesMax = bytesMax * userShare;
   }
 
+  /** What all users hold. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   /** Whether `user` may reserve `bytes` more, for a request that already has `heldBytes`. */
   fits(user: string, bytes: number, heldBytes = 0): boolean {
     const userBytes = this.#byUser.get(user) ?? 0;

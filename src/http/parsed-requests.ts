@@ -15,6 +15,9 @@ const comma = 0x2c;
  */
 const requestShareMax = 3 / 4;
 
+/** Requests of less than this do not make a garbage collection much longer. */
+const quietBytesMax = 8 * 1024 * 1024;
+
 /** Stands for a charge of nothing. */
 export const noCharge: Disposable = { [Symbol.dispose]: () => undefined };
 
@@ -26,6 +29,11 @@ export class ParsedRequests {
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
     this.#budget = new MemoryBudget(bytesMax);
+  }
+
+  /** Whether it is known that no large request is in progress. */
+  get isQuiet(): boolean {
+    return this.#bytesMax !== Infinity && this.#budget.bytes < quietBytesMax;
   }
 
   /** Like `charge`, for text that is not parsed yet. Each comma counts as a value. */

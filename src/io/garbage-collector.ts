@@ -63,6 +63,26 @@ export const setHeapGrowth = (percent: number): void => {
   setTimeout(() => setFlagsFromString(`--heap-growing-percent=${percent}`), startupMs).unref();
 };
 
+/** Only this flavor compacts the heap and releases its pages. */
+const shrinkHeap = (): void => collector()({ type: 'major', flavor: 'last-resort' });
+
+/** More than a busy process gains from small requests. */
+const excessBytesMin = 96 * 1024 * 1024;
+/** What is still in use would be collected in vain, so collections get this share of the time. */
+const shrinkTimeShare = 0.05;
+
+/** Returns a function that shrinks the heap, if the process is much larger than it is now. */
+export const createHeapShrinker = (): (() => void) => {
+  const baseBytes = process.memoryUsage.rss();
+  let nextMs = 0;
+  return () => {
+    const startMs = performance.now();
+    if (startMs < nextMs || process.memoryUsage.rss() < baseBytes + excessBytesMin) return;
+    shrinkHeap();
+    nextMs = startMs + (performance.now() - startMs) / shrinkTimeShare;
+  };
+};
+
 /** A process is idle if its event loop was busy for at most this share of an interval. */
 const idleUtilizationMax = 0.03;
 const idleIntervalMs = 20_000;
@@ -79,8 +99,7 @@ export const shrinkHeapWhenIdle = (): void => {
       performance.eventLoopUtilization(lastUtilization).utilization <= idleUtilizationMax;
     lastUtilization = performance.eventLoopUtilization();
     if (!isIdle || heapBytes() < shrunkBytes + growthBytesMin) return;
-    // Only this flavor compacts the heap and releases its pages.
-    collector()({ type: 'major', flavor: 'last-resort' });
+    shrinkHeap();
     shrunkBytes = heapBytes();
   }, idleIntervalMs).unref();
 };

@@ -7,6 +7,7 @@ import { messageOf } from '#errors.ts';
 import { isProcessAlive } from '#io/proc.ts';
 import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
+import type { RequestOptions } from '#test/e2e/support/request.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
 import { memoryMiBOf } from '../bench/process-tree.ts';
 import { type Action, perform } from './actions.ts';
@@ -131,10 +132,16 @@ compat: { plaintextPasswords: true }
   /** Loads a dump of the database, and then resets the attacker's tables. */
   async #reload(): Promise<void> {
     const cluster = this.#cluster;
-    const dump = await cluster.request(0, '/db/backup?fmt=sql');
+    // Right after an attack, the node may end these to stay within its budget.
+    const request = (path: string, options: RequestOptions = {}) =>
+      eventually(`there is memory for ${path}`, async () => {
+        const response = await cluster.request(0, path, options);
+        return response.status !== 422 && response;
+      });
+    const dump = await request('/db/backup?fmt=sql');
     assert.equal(dump.status, 200, `the dump failed: ${dump.text}`);
     const headers = { 'content-type': 'text/plain' };
-    const load = await cluster.request(0, '/db/load?replace', { body: dump.text, headers });
+    const load = await request('/db/load?replace', { body: dump.text, headers });
     await cluster.execute(0, schema);
     assert.ok(!load.text.includes('"error"'), `the dump does not load: ${load.text}`);
   }

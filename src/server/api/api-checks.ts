@@ -131,6 +131,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     replaceUsers: shapeOf(usersReply),
     reload: shapeOf(text),
     readerExceededBudget: ignored,
+    releaseMemory: ignored,
     chargeTemporaryFiles: ignored,
     ping: ignored,
     statistics: shapeOf(statisticsSchema),

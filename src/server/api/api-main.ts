@@ -15,7 +15,7 @@ import { invariant } from '#invariant.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
-import { collectYoung, setHeapGrowth, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
+import { collectYoung, createHeapShrinker, setHeapGrowth, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
 import { residentBytesOf } from '#io/proc.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
@@ -63,6 +63,7 @@ interface RunningApiServer {
   readonly readers: ReaderPool;
   readonly samples: () => readonly Sample[];
   readonly expiries: () => Expiries;
+  readonly releaseMemory: () => void;
   readonly reload: () => Promise<string>;
   readonly replaceUsers: (text: string) => UsersReply;
 }
@@ -183,6 +184,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
         })
       : cause;
   });
+  const shrinkHeap = createHeapShrinker();
   return {
     apiServer,
     backend,
@@ -197,6 +199,10 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
       tokens: auth.expiringTokens(),
       issuers: auth.unreachableIssuers(),
     }),
+    releaseMemory: () => {
+      // During a large request, a collection would stall all others.
+      if (apiServer.isQuiet()) shrinkHeap();
+    },
     reload: async () => {
       const certificate = await pollCertificate();
       const detail = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';
@@ -264,6 +270,8 @@ const service = {
 
   /** The node is killing this process, which may be a reader of another server. */
   readerExceededBudget: (pid: number) => running?.readers.endForBudget(pid),
+  /** The node's memory is short. */
+  releaseMemory: () => running?.releaseMemory(),
   chargeTemporaryFiles: (files: TemporaryFiles) => running?.readers.chargeTemporaryFiles(files),
 
   ping: () => undefined,

@@ -44,10 +44,15 @@ export function* withCounters(sql: Sql, counters: Counters, isAlone: boolean): S
     return joinStatements(replaced).text;
   }
   if (!dataVerbs.has(firstKeyword(sql)) && !tableFromQuery.test(text)) return text;
-  let result = '';
+  // Pieces are joined in each slice. A million of them would take 200 MB.
+  const slices: string[] = [];
+  const pieces: string[] = [];
   let copiedLength = 0;
   for (const token of tokensIn(text)) {
-    if (pace.isDue(itemsOfToken(token))) yield;
+    if (pace.isDue(itemsOfToken(token))) {
+      slices.push(pieces.splice(0).join(''));
+      yield;
+    }
     const name = keywordOf(text, token);
     const isRowid = name === 'LAST_INSERT_ROWID' && counters.rowid !== '0';
     const isTotal = name === 'TOTAL_CHANGES' && counters.total !== '0';
@@ -56,13 +61,13 @@ export function* withCounters(sql: Sql, counters: Counters, isAlone: boolean): S
     const close = open?.kind === 'open' ? tokenFrom(text, open.end) : undefined;
     if (close?.kind !== 'close') continue;
     const call = text.slice(token.start, close.end);
-    result += text.slice(copiedLength, token.start);
-    if (isRowid) result += `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`;
-    else if (isTotal) result += `(/*stream*/${call}+${counters.total})`;
-    else result += `iif(/*stream*/0,${call},${counters.changes})`;
+    pieces.push(text.slice(copiedLength, token.start));
+    if (isRowid) pieces.push(`iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`);
+    else if (isTotal) pieces.push(`(/*stream*/${call}+${counters.total})`);
+    else pieces.push(`iif(/*stream*/0,${call},${counters.changes})`);
     copiedLength = close.end;
   }
-  return result + text.slice(copiedLength);
+  return [...slices, ...pieces, text.slice(copiedLength)].join('');
 }
 
 /** SQLite names a column after its expression, which `withCounters` may have changed. */

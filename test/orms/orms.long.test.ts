@@ -29,7 +29,8 @@ const install = async (cwd: string): Promise<void> => {
 
 before(async () => {
   await Promise.all([install(clients), install(example)]);
-  cluster = await Cluster.startSteady();
+  // The budget that the manual names for small applications, for each of three nodes.
+  cluster = await Cluster.startSteady([`--memory-bytes=${3 * 512 * 2 ** 20}`]);
   const urls = cluster.file.nodes.map(({ url }) => url);
   const follower = ((await cluster.waitForLeader()).at + 1) % urls.length;
   env = {

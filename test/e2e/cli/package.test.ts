@@ -66,6 +66,10 @@ test('the npm package runs a cluster, a vector query, the console and a restore'
   );
   assert.equal(await sql(nearest), 'rowid\r\n2\r\n');
 
+  // A release is made on a machine that offers every protection.
+  const confined = isFullSize ? /"confinement":\{"mode":"on","missing":\[\]/ : /"mode":"on"/;
+  assert.match((await cluster.request(0, '/status')).text, confined);
+
   for (const file of ['', 'console.js', 'console.css', 'icon.svg']) {
     const { status, text } = await cluster.request(1, `/console/${file}`);
     assert.ok(status === 200 && text.length > 100, `/console/${file}: ${status}`);

@@ -15,7 +15,12 @@ import { invariant } from '#invariant.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
-import { collectYoung, createHeapShrinker, setHeapGrowth, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
+import {
+  collectYoung,
+  createHeapShrinker,
+  setHeapGrowth,
+  shrinkHeapWhenIdle,
+} from '#io/garbage-collector.ts';
 import { residentBytesOf } from '#io/proc.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';

@@ -306,7 +306,8 @@ const tryInGroups = async (
   for (let first = 0; first < entrances.length; first += groupSize) {
     let group = entrances.slice(first, first + groupSize);
     for (let failures = 0; group.length > 0; failures++) {
-      assert.ok(failures < attemptsMax, `inconclusive: ${group.map(({ way }) => way.name)}`);
+      const names = group.map(({ way }) => way.name).join();
+      assert.ok(failures < attemptsMax, `inconclusive: ${names}`);
       const done = await attempt(group, failures);
       group = group.filter(({ way, at }) => !done.some((one) => one.way === way && one.at === at));
     }

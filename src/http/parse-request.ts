@@ -44,13 +44,19 @@ const int64Min = -(2n ** 63n);
 const integerPattern = /^-?\d{1,19}$/;
 const blobPattern = /^\s*[xX]'((?:[0-9a-fA-F]{2})*)'\s*$/;
 
-/** Statements of a JSON body. `bytesMax` is `http.limits.bodyBytes`, which limits their number. */
+/**
+ * Statements of a JSON body.
+ *
+ * @param bytesMax `http.limits.bodyBytes`, which limits their number
+ * @param fittingValues the positional parameters for which there is memory
+ */
 export function* statementsFromJson(
   body: Buffer,
   bytesMax = bodyBytesMax,
+  fittingValues = Infinity,
 ): Sliced<Statements | BodyFault> {
   try {
-    return yield* parseStatements(body, bytesMax);
+    return yield* parseStatements(body, bytesMax, fittingValues);
   } catch (error) {
     if (error instanceof SyntaxError) return { fault: 'invalid JSON body' };
     if (error instanceof ParseError || error instanceof JsonLimitError)
@@ -84,7 +90,7 @@ const checkCount = (count: number, bytesMax: number): void => {
     fail(`more than ${countMax} statements; split the request, or raise http.limits.bodyBytes`);
 };
 
-function* parseStatements(body: Buffer, bytesMax: number): Sliced<Statements> {
+function* parseStatements(body: Buffer, bytesMax: number, fittingValues: number): Sliced<Statements> {
   const source = body.toString('utf8');
   // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
   if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);
@@ -111,6 +117,8 @@ function* parseStatements(body: Buffer, bytesMax: number): Sliced<Statements> {
     if (statement !== undefined) statements.push(statement);
     values += statement?.positional.length ?? 0;
     if (values > valuesMax) fail(`more than ${valuesMax} parameters in all; split the request`);
+    if (values > fittingValues)
+      fail(`more than ${fittingValues} parameters; split the request, or raise node.memoryBytes`);
     if (pace.isDue(itemsOf(element) + state.keys - keysBefore)) yield;
   }
   if (state.keys > 0 && state.keys !== (scannedKeys || countKeys(source)))

@@ -31,6 +31,11 @@ export class ParsedRequests {
     this.#budget = new MemoryBudget(bytesMax);
   }
 
+  /** The most values in one request. It is never charged in full, so this must bound it. */
+  get valuesMax(): number {
+    return Math.floor(this.#bytesMax / valueBytes);
+  }
+
   /** Whether it is known that no large request is in progress. */
   get isQuiet(): boolean {
     return this.#bytesMax !== Infinity && this.#budget.bytes < quietBytesMax;

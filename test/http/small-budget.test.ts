@@ -10,7 +10,7 @@ import { openServerPair } from './service/server-pair.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 const mib = 2 ** 20;
-const parsedBytesMax = mib;
+const parsedBytesMax = 1.25 * mib;
 /** 40 kB, with values that exceed the budget. */
 const values = Array.from({ length: 10_000 }, () => 1);
 const large = JSON.stringify([[`SELECT 7 IN (${values.map(() => '?').join()})`, ...values]]);
@@ -44,6 +44,12 @@ test("a user's second large request is refused, while small ones are served", as
   backend.viewOverrides = {};
   assert.match((await first).text, /\[\[0\]\]/);
   assert.match((await query(ada, large)).text, /\[\[0\]\]/);
+});
+
+test('MEM-01 a request with more parameters than fit is refused, with the setting', async (context) => {
+  const { send } = await openTestApiServer(context, { apiServer: { parsedBytesMax: mib } });
+  const { text } = await send('POST', '/db/query', { user: 'admin', body: large });
+  assert.match(text, /more than 8192 parameters; split the request, or raise node\.memoryBytes/);
 });
 
 test('the leader charges forwarded requests', async (context) => {

@@ -38,11 +38,11 @@ const emptyRequest: Statements = { texts: [], statements: [] };
 
 type Parsed = Statements | BodyFault;
 
-export const parseJsonBody = (request: FastifyRequest): Parsed | Promise<Parsed> =>
-  inSlices(
-    request.state.user,
-    statementsFromJson(bodyOf(request), request.server.services.bodies.bytesMax),
-  );
+export const parseJsonBody = (request: FastifyRequest): Parsed | Promise<Parsed> => {
+  const { bodies, parsedRequests } = request.server.services;
+  const parsing = statementsFromJson(bodyOf(request), bodies.bytesMax, parsedRequests.valuesMax);
+  return inSlices(request.state.user, parsing);
+};
 
 /** Parses a text/plain body as one SQL text, and any other body as JSON. */
 export const parseBody = (request: FastifyRequest): Parsed | Promise<Parsed> => {

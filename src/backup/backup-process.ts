@@ -65,7 +65,8 @@ const removeTemporary = (directory: string): void => {
 /**
  * Makes a backup in a child process.
  *
- * @throws CodedError `disk_full`, `storage_failed`, `bad_request`, or `statement_too_expensive` if the
+ * @throws CodedError `disk_full`, `storage_failed`, `bad_request`, or `statement_too_expensive` if
+ *   the
  *   process was ended; also during iteration
  */
 export const openBackup = async (request: Omit<BackupRequest, 'temporary'>): Promise<Backup> => {

@@ -90,7 +90,11 @@ const checkCount = (count: number, bytesMax: number): void => {
     fail(`more than ${countMax} statements; split the request, or raise http.limits.bodyBytes`);
 };
 
-function* parseStatements(body: Buffer, bytesMax: number, fittingValues: number): Sliced<Statements> {
+function* parseStatements(
+  body: Buffer,
+  bytesMax: number,
+  fittingValues: number,
+): Sliced<Statements> {
   const source = body.toString('utf8');
   // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
   if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);

@@ -66,8 +66,7 @@ const removeTemporary = (directory: string): void => {
  * Makes a backup in a child process.
  *
  * @throws CodedError `disk_full`, `storage_failed`, `bad_request`, or `statement_too_expensive` if
- *   the
- *   process was ended; also during iteration
+ *   the process was ended; also during iteration
  */
 export const openBackup = async (request: Omit<BackupRequest, 'temporary'>): Promise<Backup> => {
   const temporary = createTemporary(request.directory);

@@ -61,13 +61,15 @@ export const runWrk = (
 /** V8 has optimized the request path after about this many requests. */
 const warmUpRequests = 50_000;
 const warmUpSeconds = 2;
+/** On a slow machine, the first login and the start of a reader outlast a run. */
+const coldRunsMax = 5;
 
 /** Sends reads and writes to the leader and to a follower until their rates have settled. */
 export const warmUp = (cluster: BenchCluster): void => {
   for (const throughFollower of [false, true]) {
-    for (let sent = 0; sent < warmUpRequests; ) {
+    for (let sent = 0, run = 1; sent < warmUpRequests; run++) {
       const { rate } = runWrk(cluster, { ...warmUpWorkload, throughFollower }, warmUpSeconds);
-      assert.ok(rate > 0, 'no request of the warm-up succeeded');
+      assert.ok(rate > 0 || run <= coldRunsMax, 'no request of the warm-up succeeded');
       sent += rate * warmUpSeconds;
     }
   }

@@ -597,8 +597,10 @@ export class Sequencer {
     return (reply, lost) => {
       if (this.#state !== state) return;
       state.step = undefined;
-      if (lost !== undefined) this.rollBackHeld(lost);
-      step.respond(reply);
+      const deposed = this.#isLeaderIn(state.term) ? undefined : notLeader;
+      const reason = deposed ?? lost;
+      if (reason !== undefined) this.rollBackHeld(reason);
+      step.respond(deposed ?? reply);
     };
   }
 
@@ -607,14 +609,19 @@ export class Sequencer {
     state.tickMs = nowMs;
     if (state.step !== undefined) {
       state.runningMs += elapsedMs;
-      const { request } = state.step;
+      const { request, queuedMs } = state.step;
+      const stepMs = nowMs - Math.max(queuedMs, state.sinceMs);
+      if (!this.#isLeaderIn(state.term) && stepMs > deposedGraceMs) {
+        this.rollBackHeld(notLeader);
+        return;
+      }
       const reason =
         state.step === state.holder
           ? checkWallTime(state.runningMs, request.limit)
           : state.watchdog.check(this.#writer.usage(), state.runningMs, request.limit);
       if (reason === undefined) return;
       // The limit covers all steps: the one that happens to cross it may be a harmless one.
-      const isMainCost = nowMs - state.step.queuedMs > state.runningMs / 2;
+      const isMainCost = stepMs > state.runningMs / 2;
       if (isMainCost) this.#blockIfExpensive(request, reason);
       this.rollBackHeld(reason);
       return;
@@ -634,11 +641,12 @@ export class Sequencer {
     step?.respond(reason);
   }
 
-  /** A batch that is executing ends in `#onExecuted` or `#watchBatch`. */
+  /** A batch or step that is executing ends when the writer replies, or in `tick`. */
   #checkLeadership(): void {
     const state = this.#state;
     if (state.kind === 'replicating' && !this.#isLeaderIn(state.term)) this.#rollBack();
-    if (state.kind === 'holding' && !this.#isLeaderIn(state.term)) this.rollBackHeld(notLeader);
+    const isIdleHold = state.kind === 'holding' && state.step === undefined;
+    if (isIdleHold && !this.#isLeaderIn(state.term)) this.rollBackHeld(notLeader);
     if (this.#raft.softState.role === 'leader' || this.size === 0) return;
     for (const { respond } of this.#queue.remove(() => true)) respond(notLeader);
     this.#refuseBarriers(notLeader);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { noResults } from '#protocol/outcome.ts';
 import { logIndex } from '#raft/types.ts';
 import { Sequencer } from '#replication/sequencer.ts';
 import { bootstrapContents, createCluster } from '#test/raft/cluster.ts';
@@ -93,4 +94,67 @@ test('a write waits for one long migration, but times out during a second', () =
   run(50, 1);
   run(50, 1);
   assert.deepEqual(replies, ['first', 'third: timeout', 'second']);
+});
+
+/** A leader that is cut off and steps down while its writer begins a held transaction. */
+const deposeDuringStep = () => {
+  const cluster = createCluster();
+  const { raft } = cluster.add('a', bootstrapContents(['a', 'b'])).node;
+  cluster.add('b', bootstrapContents(['a', 'b']));
+  cluster.elect('a');
+  const events: string[] = [];
+  let nowMs = 0;
+  let finishStep: () => void = assert.fail;
+  const sequencer = new Sequencer({
+    raft,
+    writer: {
+      begin: (_, done) => {
+        finishStep = () => done({ kind: 'outcome', index: 0, outcome: noResults });
+      },
+      rollback: () => events.push('rollback'),
+      kill: () => events.push('kill'),
+      usage: () => assert.fail(),
+      applyThrough: () => assert.fail(),
+      execute: () => assert.fail(),
+      commit: () => assert.fail(),
+      run: () => assert.fail(),
+      finish: () => assert.fail(),
+    },
+    clock: { monotonicMs: () => nowMs },
+    wake: () => undefined,
+    fingerprint: () => '',
+    residentBytesMax: 1,
+    blockMsMax: 5000,
+  });
+  sequencer.writerReady({ index: raft.lastIndex, term: raft.softState.term });
+  const limit = { ms: 60_000, name: 'limit' };
+  sequencer.hold(
+    { user: 'app', requestId: '', command: Buffer.of(1), render: 1, limit, deadlineMs: 30_000 },
+    (reply) => events.push(reply.kind === 'refused' ? reply.code : reply.kind),
+    ({ code }) => events.push(`lost: ${code}`),
+  );
+  // The time in the queue does not count against the step.
+  nowMs += 1000;
+  sequencer.advance();
+  cluster.isolate('a');
+  while (raft.softState.role === 'leader') cluster.tick('a');
+  sequencer.advance();
+  const advanceClock = (ms: number): void => {
+    nowMs += ms;
+    sequencer.tick();
+  };
+  return { events, advanceClock, finishStep };
+};
+
+test('a deposed leader keeps its writer if the step of a transaction ends promptly', () => {
+  const { events, advanceClock, finishStep } = deposeDuringStep();
+  advanceClock(50);
+  finishStep();
+  assert.deepEqual(events, ['rollback', 'lost: not_leader', 'not_leader']);
+});
+
+test('a deposed leader kills a step that goes on', () => {
+  const { events, advanceClock } = deposeDuringStep();
+  advanceClock(200);
+  assert.deepEqual(events, ['kill', 'lost: not_leader', 'not_leader']);
 });

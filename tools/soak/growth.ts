@@ -59,7 +59,9 @@ export const findLeaks = (all: readonly Series[]): readonly string[] =>
   all.flatMap((series) => {
     const name = `${series.owner}: ${series.resource}`;
     const growth = growthOf(series);
-    if (growth === undefined) return `${name} was not observed for long enough`;
+    if (growth === undefined) {
+      return `${name} was not observed for long enough, only from minute ${series.samples[0]?.[0]}`;
+    }
     return growth > growthMax[series.resource]
       ? `${name} grows by ${growth.toFixed(2)} a minute`
       : [];

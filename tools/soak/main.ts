@@ -26,7 +26,10 @@ const diskBytes = 900 * 1024 * 1024;
 /** The progress required between two faults. */
 const writesBetween = 5;
 const sampleIntervalMs = 15_000;
-/** From then on no fault ends a process of the first node, so that a leak can show. */
+/**
+ * From then on no fault ends a process of the first node, so that a leak can show. The node itself
+ * ends its writer if it loses leadership during a slow write, as on an overloaded machine.
+ */
 const sparedFromMinute = 4;
 const flatMinutesMin = sparedFromMinute + warmUpMinutes + observedMinutesMin + 1;
 /** Further findings would most likely be repetitions. */

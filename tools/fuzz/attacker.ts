@@ -48,10 +48,7 @@ export class Attacker {
     const target = { host: '127.0.0.1', port, path, method: 'POST', agent: this.#agent, headers };
     const outgoing = request(target, (response) => {
       this.lastOutcome = String(response.statusCode);
-      if (response.statusCode === 500) {
-        this.faults.push(`${path} responded with 500`);
-        response.once('data', (chunk: Buffer) => this.faults.push(this.#inspect(chunk)));
-      }
+      if (response.statusCode === 500) this.faults.push(`${path} responded with 500`);
       response.on('error', () => resolve(''));
       if (abandons === 'response') return resolve('');
       let start: string | undefined;
@@ -59,7 +56,10 @@ export class Attacker {
         const excerpt = this.#inspect(chunk);
         start ??= excerpt;
       });
-      response.on('close', () => resolve(start ?? ''));
+      response.on('close', () => {
+        if (response.statusCode === 500 && start !== undefined) this.faults.push(start);
+        resolve(start ?? '');
+      });
     });
     outgoing.on('error', () => resolve(''));
     if (abandons === 'body') outgoing.write(bytes, () => resolve(''));

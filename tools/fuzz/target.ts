@@ -136,7 +136,8 @@ compat: { plaintextPasswords: true }
     const request = (path: string, options: RequestOptions = {}) =>
       eventually(`there is memory for ${path}`, async () => {
         const response = await cluster.request(0, path, options);
-        return response.status !== 422 && response;
+        const wasEnded = response.status === 422 && response.text.includes('node.memoryBytes');
+        return !wasEnded && response;
       });
     const dump = await request('/db/backup?fmt=sql');
     assert.equal(dump.status, 200, `the dump failed: ${dump.text}`);

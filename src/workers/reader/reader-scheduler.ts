@@ -235,14 +235,12 @@ export const isBusy = ({ inFlight }: PooledReader): boolean => inFlight.length >
 
 const isIdle = (reader: PooledReader): boolean => reader.ready && !isBusy(reader);
 
-const isStuck = (reader: PooledReader, now: number): boolean =>
-  isBusy(reader) && now - reader.headSinceMs > slowMs;
+const isStuck = (reader: PooledReader, now: number, ms = slowMs): boolean =>
+  isBusy(reader) && now - reader.headSinceMs > ms;
 
 /** Whether each of the readers holds snapshots, or has been running its job for `ms`. */
 const areBlocked = (readers: readonly PooledReader[], now: number, ms: number): boolean =>
-  readers.every(
-    (reader) => reader.holdsSnapshots || (isBusy(reader) && now - reader.headSinceMs > ms),
-  );
+  readers.every((reader) => reader.holdsSnapshots || isStuck(reader, now, ms));
 
 const canAcceptJob = (reader: PooledReader, now: number): boolean =>
   reader.ready &&

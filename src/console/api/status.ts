@@ -5,7 +5,11 @@ export interface Status {
     readonly node_id: string;
     readonly leader: { readonly node_id: string };
     readonly raft: { readonly term: number; readonly commit_index: number };
-    readonly sqlite3: { readonly version: string; readonly size?: number };
+    readonly sqlite3: {
+      readonly version: string;
+      readonly size?: number;
+      readonly wal_size?: number;
+    };
   };
   readonly disk: { readonly free_bytes: number };
   readonly certificates?: readonly { name: string; not_after: string; state: string }[];

@@ -147,8 +147,8 @@ const Summary = (props: {
         ['Committed entries', formatCount(raft.commit_index), `SQLite ${sqlite3.version}`],
         [
           'Database',
-          formatBytes(sqlite3.size ?? 0),
-          `${formatBytes(status.disk.free_bytes)} free on disk`,
+          formatBytes((sqlite3.size ?? 0) + (sqlite3.wal_size ?? 0)),
+          `With its WAL; ${formatBytes(status.disk.free_bytes)} free on disk`,
         ],
       ]}
     />

@@ -26,7 +26,13 @@ const optionsOf = (labels: readonly string[]): UPlot.Options => ({
   cursor: { show: false },
   legend: { show: false },
   scales: {
-    x: { range: (_, min, max) => [Math.min(min, max - spanSecondsMin), max] },
+    x: {
+      // Both are null until there is a sample.
+      range: (_, min, max) => {
+        const end = max ?? Date.now() / 1000;
+        return [Math.min(min ?? end, end - spanSecondsMin), end];
+      },
+    },
     y: { range: (_, _min, max) => [0, Math.max(4, (max ?? 0) * 1.15)] },
   },
   axes: [

@@ -26,6 +26,8 @@ export interface ApiRequest {
   readonly type?: string;
   /** The idle timeout; 0 disables it. */
   readonly timeoutMs?: number;
+  /** Closes the connection, which fails the request. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The default idle timeout. */
@@ -58,12 +60,14 @@ export class ApiClient {
    *
    * @throws CodedError `unreachable`, `certificate_invalid`
    */
-  open({ method, path, body, type, timeoutMs = idleTimeoutMs }: ApiRequest): Promise<ApiResponse> {
+  open(request: ApiRequest): Promise<ApiResponse> {
+    const { method, path, body, type, timeoutMs = idleTimeoutMs, signal } = request;
     const { url, authorization } = this.connection;
     const options: RequestOptions = {
       method: method ?? (body === undefined ? 'GET' : 'POST'),
       agent: this.#agent,
       timeout: timeoutMs,
+      signal,
       headers: {
         ...(authorization === undefined ? {} : { authorization }),
         ...(body === undefined ? {} : { 'content-type': type ?? 'application/json' }),

@@ -104,13 +104,19 @@ const readNodeDirectory = (root: string): ServerDefaults => {
       },
     );
   }
+  const url = `https://${advertise}`;
   const hasAdmin = exists(directory.adminPassword);
-  return {
-    url: `https://${advertise}`,
-    ca: join(directory.certs, 'client-ca.crt'),
-    user: hasAdmin ? 'admin' : '',
-    passwordFile: hasAdmin ? directory.adminPassword : '',
-  };
+  const { user, passwordFile } = hasAdmin
+    ? { user: 'admin', passwordFile: directory.adminPassword }
+    : localClusterAdmin(join(root, '..', 'cluster.json'), url);
+  return { url, ca: join(directory.certs, 'client-ca.crt'), user, passwordFile };
+};
+
+/** The nodes of `up` share an administrator. For any other node, both fields are empty. */
+const localClusterAdmin = (path: string, url: string): ClusterFile['admin'] => {
+  const file = exists(path) ? readJson(path) : undefined;
+  const isMember = isClusterFile(file) && file.nodes.some((node) => node.url === url);
+  return isMember ? file.admin : { user: '', passwordFile: '' };
 };
 
 const isUrl = (target: string): boolean => /^https?:\/\//.test(target);

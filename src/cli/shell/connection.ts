@@ -17,6 +17,8 @@ export interface RunOptions {
   readonly level: Level;
   /** Values as they are stored, and not as booleans or RFC 3339 times. */
   readonly rawValues: boolean;
+  /** Stops waiting for the result. The server then ends a read, but not a write. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** Runs one statement at a time. Wait for a result before the next call. */

@@ -3,6 +3,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { CodedError } from '#errors.ts';
+import { classify } from '#sql/statement-class.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 const lineFeed = 0x0a;
@@ -45,6 +46,12 @@ export const disablesForeignKeys = (statement: string): boolean =>
 /** Whether later statements depend on this one for rollback. */
 export const beginsTransaction = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement);
+
+/** Whether it cannot change anything. */
+export const isRead = (statement: string): boolean => {
+  const { access, verb } = classify(statement, tokensOf(statement));
+  return access === 'read' && verb !== 'VACUUM';
+};
 
 /** Whether it creates a TEMP object, which ends with its request or transaction. */
 export const createsTemporary = (statement: string): boolean =>

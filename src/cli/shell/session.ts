@@ -16,6 +16,7 @@ import {
   beginsTransaction,
   createsTemporary,
   disablesForeignKeys,
+  isRead,
   temporaryNameOf,
   usesPreviousStatement,
 } from './script.ts';
@@ -57,11 +58,12 @@ export interface SessionOptions {
 /** Matches the server's limit on statement length. */
 const pendingCharactersMax = 1024 * 1024;
 
-/** Why execution is suspended: `.bail`, or the failure of a statement that later ones depend on. */
-type SuspendReason = 'error' | 'prerequisite';
+/** Why execution is suspended: `.bail`, Ctrl-C, or a failed statement that later ones depend on. */
+type SuspendReason = 'error' | 'interrupt' | 'prerequisite';
 
 const suspendMessages: Readonly<Record<SuspendReason, string>> = {
   error: 'nothing more is run after that error\n  With .bail off a script continues, as in sqlite3',
+  interrupt: 'nothing more is run after Ctrl-C',
   prerequisite:
     'this may depend on the failed statement, so nothing more is run (at a terminal: until Ctrl-C)\n  A user with the permission load can run the script with: .restore FILE',
 };
@@ -90,6 +92,8 @@ export class Session {
   #suspendReason: SuspendReason | undefined;
   /** How often Ctrl-C was pressed. A long command stops when this changes. */
   interrupts = 0;
+  /** Cancels the running statement, if that is a read outside a transaction. */
+  #runningRead: AbortController | undefined;
 
   constructor(options: SessionOptions) {
     this.#options = options;
@@ -116,6 +120,14 @@ export class Session {
     this.#suspendReason = undefined;
     this.hasStopped = false;
     this.#pending = '';
+  }
+
+  /** Skips further input until `reset`. False if the running command could not be cancelled. */
+  interrupt(): boolean {
+    this.interrupts += 1;
+    this.#suspendReason = 'interrupt';
+    this.#runningRead?.abort();
+    return this.#runningRead !== undefined;
   }
 
   /** Called when all interactive input has been processed, so the user has seen any errors. */
@@ -208,12 +220,26 @@ export class Session {
   async #runStatement(statement: string): Promise<void> {
     const startMs = this.#options.nowMs();
     const before = this.connection.transaction;
-    await this.#printResult(await this.run(statement));
+    const isCancellable = this.#options.isInteractive && before === 'none' && isRead(statement);
+    await this.#printResult(await (isCancellable ? this.#read(statement) : this.run(statement)));
     const { transaction, limits } = this.connection;
     if (this.#options.isInteractive && before === 'none' && transaction === 'open')
       this.printMessage(describeLimits(limits));
     if (this.state.timer) {
       this.printMessage(`${((this.#options.nowMs() - startMs) / 1000).toFixed(3)} s\n`);
+    }
+  }
+
+  async #read(statement: string): Promise<StatementResult> {
+    this.#runningRead = new AbortController();
+    const { signal } = this.#runningRead;
+    try {
+      return await this.connection.run(statement, { ...this.#runOptions, signal });
+    } catch (error) {
+      if (signal.aborted) return { kind: 'failed', message: 'interrupted' };
+      throw error;
+    } finally {
+      this.#runningRead = undefined;
     }
   }
 

@@ -18,16 +18,20 @@ export class SingleStatements implements Connection {
     this.#path = path;
   }
 
-  run(statement: string, { level, rawValues }: RunOptions): Promise<StatementResult> {
-    return this.#send(`level=${level}${rawValues ? '&raw_values' : ''}`, statement);
+  run(statement: string, { level, rawValues, signal }: RunOptions): Promise<StatementResult> {
+    return this.#send(`level=${level}${rawValues ? '&raw_values' : ''}`, statement, signal);
   }
 
   writeAtomically(statement: string, values: readonly string[]): Promise<StatementResult> {
     return this.#send('transaction', [statement, ...values]);
   }
 
-  async #send(query: string, statement: string | readonly string[]): Promise<StatementResult> {
-    const request = { path: `${this.#path}?${query}`, body: JSON.stringify([statement]) };
+  async #send(
+    query: string,
+    statement: string | readonly string[],
+    signal?: AbortSignal,
+  ): Promise<StatementResult> {
+    const request = { path: `${this.#path}?${query}`, body: JSON.stringify([statement]), signal };
     return parseResults(await this.#client.request(request))[0] ?? { kind: 'nothing' };
   }
 }

@@ -160,7 +160,7 @@ export class StreamConnection implements Connection {
   /** @param expected the state after the request, if it succeeds */
   async #send(
     request: object,
-    { level, rawValues } = plainOptions,
+    { level, rawValues, signal } = plainOptions,
     expected = this.transaction,
   ): Promise<StatementResult> {
     const isTransactional = this.transaction === 'open' || expected === 'open';
@@ -168,7 +168,7 @@ export class StreamConnection implements Connection {
     const body = JSON.stringify({ baton, requests: [request] });
     let response: PipelineResponse;
     try {
-      response = await this.#post({ path: `${path}?level=${level}`, body });
+      response = await this.#post({ path: `${path}?level=${level}`, body, signal });
     } catch (error) {
       if (!isTransactional || !(error instanceof CodedError)) throw error;
       await this.#abandon();

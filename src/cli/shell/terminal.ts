@@ -3,6 +3,7 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline/promises';
+import { exitCodes } from '#command-line/exit-code.ts';
 import { readTextFile, writePrivateText } from '#io/file-streams.ts';
 import { levels, type TransactionState } from './connection.ts';
 import { dotCommands } from './dot-commands.ts';
@@ -18,7 +19,10 @@ const prompts: Readonly<Record<TransactionState, string>> = {
 };
 const continuationPrompt = '     ...> ';
 
-/** Runs until Ctrl-D or `.exit`. Ctrl-C discards the current input. */
+const stillRunningMessage =
+  'Still running. A write takes effect unless `stockade kill` stops it. Ctrl-C again exits the shell.\n';
+
+/** Runs until Ctrl-D or `.exit`. Ctrl-C discards the current input, and cancels a read. */
 export const runTerminal = async (
   session: Session,
   historyFile: string,
@@ -44,9 +48,10 @@ export const runTerminal = async (
     );
     terminal.prompt();
   };
-  await new Promise<void>((resolve) => {
+  const ending = await new Promise<'finished' | 'abandoned'>((resolve) => {
     let work: Promise<void> = Promise.resolve();
     let [queuedLines, isClosed] = [0, false];
+    let activity: 'prompting' | 'running' | 'interrupted' = 'prompting';
     terminal.on('line', (line) => {
       const interruptsBefore = session.interrupts;
       queuedLines += 1;
@@ -54,7 +59,10 @@ export const runTerminal = async (
       work = work.then(async () => {
         queuedLines -= 1;
         if (session.exited || session.interrupts > interruptsBefore) return;
+        activity = 'running';
         await session.addLine(line);
+        activity = 'prompting';
+        if (session.interrupts > interruptsBefore) session.reset();
         // The last pasted line may still be waiting for Enter.
         if (queuedLines === 0 && terminal.line === '') session.onInputDrained();
         if (session.exited) terminal.close();
@@ -62,18 +70,31 @@ export const runTerminal = async (
       });
     });
     terminal.on('SIGINT', () => {
-      session.interrupts += 1;
-      session.reset();
+      // readline keeps the typed line, so go to its end and delete it.
+      if (terminal.line !== '')
+        for (const name of ['e', 'u']) terminal.write(null, { ctrl: true, name });
       process.stdout.write('\n');
-      showPrompt();
+      const isCancelled = session.interrupt();
+      if (activity === 'prompting') {
+        session.reset();
+        showPrompt();
+      } else if (activity === 'interrupted') {
+        resolve('abandoned');
+        terminal.close();
+      } else if (!isCancelled) {
+        activity = 'interrupted';
+        session.printMessage(stillRunningMessage);
+      }
     });
     terminal.on('close', () => {
       isClosed = true;
-      void work.then(resolve);
+      void work.then(() => resolve('finished'));
     });
     showPrompt();
   });
   if (history.length > 0) await saveHistory(historyFile, history);
+  // The server rolls back an open transaction when it reaches a limit.
+  if (ending === 'abandoned') process.exit(exitCodes.failed);
   if (!session.exited) process.stdout.write('\n');
 };
 

@@ -1,11 +1,12 @@
 // The shell and the backup commands against a real node, from scripts and from a pseudo-terminal.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { after, before, test } from 'node:test';
+import { after, before, type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
@@ -16,7 +17,8 @@ let directory: string;
 
 before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'stockade-shell-'));
-  cluster = await Cluster.start(1);
+  // A write that is to be interrupted must outlast a slow machine.
+  cluster = await Cluster.startWith('db:\n  writeTimeoutMs: 600000\n', [], 1);
   await cluster.execute(0, [
     'CREATE TABLE greeting(id INTEGER PRIMARY KEY, text TEXT)',
     "INSERT INTO greeting(text) VALUES('hello'),('it''s me')",
@@ -348,38 +350,40 @@ test('restore and .restore both report an incomplete SQL load', async () => {
 
 const scriptProgram = '/usr/bin/script';
 
+const openTerminal = (t: TestContext) => {
+  const command = [process.execPath, stockadeProgram, 'shell', '--server', cluster.directory];
+  const env = { ...process.env, HOME: directory, TERM: 'xterm' };
+  const terminal = spawn(scriptProgram, ['-qfec', command.join(' '), '/dev/null'], { env });
+  t.after(() => terminal.kill('SIGKILL'));
+  let output = '';
+  terminal.stdout.on('data', (chunk: Buffer) => {
+    output += chunk.toString();
+  });
+  const waitForOutput = (pattern: RegExp): Promise<boolean> =>
+    eventually('the shell prints', () => Promise.resolve(pattern.test(output))).catch(() =>
+      assert.fail(`the shell did not print ${pattern} in ${JSON.stringify(output)}`),
+    );
+  const clearOutput = (): void => {
+    output = '';
+  };
+  return { terminal, waitForOutput, clearOutput, output: () => output };
+};
+
 test(
   'at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-D',
   requires(scriptProgram),
   async (t) => {
-    const command = [
-      process.execPath,
-      stockadeProgram,
-      'shell',
-      '--server',
-      cluster.directory,
-    ].join(' ');
-    const home = join(directory, 'home');
-    const env = { ...process.env, HOME: directory, TERM: 'xterm' };
-    const terminal = spawn(scriptProgram, ['-qfec', command, '/dev/null'], { env });
-    t.after(() => terminal.kill('SIGKILL'));
-    let output = '';
-    terminal.stdout.on('data', (chunk: Buffer) => {
-      output += chunk.toString();
-    });
-    const waitForOutput = (pattern: RegExp): Promise<boolean> =>
-      eventually('the shell prints', () => Promise.resolve(pattern.test(output))).catch(() =>
-        assert.fail(`the shell did not print ${pattern} in ${JSON.stringify(output)}`),
-      );
+    const { terminal, waitForOutput, clearOutput, output } = openTerminal(t);
     await waitForOutput(/stockade> /);
     terminal.stdin.write('SELECT count(*) FROM gree\t');
     await waitForOutput(/FROM greeting/);
     terminal.stdin.write('\n');
     await waitForOutput(/ {5}\.\.\.> /);
-    output = '';
+    clearOutput();
     terminal.stdin.write('\x03');
     await waitForOutput(/stockade> /);
-    output = '';
+    clearOutput();
+    terminal.stdin.write('a line without Enter\x03');
     terminal.stdin.write("SELECT 'two ' ||\n");
     await waitForOutput(/\.\.\.> /);
     terminal.stdin.write("'lines' AS v;\n");
@@ -389,7 +393,7 @@ test(
     terminal.stdin.write("INSERT OR ROLLBACK INTO greeting VALUES (1, 'again');\n");
     await waitForOutput(/until ROLLBACK[\s\S]*stockade!> /);
     // Ctrl-C does not replace ROLLBACK.
-    output = '';
+    clearOutput();
     terminal.stdin.write('\x03');
     await waitForOutput(/stockade!> /);
     terminal.stdin.write('ROLLBACK;\n');
@@ -397,17 +401,65 @@ test(
     // Pasted input stops at its error. Later input runs, even if Ctrl-D follows immediately.
     terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
     await waitForOutput(/nothing more is run[\s\S]*stockade> /);
-    output = '';
+    clearOutput();
     const exited = new Promise<number | null>((resolve) => terminal.once('close', resolve));
     terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
     assert.equal(await exited, 0);
-    assert.match(output, /1 row changed/);
+    assert.match(output(), /1 row changed/);
     const history = join(directory, '.stockade_history');
     assert.equal(statSync(history).mode & 0o777, 0o600);
     assert.match(readFileSync(history, 'utf8'), /VALUES\('typed'\);\n$/);
-    assert.ok(!existsSync(home));
+    assert.ok(!existsSync(join(directory, 'home')));
   },
 );
+
+test(
+  'Ctrl-C cancels a read, waits for a write, and skips what follows either',
+  requires(scriptProgram),
+  async (t) => {
+    const { terminal, waitForOutput, clearOutput, output } = openTerminal(t);
+    const endless = 'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x FROM c)';
+    const running = async (): Promise<readonly { id: string; state: string }[]> =>
+      JSON.parse((await cluster.request(0, '/queries')).text).queries;
+    /** Returns the id of the request. */
+    const interrupt = async (statement: string, state: string): Promise<string> => {
+      terminal.stdin.write(`${endless} ${statement}; DROP TABLE greeting;\n`);
+      const { id } = await eventually('the statement runs', async () =>
+        (await running()).find((query) => query.state === state),
+      );
+      clearOutput();
+      terminal.stdin.write('\x03');
+      return id;
+    };
+    const kill = (id: string) => cluster.request(0, `/queries/${id}`, { method: 'DELETE' });
+    await waitForOutput(/stockade> /);
+    await interrupt('SELECT count(*) FROM c', 'reading');
+    await waitForOutput(
+      /Error: interrupted[\s\S]*nothing more is run after Ctrl-C[\s\S]*stockade> /,
+    );
+    await eventually('the read ends', async () => (await running()).length === 0);
+
+    const write = await interrupt('DELETE FROM greeting WHERE 0 IN c', 'executing');
+    await waitForOutput(/Still running/);
+    assert.doesNotMatch(output(), /stockade> /);
+    await kill(write);
+    await waitForOutput(/nothing more is run after Ctrl-C[\s\S]*stockade> /);
+
+    const abandoned = await interrupt('DELETE FROM greeting WHERE 2 IN c', 'executing');
+    await waitForOutput(/Still running/);
+    const exited = once(terminal, 'close');
+    terminal.stdin.write('\x03');
+    assert.deepEqual(await exited, [1, null]);
+    await kill(abandoned);
+    assert.deepEqual(await cluster.query(0, 'SELECT text FROM greeting WHERE id = 1'), [['hello']]);
+  },
+);
+
+test('the directory of a node of a local cluster needs no credentials', async () => {
+  const server = join(cluster.directory, 'n1');
+  const { stdout, stderr } = await stockade(['shell', '--server', server, 'SELECT 6 * 7']);
+  assert.match(stdout, /42/, stderr);
+});
 
 // This test must be last, because it replaces the database.
 test('a dump with a very long row adds to the database, or replaces it with --replace', async () => {

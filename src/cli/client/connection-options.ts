@@ -114,9 +114,13 @@ const readNodeDirectory = (root: string): ServerDefaults => {
 
 /** The nodes of `up` share an administrator. For any other node, both fields are empty. */
 const localClusterAdmin = (path: string, url: string): ClusterFile['admin'] => {
-  const file = exists(path) ? readJson(path) : undefined;
-  const isMember = isClusterFile(file) && file.nodes.some((node) => node.url === url);
-  return isMember ? file.admin : { user: '', passwordFile: '' };
+  try {
+    const file = readJson(path);
+    if (isClusterFile(file) && file.nodes.some((node) => node.url === url)) return file.admin;
+  } catch {
+    // It is missing, or belongs to another program.
+  }
+  return { user: '', passwordFile: '' };
 };
 
 const isUrl = (target: string): boolean => /^https?:\/\//.test(target);
@@ -165,7 +169,8 @@ const buildAuthorization = async (
   if (options.tokenFile !== undefined) {
     return `Bearer ${await readSecretFile(resolve(options.tokenFile))}`;
   }
-  const user = options.user ?? defaults.user;
+  // A password would take the place of the certificate's user.
+  const user = options.user ?? (options.certificate === undefined ? defaults.user : '');
   if (user === '') return undefined;
   // Never send the administrator's password for another user.
   const defaultFile = user === defaults.user ? defaults.passwordFile : '';

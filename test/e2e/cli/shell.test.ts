@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
+import { resolveConnection } from '#cli/client/connection-options.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { stockadeProgram } from '#test/programs.ts';
@@ -459,6 +460,15 @@ test('the directory of a node of a local cluster needs no credentials', async ()
   const server = join(cluster.directory, 'n1');
   const { stdout, stderr } = await stockade(['shell', '--server', server, 'SELECT 6 * 7']);
   assert.match(stdout, /42/, stderr);
+});
+
+test("a client certificate is not accompanied by the administrator's password", async () => {
+  const file = join(directory, 'credential');
+  writeFileSync(file, 'PEM', { mode: 0o600 });
+  const server = cluster.directory;
+  assert.ok((await resolveConnection({ server })).authorization);
+  const connection = await resolveConnection({ server, certificate: file, key: file });
+  assert.equal(connection.authorization, undefined);
 });
 
 // This test must be last, because it replaces the database.

@@ -15,6 +15,7 @@ import { codeOf, findUndocumented } from './documented.ts';
 import {
   jsonOf,
   openTestApiServer,
+  rollBackBegun,
   type SendOptions,
   type TestApiServer,
   type TestResponse,
@@ -132,7 +133,7 @@ const unknownTransactionId = `a-${'0'.repeat(32)}`;
 /** Fills in a path with an open transaction or an existing file. */
 const pathFor = async ({ send }: TestApiServer, { path }: RouteInfo): Promise<string> => {
   if (path.startsWith('/console/:')) return '/console/console.js';
-  if (!path.startsWith('/db/transaction/')) return path;
+  if (!path.startsWith('/db/transaction/:id')) return path;
   const open = jsonOf(await send('POST', '/db/transaction', { user }));
   return path.replace(':id', (open as { readonly id: string }).id);
 };
@@ -163,8 +164,11 @@ test('every documented plugin error occurs on every route', async (context) => {
 });
 
 test('every documented route error occurs', async (context) => {
-  const refusing = await openServer(context);
+  const usual = await openServer(context);
+  // A load retries transient errors for a minute, whatever its timeout.
+  const hurried = await openServer(context, { nowMs: () => performance.now() * 50 });
   for (const { route, method } of operations) {
+    const refusing = route.path === '/db/load' ? hurried : usual;
     for (const code of route.errors ?? []) {
       // A file load would retry transient errors for a long time.
       if (route.path === '/boot' && code !== 'no_leader' && code !== 'not_leader') continue;
@@ -190,10 +194,13 @@ test('exactly the documented successes and redirects occur', async (context) => 
     const { responses, parameters } = route;
     const produced = new Set<number>();
     const recordStatus = async (from: TestApiServer, path: string, headers = {}): Promise<void> => {
-      produced.add((await from.send(method, path, { ...options, headers })).status);
+      const response = await from.send(method, path, { ...options, headers });
+      produced.add(response.status);
+      await rollBackBegun(from, path, response, { user });
     };
     const path = await pathFor(apiServer, route);
     await recordStatus(apiServer, `${path}${query}`);
+    if (route.path === '/db/transaction/:id') await apiServer.send('DELETE', path, { user });
     if (parameters.includes('redirect')) await recordStatus(follower, `${path}${query}&redirect`);
     if (responses[204] !== undefined) await recordStatus(apiServer, route.path);
     if (responses[304] !== undefined) await recordStatus(apiServer, path, { 'If-None-Match': '*' });

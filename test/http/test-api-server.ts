@@ -264,6 +264,18 @@ const send = (
 /** The JSON of a response. */
 export const jsonOf = (response: TestResponse): unknown => JSON.parse(response.text);
 
+/** Rolls back the transaction that a response began, if any. The next would wait for its end. */
+export const rollBackBegun = async (
+  { send }: TestApiServer,
+  path: string,
+  response: TestResponse,
+  { body: _body, ...credentials }: SendOptions,
+): Promise<void> => {
+  if (!/^\/db\/transaction(?:\?|$)/.test(path) || response.status !== 200) return;
+  const { id } = jsonOf(response) as { readonly id: string };
+  await send('DELETE', `/db/transaction/${id}`, credentials);
+};
+
 /** Records the commands that an API server proposes. */
 export const recordProposals = (backend: LocalBackend): Command[] => {
   const commands: Command[] = [];

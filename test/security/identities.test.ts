@@ -9,6 +9,7 @@ import { cryptoRandom } from '#io/random.ts';
 import { type RouteInfo, routes } from '#test/http/route-list.ts';
 import {
   openTestApiServer,
+  rollBackBegun,
   type SendOptions,
   type TestApiServer,
   testAuthority,
@@ -90,10 +91,11 @@ const bodyFor = (route: RouteInfo, method: string): SendOptions =>
 
 /** Tries every combination and returns the mismatches. */
 const findMismatches = async (
-  { send, backend }: TestApiServer,
+  apiServer: TestApiServer,
   permissions: readonly Permission[],
   { kind, credentialsFor, isValid }: Identity,
 ): Promise<readonly string[]> => {
+  const { send, backend } = apiServer;
   const member = { name: 'n1', apiUrl: '', peerAddress: '', version: '', error: '', seconds: 0 };
   backend.cluster = [{ ...member, voter: true, reachable: true, leader: true }];
   const mismatches: string[] = [];
@@ -105,6 +107,7 @@ const findMismatches = async (
           ...bodyFor(route, method),
           ...credentials,
         });
+        await rollBackBegun(apiServer, route.path, response, credentials);
         const isAllowed = route.permissions.every(
           (needed) => needed === permission || permission === 'all',
         );

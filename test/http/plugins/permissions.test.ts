@@ -6,6 +6,7 @@ import { methodsByPath, type RouteInfo, routes } from '#test/http/route-list.ts'
 import {
   jsonOf,
   openTestApiServer,
+  rollBackBegun,
   type SendOptions,
   testUsers,
 } from '#test/http/test-api-server.ts';
@@ -76,7 +77,8 @@ test('the permission list covers exactly the registered routes', () => {
 });
 
 test('AZ-01 every route requires exactly its declared permissions', async (context) => {
-  const { send, backend } = await openTestApiServer(context);
+  const apiServer = await openTestApiServer(context);
+  const { send, backend } = apiServer;
   backend.cluster = [
     {
       name: 'n1',
@@ -101,6 +103,7 @@ test('AZ-01 every route requires exactly its declared permissions', async (conte
       const none = await send(method, path, options);
       assert.equal(none.status, openPaths.get(route.path) ?? 401, `${label} without credentials`);
       const all = await send(method, path, { ...options, user: 'admin' });
+      await rollBackBegun(apiServer, path, all, { user: 'admin' });
       assert.equal(isDenied(all.status), false, `${label} by admin: ${all.text}`);
       for (const name of permissionNames.filter((permission) => permission !== 'all')) {
         const response = await send(method, path, { ...options, user: `only-${name}` });

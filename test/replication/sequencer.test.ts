@@ -7,6 +7,35 @@ import { logIndex } from '#raft/types.ts';
 import { Sequencer } from '#replication/sequencer.ts';
 import { bootstrapContents, createCluster } from '#test/raft/cluster.ts';
 
+type SequencerOptions = ConstructorParameters<typeof Sequencer>[0];
+
+/** A sequencer whose writer fails the test on every call but those given. */
+const openSequencer = (
+  raft: SequencerOptions['raft'],
+  monotonicMs: () => number,
+  writer: Partial<SequencerOptions['writer']>,
+): Sequencer =>
+  new Sequencer({
+    raft,
+    writer: {
+      execute: () => assert.fail(),
+      usage: () => assert.fail(),
+      applyThrough: () => assert.fail(),
+      commit: () => assert.fail(),
+      begin: () => assert.fail(),
+      run: () => assert.fail(),
+      finish: () => assert.fail(),
+      rollback: () => assert.fail(),
+      kill: () => assert.fail(),
+      ...writer,
+    },
+    clock: { monotonicMs },
+    wake: () => undefined,
+    fingerprint: () => '',
+    residentBytesMax: 1,
+    blockMsMax: 5000,
+  });
+
 /** A single-node leader, whose clock and writer advance only when the test says so. */
 const openLeader = () => {
   const cluster = createCluster();
@@ -16,29 +45,16 @@ const openLeader = () => {
   let nowMs = 0;
   let ticket = 0;
   let finishExecuting: () => void = assert.fail;
-  const sequencer = new Sequencer({
-    raft,
-    writer: {
-      execute: ({ firstTicket }, done) => {
-        ticket = firstTicket;
-        const data = Buffer.of(1);
-        finishExecuting = () =>
-          done([{ kind: 'entry', data, outcome: { kind: 'conflict' }, wallMs: 0 }]);
-      },
-      usage: () => ({ ticket, cpuMs: nowMs, residentBytes: 0 }),
-      applyThrough: () => undefined,
-      commit: () => undefined,
-      begin: () => assert.fail(),
-      run: () => assert.fail(),
-      finish: () => assert.fail(),
-      rollback: () => assert.fail(),
-      kill: () => assert.fail(),
+  const sequencer = openSequencer(raft, () => nowMs, {
+    execute: ({ firstTicket }, done) => {
+      ticket = firstTicket;
+      const data = Buffer.of(1);
+      finishExecuting = () =>
+        done([{ kind: 'entry', data, outcome: { kind: 'conflict' }, wallMs: 0 }]);
     },
-    clock: { monotonicMs: () => nowMs },
-    wake: () => undefined,
-    fingerprint: () => '',
-    residentBytesMax: 1,
-    blockMsMax: 5000,
+    usage: () => ({ ticket, cpuMs: nowMs, residentBytes: 0 }),
+    applyThrough: () => undefined,
+    commit: () => undefined,
   });
   const last = () => ({ index: raft.lastIndex, term: raft.softState.term });
   sequencer.writerReady(last());
@@ -105,26 +121,12 @@ const deposeDuringStep = () => {
   const events: string[] = [];
   let nowMs = 0;
   let finishStep: () => void = assert.fail;
-  const sequencer = new Sequencer({
-    raft,
-    writer: {
-      begin: (_, done) => {
-        finishStep = () => done({ kind: 'outcome', index: 0, outcome: noResults });
-      },
-      rollback: () => events.push('rollback'),
-      kill: () => events.push('kill'),
-      usage: () => assert.fail(),
-      applyThrough: () => assert.fail(),
-      execute: () => assert.fail(),
-      commit: () => assert.fail(),
-      run: () => assert.fail(),
-      finish: () => assert.fail(),
+  const sequencer = openSequencer(raft, () => nowMs, {
+    begin: (_, done) => {
+      finishStep = () => done({ kind: 'outcome', index: 0, outcome: noResults });
     },
-    clock: { monotonicMs: () => nowMs },
-    wake: () => undefined,
-    fingerprint: () => '',
-    residentBytesMax: 1,
-    blockMsMax: 5000,
+    rollback: () => events.push('rollback'),
+    kill: () => events.push('kill'),
   });
   sequencer.writerReady({ index: raft.lastIndex, term: raft.softState.term });
   const limit = { ms: 60_000, name: 'limit' };

@@ -3,7 +3,8 @@
 
 import { isUtf8 } from 'node:buffer';
 import { CodedError } from '#errors.ts';
-import { classify } from '#sql/statement-class.ts';
+import { splitSql } from '#http/hrana/sql-text.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 const lineFeed = 0x0a;
@@ -48,10 +49,8 @@ export const beginsTransaction = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement);
 
 /** Whether it cannot change anything. */
-export const isRead = (statement: string): boolean => {
-  const { access, verb } = classify(statement, tokensOf(statement));
-  return access === 'read' && verb !== 'VACUUM';
-};
+export const isRead = (statement: string): boolean =>
+  atOnce(splitSql(statement)).every(({ kind }) => kind === 'read');
 
 /** Whether it creates a TEMP object, which ends with its request or transaction. */
 export const createsTemporary = (statement: string): boolean =>

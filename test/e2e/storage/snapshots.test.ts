@@ -184,10 +184,8 @@ test('a node that missed compacted entries catches up through a snapshot', async
     'when the old generation is gone': (before) => !list(join(node.data, 'db')).includes(before),
   };
   // snapshot/install-crash.test.ts covers every step of the installation without a cluster.
-  for (const [stage, hasReachedStage] of Object.entries(stages).slice(
-    0,
-    isFullSize ? undefined : 1,
-  )) {
+  const stageCount = isFullSize ? Infinity : 1;
+  for (const [stage, hasReachedStage] of Object.entries(stages).slice(0, stageCount)) {
     await t.test(`a node killed ${stage} starts again and catches up`, async () => {
       const { started, before } = await startUntil(stage, hasReachedStage);
       await killAndWait(started, 'SIGKILL');

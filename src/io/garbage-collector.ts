@@ -29,27 +29,43 @@ const oldGenerationBytes = (): number =>
     .filter(({ space_name }) => !space_name.startsWith('new_'))
     .reduce((sum, { space_used_size }) => sum + space_used_size, 0);
 
+/** A registry that is collected itself calls nothing. */
+const registries = new Set<FinalizationRegistry<undefined>>();
+
+/** V8 finalizes objects only after a full collection. */
+const afterFullCollections = (listener: () => void): void => {
+  const registry = new FinalizationRegistry<undefined>(() => {
+    listener();
+    registry.register({}, undefined);
+  });
+  registry.register({}, undefined);
+  registries.add(registry);
+};
+
 /** Measures what survives each full collection. It never causes one. */
 export class LiveHeap {
   #bytes = oldGenerationBytes();
-  /** V8 finalizes objects only after a full collection. */
-  readonly #registry = new FinalizationRegistry(() => {
-    this.#bytes = oldGenerationBytes();
-    this.#awaitCollection();
-  });
 
   constructor() {
-    this.#awaitCollection();
+    afterFullCollections(() => {
+      this.#bytes = oldGenerationBytes();
+    });
   }
 
   get bytes(): number {
     return this.#bytes;
   }
-
-  #awaitCollection(): void {
-    this.#registry.register({}, undefined);
-  }
 }
+
+/**
+ * Collects all garbage whenever V8 has not for `intervalMs`. Buffers, TLS connections and
+ * certificates hold native memory, which V8 hardly counts. Under a light load they would pile up
+ * for minutes, and the allocator keeps the memory of the highest pile.
+ */
+export const collectRegularly = (intervalMs = 30_000): void => {
+  const timer = setInterval(collectGarbage, intervalMs).unref();
+  afterFullCollections(() => timer.refresh());
+};
 
 /** Delays the flag change until startup has loaded its modules. */
 const startupMs = 4000;

@@ -16,6 +16,7 @@ import { machineMs, systemClock } from '#io/clock.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
 import {
+  collectRegularly,
   collectYoung,
   createHeapShrinker,
   setHeapGrowth,
@@ -242,6 +243,7 @@ const service = {
   /** Resolves once the server listens. */
   start: async (start: ApiServerStart): Promise<void> => {
     setHeapGrowth(100);
+    collectRegularly();
     shrinkHeapWhenIdle();
     const { name, log: logging } = start.config.node;
     // The node reads these lines, and writes them in the configured format.

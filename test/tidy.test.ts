@@ -45,6 +45,14 @@ test('no file has a marker of unfinished work', () => {
   );
 });
 
+test('DOS-14 only tls/presented-certificates.ts reads the certificates of the other end', () => {
+  const others = productFiles.filter(({ path }) => !path.endsWith('/presented-certificates.ts'));
+  assert.deepEqual(
+    findViolations(others, (line) => /\.getPeer\w*Certificate\(/.test(line)),
+    [],
+  );
+});
+
 const testFiles = allFiles.filter(({ path }) => path.startsWith('test/'));
 
 test('tests skip only through e2e/infrastructure/programs.ts, which fails them in CI', () => {

@@ -219,6 +219,7 @@ export const httpThreats = [
     'idle cursors that hold large results',
     'they are charged to their user until closed',
   ),
+  t('DOS-14', 'handshakes with large certificate chains', 'nothing is kept after the connection'),
   t('DOS-20', 'a full disk', 'writes are refused, deletes and reads continue'),
   t('DOS-30', 'writers under load and attack', 'no election'),
   t(

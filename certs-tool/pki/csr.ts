@@ -2,7 +2,7 @@
 // copied to a certificate. A CSR that asks for another identity or for CA rights is rejected,
 // because its sender is either misconfigured or hostile.
 
-import { type KeyObject, verify, X509Certificate } from 'node:crypto';
+import { type KeyObject, verify, type X509Certificate } from 'node:crypto';
 import forge from 'node-forge';
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/names.ts';
@@ -14,7 +14,7 @@ import {
   sequenceOf,
   withSignature,
 } from '#tls/build-certificate.ts';
-import { leafRefusal } from '#tls/certificate.ts';
+import { leafRefusal, parseCertificateDer } from '#tls/certificate.ts';
 import { altNamesExtension, type Holder, holderUri } from './holder.ts';
 import { parseHost } from './host.ts';
 import { altNamesOf, commonNameOf, escapeUntrusted, isP256, parsePrivateKey } from './parse.ts';
@@ -117,7 +117,7 @@ const wrapInCertificate = (
     keyInfo,
     asn1.create(CONTEXT_SPECIFIC, 3, true, [sequenceOf(extensions)]),
   ]);
-  return new X509Certificate(withSignature(content, Buffer.alloc(0)));
+  return parseCertificateDer(withSignature(content, Buffer.alloc(0)));
 };
 
 const printable = (text: string): string => escapeUntrusted(text.slice(0, 120));

@@ -44,6 +44,12 @@ export const certificateBlocksIn = (pem: string): readonly string[] => pem.match
 export const parseCertificateBlocks = (pem: string): readonly X509Certificate[] =>
   certificateBlocksIn(pem).map((block) => new X509Certificate(block));
 
+/** Node first searches DER for PEM, and would return a certificate that is hidden in a field. */
+export const parseCertificateDer = (der: Buffer): X509Certificate =>
+  new X509Certificate(
+    `-----BEGIN CERTIFICATE-----\n${der.toString('base64')}\n-----END CERTIFICATE-----\n`,
+  );
+
 /** The peer CA signs nodes. The client CA signs HTTPS servers and users. */
 export const authorityKinds = ['peer', 'client'] as const;
 export type AuthorityKind = (typeof authorityKinds)[number];
@@ -145,22 +151,16 @@ export const certificateIdentityOf = (
   return identityFromUri(uri.slice('URI:'.length)) ?? refusedFor('uri_malformed');
 };
 
-/** The longest chain that is followed. */
-const chainLengthMax = 5;
-
 /**
- * Whether the chain presented on a connection still leads to a CA in `ca` (PEM), which can be
- * reloaded while connections stay open. Expiry is checked separately, with a grace period.
+ * Whether the chain presented on a connection, leaf first, still leads to a CA in `ca` (PEM), which
+ * can be reloaded while connections stay open. Expiry is checked separately, with a grace period.
  */
-export const isStillTrusted = (certificate: X509Certificate, ca: string): boolean => {
+export const isStillTrusted = (chain: readonly X509Certificate[], ca: string): boolean => {
   const authorities = parseCertificateBlocks(ca);
-  let link: X509Certificate | undefined = certificate;
-  for (let depth = 0; depth < chainLengthMax && link !== undefined; depth++) {
-    const current: X509Certificate = link;
-    if (authorities.some((authority) => isIssuedBy(current, authority))) return true;
-    const issuer: X509Certificate | undefined = current.issuerCertificate;
-    if (issuer === undefined || issuer.fingerprint256 === current.fingerprint256) return false;
-    link = isIssuedBy(current, issuer) ? issuer : undefined;
+  for (const [depth, link] of chain.entries()) {
+    if (authorities.some((authority) => isIssuedBy(link, authority))) return true;
+    const issuer = chain[depth + 1];
+    if (issuer === undefined || !isIssuedBy(link, issuer)) return false;
   }
   return false;
 };

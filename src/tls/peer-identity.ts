@@ -18,6 +18,7 @@ import {
   refusedFor,
 } from './certificate.ts';
 import { type CertificateId, certificateIdOf } from './deny-list.ts';
+import { presentedCertificate, presentedChain } from './presented-certificates.ts';
 import { type introductionAlpn, joinAlpn, peerAlpn } from './tls-options.ts';
 
 export interface HandshakeDetails {
@@ -43,28 +44,22 @@ export interface AuthenticatedNode extends CertificateId {
   readonly keyPin: string;
   /** End of the certificate's validity, milliseconds since 1970. */
   readonly notAfterMs: number;
-  /**
-   * Includes the presented chain. Keep this object: on the dialing side, a second call to
-   * getPeerX509Certificate() returns the next certificate of the chain.
-   */
-  readonly certificate: X509Certificate;
-  /** The CA file (PEM) of an accepted handshake. On that side, Node omits the presented chain. */
+  /** The node's certificate, followed by its issuers. */
+  readonly chain: readonly X509Certificate[];
+  /** The CA file (PEM) of an accepted handshake. */
   readonly verifiedBy?: string;
 }
 
 /** Whether the CA file `ca` (PEM) trusts a node, whose handshake may have used an earlier file. */
-export const isNodeTrusted = (
-  { certificate, verifiedBy }: AuthenticatedNode,
-  ca: string,
-): boolean => {
+export const isNodeTrusted = ({ chain, verifiedBy }: AuthenticatedNode, ca: string): boolean => {
   const originalCas = certificateBlocksIn(verifiedBy ?? '');
   const hasAllOriginalCas = originalCas.length > 0 && originalCas.every((one) => ca.includes(one));
-  return hasAllOriginalCas || isStillTrusted(certificate, ca);
+  return hasAllOriginalCas || isStillTrusted(chain, ca);
 };
 
-/** Returns the node that a certificate identifies, or the reason for rejecting it. */
+/** Returns the node that a chain's first certificate identifies, or the reason for rejecting it. */
 export const peerIdentityOf = (
-  certificate: X509Certificate | undefined,
+  chain: readonly X509Certificate[],
   handshake: HandshakeDetails,
   expected: ExpectedPeer,
 ): AuthenticatedNode | Refused => {
@@ -73,6 +68,7 @@ export const peerIdentityOf = (
   // Node accepts clients that offer no ALPN protocol, so HTTP clients must be rejected here.
   if (handshake.alpnProtocol !== (expected.protocol ?? peerAlpn))
     return refusedFor('wrong_protocol');
+  const [certificate] = chain;
   if (certificate === undefined) return refusedFor('no_certificate');
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
   if (identity.kind === 'refused') return identity;
@@ -87,17 +83,17 @@ export const peerIdentityOf = (
     keyPin: keyPinOf(certificate),
     ...certificateIdOf(certificate),
     notAfterMs: notAfterMsOf(certificate),
-    certificate,
+    chain,
   };
 };
 
-/** Identifies the node on a socket. Call it only once per connection; see `AuthenticatedNode`. */
+/** Identifies the node on a socket. */
 export const identifyPeer = (
   socket: TLSSocket,
   expected: ExpectedPeer,
 ): AuthenticatedNode | Refused =>
   peerIdentityOf(
-    socket.getPeerX509Certificate(),
+    presentedChain(socket),
     {
       authorized: socket.authorized,
       alpnProtocol: socket.alpnProtocol,
@@ -124,7 +120,7 @@ const isJoin = (socket: TLSSocket): boolean =>
 export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinServer | Refused => {
   if (!socket.authorized) return refusedFor('not_authorized');
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
-  const certificate = socket.getPeerX509Certificate();
+  const certificate = presentedCertificate(socket);
   if (certificate === undefined) return refusedFor('no_certificate');
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
   if (identity.kind === 'refused') return identity;
@@ -137,7 +133,7 @@ export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinS
 /** Identifies a joining node. Its self-signed certificate proves only possession of the key. */
 export const identifyJoiningPeer = (socket: TLSSocket): JoiningPeer | Refused => {
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
-  const certificate = socket.getPeerX509Certificate();
+  const certificate = presentedCertificate(socket);
   if (certificate === undefined) return { kind: 'anonymous' };
   return { kind: 'key', keyPin: keyPinOf(certificate) };
 };
@@ -226,7 +222,7 @@ export const identifyUser = (
   field?: UserField,
 ): ClientCertificate =>
   userIdentityOf(
-    socket.getPeerX509Certificate(),
+    presentedCertificate(socket),
     { authorized: socket.authorized, sessionReused: socket.isSessionReused() },
     cluster,
     field,

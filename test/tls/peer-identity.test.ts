@@ -22,38 +22,41 @@ const certificateOf = (changes: Changes = {}): X509Certificate =>
   new X509Certificate(issueHostile(changes).certificate);
 
 const reasonOf = (changes: Changes, expected = anyName): string => {
-  const result = peerIdentityOf(certificateOf(changes), handshake, expected);
+  const result = peerIdentityOf([certificateOf(changes)], handshake, expected);
   return result.kind === 'refused' ? result.reason : result.kind;
 };
 
 test('a node certificate yields its name, key pin and serial number', () => {
   const certificate = certificateOf();
   const spki = certificate.publicKey.export({ type: 'spki', format: 'der' });
-  assert.deepEqual(peerIdentityOf(certificate, handshake, { cluster, name: nodeNameFrom('n2') }), {
-    kind: 'node',
-    name: 'n2',
-    keyPin: hash('sha256', spki, 'hex'),
-    serial: certificate.serialNumber,
-    issuer: '',
-    notAfterMs: Date.parse(certificate.validTo),
-    certificate,
-  });
+  assert.deepEqual(
+    peerIdentityOf([certificate], handshake, { cluster, name: nodeNameFrom('n2') }),
+    {
+      kind: 'node',
+      name: 'n2',
+      keyPin: hash('sha256', spki, 'hex'),
+      serial: certificate.serialNumber,
+      issuer: '',
+      notAfterMs: Date.parse(certificate.validTo),
+      chain: [certificate],
+    },
+  );
 });
 
 test('an unverified or resumed handshake, or one without ALPN, is refused', () => {
   const certificate = certificateOf();
   const evaluate = (changed: Partial<typeof handshake> | { alpnProtocol: false }) =>
-    peerIdentityOf(certificate, { ...handshake, ...changed }, anyName);
+    peerIdentityOf([certificate], { ...handshake, ...changed }, anyName);
   assert.deepEqual(evaluate({ authorized: false }), { kind: 'refused', reason: 'not_authorized' });
   assert.deepEqual(evaluate({ sessionReused: true }), {
     kind: 'refused',
     reason: 'session_reused',
   });
   for (const alpnProtocol of [false, 'http/1.1', 'stockade-join/1'] as const) {
-    const result = peerIdentityOf(certificate, { ...handshake, alpnProtocol }, anyName);
+    const result = peerIdentityOf([certificate], { ...handshake, alpnProtocol }, anyName);
     assert.deepEqual(result, { kind: 'refused', reason: 'wrong_protocol' });
   }
-  assert.deepEqual(peerIdentityOf(undefined, handshake, anyName), {
+  assert.deepEqual(peerIdentityOf([], handshake, anyName), {
     kind: 'refused',
     reason: 'no_certificate',
   });
@@ -80,7 +83,7 @@ test('TLS-27 a certificate with only host names, or for an unexpected node, is r
   assert.equal(reasonOf({ names: undefined }), 'not_one_uri');
   assert.equal(reasonOf({ names: namesOf(undefined) }), 'not_one_uri');
   const expected = { cluster, name: nodeNameFrom('n3') };
-  const result = peerIdentityOf(certificateOf(), handshake, expected);
+  const result = peerIdentityOf([certificateOf()], handshake, expected);
   assert.deepEqual(result, { kind: 'refused', reason: 'other_name' });
 });
 

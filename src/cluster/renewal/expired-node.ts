@@ -24,6 +24,7 @@ import {
 } from '#tls/certificate.ts';
 import { certificateIdOf } from '#tls/deny-list.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
+import { presentedChain } from '#tls/presented-certificates.ts';
 import { introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import type { CallDone } from '#transport/calls.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
@@ -62,15 +63,16 @@ export const callsToExpired = (members: Members, material: () => PeerMaterial): 
     const address = parseHostPort(members.addresses().get(name) ?? '');
     if (address === undefined) throw new Error('it has no address');
     const options = { ...introductionDialOptions(material()), rejectUnauthorized: false };
-    let certificate: X509Certificate | undefined;
+    let chain: readonly X509Certificate[] = [];
     // A request contains no secret, so the peer is identified when it has replied.
     const socket = connect({ ...options, ...address }, () => {
-      certificate = socket.getPeerX509Certificate();
+      chain = presentedChain(socket);
       socket.write(frameOf(method, request));
     });
     const frames = await readFrames(socket, 2).finally(() => socket.destroy());
     const [history = noBytes, reply = noBytes] = frames;
-    if (certificate === undefined || !isStillTrusted(certificate, material().ca)) {
+    const [certificate] = chain;
+    if (certificate === undefined || !isStillTrusted(chain, material().ca)) {
       throw new Error('its certificate is not from the peer CA');
     }
     const pin = keyPinOf(certificate);

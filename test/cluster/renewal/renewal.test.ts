@@ -115,8 +115,8 @@ const setUp = (t: TestContext, count = 2) => {
       for (const one of nodes) {
         one.load();
         for (const other of nodes) {
-          assert.ok(isStillTrusted(other.leaf('peer'), one.read('peer-ca.crt')));
-          assert.ok(isStillTrusted(other.leaf('https'), one.read('client-ca.crt')));
+          assert.ok(isStillTrusted([other.leaf('peer')], one.read('peer-ca.crt')));
+          assert.ok(isStillTrusted([other.leaf('https')], one.read('client-ca.crt')));
         }
       }
     },
@@ -284,7 +284,7 @@ test('the client CA waits for the clients, and then for the certificates of user
   issueUser();
   await rotate();
   const admin = new X509Certificate(readFileSync(join(root, 'admin.crt')));
-  assert.ok(isStillTrusted(admin, node('n2').read('client-ca.crt')));
+  assert.ok(isStillTrusted([admin], node('n2').read('client-ca.crt')));
   assert.equal(authority.state('peer').latest, 2, 'continuing does not start another rotation');
 });
 
@@ -322,5 +322,5 @@ test("a forced rotation keeps the administrator's certificate valid", async (t) 
   const { root, node, rotate } = setUp(t, 1);
   await rotate({ force: true });
   const admin = new X509Certificate(readFileSync(join(root, 'admin.crt')));
-  assert.ok(isStillTrusted(admin, node('n1').read('client-ca.crt')));
+  assert.ok(isStillTrusted([admin], node('n1').read('client-ca.crt')));
 });

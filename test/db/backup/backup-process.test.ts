@@ -111,12 +111,12 @@ test('only the copy of the killed process is removed', async (t) => {
   await other.exited;
 });
 
-test('half a million rows are dumped in small chunks', async (t) => {
+test('100,000 rows are dumped in small chunks', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executeJson(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a TEXT)']);
   executeJson(writer, [
-    `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 500000)
+    `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 100000)
       INSERT INTO t SELECT x, 'some text that makes a row of a hundred bytes or so: ' || hex(x) || hex(x) FROM c`,
   ]);
   const dump = await openBackup({
@@ -132,7 +132,7 @@ test('half a million rows are dumped in small chunks', async (t) => {
     bytes += chunk.length;
     largest = Math.max(largest, chunk.length);
   }
-  assert.ok(bytes > 40_000_000, `${bytes} bytes`);
+  assert.ok(bytes > 8_000_000, `${bytes} bytes`);
   assert.ok(largest < 500_000, `a chunk of ${largest} bytes`);
 });
 

@@ -24,6 +24,23 @@ export const collectGarbage = (): void => collector()();
 /** Collects the young generation, in time proportional to its live objects. */
 export const collectYoung = (): void => collector()({ type: 'minor' });
 
+/** Above the size of a chunk, so that none survives two collections and becomes old. */
+const streamedBytesPerCollection = 2 * 1024 * 1024;
+
+/**
+ * Returns a listener for the chunks of a stream, which collects the used ones. They take almost no
+ * heap, so V8 alone lets about 64 MiB of them pile up.
+ */
+export const createChunkCollector = (): ((chunk: Uint8Array) => void) => {
+  let bytes = 0;
+  return ({ length }) => {
+    bytes += length;
+    if (bytes < streamedBytesPerCollection) return;
+    bytes = 0;
+    collectYoung();
+  };
+};
+
 const oldGenerationBytes = (): number =>
   getHeapSpaceStatistics()
     .filter(({ space_name }) => !space_name.startsWith('new_'))

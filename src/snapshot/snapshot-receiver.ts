@@ -18,6 +18,7 @@ import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { createChunkCollector } from '#io/garbage-collector.ts';
 import { type Job, startJob, toJobError } from '#ipc/job.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -327,6 +328,7 @@ export class ReceiveProcess implements SnapshotSink {
   readonly exited: Promise<unknown>;
   readonly #options: ReceiveProcessOptions;
   readonly #process: Job<ReceiveService>;
+  readonly #collectChunks = createChunkCollector();
   #writtenBytes = 0;
   #finished = false;
 
@@ -346,6 +348,7 @@ export class ReceiveProcess implements SnapshotSink {
   }
 
   onChunk(bytes: Buffer): void {
+    this.#collectChunks(bytes);
     this.#watch(this.#write(bytes));
   }
 

@@ -136,6 +136,26 @@ test('100,000 rows are dumped in small chunks', async (t) => {
   assert.ok(largest < 500_000, `a chunk of ${largest} bytes`);
 });
 
+test('the chunks of a large backup do not pile up in the process that passes them on', async (t) => {
+  const directory = temporaryDirectory(t);
+  executeJson(writerIn(t, directory), [
+    'CREATE TABLE t(a)',
+    `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 400)
+      INSERT INTO t SELECT zeroblob(100000) FROM c`,
+  ]);
+  const request = { format: 'file', vacuum: false, tables: [], compress: false } as const;
+  const backup = await openBackup({ directory, ...request });
+  const held: number[] = [];
+  for await (const _chunk of backup.chunks) held.push(process.memoryUsage().arrayBuffers);
+  const pileBytes = Math.max(
+    ...held.map((bytes, at) => bytes - Math.min(...held.slice(0, at + 1))),
+  );
+  assert.ok(
+    held.length > 30 && pileBytes < 20_000_000,
+    `${pileBytes} bytes in ${held.length} chunks`,
+  );
+});
+
 test('IPC-02 no byte beyond the announced size of a backup is passed on', async (t) => {
   const directory = temporaryDirectory(t);
   writerIn(t, directory);

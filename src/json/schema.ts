@@ -18,6 +18,8 @@ export const ajvOptions = {
   useDefaults: true,
   discriminator: true,
   allowUnionTypes: true,
+  // Halves the time to compile, which most schemas take longer than all their uses.
+  code: { optimize: false },
 } satisfies Options;
 
 const ajv = new Ajv(ajvOptions);

@@ -434,6 +434,17 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   every(peersIntervalMs, () => peers.update());
   // A single voter need not wait for an election timeout.
   if (raft.membership.voters.join() === self) raft.campaign();
+  // Nor need a new cluster. Only its first member tries, so that the vote is not split.
+  if (bootstrap?.[0]?.name === self) {
+    const timer = opened.use(
+      setInterval(() => {
+        const { role, leader } = raft.softState;
+        if (leader !== undefined) clearInterval(timer);
+        else if (role !== 'candidate' && shouldTick()) raft.campaign();
+        driver.drain();
+      }, config.raft.heartbeatMs),
+    );
+  }
   driver.drain();
   void restore?.run({ leadership, feed, writes });
   opened.defer(() => restore?.stop());

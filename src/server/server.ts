@@ -35,7 +35,7 @@ import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import { createAuditedRunner } from '#server/admin/admin-socket.ts';
 import { openAdmin } from '#server/admin/open-admin.ts';
-import { ApiServers } from '#server/api/api-servers.ts';
+import { ApiServers, spawnApiServer } from '#server/api/api-servers.ts';
 import { ForwardedWrites } from '#server/api/forwarded-writes.ts';
 import { bindAddress } from '#server/api/listening-handle.ts';
 import type { ApiServerStart } from '#server/api/node-rpc.ts';
@@ -117,12 +117,18 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   // Validate the auth file now: a node that cannot serve must not win an election first.
   parseAuthFile(readPrivateText(config.auth.file, files), authFileRulesOf(config));
   acquireDataLock('node', config.node.data, files);
+  // The writer changes the database as it opens it, which is before the log is opened.
+  refuseNewerLog(files, join(config.node.data, 'raft'));
 
   // Start the writer and Raft.
   await using onFailure = new AsyncDisposableStack();
   const discovery = openDiscovery(config, files);
   onFailure.defer(() => deregister(discovery, log));
-  const node = await startRaftNode(options, identity, material, discovery, onFailure);
+  const starting = startRaftNode(options, identity, material, discovery, onFailure);
+  // It loads its code meanwhile. Its rights need the directories that the writer's launch created.
+  const spawned = spawnApiServer(config.node.data);
+  onFailure.defer(() => spawned.kill());
+  const node = await starting;
   const { members, peers, state } = node;
   // The API servers start during this check, but listen only after it has passed.
   const selfTest = verifyPeerPort(node, material(), log);
@@ -148,6 +154,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   const onSlowWork = (): void => resources?.hurry();
   const apiServers = await ApiServers.start({
     start: apiServerSettings(config, identity.cluster),
+    spawned,
     cancelWrite: (id) => node.writes.sequencer.cancel(id, killedWrite),
     handle: selfTest.then(() => handle),
     log,
@@ -247,8 +254,6 @@ const startRaftNode = async (
   onFailure: AsyncDisposableStack,
 ): Promise<RaftNode> => {
   const { config, effects, log } = options;
-  // The writer changes the database as it opens it, which is before the log is opened.
-  refuseNewerLog(effects.files, join(config.node.data, 'raft'));
   const { supervisor, writer } = await WriterSupervisor.open(
     {
       directory: config.node.data,

@@ -1,6 +1,9 @@
 // Verifies JSON Web Tokens (RFC 7519, RFC 8725), and finds the signer that each belongs to.
 import { KeyObject } from 'node:crypto';
-import { decodeJwt, errors, type JWTPayload, jwtVerify } from 'jose';
+import type { JWTPayload } from 'jose';
+import * as errors from 'jose/errors';
+import { decodeJwt } from 'jose/jwt/decode';
+import { jwtVerify } from 'jose/jwt/verify';
 import { fitsSigner } from './claims.ts';
 import { fingerprintOf, IssuerKeys, type IssuerOptions, keysKeptMs } from './issuer-keys.ts';
 import type { IssuerSigner, KeySigner, Signer } from './signer.ts';

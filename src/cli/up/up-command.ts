@@ -1,8 +1,9 @@
 // `stockade up`: runs a secure cluster on loopback, for evaluation and testing. The first run
 // creates its directory and later runs resume it.
 
-import { request } from 'node:https';
+import { Agent, request } from 'node:https';
 import { join, resolve } from 'node:path';
+import { createSecureContext } from 'node:tls';
 import { Command } from '@commander-js/extra-typings';
 import { listDirectory } from '#cli/admission/node-location.ts';
 import { integerIn } from '#command-line/parsers.ts';
@@ -166,6 +167,7 @@ const waitForAllReady = async (
   stop: StopRequest,
 ): Promise<boolean> => {
   const ca = readPublicText(layout.httpsCa, systemFiles);
+  const agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca }) });
   const deadline = performance.now() + startMsMax;
   const shouldStop = (): boolean =>
     stop.isRequested() ||
@@ -175,11 +177,12 @@ const waitForAllReady = async (
     );
   const ready = await Promise.all(
     layout.nodes.map(async ({ name, httpPort }) => {
-      const isNodeReady = await waitUntilReady(httpPort, ca, shouldStop);
+      const isNodeReady = await waitUntilReady(httpPort, agent, shouldStop);
       if (isNodeReady) progress(`node ${name} is ready`);
       return isNodeReady;
     }),
   );
+  agent.destroy();
   return ready.every(Boolean);
 };
 
@@ -219,10 +222,10 @@ const removeClusterFile = (layout: UpLayout): void => {
 };
 
 /** Whether /readyz responds with 200. */
-const isReady = (port: number, ca: string): Promise<boolean> =>
+const isReady = (port: number, agent: Agent): Promise<boolean> =>
   new Promise((resolve) => {
     const probe = request(
-      { host: '127.0.0.1', port, path: '/readyz', method: 'GET', ca, timeout: 2000, agent: false },
+      { host: '127.0.0.1', port, path: '/readyz', timeout: 2000, agent },
       (response) => {
         response.resume();
         resolve(response.statusCode === 200);
@@ -233,16 +236,16 @@ const isReady = (port: number, ca: string): Promise<boolean> =>
     probe.end();
   });
 
-const pollIntervalMs = 50;
+const pollIntervalMs = 100;
 
 /** Polls until the node is ready (true) or `shouldStop` returns true (false). */
 const waitUntilReady = async (
   port: number,
-  ca: string,
+  agent: Agent,
   shouldStop: () => boolean,
 ): Promise<boolean> => {
   while (!shouldStop()) {
-    if (await isReady(port, ca)) return true;
+    if (await isReady(port, agent)) return true;
     await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
   return false;

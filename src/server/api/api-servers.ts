@@ -38,7 +38,7 @@ const semiSpaceMib = 8;
 export const apiServerTitle = 'stockade-api-server';
 
 /** Starts an API server process. It is idle until its `start` is called. */
-const spawnApiServer = (dataDirectory: string): Child =>
+export const spawnApiServer = (dataDirectory: string): Child =>
   spawnChild({
     file: fileURLToPath(new URL('./api-main.ts', import.meta.url)),
     execArguments: [`--max-semi-space-size=${semiSpaceMib}`],
@@ -50,6 +50,8 @@ const spawnApiServer = (dataDirectory: string): Child =>
 
 export interface ApiServersOptions {
   readonly start: Omit<ApiServerStart, 'authText' | 'number'>;
+  /** A process that was spawned ahead, for the first server. */
+  readonly spawned?: Child;
   /** The text of the current auth file. */
   readonly authText: () => string;
   /** Resolves to the bound socket when the servers may listen. */
@@ -207,7 +209,9 @@ export class ApiServers {
    */
   async #startServer(): Promise<void> {
     const { start, handle, log, denied, certificates, serviceFor, onBatchEnd } = this.#options;
-    const child = spawnApiServer(start.config.node.data);
+    const spawned = this.#lastNumber === 0 ? this.#options.spawned : undefined;
+    const isAlive = spawned?.process.exitCode === null && spawned.process.signalCode === null;
+    const child = isAlive ? spawned : spawnApiServer(start.config.node.data);
     const channel = connectChild(child, this.#options.checks, {
       name: 'an API server',
       onInvalid: ({ message }) =>

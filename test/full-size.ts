@@ -1,2 +1,2 @@
-/** Whether tests run all their rounds and combinations, as in `npm run test:extended`. */
+/** Whether tests run with more rounds and more data, as in `npm run test:full-size`. */
 export const isFullSize = process.env['STOCKADE_TEST_FULL'] === '1';

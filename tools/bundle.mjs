@@ -15,6 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { root } from './find-node.mjs';
 
 /** `main.ts`, `writer-main.ts`, `log-thread.ts`; not `start-thread.ts`. */
@@ -116,6 +117,19 @@ const bundleConsole = async (target) => {
   for (const file of outputFiles) write(file);
 };
 
+/** All of TypeBox as one module, for tools/test-runner/preload.mjs. */
+const bundleTypebox = async (target) => {
+  const { build } = await import('esbuild');
+  const { outputFiles } = await build({
+    entryPoints: [fileURLToPath(import.meta.resolve('typebox'))],
+    outfile: join(target, 'typebox.mjs'),
+    bundle: true,
+    format: 'esm',
+    write: false,
+  });
+  for (const file of outputFiles) write(file);
+};
+
 /** Writes all programs and their assets below `target`. */
 export const bundlePrograms = async (target) => {
   await Promise.all([bundleConsole(target), ...programs.map((program) => bundle(program, target))]);
@@ -170,7 +184,7 @@ export const currentPrograms = async (pid = process.pid) => {
   mkdirSync(join(target, 'users'), { recursive: true });
   writeFileSync(join(target, 'users', String(pid)), '');
   if (!existsSync(join(target, 'complete'))) {
-    await bundlePrograms(target);
+    await Promise.all([bundlePrograms(target), bundleTypebox(target)]);
     writeFileSync(join(target, 'complete'), '');
   }
   removeUnusedBuilds();

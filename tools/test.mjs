@@ -1,18 +1,21 @@
-// Runs tests with Node's test runner.
+// Runs tests with Node's test runner, each file in a process of its own.
 //
 //   npm test                       the fast suite
 //   npm run test:long              fault, fuzz and multi-node tests
-//   npm run test:extended          third-party programs, long scenarios, and tests at full size
 //   npm test -- PATH [PATH ...]    the given files, or all tests in the given directories
+//
+// With --minutes=N, files that would not finish in that time are left out, and named. Other options,
+// such as --test-name-pattern=REGEX, go to Node.js.
 //
 // Tests start the bundled programs, as they are shipped. Set STOCKADE_TEST_SOURCES=1 to start them
 // from their sources instead.
-import { spawn } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { join, relative, resolve } from 'node:path';
 import { currentPrograms } from './bundle.mjs';
 import { root } from './find-node.mjs';
-import { suites } from './test-suites.mjs';
+import { describeRun, runFiles } from './test-runner/run-files.ts';
+import { inOrderOf, isLong, isRequired } from './test-runner/suites.ts';
 
 const findTestFiles = (path) =>
   statSync(path).isDirectory()
@@ -20,45 +23,44 @@ const findTestFiles = (path) =>
         .filter((name) => name !== 'node_modules')
         .flatMap((name) => findTestFiles(join(path, name)))
         .filter((file) => file.endsWith('.test.ts'))
-    : [path];
+    : [relative(root, resolve(path))];
 
-const flags = process.argv.slice(2).filter((argument) => argument.startsWith('--'));
-const suiteName = flags.find((flag) => flag in suites) ?? '--fast';
-const options = flags.filter((flag) => flag !== suiteName);
-const paths = process.argv.slice(2).filter((argument) => !argument.startsWith('--'));
-const missing = paths.find((path) => !existsSync(path));
-if (missing !== undefined) {
-  process.stderr.write(`test: ${missing} does not exist\n`);
+const parameters = process.argv.slice(2);
+const paths = parameters.filter((parameter) => !parameter.startsWith('--'));
+const nodeOptions = parameters.filter((parameter) => /^--(?!long$|minutes=)/.test(parameter));
+const minutes = parameters.find((parameter) => parameter.startsWith('--minutes='))?.split('=')[1];
+
+const refuse = (reason) => {
+  process.stderr.write(`test: ${reason}\n`);
   process.exit(2);
-}
-const suite = () => findTestFiles(join(root, 'test')).filter(suites[suiteName]);
-const files = (paths.length === 0 ? suite() : paths.flatMap(findTestFiles))
-  .map((file) => relative(process.cwd(), file))
-  .sort();
+};
+for (const path of paths) if (!existsSync(path)) refuse(`${path} does not exist`);
+if (minutes !== undefined && !/^-?\d+$/.test(minutes)) refuse('--minutes must be an integer');
+
+const files =
+  paths.length > 0
+    ? [...new Set(paths.flatMap(findTestFiles))]
+    : findTestFiles(join(root, 'test')).filter(
+        (file) => isLong(file) === parameters.includes('--long'),
+      );
+if (files.length === 0) refuse(`there are no tests in ${paths.join(', ')}`);
 
 const fromSources = process.env.STOCKADE_TEST_SOURCES === '1';
-const programs = fromSources ? root : await currentPrograms();
-
-// The cache of src/io/code-cache.ts saves every test process from stripping types again. It is not
-// set in the environment, which the nodes inherit: they would refuse to start.
-const codeCache = JSON.stringify(join(root, 'build', 'code-cache'));
-const enableCache = `import module from 'node:module'; module.enableCompileCache(${codeCache});`;
-
-// Three files at once keep two cores busy. More would starve nodes, and cause elections.
-const child = spawn(
-  process.execPath,
-  [
+const commit = spawnSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).stdout;
+const run = await runFiles({
+  files: inOrderOf(commit ?? '', files),
+  directory: root,
+  nodeOptions: [
     '--disable-warning=ExperimentalWarning',
-    `--import=data:text/javascript,${encodeURIComponent(enableCache)}`,
-    '--test',
-    '--test-concurrency=3',
-    '--test-reporter=spec',
-    ...options,
-    ...files,
+    `--import=${new URL('./test-runner/preload.mjs', import.meta.url)}`,
+    ...nodeOptions,
   ],
-  {
-    stdio: 'inherit',
-    env: fromSources ? process.env : { ...process.env, STOCKADE_TEST_PROGRAMS: programs },
-  },
-);
-child.on('exit', (code) => process.exit(code ?? 1));
+  environment: fromSources
+    ? process.env
+    : { ...process.env, STOCKADE_TEST_PROGRAMS: await currentPrograms() },
+  limitSeconds: minutes === undefined ? Infinity : 60 * Number(minutes),
+  isRequired,
+  print: (text) => process.stdout.write(text),
+});
+process.stdout.write(describeRun(run));
+process.exitCode = run.results.every(({ failed }) => failed === 0) ? 0 : 1;

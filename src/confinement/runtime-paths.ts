@@ -54,7 +54,8 @@ const enclosingModules = (link: string): readonly string[] => {
 
 const findProgramPaths = (): readonly string[] => {
   const modules = ancestorsOf(root).map((directory) => join(directory, 'node_modules'));
-  const own = ['src', 'package.json', 'package-lock.json', 'build/code-cache'].map((name) =>
+  const built = ['build/code-cache', 'build/programs'];
+  const own = ['src', 'package.json', 'package-lock.json', ...built].map((name) =>
     join(root, name),
   );
   return [...new Set([...own, ...modules, ...modules.flatMap(linkedDirectories)])];

@@ -3,16 +3,15 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
-import { isFullSize } from '#test/full-size.ts';
 import { runSeed } from './simulation.ts';
 import { type Counts, createCounts } from './world.ts';
 
 /** Seeds derived from the commit hash, so that each commit explores new runs. */
-const commitSeedCount = isFullSize ? 100 : 25;
+const commitSeedCount = 100;
 
 /** Fixed seeds. Use sim-main.ts to run more. */
-const seedCount = isFullSize ? 500 : 150;
-const formatSeedCount = isFullSize ? 100 : 30;
+const seedCount = 500;
+const formatSeedCount = 100;
 const steps = 3000;
 
 const runWorkloads = (seed: number): Counts[] =>

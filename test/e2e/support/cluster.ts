@@ -110,13 +110,13 @@ export const eventually = async <T>(
   description: string,
   condition: () => Promise<T | undefined | false>,
 ): Promise<T> => {
-  const deadline = performance.now() + timeoutMs;
-  while (performance.now() < deadline) {
+  const startMs = performance.now();
+  while (performance.now() < startMs + timeoutMs) {
     const since = performance.now();
     const value = await condition();
     if (value !== undefined && value !== false) return value;
     // Polling must not starve the awaited process of CPU.
-    const pauseMs = Math.min(200, 20 + 2 * (performance.now() - since));
+    const pauseMs = Math.min(200, 20 + (since - startMs) / 20 + 2 * (performance.now() - since));
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   throw new Error(`timed out waiting until: ${description}`);

@@ -1,0 +1,179 @@
+// Runs test files side by side, as many as keep the cores busy, and reports where the time went.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { availableParallelism, cpus } from 'node:os';
+
+export interface RunOptions {
+  /** In the order in which they start. */
+  readonly files: readonly string[];
+  /** The working directory of the tests. */
+  readonly directory: string;
+  readonly nodeOptions: readonly string[];
+  readonly environment: NodeJS.ProcessEnv;
+  /** A file is left out if the slowest one so far would not finish by then. None is interrupted. */
+  readonly limitSeconds: number;
+  /** Whether a file runs regardless of the limit. */
+  readonly isRequired: (file: string) => boolean;
+  readonly print: (text: string) => void;
+}
+
+export interface FileResult {
+  readonly file: string;
+  /** Numbers of tests. `failed` is at least 1 if the process did not report success. */
+  readonly passed: number;
+  readonly failed: number;
+  readonly skipped: number;
+  readonly seconds: number;
+  /** Of the file's process and its descendants, except those that outlived their parent. */
+  readonly cpuSeconds: number;
+}
+
+export interface Run {
+  readonly results: readonly FileResult[];
+  readonly leftOut: readonly string[];
+  readonly seconds: number;
+  /** Of all processes on the machine. */
+  readonly cpuSeconds: number;
+}
+
+const cores = availableParallelism();
+const sampleSeconds = 0.5;
+const progressSeconds = 60;
+const slowestCount = 20;
+
+const nowSeconds = (): number => performance.now() / 1000;
+
+const machineCpuSeconds = (): number =>
+  cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0) /
+  1000;
+
+let reapedSeconds = 0;
+
+/** The CPU time of the children that have exited since the last call: cutime and cstime of proc(5). */
+const takeReapedSeconds = (): number => {
+  const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ') ?? [];
+  const before = reapedSeconds;
+  reapedSeconds = (Number(fields[13]) + Number(fields[14])) / 100;
+  return reapedSeconds - before;
+};
+
+/** Prints the output when the file has ended or, if it is the only one, as it comes. */
+const runFile = async (file: string, options: RunOptions): Promise<FileResult> => {
+  const { files, nodeOptions, directory, environment, print } = options;
+  const startSeconds = nowSeconds();
+  const child = spawn(process.execPath, [...nodeOptions, '--test-reporter=spec', file], {
+    cwd: directory,
+    env: { ...environment, NODE_TEST_CONTEXT: undefined },
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
+  let output = '';
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.setEncoding('utf8').on('data', (text: string) => {
+      output += text;
+      if (files.length === 1) print(text);
+    });
+  }
+  let cpuSeconds = 0;
+  child.once('exit', () => {
+    cpuSeconds = takeReapedSeconds();
+  });
+  await once(child, 'close');
+  const count = (name: string): number =>
+    Number([...output.matchAll(new RegExp(`ℹ ${name} (\\d+)`, 'g'))].at(-1)?.[1] ?? 0);
+  // A process that exits early reports no totals, even if its exit code is 0.
+  const hasSucceeded = child.exitCode === 0 && output.includes('ℹ duration_ms');
+  const failed = Math.max(count('fail') + count('cancelled'), hasSucceeded ? 0 : 1);
+  const seconds = nowSeconds() - startSeconds;
+  if (files.length > 1) {
+    const times = `${seconds.toFixed(1)} s, ${cpuSeconds.toFixed(1)} s of CPU`;
+    const totals = /^ℹ tests \d+\n(?:ℹ \w+ [\d.]+\n)+/m;
+    print(`${failed > 0 ? 'FAILED' : 'ok'} ${file} (${times})\n${output.replace(totals, '')}`);
+  }
+  return { file, passed: count('pass'), failed, skipped: count('skipped'), seconds, cpuSeconds };
+};
+
+/**
+ * One more file while a quarter of the machine is idle, and one fewer while none of it is. A fixed
+ * number would leave cores idle while tests wait, and starve nodes into elections while they work.
+ */
+const nextConcurrency = (current: number, busyShare: number): number => {
+  const step = Number(busyShare < 0.75) - Number(busyShare > 0.95);
+  return Math.min(Math.max(current + step, cores), 2 * cores + 1, 16);
+};
+
+export const runFiles = async (options: RunOptions): Promise<Run> => {
+  const { files, limitSeconds, isRequired, print } = options;
+  const start = { seconds: nowSeconds(), cpuSeconds: machineCpuSeconds() };
+  const waiting = [...files];
+  const running = new Set<string>();
+  const results: FileResult[] = [];
+  const leftOut: string[] = [];
+  const done = Promise.withResolvers<void>();
+  let concurrency = nextConcurrency(0, 1);
+
+  const startFiles = (): void => {
+    while (running.size < concurrency) {
+      const file = waiting.shift();
+      if (file === undefined) break;
+      const slowestSeconds = Math.max(0, ...results.map(({ seconds }) => seconds));
+      const fits = nowSeconds() - start.seconds + slowestSeconds < limitSeconds;
+      if (fits || isRequired(file)) runAndContinue(file).catch(done.reject);
+      else leftOut.push(file);
+    }
+    if (running.size === 0) done.resolve();
+  };
+  const runAndContinue = async (file: string): Promise<void> => {
+    running.add(file);
+    results.push(await runFile(file, options));
+    running.delete(file);
+    startFiles();
+  };
+
+  let sample = start;
+  using _sampling = setInterval(() => {
+    const previous = sample;
+    sample = { seconds: nowSeconds(), cpuSeconds: machineCpuSeconds() };
+    const busyCores =
+      (sample.cpuSeconds - previous.cpuSeconds) / (sample.seconds - previous.seconds);
+    concurrency = nextConcurrency(concurrency, busyCores / cores);
+    startFiles();
+  }, 1000 * sampleSeconds);
+  using _progress = setInterval(() => {
+    print(
+      `test: ${results.length} of ${files.length} files done; running ${[...running].join(' ')}\n`,
+    );
+  }, 1000 * progressSeconds);
+
+  takeReapedSeconds();
+  startFiles();
+  await done.promise;
+  const cpuSeconds = machineCpuSeconds() - start.cpuSeconds;
+  return { results, leftOut, seconds: nowSeconds() - start.seconds, cpuSeconds };
+};
+
+/** The slowest files, those that were left out or failed, and the totals. */
+export const describeRun = ({ results, leftOut, seconds, cpuSeconds }: Run): string => {
+  const sum = (key: Exclude<keyof FileResult, 'file'>): number =>
+    Math.round(results.reduce((total, result) => total + result[key], 0));
+  const section = (title: string, lines: readonly string[]): readonly string[] =>
+    lines.length === 0 ? [] : [title, ...lines.map((line) => `  ${line}`), ''];
+  const column = (value: number): string => value.toFixed(1).padStart(6);
+  const slowest = results.toSorted((a, b) => b.seconds - a.seconds).slice(0, slowestCount);
+  return [
+    '',
+    ...section(
+      'The slowest files (seconds, and seconds of CPU):',
+      slowest.map((one) => `${column(one.seconds)} ${column(one.cpuSeconds)}  ${one.file}`),
+    ),
+    ...section('Left out for lack of time:', leftOut.toSorted()),
+    ...section(
+      'Failed:',
+      results.filter(({ failed }) => failed > 0).map(({ file }) => file),
+    ),
+    `${results.length} files in ${Math.round(seconds)} s, ${leftOut.length} left out. CPU time: ` +
+      `${sum('cpuSeconds')} s in the files, ${Math.round(cpuSeconds)} s on the whole machine.`,
+    `${sum('passed')} passed, ${sum('failed')} failed, ${sum('skipped')} skipped`,
+    '',
+  ].join('\n');
+};

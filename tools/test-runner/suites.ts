@@ -1,0 +1,36 @@
+// Which test files belong to which suite, and their order. Paths are from the project's root.
+import { hash } from 'node:crypto';
+
+/** Prefixes of paths below test/ that belong to the long suite, besides *.long.test.ts. */
+const longTests = [
+  'conformance/rqlite-',
+  'consistency/repair',
+  'db/authorizer/hostile-schemas',
+  'db/fuzz/',
+  'db/invariance/',
+  'db/load/load-crash',
+  'db/storage/power-cut',
+  'db/writer/writer-kill',
+  'e2e/',
+  'http/malformed-requests',
+  'log/power-cut',
+  'sim/simulation',
+  'snapshot/install-crash',
+  'workers/',
+];
+
+export const isLong = (file: string): boolean =>
+  file.endsWith('.long.test.ts') || longTests.some((prefix) => file.startsWith(`test/${prefix}`));
+
+/** The fast suite and the simulator run however long they take. */
+export const isRequired = (file: string): boolean => !isLong(file) || file.startsWith('test/sim/');
+
+/**
+ * The required files first. The order of the others depends on the commit, so that a machine which
+ * is too slow for all of them does not always leave out the same ones.
+ */
+export const inOrderOf = (commit: string, files: readonly string[]): readonly string[] => {
+  const keyOf = (file: string): string =>
+    `${isRequired(file) ? 0 : 1}${hash('sha256', commit + file)}`;
+  return files.toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
+};

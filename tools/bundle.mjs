@@ -37,21 +37,21 @@ const external = Object.keys(dependencies).filter((name) => !bundled.includes(na
 
 /**
  * Rewrites paths that are relative to a source file (child programs, console files) to be relative
- * to the bundle, with `.js` as the extension of programs.
+ * to the root of the build, with `.js` as the extension of programs.
  */
-const rewritePaths = (program) => ({
+const rewritePaths = {
   name: 'rewrite-paths',
   setup: ({ onLoad }) => {
     onLoad({ filter: /\.ts$/, namespace: 'file' }, ({ path }) => {
-      const relativePath = relative(dirname(join(root, program)), path).replace(/\.ts$/, '.js');
+      const relativePath = relative(root, path).replace(/\.ts$/, '.js');
       const contents = readFileSync(path, 'utf8')
-        .replaceAll('import.meta.url', `new URL(${JSON.stringify(relativePath)}, programUrl)`)
+        .replaceAll('import.meta.url', `new URL(${JSON.stringify(relativePath)}, buildUrl)`)
         .replaceAll('import.meta.dirname', '__dirname')
         .replaceAll(/\.ts(['`])/g, '.js$1');
       return { contents, loader: 'ts' };
     });
   },
-});
+};
 
 /** The list of licenses is computed from package-lock.json, which is not shipped. */
 const inlineLicenses = {
@@ -75,14 +75,18 @@ const write = ({ path, contents }) => {
   renameSync(temporary, path);
 };
 
-const banner = `'use strict';
-const programUrl = require('node:url').pathToFileURL(__filename);`;
+/** @param toRoot the path from the program's directory to the root of the build */
+const bannerFor = (toRoot) => `'use strict';
+const buildUrl = new URL('${toRoot}/', require('node:url').pathToFileURL(__filename));
+`;
 
-const bundle = async (program, target) => {
+/** One run for all programs, so that each module is parsed only once. */
+const bundleScripts = async (target) => {
   const { build } = await import('esbuild');
   const { outputFiles } = await build({
-    entryPoints: [join(root, program)],
-    outfile: join(target, program.replace(/\.ts$/, '.js')),
+    entryPoints: programs.map((program) => join(root, program)),
+    outbase: root,
+    outdir: target,
     bundle: true,
     external,
     platform: 'node',
@@ -90,12 +94,13 @@ const bundle = async (program, target) => {
     format: 'cjs',
     // Packages that load on demand use require(), like all others.
     supported: { 'dynamic-import': false },
-    banner: { js: banner },
     logLevel: 'warning',
     write: false,
-    plugins: [inlineLicenses, rewritePaths(program)],
+    plugins: [inlineLicenses, rewritePaths],
   });
-  for (const file of outputFiles) write(file);
+  for (const { path, text } of outputFiles) {
+    write({ path, contents: Buffer.from(bannerFor(relative(dirname(path), target)) + text) });
+  }
 };
 
 /** One script and one style sheet for browsers, which include their packages and fonts. */
@@ -132,7 +137,7 @@ const bundleTypebox = async (target) => {
 
 /** Writes all programs and their assets below `target`. */
 export const bundlePrograms = async (target) => {
-  await Promise.all([bundleConsole(target), ...programs.map((program) => bundle(program, target))]);
+  await Promise.all([bundleConsole(target), bundleScripts(target)]);
   // Force CommonJS regardless of the enclosing package, to avoid the cost of the ESM loader.
   const manifest = Buffer.from(`${JSON.stringify({ version, type: 'commonjs' })}\n`);
   for (const name of directories)

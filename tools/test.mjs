@@ -4,8 +4,8 @@
 //   npm run test:long              fault, fuzz and multi-node tests
 //   npm test -- PATH [PATH ...]    the given files, or all tests in the given directories
 //
-// With --minutes=N, files that would not finish in that time are left out, and named. Other options,
-// such as --test-name-pattern=REGEX, go to Node.js.
+// With --minutes=N, files that would not finish in that time are left out, and named. Other
+// options, such as --test-name-pattern=REGEX, go to Node.js.
 //
 // Tests start the bundled programs, as they are shipped. Set STOCKADE_TEST_SOURCES=1 to start them
 // from their sources instead.

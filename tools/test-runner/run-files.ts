@@ -50,7 +50,7 @@ const machineCpuSeconds = (): number =>
 
 let reapedSeconds = 0;
 
-/** The CPU time of the children that have exited since the last call: cutime and cstime of proc(5). */
+/** The CPU time of the children that exited since the last call: cutime and cstime of proc(5). */
 const takeReapedSeconds = (): number => {
   const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ') ?? [];
   const before = reapedSeconds;

@@ -105,6 +105,32 @@ export const httpThreats = [
     'the kind of a request decides whether it may write; authorizations are cached per user and rights',
   ),
   t(
+    'IPC-05',
+    'a hijacked writer poisons cluster time, or names another engine in an entry',
+    'the node chooses both; after an impossible time, cluster time starts again from 0',
+  ),
+  t(
+    'IPC-06',
+    'a hijacked child gives a backup or captured changes a false position',
+    'the node compares it with its log, and raises an alarm',
+  ),
+  t(
+    'IPC-07',
+    'a hijacked child floods the log, the audit log, alarms or metrics through its parent',
+    'texts are cut, and records have the budget of its output',
+  ),
+  t('IPC-08', "a writer's stack trace reaches a client", 'it goes only to the log'),
+  t(
+    'IPC-09',
+    'a hijacked child leaves files that cannot be removed, or that mislead the node',
+    'a warning; the node keeps a database only for a quarantine that it knows of',
+  ),
+  t(
+    'IPC-10',
+    'a confined child uses a descriptor that the node inherited, or one of an installed snapshot',
+    'the launcher closes the others; a process is ended before its file is moved',
+  ),
+  t(
     'EXT-01',
     'SQL reaches files or changes one replica through an extension',
     'only listed functions and modules, also in loads; only deterministic ones in writes; no writes from a query',

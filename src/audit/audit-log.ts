@@ -3,6 +3,7 @@
 import type { Worker } from 'node:worker_threads';
 import { messageOf } from '#errors.ts';
 import { startThread } from '#io/start-thread.ts';
+import { createOutputBudget } from '#ipc/child-output.ts';
 import { ThreadClient } from '#ipc/thread.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -35,6 +36,31 @@ const externalChangeMessage =
   'another program has removed or changed the audit log; run stockade audit verify, and see docs/guides/monitoring.md';
 
 const recentDenialsMax = 100;
+
+const apiServerEvents = ['denied', 'login', 'administration', 'administered'];
+const fieldLengthMax = 1024;
+
+/**
+ * Records the events of one API server, and resolves to whether they are durable. Each kind has the
+ * budget of a child's output, so that a flood of logins does not refuse an administrator.
+ */
+export const createChildRecorder = (audit: Pick<AuditLog, 'record'>) => {
+  const budgets = new Map(
+    apiServerEvents.map((kind) => {
+      const detail = `an API server sent too many events of the kind ${kind}`;
+      return [kind, createOutputBudget(() => audit.record([{ event: 'lost', detail }]))];
+    }),
+  );
+  return ({ time: _time, ...event }: AuditEvent): Promise<boolean> => {
+    const mayWrite = budgets.get(event.event);
+    if (mayWrite === undefined) throw new Error('only the node records this kind of event');
+    const line = JSON.stringify(event, (_key, value: unknown) =>
+      typeof value === 'string' ? value.slice(0, fieldLengthMax) : value,
+    );
+    if (!mayWrite(line.length)) return Promise.resolve(false);
+    return new Promise((reply) => audit.record([JSON.parse(line)], reply));
+  };
+};
 
 export class AuditLog {
   readonly #options: AuditThreadOptions;

@@ -3,6 +3,7 @@ import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { ArchiveOrigin } from '#protocol/member.ts';
+import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import { Archiver, type ArchiverOptions } from './archive/archiver.ts';
 import { Drills } from './drill/drills.ts';
@@ -12,6 +13,7 @@ import { readStoreSettings } from './store/open-store.ts';
 import { StoreWatch } from './watch/store-watch.ts';
 
 export interface BackupsOptions extends Omit<ArchiverOptions, 'cluster' | 'store' | 'clock'> {
+  readonly raft: ArchiverOptions['raft'] & Pick<Raft, 'termAt'>;
   readonly config: NodeConfig;
   readonly identity: Pick<DirectoryIdentity, 'cluster' | 'name'>;
   /** From the latest cluster record. */
@@ -45,7 +47,7 @@ export const openBackups = ({ config, identity, origin, effects, ...node }: Back
     keep: { count: keep, periodMs: keepFor },
     intervalMs: interval,
   };
-  const { feed, mayRun, alarms, log } = node;
+  const { raft, feed, mayRun, alarms, log } = node;
   const watch = new StoreWatch({
     archiver,
     identity: archiveIdentity,
@@ -60,6 +62,7 @@ export const openBackups = ({ config, identity, origin, effects, ...node }: Back
     identity: archiveIdentity,
     archiver,
     watch,
+    raft,
     feed,
     mayRun,
     alarms,

@@ -43,6 +43,7 @@ const service = {
       wait: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
       onState: events.stateChanged,
     });
+    events.stateChanged(sender.state);
     // A rejection makes the process exit. The node logs that and starts another.
     void sender.run();
   },

@@ -49,6 +49,10 @@ export class Sender {
     this.#state = { highWater, sent, failures: 0, consecutiveFailures: 0, problem: '' };
   }
 
+  get state(): SenderState {
+    return this.#state;
+  }
+
   /** Posts until the signal is aborted. */
   async run(): Promise<void> {
     const { signal, read, wait, settings } = this.#options;

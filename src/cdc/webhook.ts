@@ -27,7 +27,7 @@ export interface WebhookOptions {
   readonly webhook: WebhookSettings | undefined;
   /** Whether this node is the leader and its data can be trusted. */
   readonly mayRun: () => boolean;
-  readonly raft: Pick<Raft, 'softState'>;
+  readonly raft: Pick<Raft, 'softState' | 'lastIndex'>;
   readonly members: Pick<Members, 'all'>;
   readonly calls: PeerCalls;
   readonly feed: Pick<ApplyFeed, 'appliedIndex'>;
@@ -160,8 +160,16 @@ export class Webhook {
   }
 
   #onState(state: SenderState): void {
-    const { alarms } = this.#options;
+    const { raft, alarms } = this.#options;
     this.#state = state;
+    // It comes from the writer's files, and would make every later leader skip changes.
+    if (state.highWater > raft.lastIndex) {
+      alarms.raise(
+        'cdc_failed',
+        'changes are not posted: the captured ones claim entries beyond the log; replace this node',
+      );
+      return;
+    }
     this.#advanceMark(state.highWater);
     if (state.problem === '') alarms.clear('cdc_failed');
     else if (state.consecutiveFailures >= failuresBeforeAlarm) {

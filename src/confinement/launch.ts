@@ -2,7 +2,7 @@
 import { mkdtempSync, rm } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { createDirectories, removeAll, systemFiles } from '#io/file-system.ts';
+import { createDirectories, removeLeftover, systemFiles } from '#io/file-system.ts';
 import { type Plan, planVariable, type Support } from './plan.ts';
 import { landlockVersions } from './restrict.ts';
 import type { Rights } from './rights.ts';
@@ -53,9 +53,10 @@ const createTemporary = ({ temporary }: Rights): string | undefined => {
 };
 
 /** Removes what killed processes have left in the `parent` of their temporary directories. */
-export const removeTemporaryDirectories = (parent: string): void =>
+export const removeTemporaryDirectories = (parent: string, warn: (message: string) => void): void =>
   tryTo(() => {
-    for (const name of systemFiles.list(parent)) removeAll(join(parent, name), systemFiles);
+    for (const name of systemFiles.list(parent))
+      removeLeftover(join(parent, name), systemFiles, warn);
   });
 
 const planFor = (

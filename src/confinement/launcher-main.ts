@@ -6,7 +6,7 @@ import { processPlan } from './plan.ts';
 import {
   dropCapabilities,
   forbidNewPrivileges,
-  keepOpen,
+  inheritOnly,
   restrictFiles,
   restrictSystemCalls,
 } from './restrict.ts';
@@ -14,7 +14,7 @@ import {
 const { plan, environment } = processPlan();
 // A confined process cannot change the mode of a file after creating it.
 process.umask(0o077);
-for (const descriptor of plan.descriptors) keepOpen(descriptor);
+inheritOnly(plan.descriptors);
 forbidNewPrivileges();
 if (plan.capabilities) dropCapabilities();
 if (plan.landlock > 0) restrictFiles(plan.grants, plan.landlock);

@@ -1,5 +1,6 @@
 // Restricts the calling thread and whatever it executes. See landlock(7), seccomp(2) and capset(2).
-import { closeSync, fstatSync, openSync } from 'node:fs';
+import { closeSync, existsSync, fstatSync, openSync, readdirSync } from 'node:fs';
+import { systemErrorCode } from '#io/file-system.ts';
 import { addressOf, systemCall } from '#io/system-call.ts';
 import { systemCallFilter } from './system-calls.ts';
 
@@ -26,11 +27,30 @@ export type Grants = Readonly<Record<keyof typeof accessBits, readonly string[]>
 export const landlockVersions = { renames: 2, truncation: 3, signals: 6 };
 
 const pathOnly = 0x20_0000;
+const ownDescriptors = '/proc/self/fd';
+/** The usual limit of a process. */
+const descriptorsWithoutProc = 1024;
 const [setDescriptorFlags, setNoNewPrivileges] = [2, 38];
 
-/** Node.js closes all descriptors but the standard three when it executes a program. */
-export const keepOpen = (descriptor: number): void =>
-  void systemCall('fcntl', descriptor, setDescriptorFlags, 0);
+const closeOnExecute = (descriptor: number, closes: boolean): void =>
+  void systemCall('fcntl', descriptor, setDescriptorFlags, Number(closes));
+
+/**
+ * Lets the next program inherit only these descriptors, and the standard three. Node.js itself
+ * misses those that it has inherited with a high number.
+ */
+export const inheritOnly = (kept: readonly number[]): void => {
+  const open = existsSync(ownDescriptors)
+    ? readdirSync(ownDescriptors).map(Number)
+    : Array.from({ length: descriptorsWithoutProc }, (_none, descriptor) => descriptor);
+  for (const descriptor of open.filter((number) => number > 2)) {
+    try {
+      closeOnExecute(descriptor, !kept.includes(descriptor));
+    } catch (error) {
+      if (systemErrorCode(error) !== 'EBADF') throw error;
+    }
+  }
+};
 
 /** Required by Landlock and seccomp. It also keeps root from regaining capabilities. */
 export const forbidNewPrivileges = (): void =>
@@ -73,7 +93,7 @@ const addRule = (ruleset: number, path: string, access: number): void => {
   rule.writeInt32LE(descriptor, 8);
   if (allowed !== 0) systemCall('landlock_add_rule', ruleset, 1, rule, 0);
   // Once this directory left the kernel's cache, it would come back as a new one, without the rule.
-  if (path === '/proc/self') keepOpen(descriptor);
+  if (path === '/proc/self') closeOnExecute(descriptor, false);
   else closeSync(descriptor);
 };
 

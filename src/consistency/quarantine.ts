@@ -4,6 +4,7 @@
 // in memory.
 import { join } from 'node:path';
 import * as Type from 'typebox';
+import { planToKeepDiverged } from '#db/storage/generations.ts';
 import {
   type QuarantineMark,
   readQuarantine,
@@ -96,7 +97,9 @@ export class Quarantine {
   /** Called before a snapshot that ends at `repairedIndex` replaces the database. */
   onSnapshotAccepted(repairedIndex: number): void {
     this.#isSnapshotPending = true;
-    if (this.#mark !== undefined) this.#updateState({ repairedIndex });
+    if (this.#mark === undefined) return;
+    this.#updateState({ repairedIndex });
+    this.#tryWrite(() => planToKeepDiverged(this.#options.directory, this.#options));
   }
 
   /** Log entries up to this index are suspect: they may have caused the repaired divergence. */

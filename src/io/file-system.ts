@@ -284,6 +284,28 @@ export const removeAll = (path: string, files: FileSystem): void => {
   files.removeDirectory(path);
 };
 
+/** A hijacked child can leave a path that is too long, a name that is not UTF-8, or mode 0. */
+const unremovableCodes = ['ENAMETOOLONG', 'ENOTEMPTY', 'EACCES'];
+
+/**
+ * As {@link removeAll}, for what a child process has left, which must not stop anything else.
+ *
+ * @param warn is told if something remains. By default, the parent logs that.
+ */
+export const removeLeftover = (
+  path: string,
+  files: FileSystem,
+  warn = (message: string): void => void process.stderr.write(`${message}\n`),
+): void => {
+  try {
+    removeAll(path, files);
+  } catch (error) {
+    const code = systemErrorCode(error) ?? '';
+    if (!unremovableCodes.includes(code)) throw error;
+    warn(`${path} cannot be removed (${code}); stop the node and remove it with rm -rf`);
+  }
+};
+
 /** Whether `path` is a regular file with no other name: no link, pipe or device. */
 export const isOrdinaryFile = (path: string, files: FileSystem): boolean => {
   const status = files.status(path);

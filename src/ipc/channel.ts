@@ -11,6 +11,7 @@ import { CodedError, isErrorCode, messageOf } from '#errors.ts';
 import { InvariantError, invariant } from '#invariant.ts';
 import { Slab } from '#io/slab.ts';
 import { unreadRepliesBytesMax } from '#limits.ts';
+import { lineLengthMax } from './child-output.ts';
 import { type Call, isEnvelope, type Reply } from './envelope.ts';
 import { type ByteStream, Link, type LinkOptions } from './link.ts';
 import { MessageCodec } from './message-codec.ts';
@@ -93,6 +94,17 @@ const proxyOf = (send: (method: string, request: unknown) => unknown): unknown =
       return methods[name];
     },
   });
+
+/** A child's errors end up in the log, in alarms and in the status. */
+const withShortError = (message: Call | Reply): Call | Reply => {
+  if ('method' in message || message.error === undefined) return message;
+  const { message: text, hint } = message.error;
+  const short = {
+    message: text.slice(0, lineLengthMax),
+    ...(hint && { hint: hint.slice(0, lineLengthMax) }),
+  };
+  return { ...message, error: { ...message.error, ...short } };
+};
 
 /** One end of an IPC channel. */
 export class Channel {
@@ -215,7 +227,7 @@ export class Channel {
       return;
     }
     const fault = this.#faultOf(message, guard);
-    if (fault === undefined) this.#receive(message);
+    if (fault === undefined) this.#receive(withShortError(message));
     else this.reject(fault);
   }
 

@@ -10,10 +10,34 @@ export interface OutputLine {
   readonly text: string;
 }
 
-/** Longer lines are cut. */
-const lineLengthMax = 16 * 1024;
+/** Longer lines are cut, as is any other text of a child that its parent logs or keeps. */
+export const lineLengthMax = 16 * 1024;
 /** What a child may write in each period. Every line also counts for what the log adds to it. */
 const budget = { length: 2 * 1024 * 1024, lengthPerLine: 200, periodMs: 10_000 };
+
+/**
+ * Returns a function that charges a line's length to a new budget, and tells whether it may be
+ * written. `onSpent` is called once in each period in which a line is refused.
+ */
+export const createOutputBudget = (onSpent: () => void): ((length: number) => boolean) => {
+  let periodEndMs = 0;
+  let left = 0;
+  let isReported = false;
+  return (length) => {
+    if (performance.now() >= periodEndMs) {
+      periodEndMs = performance.now() + budget.periodMs;
+      left = budget.length;
+      isReported = false;
+    }
+    if (left > 0) {
+      left -= length + budget.lengthPerLine;
+      return true;
+    }
+    if (!isReported) onSpent();
+    isReported = true;
+    return false;
+  };
+};
 
 /** Escapes the characters that could start a line or control a terminal. */
 export const escapeControls = (text: string): string =>
@@ -35,17 +59,11 @@ export const relayOutput = (
   streams: readonly Readable[],
   origin: Omit<OutputLine, 'text'>,
 ): void => {
-  let periodEndMs = 0;
-  let left = 0;
+  const mayWrite = createOutputBudget(() =>
+    report({ ...origin, text: 'too much output: some of it is dropped' }),
+  );
   const relay = (text: string): void => {
-    if (performance.now() >= periodEndMs) {
-      periodEndMs = performance.now() + budget.periodMs;
-      left = budget.length;
-    }
-    if (left <= 0 || text === '') return;
-    left -= text.length + budget.lengthPerLine;
-    report({ ...origin, text });
-    if (left <= 0) report({ ...origin, text: 'too much output: some of it is dropped' });
+    if (text !== '' && mayWrite(text.length)) report({ ...origin, text });
   };
   for (const stream of streams) {
     let rest = '';

@@ -1,6 +1,6 @@
 // Builds the data of a `command` entry. The node does this from the request that it sent to its
-// writer and from the writer's findings, so a hijacked writer cannot choose the SQL, the user or
-// the kind of an entry. The writer builds the same bytes for its own use.
+// writer and from the writer's findings, so a hijacked writer cannot choose the SQL, the user,
+// the time or the kind of an entry. The writer builds the same bytes for its own use.
 import { payloadBytesMax } from '#limits.ts';
 import type { Command, Idempotency } from './command.ts';
 import { decodeLoadStep, isLoadStep } from './load-step.ts';
@@ -30,20 +30,19 @@ export const isProposable = (command: Uint8Array): boolean => {
 
 /** All that a writer contributes to an entry. See `Proposal` for the fields. */
 export interface Findings {
-  readonly clusterTimeMs: number;
-  readonly engine: string;
   /** Present exactly if the command is SQL. */
   readonly execution?: Execution;
 }
 
 /** What the node has chosen for an entry. */
-export type EntryInputs = Pick<Proposal, 'timeMs' | 'seed' | 'command'>;
+export type EntryInputs = Pick<Proposal, 'timeMs' | 'seed' | 'command'> &
+  Required<Pick<Proposal, 'clusterTimeMs' | 'engine'>>;
 
 /** @param digestsRows whether a member has another SQLite build */
 export const proposalOf = (
-  { timeMs, seed, command }: EntryInputs,
+  { timeMs, clusterTimeMs, seed, engine, command }: EntryInputs,
   digestsRows: boolean,
-  { clusterTimeMs, engine, execution }: Findings,
+  execution?: Execution,
 ): Proposal => {
   const proposal = { timeMs, clusterTimeMs, seed, engine, command };
   const executed = execution === undefined ? proposal : { ...proposal, execution };

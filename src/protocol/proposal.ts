@@ -14,7 +14,7 @@ import {
 export interface Proposal {
   /** Milliseconds since 1970 UTC: the meaning of 'now' while this entry is applied. */
   readonly timeMs: number;
-  /** For expiry. Unlike `timeMs` it never jumps; see db/writer/cluster-clock.ts. */
+  /** For expiry. Unlike `timeMs` it never jumps; see replication/cluster-clock.ts. */
   readonly clusterTimeMs: number;
   /** 16 random bytes: the source of random() and randomblob() while this entry is applied. */
   readonly seed: Uint8Array;

@@ -18,6 +18,7 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import { onResult, type WriterProcess } from '#workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import { ClusterClock } from './cluster-clock.ts';
 import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';
 import type { Sequencer } from './sequencer.ts';
@@ -104,6 +105,8 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   schemaIndex = 0;
   /** The next entry, if the writer has declined it. Nothing is sent until a new writer starts. */
   blocked: BlockedEntry | undefined;
+  /** Continues from the last command that a writer was sent from the log. */
+  readonly clusterClock: ClusterClock;
   readonly #options: ApplyFeedOptions;
   #writer: ApplyingWriter | undefined;
   /** The last entry that was sent to the writer. */
@@ -130,6 +133,7 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   constructor(options: ApplyFeedOptions) {
     super();
     this.#options = options;
+    this.clusterClock = new ClusterClock(() => this.#nowMs(), 0);
     this.#progressMs = this.#nowMs();
     this.#commitIndex = options.raft.commitIndex;
     options.driver.on('loaded', () => this.#pump());
@@ -256,7 +260,11 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     this.schemaIndex = database.schemaIndex;
     this.appliedIndex = logIndex(database.appliedIndex);
     this.#sentIndex = this.appliedIndex;
-    this.#highestIndex = Math.max(this.#highestIndex, this.#sentIndex);
+    // The database is believed only about entries that this process has not seen.
+    if (this.#sentIndex > this.#highestIndex) {
+      this.#highestIndex = this.#sentIndex;
+      this.clusterClock.continueFrom(database.clusterTimeMs);
+    }
     this.emit('opened', database);
     this.#pump();
     this.#options.sequencer.writerReady({ index: this.appliedIndex, term: database.appliedTerm });
@@ -316,6 +324,7 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
       onResult(writer.calls.commit(), done);
       return;
     }
+    this.#followTime(entries);
     const { configurations, sequencer } = this.#options;
     const frame = entries.map((entry): CommittedEntry => {
       const { index, term, kind } = entry;
@@ -323,6 +332,15 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
       return { index, term, kind, data, render: sequencer.renderOf(entry) };
     });
     onResult(writer.calls.apply(frame), done);
+  }
+
+  #followTime(entries: readonly Entry[]): void {
+    const last = entries.findLast(({ kind }) => kind === 'command');
+    try {
+      if (last) this.clusterClock.continueFrom(decodeProposal(last.data).clusterTimeMs);
+    } catch {
+      // The writer reports an entry that cannot be read.
+    }
   }
 
   #onApplied(batch: AppliedBatch, frame: readonly Entry[]): void {

@@ -91,6 +91,8 @@ interface HeldTransaction {
   /** The commands of the steps that did more than read. */
   readonly steps: Uint8Array[];
   stepBytes: number;
+  /** Monotonic time. */
+  readonly sinceMs: number;
 }
 
 export class WritePath implements SequencedWriter {
@@ -103,6 +105,8 @@ export class WritePath implements SequencedWriter {
   #seeds: Uint8Array = new Uint8Array(0);
   #held: HeldTransaction | undefined;
   #sentMs = 0;
+  /** That of the first writer, which had run no SQL, and whose fingerprint the peers have. */
+  #engine = '';
   #timer: NodeJS.Timeout | undefined;
   #waking = false;
   #stopped = false;
@@ -138,6 +142,9 @@ export class WritePath implements SequencedWriter {
       if (role === 'leader') return;
       sequencer.advance();
       supervisor.dropSpare();
+    });
+    this.feed.once('opened', ({ engineId }) => {
+      this.#engine = engineId;
     });
     this.feed.on('lost', () => this.#probeDatabase());
   }
@@ -186,11 +193,16 @@ export class WritePath implements SequencedWriter {
     }));
     const digestsRows = this.#options.hasMixedEngines();
     const writer = this.#writerForCall();
-    onResult(writer.calls.execute({ term, firstIndex, requests, digestsRows }), (results) => {
+    const clusterTimeMs = this.feed.clusterClock.nowMs();
+    const call = writer.calls.execute({ term, firstIndex, requests, digestsRows, clusterTimeMs });
+    onResult(call, (results) => {
+      const elapsedMs = this.#elapsedMs(this.#sentMs);
       const executions = results.map((result, offset) => {
         const request = requests[offset];
         invariant(request !== undefined, 'the channel checks the number of results');
-        return executionFrom(result, result.wallMs, request, digestsRows);
+        const { seed, command } = request;
+        const inputs = { timeMs, clusterTimeMs, seed, engine: this.#engine, command };
+        return executionFrom(result, elapsedMs, inputs, digestsRows);
       });
       reportExecutions(writer, executions, done);
     });
@@ -208,7 +220,7 @@ export class WritePath implements SequencedWriter {
       digestsRows: this.#options.hasMixedEngines(),
       ...(foreignKeys !== undefined && { foreignKeys }),
     };
-    this.#held = { begin, steps: [], stepBytes: 0 };
+    this.#held = { begin, steps: [], stepBytes: 0, sinceMs: this.#options.clock.monotonicMs() };
     this.#writerForCall().notify.beginHeld(begin);
     queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: noResults }));
   }
@@ -216,7 +228,13 @@ export class WritePath implements SequencedWriter {
   run({ command, render }: WriteRequest, done: StepDone): void {
     const held = this.#requireHeld();
     const writer = this.#writerForCall();
-    onResult(writer.calls.stepHeld({ ticket: heldTicket, command, render }), (result) => {
+    const step = {
+      ticket: heldTicket,
+      command,
+      render,
+      clusterTimeMs: this.feed.clusterClock.nowMs(),
+    };
+    onResult(writer.calls.stepHeld(step), (result) => {
       if (result.kind === 'ran' && !result.onlyReads) {
         // A copy, which does not retain the chunk that the command came in.
         held.steps.push(Buffer.from(command));
@@ -240,15 +258,17 @@ export class WritePath implements SequencedWriter {
     invariant(request !== undefined, 'a batch must not be empty');
     const { idempotency, requestId } = decodeCommand(request.command);
     const commit = { requestId, ...(idempotency && { idempotency }) };
-    const { begin, steps } = this.#requireHeld();
+    const { begin, steps, sinceMs } = this.#requireHeld();
     this.#held = undefined;
     const timeMs = this.#options.clock.wallMs();
     const writer = this.#writerForCall();
-    const finish = { ticket: heldTicket, term: batch.term, timeMs, ...commit };
+    const clusterTimeMs = this.feed.clusterClock.nowMs();
+    const finish = { ticket: heldTicket, term: batch.term, timeMs, clusterTimeMs, ...commit };
     onResult(writer.calls.finishHeld(finish), (result) => {
       const command = encodeCommand(transactionCommandOf(begin, steps, commit));
-      const inputs = { timeMs, seed: begin.seed, command };
-      const execution = executionFrom(result, 0, inputs, begin.digestsRows === true);
+      const inputs = { timeMs, clusterTimeMs, seed: begin.seed, engine: this.#engine, command };
+      const elapsedMs = this.#elapsedMs(sinceMs);
+      const execution = executionFrom(result, elapsedMs, inputs, begin.digestsRows === true);
       reportExecutions(writer, [execution], done);
     });
   }
@@ -287,6 +307,10 @@ export class WritePath implements SequencedWriter {
     invariant(supervisor.current !== undefined, 'the sequencer must not execute without a writer');
     this.#sentMs = clock.monotonicMs();
     return supervisor.current;
+  }
+
+  #elapsedMs(sinceMs: number): number {
+    return Math.ceil(this.#options.clock.monotonicMs() - sinceMs);
   }
 
   #nextSeed(): Uint8Array {
@@ -354,14 +378,18 @@ const staleReply = (schemaIndex: number): WriteReply => ({
 /** Entries stay in the node's cache, and must not retain a buffer pool that others share. */
 const allocateEntry = slabAllocator();
 
+/** @param elapsedMs bounds the time that the user is charged, and that followers allow */
 const executionFrom = (
-  result: ReportedResult,
-  wallMs: number,
+  result: ReportedResult & { readonly wallMs?: number },
+  elapsedMs: number,
   inputs: EntryInputs,
   digestsRows: boolean,
 ): Execution => {
+  const wallMs = Math.min(result.wallMs ?? 0, elapsedMs);
   if (result.kind === 'executed') {
-    const encoded = encodeProposal(proposalOf(inputs, digestsRows, result.findings));
+    const { execution: found } = result.findings;
+    const execution = found && { ...found, cpuMs: Math.min(found.cpuMs, elapsedMs) };
+    const encoded = encodeProposal(proposalOf(inputs, digestsRows, execution));
     const data = allocateEntry(encoded.length);
     data.set(encoded);
     return { kind: 'entry', data, outcome: result.outcome, wallMs };

@@ -265,7 +265,9 @@ const startRaftNode = async (
     log,
   );
   onFailure.defer(() => supervisor.stop(writerStopMs));
-  removeTemporaryDirectories(readersSpillDirectory(config.node.data));
+  removeTemporaryDirectories(readersSpillDirectory(config.node.data), (message) =>
+    log.warn(message),
+  );
   const database = writer.started;
 
   if (effects.files.status(peersFilePath(config.node.data)) !== undefined) {

@@ -11,6 +11,7 @@ import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { snapshotVersions } from '#db/snapshot/snapshot-file.ts';
 import {
   addReceivedGeneration,
+  claimPath,
   hasGeneration,
   snapshotGeneration,
 } from '#db/storage/generations.ts';
@@ -237,7 +238,7 @@ export class SnapshotReceiver {
 
   #discard(transfer: ReceiveProcess): void {
     transfer.release();
-    // The process claims the generation until it exits.
+    // The generation is claimed until then.
     void transfer.exited.then(() => this.#options.supervisor.removeLeftovers(false));
   }
 
@@ -325,10 +326,12 @@ export interface ReceiveProcessOptions extends ReceiveRequest {
 
 /** Streams one snapshot from the connection to a child process, with backpressure. */
 export class ReceiveProcess implements SnapshotSink {
+  /** Resolves after `release`, when the process has exited and its claim is removed. */
   readonly exited: Promise<unknown>;
   readonly #options: ReceiveProcessOptions;
   readonly #process: Job<ReceiveService>;
   readonly #collectChunks = createChunkCollector();
+  readonly #released = Promise.withResolvers<void>();
   #writtenBytes = 0;
   #finished = false;
 
@@ -343,7 +346,9 @@ export class ReceiveProcess implements SnapshotSink {
         onLost: (invalid) => this.#fail(invalid?.message ?? exitedReason),
       },
     );
-    this.exited = this.#process.exited;
+    this.exited = Promise.all([this.#process.exited, this.#released.promise]).then(() =>
+      this.#removeClaim(),
+    );
     this.#watch(this.#start());
   }
 
@@ -358,6 +363,8 @@ export class ReceiveProcess implements SnapshotSink {
 
   /** Stops the process. A finished generation stays on disk. */
   release(): void {
+    this.#finished = true;
+    this.#released.resolve();
     this.#process.release();
   }
 
@@ -378,9 +385,24 @@ export class ReceiveProcess implements SnapshotSink {
     if (this.#writtenBytes !== this.#options.offer.bytes) return;
     const checked = await this.#process.calls.finish();
     const { index, term } = this.#options.offer;
-    if (checked.index !== index || checked.term !== term)
+    if (checked.index !== index || checked.term !== term) {
       this.#process.channel.reject('another position than that of the offer');
-    else if (!this.#finished) this.#finish(this.#addGeneration(checked));
+      return;
+    }
+    // An open file would let it write to the installed database.
+    this.#process.kill();
+    this.#process.release();
+    await this.#process.exited;
+    if (!this.#finished) this.#finish(this.#addGeneration(checked));
+  }
+
+  #removeClaim(): void {
+    const { directory, offer } = this.#options;
+    try {
+      systemFiles.remove(claimPath(directory, snapshotGeneration(offer.index, offer.term)));
+    } catch {
+      // There is none, or the next transfer or start removes it.
+    }
   }
 
   #addGeneration(checked: ReceivedSnapshot): ReceiveResult {

@@ -1,6 +1,7 @@
 // The active alarms of a node, shown in the log, `/status` and `/metrics`. An alarm is logged when
 // it is raised or changes, and stays active until it is cleared.
 import { EventEmitter } from 'node:events';
+import { lineLengthMax } from '#ipc/child-output.ts';
 import type { Logger } from './logger.ts';
 
 export const alarmNames = [
@@ -62,8 +63,9 @@ export class Alarms extends EventEmitter<{ change: [] }> {
     return [...this.#active.values()];
   }
 
-  /** Raises an alarm or updates its message. */
-  raise(name: AlarmName, message: string): void {
+  /** Raises an alarm or updates its message, which is cut because it may quote a child process. */
+  raise(name: AlarmName, text: string): void {
+    const message = text.slice(0, lineLengthMax);
     const existing = this.#active.get(name);
     if (existing?.message === message) return;
     this.#active.set(name, { name, message, sinceMs: existing?.sinceMs ?? this.#nowMs() });

@@ -1,6 +1,6 @@
 // Logging: JSON lines, or readable lines on a terminal. Never log secrets, SQL text or parameters.
 import { type DestinationStream, type Logger as PinoLogger, pino } from 'pino';
-import { escapeControls } from '#ipc/child-output.ts';
+import { escapeControls, lineLengthMax } from '#ipc/child-output.ts';
 
 /** Writes log lines: `log.info({ field }, 'message')`. */
 export type Logger = PinoLogger;
@@ -44,6 +44,16 @@ const prettyDestination: DestinationStream = {
   },
 };
 
+/** Cuts the texts and lists of a long line, which may quote a child process. */
+const shorten = (line: string): string => {
+  if (line.length <= 2 * lineLengthMax) return line;
+  const cut = (_key: string, value: unknown): unknown => {
+    if (typeof value === 'string') return value.slice(0, 2048);
+    return Array.isArray(value) ? value.slice(0, 16) : value;
+  };
+  return `${JSON.stringify({ ...JSON.parse(line), shortened: true }, cut)}\n`;
+};
+
 /** A logger that writes to standard error. `format`: `auto`, `pretty` or `json`. */
 export const createLogger = (level: string, format: string, origin: LogOrigin): Logger => {
   const pretty = format === 'pretty' || (format === 'auto' && process.stderr.isTTY);
@@ -51,6 +61,7 @@ export const createLogger = (level: string, format: string, origin: LogOrigin): 
     {
       level,
       base: { node: origin.node, part: origin.part },
+      hooks: { streamWrite: shorten },
       timestamp: pino.stdTimeFunctions.isoTime,
     },
     pretty ? prettyDestination : pino.destination({ fd: 2, sync: true }),

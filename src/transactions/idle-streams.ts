@@ -9,6 +9,8 @@ export const idleStreamsMax = 1024;
 const charactersMax = 8 * 1024 * 1024;
 /** For all users. Beyond it, the user who holds the most loses its oldest stream. */
 const totalCharactersMax = 4 * charactersMax;
+/** Each costs tens of KiB, and a hijacked API server can invent them. The least recent goes. */
+const usersMax = 2048;
 /** The cost of a stream's entry and timer. */
 const streamCharacters = 256;
 
@@ -16,8 +18,10 @@ const charactersOf = (streams: LRUCache<string, string>): number =>
   streams.calculatedSize + streams.size * streamCharacters;
 
 export class IdleStreams {
-  /** Only users of the auth file get here, which bounds the number of keys. */
-  readonly #byUser = new Map<string, LRUCache<string, string>>();
+  readonly #byUser = new LRUCache<string, LRUCache<string, string>>({
+    max: usersMax,
+    dispose: (streams) => streams.clear(),
+  });
   readonly #idleMs: number;
 
   /** A stream outlives its transaction, so that the client learns why it was rolled back. */

@@ -61,7 +61,15 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     neutralizedIndex: 0,
     mayRun: () => true,
     hasDiskSpace: () => true,
-    raft: { cachedEntries: read, softState: { role: 'leader', term: term(1), leader: undefined } },
+    raft: {
+      cachedEntries: read,
+      softState: { role: 'leader', term: term(1), leader: undefined },
+      get commitIndex() {
+        return logIndex(database.index);
+      },
+      // As if the log had been compacted.
+      termAt: () => undefined,
+    },
     raftLog: { read: async (from) => read(from) },
     feed,
     rounds: { request: async () => ({ kind: 'index', index: logIndex(database.index) }) },

@@ -163,6 +163,7 @@ export class ArchivedDatabase {
       directory: this.directory,
       cluster,
       timeline: 1,
+      appliedIndex: this.index,
       node: 'n1',
       compress: true,
       vacuum: false,
@@ -171,7 +172,9 @@ export class ArchivedDatabase {
       keep: { count: 1, periodMs: undefined },
       ...overrides,
     };
-    return takeBackup(task, store, { ...effects, clock: this.clock, startSqlite }, onProgress);
+    const isCommitted = async ({ index }: { index: number }) => index <= this.index;
+    const all = { ...effects, clock: this.clock, startSqlite, isCommitted };
+    return takeBackup(task, store, all, onProgress);
   }
 
   /** As `take`, and asserts that a backup is stored. */

@@ -198,11 +198,22 @@ test('BAK-09 a bug in SQLite gives a job nothing but its input and output', opti
       async (step) => {
         const settings = { compress: true, vacuum: false, readBack: true, intervalMs: 0 };
         const keep = { count: 1, periodMs: undefined };
-        const task = { directory, cluster, timeline: 1, node: 'n1', keep, ...settings };
+        const task = {
+          directory,
+          cluster,
+          timeline: 1,
+          appliedIndex: 0,
+          node: 'n1',
+          keep,
+          ...settings,
+        };
         const empty = { ...store, path: temporaryDirectory(step) };
         const { result } = await withTransfer(
           '#backup/scheduled/scheduled-main.ts',
-          ({ calls }: Job<ScheduledService>) => calls.take({ task, store: empty }),
+          ({ calls, channel }: Job<ScheduledService>) => {
+            channel.serve({ isCommitted: () => true });
+            return calls.take({ task, store: empty });
+          },
         );
         assert.equal(result.kind === 'stored' && result.content, content);
       },

@@ -7,6 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { isCheckDue } from '#consistency/content-check.ts';
 import { repairIntervalMs, snapshotRetryMs } from '#consistency/limits.ts';
 import { Quarantine } from '#consistency/quarantine.ts';
+import { keepDiverged } from '#db/storage/generations.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -119,4 +120,18 @@ test('a content check is due after its interval, and never if that is 0', () => 
   assert.equal(isCheckDue(1000, 1000 + 168 * hour, 168), true);
   assert.equal(isCheckDue(10_000 * hour, 1000, 168), true, 'the clock was set back');
   assert.equal(isCheckDue(0, Number.MAX_SAFE_INTEGER, 0), false);
+});
+
+test('IPC-09 only a database that the node has quarantined is kept after a snapshot', (t) => {
+  for (const isQuarantined of [true, false]) {
+    const { directory, start } = setUp(t);
+    const quarantine = start();
+    if (isQuarantined) quarantine.begin('its content differs', 7);
+    quarantine.onSnapshotAccepted(9);
+    mkdirSync(join(directory, 'db', 'i9t1'));
+    writeFileSync(join(directory, 'db', 'CURRENT'), 'i9t1\n');
+    keepDiverged(directory, { ...systemFiles, space: () => ({ freeBytes: 1, totalBytes: 1 }) });
+    assert.equal(existsSync(join(directory, 'diverged', 'state.sqlite')), isQuarantined);
+    assert.equal(existsSync(join(directory, 'diverged.next')), false);
+  }
 });

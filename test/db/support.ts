@@ -18,6 +18,7 @@ import type { Command, Idempotency, Interactive, Statement, Value } from '#proto
 import { encodeCommand } from '#protocol/command-codec.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
+import { ClusterClock } from '#replication/cluster-clock.ts';
 
 /** A test context, or anything else that runs cleanup callbacks. */
 export interface CleanupScope {
@@ -71,6 +72,7 @@ export const writerIn = (
   context.after(close);
   return {
     ...writer,
+    ...withClusterTime(writer, options.clock ?? effects.clock),
     get state() {
       return writer.state;
     },
@@ -78,6 +80,25 @@ export const writerIn = (
       return writer.captured;
     },
     close,
+  };
+};
+
+/** The methods for which a node keeps cluster time. */
+export const withClusterTime = (
+  writer: Writer,
+  clock: Clock,
+): Pick<Writer, 'apply' | 'execute' | 'stepHeld' | 'finishHeld'> => {
+  const clusterClock = new ClusterClock(() => clock.monotonicMs(), writer.state.clusterTimeMs);
+  return {
+    apply: (entries) => {
+      const batch = writer.apply(entries);
+      const hasCommand = entries.some(({ kind }) => kind === 'command');
+      if (hasCommand) clusterClock.continueFrom(writer.state.clusterTimeMs);
+      return batch;
+    },
+    execute: (batch) => writer.execute({ clusterTimeMs: clusterClock.nowMs(), ...batch }),
+    stepHeld: (step) => writer.stepHeld({ clusterTimeMs: clusterClock.nowMs(), ...step }),
+    finishHeld: (finish) => writer.finishHeld({ clusterTimeMs: clusterClock.nowMs(), ...finish }),
   };
 };
 

@@ -1,9 +1,12 @@
 // Real writers of two real nodes send forged replies.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { entryBytesMax } from '#protocol/entry-data.ts';
-import { decodeProposal } from '#protocol/proposal.ts';
+import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { logIndex } from '#raft/types.ts';
 import { commandEntry } from '#test/db/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
@@ -131,6 +134,54 @@ test('a hijacked writer', async (t) => {
       async () => assert.rejects((await leader()).raftNode.compactor.snapshot(1)),
     );
   });
+
+  const poisonedMs = Number.MAX_SAFE_INTEGER - 1;
+  /** No test runs for this long. */
+  const dayMs = 86_400_000;
+
+  await t.test('IPC-05 does not choose the times or the engine of an entry', async () => {
+    const { engine } = decodeProposal((await write('SELECT 1')).data);
+    const forged = forge(
+      executed((result) =>
+        withExecution(result, { cpuMs: poisonedMs }).map((one) => ({
+          ...one,
+          wallMs: poisonedMs,
+          findings: { ...one.findings, clusterTimeMs: 2 * dayMs, engine: 'other' },
+        })),
+      ),
+    );
+    const proposal = decodeProposal((await write('SELECT 6')).data);
+    await forged;
+    assert.ok(proposal.clusterTimeMs < dayMs);
+    assert.ok((proposal.execution?.cpuMs ?? dayMs) < dayMs);
+    assert.equal(proposal.engine, engine);
+  });
+
+  await t.test('IPC-05 cannot leave a cluster time for its replacement', async () => {
+    const before = decodeProposal((await write('SELECT 1')).data).clusterTimeMs;
+    const { raftNode, supervisor } = await leader();
+    const { database } = currentDatabaseFiles(raftNode.config.node.data, systemFiles);
+    {
+      using engine = openEngine(database, { readonly: false, busyTimeoutMs: 60_000 });
+      engine.execute(`UPDATE _stockade_meta SET cluster_time_ms = ${2 * dayMs}`);
+    }
+    process.kill(supervisor.pid, 'SIGKILL');
+    const { clusterTimeMs } = decodeProposal((await write('SELECT 7')).data);
+    assert.ok(before <= clusterTimeMs && clusterTimeMs < dayMs, String(clusterTimeMs));
+  });
+
+  await t.test(
+    'IPC-05 a time that an earlier release let into the log stops no write',
+    async () => {
+      const { data } = commandEntry(0, ['SELECT 8']);
+      const { raft, driver } = (await leader()).raftNode;
+      const poisoned = encodeProposal({ ...decodeProposal(data), clusterTimeMs: poisonedMs });
+      assert.equal(raft.propose(poisoned).kind, 'accepted');
+      driver.drain();
+      assert.ok(decodeProposal((await write('SELECT 9')).data).clusterTimeMs < dayMs);
+      await applyEverywhere();
+    },
+  );
 
   await t.test('IPC-02 cannot stop its node by reporting wrong settings', async () => {
     const request = { code: 'config_invalid', message: 'forged', hint: '' };

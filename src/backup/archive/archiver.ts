@@ -6,7 +6,7 @@ import { EventEmitter } from 'node:events';
 import { isDeepStrictEqual } from 'node:util';
 import { describeFailure } from '#backup/describe-failure.ts';
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
-import type { Range } from '#backup/store/catalog.ts';
+import { backupsBeyond, type Range } from '#backup/store/catalog.ts';
 import { type Segment, shortClusterId } from '#backup/store/object-names.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import type { Expectation, Inspection } from '#backup/watch/inspect-store.ts';
@@ -66,7 +66,7 @@ export interface ArchiverOptions {
   readonly mayRun: () => boolean;
   /** Whether the log may grow for the sake of the archive. */
   readonly hasDiskSpace: () => boolean;
-  readonly raft: Pick<Raft, 'cachedEntries' | 'softState'>;
+  readonly raft: Pick<Raft, 'cachedEntries' | 'softState' | 'commitIndex'>;
   readonly raftLog: Pick<DurableLog, 'read'>;
   readonly feed: Pick<ApplyFeed, 'settledIndex'>;
   readonly rounds: Pick<ReadRounds, 'request'>;
@@ -90,6 +90,8 @@ export interface SessionInspection extends Inspection {
   readonly removeError: string;
   /** Whether a backup has entries that are not archived yet. */
   readonly isAhead: boolean;
+  /** The names of the backups whose position is beyond the committed log. */
+  readonly forged: readonly string[];
 }
 
 /** The ranges of an inspection, which began at a monotonic time and after the segment `last`. */
@@ -197,7 +199,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
    * @throws CodedError `store_failed`, `format_too_new`, `config_invalid`
    */
   async inspect(expected: Expectation): Promise<SessionInspection | undefined> {
-    const { store, clock, log } = this.#options;
+    const { store, raft, clock, log } = this.#options;
     // An idle leader has no other occasion to read the store file.
     if (!isDeepStrictEqual(store(), this.#session?.settings)) this.#endSession();
     const session = this.#session;
@@ -212,7 +214,8 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
       throw result;
     }
     this.#seen = { ranges: result.ranges, last, atMs };
-    const newest = result.backups.at(-1);
+    const forged = backupsBeyond(result.backups, last.timeline, raft.commitIndex);
+    const newest = result.backups.findLast(({ name }) => !forged.includes(name));
     this.#backupIndex = newest?.timeline === last.timeline ? newest.index : 0;
     if (this.#backupIndex > last.lastIndex) this.#skippedIndex = 0;
     if (!result.hasLastSegment) {
@@ -220,7 +223,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
       // The next session stores them again, or begins a new timeline.
       this.#endSession();
     }
-    return { ...result, isAhead: this.#backupIndex > last.lastIndex };
+    return { ...result, forged, isAhead: this.#backupIndex > last.lastIndex };
   }
 
   stop(): void {

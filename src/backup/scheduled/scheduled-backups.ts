@@ -10,6 +10,8 @@ import { processEnvironment } from '#config/process-environment.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { type Clock, timeUntilDueMs } from '#io/clock.ts';
 import { type Job, startJob } from '#ipc/job.ts';
+import type { Raft } from '#raft/raft.ts';
+import { logIndex } from '#raft/types.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -32,11 +34,12 @@ export interface ScheduledBackupsOptions {
    * @throws CodedError `config_invalid`
    */
   readonly store: () => StoreSettings;
-  readonly task: Omit<BackupTask, 'timeline' | keyof ArchiveIdentity>;
+  readonly task: Omit<BackupTask, 'timeline' | 'appliedIndex' | keyof ArchiveIdentity>;
   readonly identity: () => ArchiveIdentity;
   readonly archiver: Archiver;
   readonly watch: StoreWatch;
-  readonly feed: Pick<ApplyFeed, 'on'>;
+  readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'termAt'>;
+  readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex'>;
   readonly alarms: Alarms;
   readonly log: Logger;
   /** Whether this node is the leader and its data can be trusted. */
@@ -167,6 +170,7 @@ export class ScheduledBackups {
       ...this.#options.task,
       ...this.#options.identity(),
       timeline,
+      appliedIndex: this.#options.feed.settledIndex,
       insufficient: this.#insufficient,
     };
     this.#isCheckWanted = false;
@@ -186,7 +190,11 @@ export class ScheduledBackups {
     );
     this.#job = job;
     this.#progress = undefined;
+    const { raft } = this.#options;
     job.channel.serve<ScheduledEvents>({
+      // The log may discard the entry during a long copy. It is then one of this leader's own.
+      isCommitted: ({ index, term }) =>
+        index <= raft.commitIndex && term === (raft.termAt(logIndex(index)) ?? raft.softState.term),
       progress: (progress) => {
         this.#progress = progress;
       },

@@ -19,6 +19,7 @@ interface BackupRequest {
 /** What the node serves. */
 export interface ScheduledEvents {
   progress(progress: BackupProgress): void;
+  isCommitted(position: { readonly index: number; readonly term: number }): boolean;
 }
 
 const cancellation = new AbortController();
@@ -29,7 +30,7 @@ let work: Promise<BackupRun> | undefined;
  */
 const onProgress = (progress: BackupProgress): void => {
   if (progress.phase === 'copying') lowerPriority();
-  node.progress(progress);
+  channel.notifier<ScheduledEvents>().progress(progress);
 };
 
 const run = async ({ task, store: settings }: BackupRequest): Promise<BackupRun> => {
@@ -37,7 +38,12 @@ const run = async ({ task, store: settings }: BackupRequest): Promise<BackupRun>
   const store = await openStore(settings, systemEffects.files, cancellation.signal);
   try {
     if (task.record !== undefined && settings.kind === 'directory') await requireMounted(store);
-    const effects = { ...systemEffects, startSqlite: confinedSqlite(cancellation.signal) };
+    const { isCommitted } = channel.remote<ScheduledEvents>();
+    const effects = {
+      ...systemEffects,
+      startSqlite: confinedSqlite(cancellation.signal),
+      isCommitted,
+    };
     return await takeBackup({ ...task, recipients }, store, effects, onProgress);
   } finally {
     store.close();
@@ -54,7 +60,7 @@ const service = {
 
 export type ScheduledService = typeof service;
 
-const node = serveJob(service, () => {
+const channel = serveJob(service, () => {
   cancellation.abort();
   return work?.catch(() => undefined);
-}).notifier<ScheduledEvents>();
+});

@@ -9,8 +9,16 @@ import { expiredInLineage } from '#backup/lineage/retention.ts';
 import type { StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { DatabaseState } from '#backup/sqlite/sqlite-service.ts';
 import { type BackupStore, type UploadSource, writeObject } from '#backup/store/backup-store.ts';
-import { type Catalog, ofClusters, type Retention, readCatalog } from '#backup/store/catalog.ts';
 import {
+  backupsBeyond,
+  type Catalog,
+  ofClusters,
+  type Retention,
+  readCatalog,
+  withoutObjects,
+} from '#backup/store/catalog.ts';
+import {
+  backupFrom,
   formatBackupName,
   type Manifest,
   manifestFormat,
@@ -21,6 +29,7 @@ import {
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
 import { generationsDirectory } from '#db/storage/database-files.ts';
+import { CodedError } from '#errors.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { openUnlinked } from '#io/large-file.ts';
@@ -30,6 +39,8 @@ export interface BackupTask extends ArchiveIdentity {
   readonly directory: string;
   /** The timeline of the archive that this node is writing. */
   readonly timeline: number;
+  /** The node's applied index before this run. No earlier backup can have a later entry. */
+  readonly appliedIndex: number;
   readonly node: string;
   readonly compress: boolean;
   readonly vacuum: boolean;
@@ -75,6 +86,8 @@ export interface BackupRun {
 
 interface BackupEffects extends NodeEffects {
   readonly startSqlite: StartSqliteJob;
+  /** Asks the node whether its committed log has this entry. */
+  readonly isCommitted: (position: Pick<DatabaseState, 'index' | 'term'>) => Promise<boolean>;
 }
 
 /** What is known of a backup before it is compressed. */
@@ -114,9 +127,13 @@ class BackupTaker {
     const store = this.#store;
     const id = shortClusterId(this.#task.cluster);
     this.#reportPhase('checking');
-    const result = await this.#take(await readCatalog(store), id);
+    const before = await readCatalog(store);
+    const { timeline, appliedIndex } = this.#task;
+    // They would count as the newest for good, and make the real ones expire.
+    const forged = new Set(backupsBeyond(ofClusters(before, [id]).backups, timeline, appliedIndex));
+    const result = await this.#take(withoutObjects(before, forged), id);
     this.#reportPhase('pruning');
-    const all = await readCatalog(store);
+    const all = withoutObjects(await readCatalog(store), forged);
     const { fork } = await updateRecords(store, all, this.#task);
     let pruneError = '';
     try {
@@ -146,6 +163,7 @@ class BackupTaker {
     const copy = await job.calls.copy({ dataDirectory, path: job.path, vacuum });
     // Retention goes by this time, so the job cannot choose it freely.
     this.#createdMs = Math.floor(Math.min(Math.max(copy.openedMs, startMs), clock.wallMs()));
+    await this.#requireCommitted(copy);
     const state = this.#describe(copy, last, firstElapsedMs);
     await job.moveResult(path);
     const backup = openUnlinked(path, files);
@@ -156,6 +174,17 @@ class BackupTaker {
     } finally {
       file.close();
     }
+  }
+
+  /** The position decides which backup is the newest, and the writer or the job may forge it. */
+  async #requireCommitted({ index, term }: DatabaseState): Promise<void> {
+    const isCurrent = index >= this.#task.appliedIndex;
+    if (isCurrent && (await this.#effects.isCommitted({ index, term }))) return;
+    throw new CodedError(
+      'backup_invalid',
+      `the database claims to end at entry ${index} of term ${term}, which does not match the log`,
+      { hint: 'The database is damaged, or its writer was taken over. Replace this node.' },
+    );
   }
 
   /** Retention compares the ages of this cluster's backups and its predecessor's. */
@@ -192,6 +221,7 @@ class BackupTaker {
     const { cluster, timeline, node, compress } = this.#task;
     const { engine, load, index, term, clusterTimeMs, content, rows } = copy;
     const createdMs = this.#createdMs;
+    const lastMs = (last && backupFrom(last.name)?.createdMs) ?? createdMs;
     const stem = formatBackupName({ createdMs, cluster: shortClusterId(cluster), timeline, index });
     return {
       format: manifestFormat,
@@ -203,9 +233,10 @@ class BackupTaker {
       index,
       term,
       clusterTimeMs,
-      // After a restore, cluster time is lower than in the last backup.
+      // After a restore, cluster time is lower than in the last backup. A forged one may be huge.
       elapsedMs: last
-        ? last.elapsedMs + Math.max(0, clusterTimeMs - last.clusterTimeMs)
+        ? last.elapsedMs +
+          Math.max(0, Math.min(clusterTimeMs - last.clusterTimeMs, createdMs - lastMs))
         : firstElapsedMs,
       content,
       rows,

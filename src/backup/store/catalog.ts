@@ -93,6 +93,14 @@ export const withoutObjects = (catalog: Catalog, names: ReadonlySet<string>): Ca
   return { ...catalog, backups, segments, runs: runsOf([...backups, ...segments]) };
 };
 
+/** The names of a timeline's backups that claim entries after `index`. */
+export const backupsBeyond = (
+  backups: readonly Backup[],
+  timeline: number,
+  index: number,
+): readonly string[] =>
+  backups.filter((one) => one.timeline === timeline && one.index > index).map(({ name }) => name);
+
 /** A backup is like a segment without entries. */
 const startOf = (item: Backup | Segment): number =>
   'index' in item ? item.index : item.firstIndex - 1;

@@ -44,9 +44,24 @@ export const findHoles = ({ runs }: Catalog, isAfterBackup = false): readonly Da
       return { kind: 'missing', name, message, timeline, index: startIndex };
     });
 
+/** A backup can be ahead of the archive, but not of segments that were written after it. */
+const findOvertaken = ({ runs }: Catalog): readonly Damage[] =>
+  runs
+    .flatMap(({ backups, segments }) => (segments.length === 0 ? backups : []))
+    .flatMap(({ name, cluster, timeline, index, createdMs }) => {
+      const archive = runs.findLast(
+        (run) => run.cluster === cluster && run.timeline === timeline && run.segments.length > 0,
+      );
+      const last = archive?.segments.at(-1);
+      if (last === undefined || last.lastIndex >= index || last.toMs <= createdMs) return [];
+      const message = `the backup ${name} claims entry ${index}, but the archive ended later, at entry ${last.lastIndex}: its position is false, or entries are missing`;
+      return { kind: 'corrupt', name, message, timeline, index };
+    });
+
 /** What one listing shows to be missing. Neither a leader nor retention leaves such a state. */
 export const findLosses = (catalog: Catalog): readonly Damage[] => [
   ...findHoles(catalog),
+  ...findOvertaken(catalog),
   ...catalog.lost.map(missingBackup),
 ];
 

@@ -1,7 +1,7 @@
 // Has the leader's store inspected once a minute. It raises the alarms, tells the archiver which
 // ranges were seen, and asks for a new backup if the newest state is at risk.
 import { EventEmitter } from 'node:events';
-import type { Archiver } from '#backup/archive/archiver.ts';
+import type { Archiver, SessionInspection } from '#backup/archive/archiver.ts';
 import { describeFailure } from '#backup/describe-failure.ts';
 import type { ArchiveIdentity } from '#backup/lineage/records.ts';
 import type { Damage } from '#backup/store/damage.ts';
@@ -147,12 +147,17 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
     ];
   }
 
-  #report({ backups, damage, openDamage, needsBackup }: Inspection): void {
+  #report({ backups, damage, openDamage, needsBackup, forged }: SessionInspection): void {
     const { archiver, alarms } = this.#options;
     this.#backups = backups;
     archiver.findings.damage = damage;
     const newest = openDamage.at(-1);
-    if (newest === undefined) alarms.clear('backup_damaged');
+    if (forged.length > 0) {
+      alarms.raise(
+        'backup_damaged',
+        `the backup ${forged.at(-1)} claims entries beyond the log, and hides later writes from a restore. Delete it and its manifest from the store, and replace the node that the manifest names.`,
+      );
+    } else if (newest === undefined) alarms.clear('backup_damaged');
     else {
       const others = openDamage.length > 1 ? `, and ${openDamage.length - 1} more` : '';
       const effect = needsBackup

@@ -33,8 +33,12 @@ export const lastLoadId = (store: PositionStore): string =>
 
 const idOf = ({ load }: LoadStep): string => Buffer.from(load).toString('hex');
 
+/** A time that far in the future was forged, and would never pass. */
+const isRecent = (load: ActiveLoad, clusterTimeMs: number): boolean =>
+  Math.abs(clusterTimeMs - load.clusterTimeMs) < loadExpiryMs;
+
 const lockIndexAt = (load: ActiveLoad | undefined, clusterTimeMs: number): number =>
-  load !== undefined && clusterTimeMs - load.clusterTimeMs < loadExpiryMs ? load.lockIndex : 0;
+  load !== undefined && isRecent(load, clusterTimeMs) ? load.lockIndex : 0;
 
 /** Methods that write run within a transaction of the caller. */
 export class LoadStore {
@@ -61,7 +65,7 @@ export class LoadStore {
     // A delayed repeat must not take the lock again.
     if (this.isFinished(step)) return undefined;
     if (active !== undefined && active.id !== id) {
-      if (clusterTimeMs - active.clusterTimeMs < loadExpiryMs) return 'another load is in progress';
+      if (isRecent(active, clusterTimeMs)) return 'another load is in progress';
       this.clear();
       active = undefined;
     }

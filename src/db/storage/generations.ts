@@ -9,10 +9,13 @@ import {
   type FileSystem,
   isDiskFull,
   isOrdinaryFile,
+  readStart,
   removeAll,
+  removeDurably,
+  removeLeftover,
   systemErrorCode,
 } from '#io/file-system.ts';
-import type { FileEffects } from '#io/write-file-atomically.ts';
+import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import {
   ensureDirectory,
   fileBytes,
@@ -21,7 +24,6 @@ import {
   syncFile,
   writeCurrent,
 } from './database-files.ts';
-import { quarantineFileName } from './quarantine-mark.ts';
 
 /** The name of the database file in a generation's directory. */
 export const databaseName = 'state.sqlite';
@@ -59,7 +61,7 @@ export const backupsDirectory = (dataDirectory: string): string => join(dataDire
 export const clearDirectory = (path: string, files: FileSystem): void => {
   if (files.status(path) === undefined) return;
   const names = files.list(path);
-  for (const name of names) removeAll(join(path, name), files);
+  for (const name of names) removeLeftover(join(path, name), files);
   if (names.length > 0) files.syncDirectory(path);
 };
 
@@ -203,7 +205,7 @@ export const removeLeftovers = (
     .filter((name) => files.status(claimPath(dataDirectory, name)) === undefined);
   for (const name of unused) {
     retire(directory, name, databaseName, files);
-    removeAll(join(directory, name), files);
+    removeLeftover(join(directory, name), files);
   }
   if (unused.length > 0) files.syncDirectory(directory);
   return unused.length;
@@ -224,20 +226,25 @@ export const isRetired = (name: string): boolean => name.startsWith(retiredPrefi
 const retire = (directory: string, generation: string, name: string, files: FileSystem) => {
   const database = join(directory, generation, name);
   if (files.status(join(directory, generation))?.kind !== 'directory') return;
-  if (fileBytes(database, files) < retiredBytesMin) return;
   try {
+    if (fileBytes(database, files) < retiredBytesMin) return;
     files.rename(database, join(directory, retiredPrefix + generation));
   } catch (thrown) {
-    if (!isDiskFull(thrown)) throw thrown;
+    if (!isDiskFull(thrown) && systemErrorCode(thrown) !== 'EACCES') throw thrown;
   }
 };
 
 /** Free share of the disk needed to keep both databases: twice that at which writes stop. */
 const freeShareMin = 0.2;
 
-const isQuarantined = (generation: string, files: FileSystem): boolean =>
-  files.status(generation)?.kind === 'directory' &&
-  files.status(join(generation, quarantineFileName)) !== undefined;
+/** Names the generation to keep. Unlike a quarantine's mark, it is out of the writer's reach. */
+const keepPath = (dataDirectory: string): string => join(dataDirectory, 'diverged.next');
+
+/** Has `keepDiverged` keep the current generation, once a snapshot has replaced it. */
+export const planToKeepDiverged = (dataDirectory: string, effects: FileEffects): void => {
+  const content = readCurrent(generationsDirectory(dataDirectory), effects.files);
+  writeFileAtomically({ path: keepPath(dataDirectory), content }, effects);
+};
 
 /**
  * Keeps a quarantined database that a snapshot has replaced: if the majority was wrong, it is the
@@ -248,16 +255,15 @@ export const keepDiverged = (dataDirectory: string, files: FileSystem): void => 
   const directory = generationsDirectory(dataDirectory);
   const divergedPath = join(dataDirectory, 'diverged');
   try {
-    const old = files.list(directory).find((name) => isQuarantined(join(directory, name), files));
-    if (old === undefined) return;
-    // A vacuum or a load copies the quarantine mark to its new generation.
-    const current = readCurrent(directory, files);
-    if (old === current || isQuarantined(join(directory, current), files)) return;
+    if (files.status(keepPath(dataDirectory)) === undefined) return;
+    const old = readStart(keepPath(dataDirectory), 256, files).toString();
+    if (old === readCurrent(directory, files)) return;
     const { freeBytes, totalBytes } = files.space(dataDirectory);
-    if (freeBytes < freeShareMin * totalBytes) return;
-    removeAll(divergedPath, files);
-    files.rename(join(directory, old), divergedPath);
-    files.syncDirectory(dataDirectory);
+    if (hasGeneration(dataDirectory, old, files) && freeBytes >= freeShareMin * totalBytes) {
+      removeAll(divergedPath, files);
+      files.rename(join(directory, old), divergedPath);
+    }
+    removeDurably(keepPath(dataDirectory), files);
   } catch (thrown) {
     // The writer then removes it like any other generation, or reports the damage.
     if (!(thrown instanceof CodedError) && systemErrorCode(thrown) === undefined) throw thrown;

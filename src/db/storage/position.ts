@@ -21,7 +21,7 @@ export interface Position {
   readonly term: number;
   /** The leader's wall clock at the last command, milliseconds since 1970. */
   readonly timeMs: number;
-  /** Cluster time of the last command; see writer/cluster-clock.ts. */
+  /** Cluster time of the last command; see replication/cluster-clock.ts. */
   readonly clusterTimeMs: number;
   /** Last entry that changed the schema. */
   readonly schemaIndex: number;

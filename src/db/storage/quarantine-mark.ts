@@ -6,7 +6,7 @@ import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically
 import { currentDatabaseFiles } from './database-files.ts';
 
 /** In the directory of a generation. */
-export const quarantineFileName = 'quarantine.json';
+const quarantineFileName = 'quarantine.json';
 const fileBytesMax = 4096;
 const formatVersion = 1;
 

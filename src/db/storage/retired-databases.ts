@@ -4,7 +4,7 @@
 
 import { join } from 'node:path';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { type FileSystem, removeAll, systemErrorCode } from '#io/file-system.ts';
+import { type FileSystem, removeLeftover, systemErrorCode } from '#io/file-system.ts';
 import { DroppedFiles } from '#io/large-file.ts';
 import { fileBytes, generationsDirectory } from './database-files.ts';
 import { isRetired, retiredBytesMin } from './generations.ts';
@@ -77,7 +77,7 @@ export class RetiredDatabases {
   }
 
   removeNow(): void {
-    for (const path of this.#paths()) removeAll(path, this.#files);
+    for (const path of this.#paths()) removeLeftover(path, this.#files);
     this.#sinceMs = undefined;
     this.close();
   }

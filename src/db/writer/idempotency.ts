@@ -232,8 +232,9 @@ export class IdempotencyStore {
   }
 }
 
+/** A time that far in the future was forged, and would never pass. */
 const hasExpired = (storedMs: SqlValue | undefined, clusterTimeMs: number): boolean =>
-  Number(storedMs) + idempotencyRetentionMs < clusterTimeMs;
+  Math.abs(clusterTimeMs - Number(storedMs)) > idempotencyRetentionMs;
 
 const repeatedOutcome = ([entry, status, error, results]: readonly SqlValue[]): Outcome => ({
   kind: 'repeated',

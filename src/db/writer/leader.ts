@@ -12,11 +12,10 @@ import type { Clock } from '#io/clock.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
 import { type Command, transactionStartIndex } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { entryBytesMax, type Findings, isSql, proposalOf } from '#protocol/entry-data.ts';
+import { entryBytesMax, isSql, proposalOf } from '#protocol/entry-data.ts';
 import { outcomeBytesOf } from '#protocol/outcome.ts';
 import { encodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/protobuf.ts';
-import { ClusterClock } from './cluster-clock.ts';
 import { InteractiveTransaction } from './interactive.ts';
 import type { Marker } from './marker.ts';
 import {
@@ -39,6 +38,7 @@ import type {
   RequestResult,
   StaleRequest,
   StepResult,
+  Timed,
   WriteBatch,
   WriteRequest,
 } from './writer.ts';
@@ -78,7 +78,6 @@ const postponed = { kind: 'postponed' } as const;
 
 /** Executes requests ahead of the log. See `Writer` for the methods. */
 export class Leader {
-  readonly clusterClock: ClusterClock;
   readonly #machine: StateMachine;
   readonly #marker: Marker;
   readonly #clock: Clock;
@@ -89,7 +88,6 @@ export class Leader {
     this.#machine = machine;
     this.#marker = marker;
     this.#clock = clock;
-    this.clusterClock = new ClusterClock(() => clock.monotonicMs(), machine.position.clusterTimeMs);
   }
 
   get isIdle(): boolean {
@@ -97,12 +95,8 @@ export class Leader {
   }
 
   /** From `idle` to `replicating`, unless no request becomes an entry. */
-  execute({
-    term,
-    firstIndex,
-    requests,
-    digestsRows = false,
-  }: WriteBatch): readonly RequestResult[] {
+  execute(batch: WriteBatch): readonly RequestResult[] {
+    const { term, firstIndex, requests } = batch;
     invariant(this.isIdle, 'one batch is open at a time');
     invariant(firstIndex === this.#machine.position.index + 1, 'a batch follows the applied log');
     const deadlineMs = this.#clock.monotonicMs() + batchMsMax;
@@ -115,7 +109,7 @@ export class Leader {
       const startedMs = this.#clock.monotonicMs();
       const entry = { index: firstIndex + entries.length, term };
       const result = this.#attempt(request.ticket, entry.index, () =>
-        this.#executeRequest(request, entry, digestsRows),
+        this.#executeRequest(request, entry, batch),
       );
       if (result.kind === 'postponed') break;
       const endedMs = this.#clock.monotonicMs();
@@ -162,22 +156,21 @@ export class Leader {
 
   /** Stays in `holding`, unless the step is refused or rolls the transaction back. */
   stepHeld(step: HeldStep): StepResult {
-    const result = this.#whileHolding(step.ticket, ({ transaction }) => transaction.step(step));
+    const result = this.#whileHolding(step, ({ transaction }) => transaction.step(step));
     if (result.kind === 'ran' && result.rolledBack) this.rollback();
     return result;
   }
 
   /** From `holding` to `replicating`, unless the commit is refused. */
   finishHeld(finish: HeldFinish): ExecutedRequest | RefusedRequest {
-    const { ticket, term, timeMs } = finish;
+    const { term, timeMs } = finish;
     const machine = this.#machine;
     const entry = { index: machine.position.index + 1, term };
-    const result = this.#whileHolding(ticket, ({ transaction, seed, startedCpuMs }) => {
+    const result = this.#whileHolding(finish, ({ transaction, seed, startedCpuMs }) => {
       const command = transaction.commandOf(finish);
       const proposal = proposalOf(
-        { timeMs, seed, command: encodeCommand(command) },
+        { timeMs, seed, command: encodeCommand(command), ...this.#timeAndEngine(finish) },
         transaction.digestsRows,
-        this.#clockAndEngine(),
       );
       const known = machine.idempotency.knownOutcome(command, proposal.clusterTimeMs);
       // If its idempotency key is taken, the entry must change nothing.
@@ -198,19 +191,19 @@ export class Leader {
   #executeRequest(
     request: WriteRequest,
     entry: EntryId,
-    digestsRows: boolean,
+    batch: WriteBatch,
   ): ExecutedRequest | StaleRequest | RefusedRequest | typeof postponed {
     const machine = this.#machine;
-    const findings = this.#clockAndEngine();
     if (request.command.length === 0) {
       machine.record({ ...entry, kind: 'barrier', data: noBytes, render: 0 });
-      return { kind: 'executed', data: noBytes, findings };
+      return { kind: 'executed', data: noBytes, findings: {} };
     }
-    const proposal = proposalOf(request, digestsRows, findings);
+    const inputs = { ...request, ...this.#timeAndEngine(batch) };
+    const proposal = proposalOf(inputs, batch.digestsRows === true);
     if (!isSql(request.command)) {
       // Maintenance and loads cannot be rolled back, so they run when their entry is committed.
       if (machine.hasOpenEntries) return postponed;
-      return { kind: 'executed', data: encodeProposal(proposal), findings };
+      return { kind: 'executed', data: encodeProposal(proposal), findings: {} };
     }
     const startedCpuMs = this.#clock.cpuMs();
     const command = decodeCommand(request.command);
@@ -242,9 +235,8 @@ export class Leader {
     return mayBeForgotten ? transactionForgotten : undefined;
   }
 
-  /** The findings that do not depend on the command. */
-  #clockAndEngine(): Findings {
-    return { clusterTimeMs: this.clusterClock.nowMs(), engine: this.#machine.options.engineId };
+  #timeAndEngine({ clusterTimeMs = this.#machine.position.clusterTimeMs }: Timed) {
+    return { clusterTimeMs, engine: this.#machine.options.engineId };
   }
 
   /** Encodes the proposal together with what its execution found. */
@@ -257,21 +249,19 @@ export class Leader {
     const execution = { ...executed.execution, cpuMs };
     const data = encodeProposal({ ...proposal, execution });
     if (data.length > entryBytesMax) return tooLarge;
-    const { engineId: engine } = this.#machine.options;
-    const findings = { clusterTimeMs: proposal.clusterTimeMs, engine, execution };
-    return { kind: 'executed', data, findings, outcome: executed.outcome };
+    return { kind: 'executed', data, findings: { execution }, outcome: executed.outcome };
   }
 
   /** Runs a call of the interactive transaction. A refusal ends the transaction. */
   #whileHolding<Result extends { readonly kind: string }>(
-    ticket: number,
+    call: HeldStep | HeldFinish,
     work: (state: Holding) => Result,
   ): Result | RefusedRequest {
     const state = this.#state;
     if (state.kind !== 'holding') return transactionEnded;
     const { loads, position } = this.#machine;
-    const result = this.#attempt(ticket, position.index + 1, () =>
-      loads.blocksWrites(this.clusterClock.nowMs()) ? lockedByLoad : work(state),
+    const result = this.#attempt(call.ticket, position.index + 1, () =>
+      loads.blocksWrites(this.#timeAndEngine(call).clusterTimeMs) ? lockedByLoad : work(state),
     );
     if (result.kind === 'refused') this.rollback();
     this.#marker.write(0);

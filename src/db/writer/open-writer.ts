@@ -87,7 +87,7 @@ export interface WriterOptions {
   readonly bytesMax?: number;
   readonly files: FileSystem;
   readonly random: Random;
-  /** For durations and cluster time. The value of 'now' comes with each request. */
+  /** For durations. Cluster time and the value of 'now' come with each request. */
   readonly clock: Clock;
   /** Runs a full garbage collection. Does nothing by default. */
   readonly collect?: () => void;
@@ -300,11 +300,13 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
   };
   return {
     get state() {
-      const { index, term, schemaIndex, chain } = current.machine.position;
+      const { index, term, schemaIndex, clusterTimeMs, chain } = current.machine.position;
       return {
         appliedIndex: index,
         appliedTerm: term,
         schemaIndex,
+        clusterTimeMs,
+        engineId: ownEngine().id,
         outcomeChain: chain,
         verification: current.machine.verification,
         ...storedConfiguration(current.store),
@@ -319,11 +321,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
           entries.every(({ index }, at) => index === next + at),
         'entries are applied in order',
       );
-      const batch = apply(entries);
-      if (entries.some(({ kind }) => kind === 'command')) {
-        current.leader.clusterClock.continueFrom(current.machine.position.clusterTimeMs);
-      }
-      return batch;
+      return apply(entries);
     },
     execute: (batch) => timed(() => current.leader.execute(batch)),
     commit: () => apply(current.leader.takeEntries()),

@@ -70,8 +70,14 @@ export interface WriteRequest {
   readonly render: number;
 }
 
+/** A call that depends on what has expired. */
+export interface Timed {
+  /** See replication/cluster-clock.ts. By default that of the last entry. */
+  readonly clusterTimeMs?: number;
+}
+
 /** Requests to execute in one transaction. */
-export interface WriteBatch {
+export interface WriteBatch extends Timed {
   readonly term: number;
   /** The index of the first entry: the applied index plus one. */
   readonly firstIndex: number;
@@ -119,7 +125,7 @@ export interface HeldBegin extends TransactionStart {
 }
 
 /** One request within an interactive transaction. */
-export interface HeldStep {
+export interface HeldStep extends Timed {
   readonly ticket: number;
   /**
    * An encoded Command. With `transaction` a failed statement undoes and ends the step. Its
@@ -149,7 +155,7 @@ export type StepResult =
   | RefusedRequest;
 
 /** Turns an interactive transaction into an entry. */
-export interface HeldFinish extends TransactionCommit {
+export interface HeldFinish extends TransactionCommit, Timed {
   readonly ticket: number;
   readonly term: number;
   /** The time of the commit, in milliseconds since 1970. */
@@ -161,6 +167,9 @@ export interface WriterState {
   readonly appliedIndex: number;
   readonly appliedTerm: number;
   readonly schemaIndex: number;
+  /** That of the last command. */
+  readonly clusterTimeMs: number;
+  readonly engineId: string;
   /** The outcome chain after `appliedIndex`, see {@link AppliedBatch}. */
   readonly outcomeChain: Uint8Array;
   /** This and the next are empty in data format 3, where the node keeps them. */

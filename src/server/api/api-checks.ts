@@ -29,7 +29,10 @@ const timeMs = Type.Number();
 const render = count();
 const permitKind = Type.Enum(['backup', 'load']);
 
-const caller = { user: text, requestId: text, deadlineMs: timeMs };
+/** The node keeps statistics and idle streams by user. Real names have up to 64 characters. */
+const name = Type.String({ maxLength: 256 });
+
+const caller = { user: name, requestId: text, deadlineMs: timeMs };
 const timeouts = {
   long: flag,
   userTimeoutMs: Type.Optional(timeMs),
@@ -169,7 +172,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     kill: shapeOf(text),
     overview: ignored,
     killAnywhere: shapeOf(text),
-    reloadUsers: shapeOf(text),
+    reloadUsers: shapeOf(name),
     users: ignored,
     statistics: ignored,
     resetStatistics: ignored,

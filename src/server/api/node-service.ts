@@ -1,12 +1,12 @@
 // The methods that a node serves to its API servers.
 
-import type { AuditEvent } from '#audit/audit-event.ts';
-import type { AuditLog } from '#audit/audit-log.ts';
+import { type AuditLog, createChildRecorder } from '#audit/audit-log.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import type { BackendProposal, ReapReply, SnapshotReply } from '#http/backend.ts';
 import type { Channel } from '#ipc/channel.ts';
+import { createOutputBudget } from '#ipc/child-output.ts';
 import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
@@ -141,7 +141,7 @@ export const createNodeService = (
   resetStatistics: () => resetStatistics(node, apiServers),
 
   /** Reads the auth file again, for all API servers. */
-  reloadUsers: (requestId: string) => users.reload('API', requestId),
+  reloadUsers: createReload(users),
 
   /** The entries of the auth file that is in force. */
   users: () => JSON.parse(users.text) as readonly UserEntry[],
@@ -149,8 +149,17 @@ export const createNodeService = (
   denials: () => audit.recentDenials,
 
   /** Resolves to whether the record is durable. */
-  recordAudit: (event: AuditEvent) => new Promise<boolean>((reply) => audit.record([event], reply)),
+  recordAudit: createChildRecorder(audit),
 });
+
+/** Each reload is written to the audit log. */
+const createReload = (users: NodeServiceParts['users']) => {
+  const mayWrite = createOutputBudget(() => undefined);
+  return (requestId: string) => {
+    if (mayWrite(requestId.length)) return users.reload('API', requestId);
+    throw new CodedError('queue_full', 'the users were reloaded too often', { hint: 'Try again.' });
+  };
+};
 
 const refusalFrom = (error: unknown): BackendRefusal => {
   const message = messageOf(error);

@@ -1,7 +1,7 @@
 // Serves /status, /metrics and /readyz while a node waits for `cluster.bootstrapExpect`. These are
 // ordinary API servers, so TLS, authentication and auditing work as they do later.
 
-import type { AuditLog } from '#audit/audit-log.ts';
+import { type AuditLog, createChildRecorder } from '#audit/audit-log.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -79,7 +79,7 @@ export class WaitingApi {
     const { name } = this.#options.config.node;
     const restarts = { writer: 0, api: 0 };
     return {
-      recordAudit: (event) => new Promise((reply) => audit.record([event], reply)),
+      recordAudit: createChildRecorder(audit),
       status: () => ({
         build: { version },
         store: { node_id: name, ready: false },

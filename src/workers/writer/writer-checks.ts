@@ -57,8 +57,6 @@ const appliedBatch = shapeOf(
 
 /** The bounds are those of proposal.proto, so that every node can decode the entry. */
 const findings = fields({
-  clusterTimeMs: count(),
-  engine: engineId,
   execution: Type.Optional(
     fields({
       digest: bytes,
@@ -101,6 +99,8 @@ const openWriter = fields({
   appliedIndex: count(),
   appliedTerm: count(),
   schemaIndex: count(),
+  clusterTimeMs: Type.Number(),
+  engineId,
   outcomeChain: hexDigits(2 * chainBytes),
   generation: Type.String({ pattern: '^[0-9a-z]{1,40}$' }),
   verification: fields({ unverifiedIndex: count(), checkedIndex: count() }),
@@ -171,6 +171,5 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
   },
   calls: {
     failed: shapeOf(fields({ code: errorCode, message: text, hint: text })),
-    captureFailed: shapeOf(text),
   },
 };

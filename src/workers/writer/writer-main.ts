@@ -1,6 +1,7 @@
 // The writer process: opens the database, serves the node's calls in order, and exits when the
 // pipe closes. The node starts a spare one ahead of time, which opens nothing until it is told to.
 
+import { inspect } from 'node:util';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { generationsDirectory, readCurrent } from '#db/storage/database-files.ts';
@@ -59,8 +60,6 @@ export interface OpenWriter extends Omit<WriterState, 'outcomeChain'> {
 export interface WriterEvents {
   /** A fatal error, after which the writer exits. */
   failed(failure: { code: ErrorCode; message: string; hint: string }): void;
-  /** Changes could not be captured: the stream has a gap. */
-  captureFailed(reason: string): void;
 }
 
 let writer: Writer | undefined;
@@ -153,7 +152,10 @@ const measureCommit = (commit: () => AppliedBatch): AppliedBatch => {
 
 const captureOptions = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
   if (changeBytes === 0) return {};
-  const onProblem = (error: unknown): void => node.captureFailed(messageOf(error));
+  const onProblem = (error: unknown): void =>
+    void process.stderr.write(
+      `changes could not be captured, so their stream has a gap: ${messageOf(error)}\n`,
+    );
   return { changes: { retainedBytes: changeBytes, onProblem } };
 };
 
@@ -191,8 +193,11 @@ const failureFrom = (error: unknown): CodedError => {
     return machineFault('the database cannot be written', sqlError);
   }
   if (error instanceof CodedError) return error;
-  const stack = error instanceof Error ? error.stack : undefined;
-  return diskFailureFrom(error) ?? new CodedError('internal', stack ?? messageOf(error));
+  const diskFailure = diskFailureFrom(error);
+  if (diskFailure !== undefined) return diskFailure;
+  // Clients get the message, so the stack and its paths go only to the log.
+  process.stderr.write(`${inspect(error)}\n`);
+  return new CodedError('internal', 'the writer failed; see the log of the node');
 };
 
 /** Any error after the database was opened is fatal: reports it to the node and exits. */

@@ -6,6 +6,7 @@ import { CodedError } from '#errors.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, smallYoungGeneration, spawnChild } from '#ipc/child.ts';
 import { connectChild } from '#ipc/child-channel.ts';
+import { lineLengthMax } from '#ipc/child-output.ts';
 import { crashOf } from '#ipc/crash.ts';
 import { killIfOrphaned } from '#ipc/lifecycle.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -82,12 +83,13 @@ export class WriterProcess {
       },
     });
     channel.serve<WriterEvents>({
-      failed: ({ code, message, hint }) => {
-        failure = new CodedError(code, message, { hint });
-        log.error({ code, reason: message, hint }, 'the writer failed');
-      },
-      captureFailed: (reason) => {
-        log.error({ reason }, 'changes could not be captured: their stream has a gap');
+      failed: (report) => {
+        // An honest writer exits after the first.
+        if (failure !== undefined) return;
+        const reason = report.message.slice(0, lineLengthMax);
+        const hint = report.hint.slice(0, lineLengthMax);
+        failure = new CodedError(report.code, reason, { hint });
+        log.error({ code: report.code, reason, hint }, 'the writer failed');
       },
     });
     try {

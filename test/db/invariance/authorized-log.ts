@@ -14,6 +14,7 @@ import {
   interactiveOf,
   ManualClock,
   requestOf,
+  withClusterTime,
 } from '#test/db/support.ts';
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 
@@ -98,6 +99,7 @@ export const authorizeLog = (
   // Cluster time stands still, because other writers execute the same commands as leaders.
   const clock = new ManualClock();
   const writer = openWriter({ dataDirectory: directory, foreignKeys, ...effects, clock });
+  Object.assign(writer, withClusterTime({ ...writer }, clock));
   const reader = openReader({ dataDirectory: directory, ...effects });
   const entries: CommittedEntry[] = [];
   const outcomes = new Map<number, Outcome>();

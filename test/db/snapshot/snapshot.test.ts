@@ -19,7 +19,11 @@ import { createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { addReceivedGeneration, keepDiverged } from '#db/storage/generations.ts';
+import {
+  addReceivedGeneration,
+  keepDiverged,
+  planToKeepDiverged,
+} from '#db/storage/generations.ts';
 import { writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -434,6 +438,7 @@ test('a diverged database is kept after its replacement if disk space allows', a
     const follower = temporaryDirectory(t);
     filledWriter(t, follower, ['CREATE TABLE own (x)']).close();
     writeQuarantine(follower, { reason: 'it differs', index: 2, sinceMs: 0 }, effects);
+    planToKeepDiverged(follower, effects);
     const { generation } = await receiveSnapshot(follower, snapshot.offer, bytesOf(snapshot));
     const files = { ...systemFiles, space: () => ({ freeBytes, totalBytes: 2 ** 40 }) };
     const writer = writerIn(t, follower, { cluster, generation, files });

@@ -64,3 +64,20 @@ test('a key is kept for an hour, also by a new leader that has been running for 
   clock.advance(1);
   assert.equal(retry(), 'results');
 });
+
+test('IPC-05 a key and a lock expire although their time was forged to lie in the future', (t) => {
+  const writer = writerIn(t, temporaryDirectory(t));
+  const statements = ['SELECT 1'];
+  const run = (clusterTimeMs: number, command: Uint8Array) => {
+    const firstIndex = writer.state.appliedIndex + 1;
+    const requests = [{ ...requestOf(firstIndex, []), command }];
+    const [result] = writer.execute({ term: 1, firstIndex, requests, clusterTimeMs });
+    assert.ok(result?.kind === 'executed', JSON.stringify(result));
+    writer.commit();
+    return result.outcome?.kind;
+  };
+  const { command } = requestOf(1, statements, { key: 'k' });
+  run(yearMs, command);
+  run(yearMs, encodeLoadStep({ kind: 'lock', load: Buffer.alloc(16), user: '', requestId: '' }));
+  assert.equal(run(0, command), 'results');
+});

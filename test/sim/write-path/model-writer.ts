@@ -1,11 +1,11 @@
 // A model of the writer process, driven by the real sequencer. It has a committed state, an open
 // transaction and a marker, handles calls in order with random delays, and can die at any point.
 
-import { ClusterClock } from '#db/writer/cluster-clock.ts';
 import type { BlockedEntry } from '#db/writer/writer.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { WriteRequest } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
+import { ClusterClock } from '#replication/cluster-clock.ts';
 import {
   type Batch,
   type Execution,
@@ -43,7 +43,6 @@ interface Transaction {
 /** Everything that is lost when the process dies. */
 interface WriterProcess {
   readonly calls: (() => void)[];
-  readonly clusterClock: ClusterClock;
   busy: boolean;
   transaction?: Transaction | undefined;
   hanging?: { readonly sinceMs: number; readonly command: Command };
@@ -74,6 +73,8 @@ export class ModelWriter implements SequencedWriter {
   readonly #incarnation: Incarnation;
   #state = emptyState;
   #lastTimes = { clusterTimeMs: 0, trueTimeMs: 0 };
+  /** The node's, so it outlives a writer process. */
+  readonly #clusterClock: ClusterClock;
   #process: WriterProcess | undefined;
   #marker = 0;
   #extraDelayMs = 0;
@@ -100,6 +101,7 @@ export class ModelWriter implements SequencedWriter {
     });
     this.#restore(Math.min(installation.appliedIndex, this.#log.length));
     installation.values.truncateAfter(this.appliedIndex);
+    this.#clusterClock = new ClusterClock(() => world.queue.now, this.#lastTimes.clusterTimeMs);
     this.#restart();
   }
 
@@ -118,6 +120,7 @@ export class ModelWriter implements SequencedWriter {
     this.crash();
     this.sequencer.outcomesUnknown(index);
     this.#restore(index);
+    this.#clusterClock.continueFrom(this.#lastTimes.clusterTimeMs);
   }
 
   /** The process dies without the sequencer having asked for it. */
@@ -230,7 +233,7 @@ export class ModelWriter implements SequencedWriter {
       digestsRows: this.#installation.seesOtherEngine(),
       before: describeState(transaction.state),
       result,
-      clusterTimeMs: this.#process?.clusterClock.nowMs() ?? this.#fail('executes while it is dead'),
+      clusterTimeMs: this.#clusterClock.nowMs(),
       trueTimeMs: Math.floor(this.#world.queue.now),
     });
     transaction.state = state;
@@ -255,8 +258,7 @@ export class ModelWriter implements SequencedWriter {
       if (process.transaction !== undefined) this.#fail('applies the log in an open transaction');
       this.#replay(entries);
       const applied = entries.filter((entry) => entry.index <= this.appliedIndex);
-      if (applied.some(executedIn))
-        process.clusterClock.continueFrom(this.#lastTimes.clusterTimeMs);
+      if (applied.some(executedIn)) this.#clusterClock.continueFrom(this.#lastTimes.clusterTimeMs);
       if (applied.length > 0) this.#reply(() => this.sequencer.applied(applied, []));
     });
   }
@@ -317,9 +319,7 @@ export class ModelWriter implements SequencedWriter {
     this.#process = undefined;
     this.blocked = undefined;
     this.later(1 + this.#world.random.below(15), () => {
-      const { queue } = this.#world;
-      const clusterClock = new ClusterClock(() => queue.now, this.#lastTimes.clusterTimeMs);
-      this.#process = { calls: [], clusterClock, busy: false };
+      this.#process = { calls: [], busy: false };
       const term = this.#log[this.appliedIndex - 1]?.term ?? 0;
       this.sequencer.writerReady({ index: this.appliedIndex, term });
       this.#applyFromLog();

@@ -98,6 +98,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'jose', only: ['auth/jwt/'] },
+  { module: 'jose/', only: ['auth/jwt/'] },
   { module: 'lru-cache', only: impureLayers },
   { module: 'ajv', only: ['json/', 'http/'] },
   { module: 'typebox', only: ['json/', ...impureLayers] },

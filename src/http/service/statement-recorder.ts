@@ -30,8 +30,28 @@ const stoppedCodes: Readonly<Record<Executor, readonly ErrorCode[]>> = {
   writer: ['killed', 'statement_too_expensive'],
 };
 
-const valueList = /\b(IN ?)\(\?(?: ?, ?\?)+\)/gi;
-const repeatedRows = /\b(VALUES ?)(\(\?(?:, ?\?)*\))(?:, ?\2)+/gi;
+/** Scanned of one text, so that what follows a list of a thousand rows still counts. */
+const scannedCharactersMax = 8 * statementCharactersMax;
+
+const parenthesized = (inner: string): string => String.raw`\((?:[^()]${inner})*\)`;
+const listItem = String.raw`(?:\?|${parenthesized(`|${parenthesized(`|${parenthesized('')}`)}`)})`;
+const cutItem = '(?:,[^…]{0,500})?(?=…)';
+
+/** What ORMs vary between calls of one statement, and what replaces it, in this order. */
+const variations: readonly (readonly [RegExp, string])[] = [
+  [/(?<![\w$"`[])(?:\?\d+|[:@$]\w+)/g, '?'],
+  [/(?<=[(,=] ?)(?:(?:NULL|TRUE|FALSE)\b|-\?)/gi, '?'],
+  [
+    new RegExp(
+      String.raw`\b((?:VALUES ?|IN ?\( ?)${listItem})(?: ?, ?${listItem})*(?:${cutItem})?`,
+      'gi',
+    ),
+    '$1',
+  ],
+  [/ (OR|UNION ALL) (.{1,200}?)(?= (?:OR|UNION|ORDER|LIMIT)\b|[);]|$)(?<=[ (]\2 \1 \2)/gi, ''],
+  [/( WHEN .{1,200}?)\1+/gi, '$1'],
+  [/^((?:SAVEPOINT|RELEASE|ROLLBACK TO)(?: SAVEPOINT)?) [^ ;]+| ?;$/gi, '$1'],
+];
 
 /** A slice would keep the whole request in memory. */
 const copyOf = (text: string): string => Buffer.from(text).toString();
@@ -39,14 +59,15 @@ const copyOf = (text: string): string => Buffer.from(text).toString();
 /** The authorizer may end a text with a NUL and an error message, which can quote a value. */
 const recordedError = /\0.*/s;
 
-/** Redacts a text, and gives lists of values the same form whatever their length. */
-const normalize = (text: string, hidesDoubleQuoted: boolean): string =>
-  copyOf(
-    redactSql(text.replace(recordedError, '…'), hidesDoubleQuoted, statementCharactersMax)
-      .replace(valueList, '$1(?)')
-      .replace(repeatedRows, '$1$2')
-      .replace(/ ?;$/, ''),
+/** Redacts a text, and gives the calls of one statement the same form. */
+const normalize = (text: string, hidesDoubleQuoted: boolean): string => {
+  const line = variations.reduce(
+    (result, [pattern, replacement]) => result.replace(pattern, replacement),
+    redactSql(text.replace(recordedError, '…'), hidesDoubleQuoted, scannedCharactersMax),
   );
+  const isLong = line.length > statementCharactersMax;
+  return copyOf(isLong ? `${line.slice(0, statementCharactersMax)}…` : line);
+};
 
 export class StatementRecorder {
   readonly statistics = new StatementStatistics();
@@ -77,10 +98,10 @@ export class StatementRecorder {
     let charactersLeft = normalizedCharactersMax;
     for (const cost of costliestFirst) {
       // One more character shows that the text is truncated.
-      const text = texts[cost.text]?.slice(0, statementCharactersMax + 1) ?? '';
+      const text = texts[cost.text]?.slice(0, scannedCharactersMax + 1) ?? '';
       let normalized = hidesDoubleQuoted ? undefined : this.#normalized.get(text);
       if (normalized === undefined && charactersLeft > 0) {
-        charactersLeft -= text.length;
+        charactersLeft -= Math.min(text.length, statementCharactersMax);
         normalized = normalize(text, hidesDoubleQuoted);
         if (!hidesDoubleQuoted) this.#normalized.set(copyOf(text), normalized);
       }

@@ -146,6 +146,35 @@ test("ever-different statements displace only their user's cheapest, and still c
   assert.equal(statistics.list()[0]?.calls, 2);
 });
 
+test('what an ORM varies between calls does not split a statement', () => {
+  const repeat = (item: (at: number) => string, separator: string, counts = [1, 2, 3, 900]) =>
+    counts.map((length) => Array.from({ length }, (_, at) => item(at)).join(separator));
+  const row = (at: number) => `(null, ${at % 2 ? 'null' : '?'}, (unixepoch()))`;
+  const parameters = [...repeat((at) => `?${at + 1}`, ', '), ...repeat((at) => `:p${at}`, ',')];
+  /** A statement, the forms of its part `%`, and the one form that is kept. */
+  const cases: readonly (readonly [string, readonly string[], string])[] = [
+    ['insert into t values % returning id', repeat(row, ', '), '(?, ?, (unixepoch()))'],
+    ['INSERT INTO t VALUES %', repeat(() => "(-1,'a')", ',', [5000, 9000]), '(?,?)…'],
+    ['SELECT a IN (%) AND b', [...parameters, 'NULL, -1'], '?'],
+    ['SELECT (a, b) IN (%)', repeat(() => '(?, ?)', ', '), '(?, ?)'],
+    ['DELETE FROM t WHERE %', repeat(() => '(a = ? AND b)', ' OR '), '(a = ? AND b)'],
+    ['INSERT INTO t %', repeat(() => 'SELECT ? AS a', ' UNION ALL '), 'SELECT ? AS a'],
+    ['UPDATE t SET a = CASE % END', repeat(() => 'WHEN ? THEN ?', ' '), 'WHEN ? THEN ?'],
+    ['RELEASE SAVEPOINT%', [' "s1_x1"', ' sp2;'], ''],
+    ['SELECT "a:b" FROM t WHERE a IS NULL OR b IN (%, c)', ['1'], '?'],
+  ];
+  for (const [statement, forms, kept] of cases) {
+    const recorder = new StatementRecorder(false);
+    for (const form of forms) {
+      const texts = [statement.replace('%', form)];
+      const sql = { texts, analyzedTexts: texts, statements: [], hasPrepareError: false };
+      recorder.record('app', { ...sql, access: 'read' }, 'reader', [{ ...cost(1), text: 0 }]);
+    }
+    const texts = recorder.statistics.list().map(({ text }) => text);
+    assert.deepEqual(texts, [statement.replace('%', kept)]);
+  }
+});
+
 test('of a request with many huge texts, only the costliest few are tokenized', () => {
   const texts = Array.from({ length: 1000 }, (_text, at) => `SELECT c${at}${', a'.repeat(5000)}`);
   let clockMs = 0;

@@ -51,10 +51,8 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
       log.warn({ notification, reason }, 'failed to notify systemd');
     });
   void node.serving.then(() => {
-    log.info(
-      { http: formatAddress(config.http.listen), peer: formatAddress(config.peer.listen) },
-      'serving',
-    );
+    const [http, peer] = [config.http.listen, config.peer.listen].map(formatAddress);
+    log.info({ http, peer, memoryBytes: config.node.memoryBytes }, 'serving');
     // Each notification is a separate process, so wait for READY=1 to keep them in order.
     void notify('READY=1').then(() =>
       startWatchdog({

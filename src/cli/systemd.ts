@@ -7,15 +7,8 @@ const command = '/usr/bin/systemd-notify';
 /** See sd_notify(3). */
 export type Notification = 'READY=1' | 'STOPPING=1' | 'WATCHDOG=1';
 
-/**
- * READY=1 gets a long timeout: a booting machine is busy, and systemd kills a service that never
- * reports readiness. The other notifications are repeated or soon obsolete.
- */
-const timeoutMs: Readonly<Record<Notification, number>> = {
-  'READY=1': 60_000,
-  'STOPPING=1': 5000,
-  'WATCHDOG=1': 5000,
-};
+/** On a busy machine, a notification can take long, and systemd kills a service that sends none. */
+const timeoutMs = 60_000;
 
 /**
  * Sends a notification. Does nothing unless `NOTIFY_SOCKET` is set.
@@ -33,7 +26,7 @@ export const notifySystemd = (
     const child = spawn(command, [notification], {
       stdio: 'ignore',
       env: { NOTIFY_SOCKET: socket },
-      timeout: timeoutMs[notification],
+      timeout: timeoutMs,
     });
     child.once('error', (error) => {
       onFailed(error.message);
@@ -55,8 +48,8 @@ export interface WatchdogOptions {
 }
 
 /**
- * Half the watchdog timeout in milliseconds, or undefined if the watchdog is not enabled for this
- * process. See sd_watchdog_enabled(3).
+ * A sixth of the watchdog timeout in milliseconds, so that four notifications in a row can be lost.
+ * Undefined if the watchdog is not enabled for this process. See sd_watchdog_enabled(3).
  */
 export const watchdogIntervalMs = (
   environment: WatchdogOptions['environment'],
@@ -65,7 +58,7 @@ export const watchdogIntervalMs = (
   const { WATCHDOG_USEC: microseconds = '', WATCHDOG_PID: watchedPid = '' } = environment;
   if (!/^[1-9]\d{0,15}$/.test(microseconds)) return undefined;
   if (watchedPid !== '' && watchedPid !== String(pid)) return undefined;
-  return Math.max(1, Math.floor(Number(microseconds) / 2000));
+  return Math.max(1, Math.floor(Number(microseconds) / 6000));
 };
 
 /**

@@ -92,6 +92,7 @@ export const collectStatus = (
       start_time: new Date(startedMs).toISOString(),
       current_time: new Date(nowMs).toISOString(),
       uptime: formatGoDuration(Math.round(process.uptime() * 1000)),
+      memory_bytes: config.node.memoryBytes,
     },
     alarms: node.alarms.active.map(({ name, message, sinceMs }) => ({
       name,

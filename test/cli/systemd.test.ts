@@ -80,10 +80,10 @@ test('READY=1 is delivered even if systemd is temporarily busy', needsTools, asy
   );
 });
 
-test('the watchdog is fed at half its timeout, by the right process, while the main loop advances', () => {
+test('the watchdog is fed at a sixth of its timeout, by the right process, while the main loop advances', () => {
   const intervalMs = (environment: Record<string, string>) => watchdogIntervalMs(environment, 42);
-  assert.equal(intervalMs({ WATCHDOG_USEC: '60000000' }), 30_000);
-  assert.equal(intervalMs({ WATCHDOG_USEC: '60000000', WATCHDOG_PID: '42' }), 30_000);
+  assert.equal(intervalMs({ WATCHDOG_USEC: '60000000' }), 10_000);
+  assert.equal(intervalMs({ WATCHDOG_USEC: '60000000', WATCHDOG_PID: '42' }), 10_000);
   assert.equal(intervalMs({ WATCHDOG_USEC: '60000000', WATCHDOG_PID: '41' }), undefined);
   assert.equal(intervalMs({}), undefined);
   for (const invalid of ['0', '-5', 'x', '1e6', '']) {
@@ -115,10 +115,10 @@ test(
     t.after(() => nodes.remove());
     const config = join(nodes.directoryOf(0), 'node.yaml');
     const args = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];
-    const environment = { NOTIFY_SOCKET: path, WATCHDOG_USEC: '600000' };
+    const environment = { NOTIFY_SOCKET: path, WATCHDOG_USEC: '1800000' };
     const run = new RunningCommand(args, { environment });
     t.after(() => run.stop());
-    await run.waitForOutput(/"msg":"serving"/);
+    await run.waitForOutput(/"memoryBytes":\d{9,},"msg":"serving"/);
     await eventually('READY=1 is received', () => Promise.resolve(received().includes('READY=1')));
     await eventually('the watchdog is fed repeatedly', () =>
       Promise.resolve(received().split('WATCHDOG=1').length > 3),

@@ -4,6 +4,7 @@
 import { dirname, join, resolve } from 'node:path';
 import { settingsIn } from '#db/storage/cluster-settings.ts';
 import { CodedError } from '#errors.ts';
+import { followLink } from '#io/file-system.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { describeSchema, matches } from '#json/schema.ts';
 import { refuseConflicts } from './conflicts.ts';
@@ -62,9 +63,11 @@ export const parseConfig = (sources: ConfigSources): NodeConfig => {
 };
 
 const withDependentDefaults = (given: Settings): NodeConfig => {
-  const { node, http, peer, audit } = given;
+  const { http, peer, audit } = given;
+  const node = { ...given.node, data: followLink(given.node.data) };
   return {
     ...given,
+    node,
     http: { ...http, advertise: http.advertise ?? http.listen },
     peer: { ...peer, advertise: peer.advertise ?? peer.listen },
     join: { ...given.join, listen: given.join.listen ?? nextPort(peer.listen) },

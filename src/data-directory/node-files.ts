@@ -60,9 +60,11 @@ export const readPrivateText = (path: string, files: FileSystem): string =>
 export const readDirectoryIdentity = (directory: string, files: FileSystem): DirectoryIdentity => {
   const status = files.status(directory);
   if (status?.kind !== 'directory') {
-    throw new CodedError('config_invalid', `the data directory ${directory} does not exist`, {
-      hint: 'It is created by `stockade init`, `stockade join` or `stockade up`.',
-    });
+    const [fault, hint] =
+      status === undefined
+        ? ['does not exist', 'It is created by `stockade init`, `stockade join` or `stockade up`.']
+        : ['is not a directory', 'If it is a symbolic link, check that its target is mounted.'];
+    throw new CodedError('config_invalid', `the data directory ${directory} ${fault}`, { hint });
   }
   requirePrivate(directory, status);
   const path = join(directory, identityFileName);

@@ -33,6 +33,8 @@ export interface Backend {
   readonly holder: Holder;
   /** Milliseconds since `view` was published. Add it to the ages in the view. */
   viewAgeMs(): number;
+  /** Why this API server cannot start readers, if so. */
+  readerFailure?(): string | undefined;
   /** `raft.electionMs`. */
   readonly electionMs: number;
   propose(proposal: BackendProposal): Promise<ProposeReply>;

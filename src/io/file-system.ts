@@ -17,6 +17,7 @@ import {
   openSync,
   readdirSync,
   readSync,
+  realpathSync,
   renameSync,
   rmdirSync,
   type Stats,
@@ -249,6 +250,16 @@ export const systemFiles: FileSystem = {
     const { bavail, blocks, bsize } = statfsSync(path);
     return { freeBytes: bavail * bsize, totalBytes: blocks * bsize };
   },
+};
+
+/** The target of `path` if that is a symbolic link. Only for directories that an operator names. */
+export const followLink = (path: string): string => {
+  try {
+    return lstatSync(path).isSymbolicLink() ? realpathSync(path) : path;
+  } catch {
+    // The caller reports a missing or inaccessible directory when it uses the path.
+    return path;
+  }
 };
 
 /** A raw descriptor, used as a child's standard output. The caller closes it. */

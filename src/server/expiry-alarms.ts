@@ -1,5 +1,5 @@
 // Raises alarms well before this node's certificates, its CAs, the tokens in use here or the keys
-// of an unreachable issuer expire.
+// of an unreachable issuer expire, and when its readers cannot start.
 import type { AlarmName, Alarms } from '#telemetry/alarms.ts';
 import {
   type CertificateExpiry,
@@ -16,6 +16,8 @@ export interface Expiries {
   readonly tokens: readonly string[];
   /** A message for each issuer whose keys cannot be fetched. */
   readonly issuers: readonly string[];
+  /** Why it cannot start readers, if so. */
+  readonly readers: readonly string[];
 }
 
 /** The most items that an alarm names. */
@@ -38,12 +40,9 @@ export const updateExpiryAlarms = (
     .filter((expiry) => expiryStateOf(expiry, nowMs) !== 'good')
     .map((expiry) => describeRenewalNeeded(expiry, nowMs));
   update('certificate_expiring', certificates);
-  update(
-    'token_expiring',
-    reports.flatMap(({ tokens }) => tokens),
-  );
-  update(
-    'issuer_unreachable',
-    reports.flatMap(({ issuers }) => issuers),
-  );
+  const all = (key: 'tokens' | 'issuers' | 'readers') => reports.flatMap((report) => report[key]);
+  update('token_expiring', all('tokens'));
+  update('issuer_unreachable', all('issuers'));
+  const readers = all('readers').map((reason) => `readers cannot start: ${reason}`);
+  update('readers_failed', readers);
 };

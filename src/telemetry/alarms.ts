@@ -10,6 +10,7 @@ export const alarmNames = [
   'log_stalled',
   'disk_full',
   'memory_low',
+  'readers_failed',
   'snapshot_failed',
   'quarantined',
   'outcomes_differ',

@@ -5,7 +5,7 @@ import * as Type from 'typebox';
 import { processEnvironment } from '#config/process-environment.ts';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import { type FileSystem, followLink } from '#io/file-system.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import { closedObject, taggedUnion } from '#json/shapes.ts';
@@ -101,7 +101,7 @@ export const readStoreSettings = (path: string, files: FileSystem): StoreSetting
   return {
     ...(file.type === 's3'
       ? s3SettingsFrom(file, path, files)
-      : { kind: 'directory', path: resolve(dirname(path), file.path) }),
+      : { kind: 'directory', path: followLink(resolve(dirname(path), file.path)) }),
     ...(recipients !== undefined && { recipients }),
     ...(identityFile !== '' && { identityFile: resolve(dirname(path), identityFile) }),
   };

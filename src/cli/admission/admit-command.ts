@@ -11,7 +11,7 @@ import { parseMemberArgument } from '#cluster/bootstrap/introduction.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { listenForStop, report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
-import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { type FileSystem, followLink, systemFiles } from '#io/file-system.ts';
 import { adminSocketName } from '#ipc/admin-rpc.ts';
 import { readPassphraseOption } from './authority.ts';
 import { listDirectory } from './node-location.ts';
@@ -51,7 +51,7 @@ export const admitCommand = admissionCommand('admit')
       process.stdout.write(`${member.name} is admitted; start it again\n`);
       return;
     }
-    const paths = findAdmissionPaths(resolve(options.data), systemFiles);
+    const paths = findAdmissionPaths(followLink(resolve(options.data)), systemFiles);
     const authority = resolve(options.authority ?? paths.authority);
     const passphrase = readPassphraseOption(options);
     if (request !== undefined) {

@@ -15,7 +15,7 @@ import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { followLink, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { publicKeyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
@@ -63,7 +63,7 @@ export const joinCommand = new Command('join')
   .addOption(peerPortOption)
   .addHelpText('after', '\nExample: stockade join - < token.txt')
   .action(async (argument, options, command) => {
-    const root = resolve(options.data);
+    const root = followLink(resolve(options.data));
     if (options.prepare !== undefined) {
       const cluster = options.cluster ?? command.error('--cluster is missing');
       const host = options.advertise ?? command.error('--advertise is missing');

@@ -1,7 +1,7 @@
 // The layout of the directory that `stockade init` and `stockade join` create.
 import { join, resolve } from 'node:path';
 import { identityFileName } from '#data-directory/identity-file.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { followLink, systemFiles } from '#io/file-system.ts';
 
 /** The authority and administrator files exist only on the first node. */
 export interface NodeDirectory {
@@ -21,9 +21,9 @@ export interface NodeDirectory {
 export const defaultDirectory = './stockade';
 
 export const nodeDirectory = (root: string): NodeDirectory => ({
-  root,
+  root: followLink(root),
   config: join(root, 'node.yaml'),
-  data: join(root, 'data'),
+  data: followLink(join(root, 'data')),
   certs: join(root, 'certs'),
   log: join(root, 'node.log'),
   auth: join(root, 'auth.json'),

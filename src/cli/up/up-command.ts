@@ -12,7 +12,7 @@ import { requireUsableBudget } from '#config/node-memory.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
-import { openAppend, systemFiles } from '#io/file-system.ts';
+import { followLink, openAppend, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { pollUntil } from '#io/timers.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
@@ -56,7 +56,7 @@ export const upCommand = new Command('up')
   .option('--no-restart', 'do not restart nodes that exit')
   .addHelpText('after', '\nExample: stockade up --nodes 3 --data ./stockade-data')
   .action(async (options) => {
-    const root = resolve(options.data);
+    const root = followLink(resolve(options.data));
     const manifest = readManifest(root, options);
     const resumed = manifest !== undefined;
     const { nodes: count = nodesDefault, portBase = portBaseDefault } = manifest ?? options;

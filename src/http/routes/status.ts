@@ -68,6 +68,7 @@ const readinessChecks = async (request: FastifyRequest): Promise<readonly string
   const { view, electionMs } = services.backend;
   const { noLeader, sync } = request.state.parameters;
   const lines = ['[+]node ok', ...readyLines(services.certificateExpiries(), services.wallMs())];
+  if (services.backend.readerFailure?.()) return [...lines, '[+]readers cannot start'];
   if (noLeader) return lines;
   if (services.awaitsCluster) {
     const { waiting } = await services.backend.status();

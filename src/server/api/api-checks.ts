@@ -111,6 +111,7 @@ const expiries = fields({
   ),
   tokens: texts,
   issuers: texts,
+  readers: texts,
 });
 
 const runningQuery = fields({

@@ -29,7 +29,7 @@ import { reportChildOutput } from '#ipc/child-output.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import type { Expiries } from '#server/expiry-alarms.ts';
+import { type Expiries, expiryPollMs } from '#server/expiry-alarms.ts';
 import { logOutput } from '#telemetry/child-log.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
@@ -105,6 +105,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log,
   });
+  setInterval(() => readers.retryStart(), expiryPollMs).unref();
   const walBytes = withoutLargestCommit(() => readWalBytes(config.node.data, systemEffects.files));
   new WalWatch(walBytes, readers, nowMs).start(() => readers.isInUse);
   const certificateExpiries = () => [...peerExpiries, ...httpsExpiries(material.current())];
@@ -204,6 +205,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
       certificates: certificateExpiries(),
       tokens: auth.expiringTokens(),
       issuers: auth.unreachableIssuers(),
+      readers: [readers.startFailure ?? []].flat(),
     }),
     releaseMemory: () => {
       // During a large request, a collection would stall all others.

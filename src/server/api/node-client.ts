@@ -131,6 +131,8 @@ export class ApiServerBackend implements Backend {
     return this.#nowMs() - this.#viewAtMs;
   }
 
+  readerFailure = (): string | undefined => this.#readers.startFailure;
+
   propose: Backend['propose'] = async (proposal) => {
     if (proposal.command.length > payloadBytesMax) return tooLarge;
     return this.#whileNodeResponds(this.#node.propose(proposal), 'unknown');

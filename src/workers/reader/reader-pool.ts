@@ -43,7 +43,7 @@ import {
   waitingMax,
 } from './reader-jobs.ts';
 import type { ReaderRead, ReaderRows } from './reader-main.ts';
-import { startReaderProcess } from './reader-process.ts';
+import { missingProgram, startReaderProcess } from './reader-process.ts';
 import {
   findUnusedReader,
   isBusy,
@@ -118,6 +118,8 @@ export class ReaderPool {
   readonly #exited = new Map<number, Job | undefined>();
   #waiting = 0;
   #closed = false;
+  /** The reasons of the last two starts of a reader, if they failed. One may be an accident. */
+  #failedStarts: readonly string[] = [];
   /** Process ids of the readers. */
   readonly pids = () => [...this.#readers].map((reader) => reader.process.pid);
   /** How many readers were killed because a deadline passed. */
@@ -194,6 +196,17 @@ export class ReaderPool {
   closeSnapshot(snapshot: string): void {
     this.#snapshots.close(snapshot);
     if (this.#waiting > 0) this.#dispatch();
+  }
+
+  /** Why readers cannot start, if so. */
+  get startFailure(): string | undefined {
+    return missingProgram() ?? this.#failedStarts[1];
+  }
+
+  /** Call regularly: a node that is not ready gets no reads, which would start a reader. */
+  retryStart(): void {
+    const isStarting = [...this.#readers].some(({ ready }) => !ready);
+    if (this.#failedStarts.length > 0 && !isStarting && !this.#closed) this.#start();
   }
 
   /** The number of open snapshots. */
@@ -544,6 +557,7 @@ export class ReaderPool {
         onReady: () => {
           const now = this.#options.now();
           this.#excuseStarts(now);
+          this.#failedStarts = [];
           reader.ready = true;
           reader.readySinceMs = now;
           reader.headSinceMs = now;
@@ -552,11 +566,19 @@ export class ReaderPool {
         onFailed: (reason) => {
           log.error({ reason }, 'a reader cannot open the database');
           this.#readers.delete(reader);
+          this.#failedStarts = [...this.#failedStarts.slice(-1), reason];
           this.#failWaiting(refused('storage_failed', `the database cannot be opened: ${reason}`));
         },
         onExit: (reason, crash) => {
           if (this.#closed || !this.#readers.has(reader)) return;
           log.warn({ pid: process.pid, reason }, 'a reader exited unexpectedly');
+          if (!reader.ready) {
+            this.#failedStarts = [...this.#failedStarts.slice(-1), reason || 'they exit at once'];
+            if (this.startFailure !== undefined)
+              this.#failWaiting(
+                refused('not_ready', 'this node cannot start readers; see its alarms'),
+              );
+          }
           const isNeeded = isBusy(reader) || this.#queues.has(reader.user ?? '');
           // Do not retry the running job: it might crash the next reader too.
           const job = takeRunningJob(reader);

@@ -3,6 +3,7 @@
 import { fileURLToPath } from 'node:url';
 import { rightsOf } from '#confinement/rights.ts';
 import { type CodedError, messageOf } from '#errors.ts';
+import { systemFiles } from '#io/file-system.ts';
 import type { Channel, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { connectChild } from '#ipc/child-channel.ts';
@@ -25,6 +26,10 @@ const startDeadlineMs = 60_000;
  */
 const ulimitCommands = (tempBytesMax: number): string =>
   `ulimit -c 0; ulimit -v 16000000; ulimit -f ${Math.ceil(tempBytesMax / 512)}`;
+
+/** Why no reader can start, if the program was deleted under the running node. */
+export const missingProgram = (): string | undefined =>
+  systemFiles.status(program) === undefined ? `${program} was deleted` : undefined;
 
 /** Each event fires at most once, and none after `kill`. */
 export interface ReaderProcessEvents {

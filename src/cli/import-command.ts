@@ -1,18 +1,16 @@
 // `stockade import`: imports rqlite's users into the auth file and its backup into a running
 // cluster.
+
 import { resolve } from 'node:path';
 import { withClient } from '#cli/client/api-client.ts';
 import { type ConnectionOptions, clientCommand } from '#cli/client/connection-options.ts';
 import { loadFile } from '#cli/client/transfer.ts';
 import { authConfigOption, authFileOption } from '#cli/users/auth-file-edit.ts';
 import { importUsersFrom } from '#cli/users/import-command.ts';
+import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { dataOption } from './options.ts';
-
-const report = (text: string): void => {
-  process.stderr.write(text);
-};
 
 const importDatabase = async (
   file: string,
@@ -31,8 +29,8 @@ const importDatabase = async (
     );
   }
   await withClient(options, async (client) => {
-    await loadFile(client, file, report);
-    report(`${file} is loaded\n`);
+    await loadFile(client, file);
+    inform(`${file} is loaded`);
   });
 };
 

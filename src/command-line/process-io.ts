@@ -25,10 +25,11 @@ export const handleOutputErrors = (): void => {
   });
 };
 
-/** Prints a progress line on standard error; standard output is reserved for data. */
-export const report = (message: string): void => {
-  process.stderr.write(`stockade: ${message}\n`);
-};
+/** Prints a line on standard error; standard output is reserved for data. */
+export const inform = (line: string): void => void process.stderr.write(`${line}\n`);
+
+/** Like `inform`, with the program's name. */
+export const report = (message: string): void => inform(`stockade: ${message}`);
 
 /** Reads standard input to its end, or until it exceeds `bytesMax`. */
 export const readStandardInput = async (bytesMax: number): Promise<Buffer> => {

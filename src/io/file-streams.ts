@@ -1,17 +1,7 @@
 // Asynchronous file operations: streams, small text files and fsync.
 import { randomBytes } from 'node:crypto';
 import { createReadStream, createWriteStream, rmdir } from 'node:fs';
-import {
-  appendFile,
-  chmod,
-  open,
-  readFile,
-  realpath,
-  rename,
-  rm,
-  stat,
-  writeFile,
-} from 'node:fs/promises';
+import { chmod, open, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
@@ -95,6 +85,6 @@ export const writePrivateText = async (path: string, text: string): Promise<void
   await chmod(path, privateMode);
 };
 
-/** Appends to a file, creating it with mode 0600 if needed. */
-export const appendText = (path: string, text: string): Promise<void> =>
-  appendFile(path, text, { mode: privateMode });
+/** Appends to a file (`a`) or replaces its content (`w`), creating it with mode 0600 if needed. */
+export const writeContent = (path: string, content: string | Buffer, flag: 'a' | 'w') =>
+  writeFile(path, content, { mode: privateMode, flag });

@@ -23,7 +23,23 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
   return statements;
 };
 
-/** Whether the text has no unterminated statement, string, name or trigger. */
-export const isComplete = (sql: string): boolean =>
-  // The probe becomes a separate statement only if the text before it is complete.
-  splitSql(`${sql}\nprobe`).at(-1)?.text === 'probe';
+/**
+ * Reduces whole lines to the few tokens that decide where their last statement ends. Lines that
+ * follow can be appended to the outline in place of the text, so each is scanned only once.
+ *
+ * @returns nothing if there is no unterminated statement, string, name, comment or trigger
+ */
+export const outlineOf = (lines: string): string => {
+  const tokens = tokensOf(lines);
+  let from = 0;
+  for (let at = 0; at < tokens.length; at++)
+    if (endsStatement(lines, tokens, from, at)) from = at + 1;
+  // Six tokens show whether it is a trigger, which ends with "; END ;".
+  return [...tokens.slice(from, from + 6), ...tokens.slice(Math.max(from + 6, tokens.length - 3))]
+    .map(({ kind, start, end }) => {
+      const text = lines.slice(start, Math.min(end, start + 'TEMPORARY_'.length));
+      if (end === lines.length) return `${/^\/\*|^x?./i.exec(text)?.[0]} `;
+      return kind === 'word' || kind === 'semicolon' ? `${text} ` : '0 ';
+    })
+    .join('');
+};

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { splitSql } from '#sql/split-sql.ts';
+import { outlineOf, splitSql } from '#sql/split-sql.ts';
 
 const textsOf = (sql: string): readonly string[] => splitSql(sql).map(({ text }) => text);
 
@@ -70,5 +70,22 @@ test('Chinook gives the same database whether it is split or run as one text', (
   } finally {
     unsplitDb.close();
     splitDb.close();
+  }
+});
+
+test('the outline of an unfinished statement stays short, so its lines are scanned once', () => {
+  for (const [first, line, last] of [
+    ['INSERT INTO t VALUES', "(1, 'a;'), -- ;", '(2, 3);'],
+    ["SELECT 1; SELECT 'a", "it''s;", "';"],
+    ['SELECT 1; /*/', "it's; *", '*/'],
+    ['SELECT [', 'a;', '];'],
+    ['EXPLAIN QUERY PLAN CREATE TEMPORARY TRIGGER t BEGIN', 'SELECT CASE 1 END;', 'END /* */ ;'],
+  ]) {
+    let outline = outlineOf(`${first}\n`);
+    for (let count = 0; count < 100; count++) {
+      outline = outlineOf(`${outline}${line}\n`);
+      assert.ok(outline.length > 0 && outline.length < 100, `${first}: ${outline}`);
+    }
+    assert.equal(outlineOf(`${outline}${last}\n`), '', first);
   }
 });

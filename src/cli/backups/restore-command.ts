@@ -8,6 +8,7 @@ import { withClient } from '#cli/client/api-client.ts';
 import { clientCommand } from '#cli/client/connection-options.ts';
 import { loadFile, saveFile } from '#cli/client/transfer.ts';
 import { integerIn } from '#command-line/parsers.ts';
+import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
@@ -22,10 +23,6 @@ import {
   useExtensionsOf,
 } from './store-options.ts';
 import { withUncompressed } from './verified-download.ts';
-
-const report = (text: string): void => {
-  process.stderr.write(text);
-};
 
 export const restoreCommand = clientCommand('restore')
   .description('load a SQLite file or SQL text, or restore any moment from a store')
@@ -83,11 +80,11 @@ export const restoreCommand = clientCommand('restore')
       );
     }
     return withClient(options, async (client) => {
-      const load = (path: string) => loadFile(client, path, report);
+      const load = (path: string) => loadFile(client, path);
       if (origin !== undefined) return restoreFrom(origin, load, 'loaded');
-      if (identity === undefined) await loadFile(client, file, report, options.replace);
+      if (identity === undefined) await loadFile(client, file, options.replace);
       else await withUncompressed(file, readIdentities(resolve(identity), systemFiles), load);
-      report(`${file} is loaded\n`);
+      inform(`${file} is loaded`);
     });
   });
 
@@ -105,9 +102,9 @@ const restoreFrom = (origin: StoreOrigin, use: (path: string) => Promise<void>, 
   withReplay(
     (job, path) => job.restore({ path, origin }),
     async (database, path) => {
-      report(`${database.name} is downloaded and verified\n`);
-      report(`restored up to ${describeRestored(database)}\n`);
+      inform(`${database.name} is downloaded and verified`);
+      inform(`restored up to ${describeRestored(database)}`);
       await use(path);
-      report(`the database is ${outcome}\n`);
+      inform(`the database is ${outcome}`);
     },
   );

@@ -97,10 +97,8 @@ export class ApiClient {
    * @throws CodedError the server's error
    */
   async request(request: ApiRequest): Promise<string> {
-    const response = await this.openSuccessful(request);
-    const chunks: Buffer[] = [];
-    for await (const chunk of response.body) chunks.push(chunk as Buffer);
-    return Buffer.concat(chunks).toString('utf8');
+    const { body } = await this.openSuccessful(request);
+    return Buffer.concat((await body.toArray()) as Buffer[]).toString('utf8');
   }
 
   /**

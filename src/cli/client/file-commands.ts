@@ -1,12 +1,10 @@
 // `stockade backup` and `dump`: save the database through the HTTPS API.
+
 import { verifyBackupFile } from '#cli/backups/verified-download.ts';
+import { inform } from '#command-line/process-io.ts';
 import { withClient } from './api-client.ts';
 import { clientCommand } from './connection-options.ts';
 import { saveBackup } from './transfer.ts';
-
-const report = (text: string): void => {
-  process.stderr.write(text);
-};
 
 const backup = clientCommand('backup')
   .description('save the database of a running cluster as a SQLite file')
@@ -15,16 +13,14 @@ const backup = clientCommand('backup')
   .option('--vacuum', 'omit free pages')
   .addHelpText('after', '\nExample: stockade backup before-upgrade.sqlite')
   .action((file, options) => {
-    const parameters = [
-      ...(options.gzip ? ['compress'] : []),
-      ...(options.vacuum ? ['vacuum'] : []),
-    ];
-    const query = parameters.length === 0 ? '' : `?${parameters.join('&')}`;
+    const query = [options.gzip && 'compress', options.vacuum && 'vacuum']
+      .filter(Boolean)
+      .join('&');
     return withClient(options, async (client) => {
-      await saveBackup(client, `/db/backup${query}`, file, report);
+      await saveBackup(client, `/db/backup${query && '?'}${query}`, file);
       if (file === '-') return;
       const { rows, digest } = await verifyBackupFile(file);
-      report(`verified: ${rows} rows, content hash ${digest}\n`);
+      inform(`verified: ${rows} rows, content hash ${digest}`);
     });
   });
 
@@ -36,7 +32,7 @@ const dump = clientCommand('dump')
   .action((file, { tables, ...connection }) => {
     const filter = tables === undefined ? '' : `&tables=${encodeURIComponent(tables)}`;
     return withClient(connection, (client) =>
-      saveBackup(client, `/db/backup?fmt=sql${filter}`, file, report),
+      saveBackup(client, `/db/backup?fmt=sql${filter}`, file),
     );
   });
 

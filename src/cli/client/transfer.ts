@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
+import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { openStream, saveStream } from '#io/file-streams.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
@@ -30,12 +31,7 @@ const fileError = (path: string, error: unknown): unknown =>
  *
  * @throws CodedError, leaving no partial file
  */
-export const saveBackup = async (
-  client: ApiClient,
-  path: string,
-  file: string,
-  report: (text: string) => void,
-): Promise<void> => {
+export const saveBackup = async (client: ApiClient, path: string, file: string): Promise<void> => {
   const response = await client.openSuccessful({ path });
   if (file === '-') {
     await pipeline(response.body, process.stdout, { end: false }).catch((error: unknown) => {
@@ -47,7 +43,7 @@ export const saveBackup = async (
   const target = resolve(file);
   let savedBytes = 0;
   const progress = setInterval(
-    () => report(`backup: ${formatBytes(savedBytes)}\n`),
+    () => inform(`backup: ${formatBytes(savedBytes)}`),
     progressIntervalMs,
   );
   try {
@@ -59,7 +55,7 @@ export const saveBackup = async (
   } finally {
     clearInterval(progress);
   }
-  report(`${formatBytes(savedBytes)} saved to ${target}\n`);
+  inform(`${formatBytes(savedBytes)} saved to ${target}`);
 };
 
 /** Copies a file atomically. @throws CodedError, leaving no partial file */
@@ -102,12 +98,7 @@ const inputError = (message: string): CodedError =>
  * @param replace a dump replaces the database instead of adding to it
  * @throws CodedError the server's error, or `bad_request` if a statement failed
  */
-export const loadFile = async (
-  client: ApiClient,
-  file: string,
-  report: (text: string) => void,
-  replace = false,
-): Promise<void> => {
+export const loadFile = async (client: ApiClient, file: string, replace = false): Promise<void> => {
   const { stream, bytes } = await openInput(file);
   let sentBytes = 0;
   async function* chunks(): AsyncGenerator<Buffer> {
@@ -122,10 +113,10 @@ export const loadFile = async (
   const total = bytes > 0 ? ` of ${formatBytes(bytes)}` : '';
   let waitedSeconds = 0;
   const progress = setInterval(() => {
-    if (!body.readableEnded) report(`sent: ${formatBytes(sentBytes)}${total}\n`);
+    if (!body.readableEnded) inform(`sent: ${formatBytes(sentBytes)}${total}`);
     else if (waitedSeconds++ % 10 === 0) {
-      report(
-        `sent ${formatBytes(sentBytes)}; the cluster is validating and replicating it (${waitedSeconds} s)\n`,
+      inform(
+        `sent ${formatBytes(sentBytes)}; the cluster is validating and replicating it (${waitedSeconds} s)`,
       );
     }
   }, progressIntervalMs);

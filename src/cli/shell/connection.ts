@@ -15,8 +15,6 @@ export type TransactionLimits = Omit<TransactionStatus, 'state'>;
 
 export interface RunOptions {
   readonly level: Level;
-  /** Values as they are stored, and not as booleans or RFC 3339 times. */
-  readonly rawValues: boolean;
   /** Stops waiting for the result. The server then ends a read, but not a write. */
   readonly signal?: AbortSignal | undefined;
 }

@@ -1,7 +1,9 @@
-// Reads the records of a CSV file (RFC 4180, in UTF-8), with their line numbers, in bounded memory.
+// Reads the records of a CSV file (in UTF-8), with their line numbers, in bounded memory.
 import { isUtf8 } from 'node:buffer';
 import { finished } from 'node:stream/promises';
 import { CsvError, parse } from 'csv-parse';
+import { quoteName } from '#sql/names.ts';
+import type { Format } from './render.ts';
 
 /** `line` is where the record begins, from 1. Stop at the first `bad` one. */
 export type CsvRecord =
@@ -16,40 +18,42 @@ const byteOrderMark = Buffer.from('\ufeff');
 /** The parser's own messages count a CRLF inside quotes as two lines. */
 const reasons: Readonly<Record<string, string>> = {
   CSV_QUOTE_NOT_CLOSED: 'a quote is not closed',
-  CSV_INVALID_CLOSING_QUOTE: 'a quoted field continues after its closing quote',
-  INVALID_OPENING_QUOTE: 'a field that contains a quote must be quoted, and the quote doubled',
   CSV_MAX_RECORD_SIZE: 'the record is larger than 4 MiB, or a quote is not closed',
 };
 
-/** Yields the records of each chunk together. An empty line is a record with one empty field. */
+/**
+ * Yields the records of each chunk together. An empty line is a record with one empty field.
+ * Without a separator, the first comma or bar of the first line is taken as one.
+ */
 export async function* readCsvRecords(
-  chunks: AsyncIterable<Buffer>,
+  chunks: AsyncIterableIterator<Buffer>,
+  { separator, rowSeparator = '\n' }: Pick<Format, 'separator' | 'rowSeparator'>,
 ): AsyncGenerator<readonly CsvRecord[]> {
   const records: CsvRecord[] = [];
   let line = 1;
+  const { value: first = Buffer.alloc(0) } = await chunks.next();
   const parser = parse({
-    // Bytes, because decoding would silently replace invalid UTF-8.
-    encoding: null,
-    record_delimiter: ['\r\n', '\n'],
+    // Keeps the bytes. Decoding, as with the option `bom`, would silently replace invalid UTF-8.
+    encoding: 'latin1',
+    delimiter: Buffer.from(separator || (/^[^,\n]*\|/.test(first.toString()) ? '|' : ',')),
+    record_delimiter: rowSeparator.endsWith('\n') ? ['\r\n', '\n'] : rowSeparator,
     relax_column_count: true,
+    relax_quotes: true,
+    raw: true,
     max_record_size: recordBytesMax,
     // Collected here, because a stream that fails discards the records before its error.
-    on_record: (fields: readonly (string | Uint8Array)[]) => {
-      const record = recordFrom(fields, line);
+    on_record: (parsed: unknown) => {
+      const record = recordFrom(parsed as RawRecord, line);
       records.push(record);
-      if (record.kind === 'fields') line += 1 + countLineFeeds(record.fields);
+      if (record.kind === 'fields') line += record.fields.join().split('\n').length;
       return null;
     },
   });
   const ended = finished(parser.resume()).catch((error: unknown) => error);
-  let isFirst = true;
+  parser.write(first.subarray(first.indexOf(byteOrderMark) === 0 ? byteOrderMark.length : 0));
   for await (const chunk of chunks) {
-    const hasMark = isFirst && byteOrderMark.equals(chunk.subarray(0, byteOrderMark.length));
-    isFirst = false;
-    const bytes = hasMark ? chunk.subarray(byteOrderMark.length) : chunk;
-    const error = await new Promise((resolve) => parser.write(bytes, resolve));
-    if (error instanceof Error) break;
     yield records.splice(0);
+    if (await new Promise((resolve) => parser.write(chunk, resolve))) break;
   }
   parser.end();
   const error = await ended;
@@ -59,10 +63,14 @@ export async function* readCsvRecords(
   yield records;
 }
 
-const recordFrom = (values: readonly (string | Uint8Array)[], line: number): CsvRecord =>
-  values.every((value) => typeof value === 'string' || isUtf8(value))
-    ? { kind: 'fields', line, fields: values.map((value) => value.toString()) }
-    : { kind: 'bad', line, reason: 'it is not valid UTF-8; convert the file with iconv' };
+type RawRecord = { readonly record: readonly string[]; readonly raw: string };
 
-const countLineFeeds = (fields: readonly string[]): number =>
-  fields.reduce((count, field) => count + field.split('\n').length - 1, 0);
+const recordFrom = ({ record, raw }: RawRecord, line: number): CsvRecord => {
+  const fields = record.map((field) => Buffer.from(field, 'latin1'));
+  if (!fields.every(isUtf8))
+    return { kind: 'bad', line, reason: 'it is not valid UTF-8; convert the file with iconv' };
+  // `relax_quotes` is wanted for 2" long. It also takes "a"b, which is more likely a damaged field.
+  return record.some((field) => field.startsWith('"') && !raw.includes(quoteName(field)))
+    ? { kind: 'bad', line, reason: 'a quoted field continues after its closing quote' }
+    : { kind: 'fields', line, fields: fields.map(String) };
+};

@@ -1,330 +1,273 @@
-// The shell's dot commands. `.help` and tab completion are generated from the table below.
+// The shell's dot commands. `.help` and tab completion are generated from the tables below.
 
-import { resolve } from 'node:path';
 import { reap, takeSnapshot } from '#cli/client/maintenance-commands.ts';
 import { loadFile, saveBackup } from '#cli/client/transfer.ts';
+import { inform } from '#command-line/process-io.ts';
 import { closestName } from '#config/spelling.ts';
-import { CodedError } from '#errors.ts';
-import { appendText, openStream } from '#io/file-streams.ts';
+import { CodedError, messageOf } from '#errors.ts';
 import { quoteString } from '#sql/names.ts';
 import { formatTable } from '#text/table.ts';
 import { levels } from './connection.ts';
-import { importCsv, importUsage } from './import-csv.ts';
-import { escapeForTerminal, modes } from './render.ts';
-import { readScriptLines } from './script.ts';
+import { importCsv } from './import-csv.ts';
+import { escapeForTerminal, modes, setMode } from './render.ts';
 import type { RunCommand, Session } from './session.ts';
 
-interface DotCommand {
-  readonly name: string;
-  readonly args: string;
-  readonly description: string;
-  readonly run: (session: Session, args: readonly string[]) => Promise<void>;
-}
+type Run = (session: Session, ...args: readonly string[]) => unknown;
 
-const usageError = (name: string, args: string): CodedError =>
-  new CodedError('usage', `invalid arguments for ${name}`, { hint: `usage: ${name} ${args}` });
+/** `usage` is the name, and then the arguments, of which those in brackets are optional. */
+type DotCommand = readonly [usage: string, description: string, run: Run];
 
-const requireOneArgument = (args: readonly string[], name: string, usage: string): string => {
-  const [argument, ...extra] = args;
-  if (argument === undefined || extra.length > 0) throw usageError(name, usage);
-  return argument;
-};
+/** Thrown by a command, and replaced with an error that shows its usage. */
+const invalidArguments = new CodedError('usage', 'invalid arguments');
 
-/** Parses one of `choices`. Without an argument, prints and keeps the current value. */
-const parseChoice = <Choice extends string>(
-  session: Session,
-  args: readonly string[],
-  name: string,
-  choices: readonly Choice[],
-  current: Choice,
-): Choice => {
-  if (args.length === 0) {
-    session.printMessage(`${name.slice(1)} is ${current}; there are ${choices.join(', ')}\n`);
-    return current;
-  }
-  const found = choices.find((choice) => choice === args[0]);
-  if (found === undefined || args.length > 1) throw usageError(name, choices.join('|'));
+/** The first of `choices` that begins with `word`. */
+const choose = <Choice extends string>(word: string, choices: readonly Choice[]): Choice => {
+  const found = choices.find((choice) => choice.startsWith(word));
+  if (found === undefined) throw invalidArguments;
   return found;
 };
 
-const query = async (session: Session, sql: string): Promise<readonly (readonly string[])[]> => {
-  const result = await session.run(sql);
+const booleanFrom = (word: string): boolean => {
+  if (!/^(?:on|off|yes|no|true|false|\d+)$/i.test(word)) throw invalidArguments;
+  return !/^(?:off|no|false|0+)$/i.test(word);
+};
+
+const integerFrom = (word: string): number => {
+  if (!/^-?\d{1,9}$/.test(word)) throw invalidArguments;
+  return Number(word);
+};
+
+const toggle =
+  (key: 'timer' | 'changes' | 'bail' | 'echo'): Run =>
+  ({ state }, word?: string) => {
+    if (word === undefined) inform(`${key} is ${state[key] ? 'on' : 'off'}`);
+    else state[key] = booleanFrom(word);
+  };
+
+const mode: Run = ({ format }, word?: string, table = 'table') => {
+  if (word === undefined) return inform(`mode is ${format.mode}; there are ${modes.join(', ')}`);
+  const chosen = choose(word.replace(/^(line|column)s$/, '$1'), modes);
+  if (chosen !== 'insert' && table !== 'table') throw invalidArguments;
+  setMode(format, chosen);
+  format.table = table;
+};
+
+/** One column of the rows of sqlite_schema that match a condition. */
+const fromSchema = async (session: Session, column: string, where: string): Promise<string[]> => {
+  const result = await session.run(`SELECT ${column} FROM sqlite_schema WHERE ${where}`);
   if (result.kind === 'failed') throw new CodedError('bad_request', result.message);
-  return result.kind === 'rows' ? result.rows.map((row) => row.map(String)) : [];
+  return result.kind === 'rows' ? result.rows.map(([text]) => String(text)) : [];
 };
 
-const excludeInternalTables = String.raw`name NOT LIKE 'sqlite\_%' ESCAPE '\'`;
-
-/** A command that prints one column of sqlite_schema. */
-const schemaCommand =
-  (column: 'name' | 'sql', kinds: readonly string[]) =>
-  async (session: Session, args: readonly string[]): Promise<void> => {
-    const like = args[0] === undefined ? '' : ` AND tbl_name LIKE ${quoteString(args[0])}`;
-    const types = kinds.map(quoteString).join(',');
-    const sql = `SELECT ${column} FROM sqlite_schema WHERE type IN (${types}) AND ${excludeInternalTables}${like} AND sql IS NOT NULL ORDER BY tbl_name, type DESC, name`;
-    for (const [text = ''] of await query(session, sql)) {
-      const lines = text.split('\n').map(escapeForTerminal).join('\n');
-      await session.write(column === 'sql' ? `${lines};\n` : `${lines}\n`);
+/** Prints names down the columns of a page that is 80 characters wide. */
+const listNames =
+  (where: string): Run =>
+  async (session, pattern = '%') => {
+    const condition = `${where} AND tbl_name LIKE ${quoteString(pattern)} ORDER BY name`;
+    const names = await fromSchema(session, 'name', condition);
+    const width = names.reduce((max, name) => Math.max(max, name.length), 0);
+    const height = Math.ceil(names.length / (Math.floor(80 / (width + 2)) || 1));
+    for (let line = 0; line < height; line++) {
+      const shown = names.filter((_, at) => at % height === line);
+      await session.write(`${shown.map((name) => name.padEnd(width)).join('  ')}\n`);
     }
   };
 
-const getCommand =
-  (path: (args: readonly string[]) => string) =>
-  async (session: Session, args: readonly string[]): Promise<void> => {
-    const text = await session.client.request({ path: path(args) });
-    await session.write(text.endsWith('\n') ? text : `${text}\n`);
-  };
+const tables = listNames("type IN ('table', 'view') AND name NOT LIKE 'sqlite_%'");
+const indexes = listNames("type = 'index'");
 
-const onOff = ['on', 'off'] as const;
-
-const toggleCommand =
-  (name: string, key: 'timer' | 'changes' | 'bail') =>
-  (session: Session, args: readonly string[]): Promise<void> => {
-    const current = session.state[key] ? 'on' : 'off';
-    session.state[key] = parseChoice(session, args, name, onOff, current) === 'on';
-    return Promise.resolve();
-  };
-
-const exit = (session: Session): Promise<void> => {
-  session.exited = true;
-  return Promise.resolve();
+const schema: Run = async (session, pattern = '%') => {
+  if (pattern.startsWith('-')) throw invalidArguments;
+  const where = `sql NOT NULL AND tbl_name ${/[*?[]/.test(pattern) ? 'GLOB' : 'LIKE'} ${quoteString(pattern)}`;
+  for (const sql of await fromSchema(session, 'sql', where))
+    await session.write(`${sql.replace(/^CREATE TABLE (?=["'])/, '$&IF NOT EXISTS ')};\n`);
 };
 
-const restore = async (session: Session, args: readonly string[]): Promise<void> => {
-  const file = requireOneArgument(args, '.restore', 'FILE');
+const get = async (session: Session, path: string): Promise<void> =>
+  session.write((await session.client.request({ path })).replace(/\n?$/, '\n'));
+
+const restore: Run = async ({ client, connection }, file) => {
   // The load would wait for the transaction, and so end it.
-  if (session.connection.transaction === 'open') {
-    throw new CodedError('usage', '.restore cannot run in a transaction', {
-      hint: 'Run COMMIT or ROLLBACK first.',
-    });
+  if (connection.transaction === 'open') {
+    const hint = 'Run COMMIT or ROLLBACK first.';
+    throw new CodedError('usage', '.restore cannot run in a transaction', { hint });
   }
-  await loadFile(session.client, file, (message) => session.printMessage(message));
-  session.printMessage(`loaded ${file}\n`);
+  await loadFile(client, file);
+  inform(`loaded ${file}`);
 };
 
-const backup = async (session: Session, args: readonly string[]): Promise<void> => {
-  const file = requireOneArgument(args, '.backup', 'FILE');
-  await saveBackup(session.client, '/db/backup', file, (message) => session.printMessage(message));
-};
-
-const dump = async (session: Session, args: readonly string[]): Promise<void> => {
-  const [file, tables, ...extra] = args;
-  if (file === undefined || extra.length > 0) throw usageError('.dump', 'FILE [TABLE,TABLE]');
-  const tablesParameter = tables === undefined ? '' : `&tables=${encodeURIComponent(tables)}`;
-  await saveBackup(session.client, `/db/backup?fmt=sql${tablesParameter}`, file, (message) =>
-    session.printMessage(message),
-  );
-};
-
-/** Larger scripts belong in /db/load, which does not need a request per statement. */
-const scriptBytesMax = 16 * 1024 * 1024;
-
-const runScript = async (session: Session, chunks: AsyncIterable<Buffer>): Promise<void> => {
-  const lines: string[] = [];
-  // Read everything first, so that a read error cannot leave the script half executed.
-  try {
-    for await (const line of readScriptLines(chunks)) lines.push(line);
-  } catch (error) {
-    if (error instanceof CodedError) throw error;
-    throw new CodedError('usage', `it cannot be read: ${(error as Error).message}`);
-  }
-  for (const line of lines) {
-    // Prevents infinite recursion.
-    if (/^\s*\.read\b/.test(line)) throw usageError('.read', 'FILE (.read cannot be nested)');
-    await session.addLine(line);
-    if (session.hasStopped) return;
-  }
-  await session.finish();
-};
-
-const read = async (session: Session, args: readonly string[]): Promise<void> => {
-  const path = resolve(requireOneArgument(args, '.read', 'FILE'));
-  const { stream, bytes } = await openStream(path).catch((error: unknown) => {
-    throw new CodedError('usage', `${path} cannot be read: ${(error as Error).message}`);
-  });
-  try {
-    if (bytes > scriptBytesMax) {
-      throw new CodedError('usage', `${path} is larger than ${scriptBytesMax} bytes`, {
-        hint: '.read accepts up to 16 MiB. Use .restore for larger files.',
-      });
+/** The argument is a file, as in rqlite. In sqlite3 it is a table, so that is refused. */
+const dump: Run = async (session, file = '-', tables = '') => {
+  const path = `/db/backup?fmt=sql${tables && `&tables=${encodeURIComponent(tables)}`}`;
+  if (file.startsWith('--')) throw invalidArguments;
+  if (file === '-') {
+    const { body } = await session.client.openSuccessful({ path });
+    try {
+      for await (const chunk of body) await session.write(chunk as Buffer);
+    } catch (cause) {
+      throw new CodedError('unreachable', `the dump is incomplete: ${messageOf(cause)}`, { cause });
     }
-    await runScript(session, stream);
-  } finally {
-    stream.destroy();
+    return;
   }
+  // A user may have the permission to dump, but not to query.
+  const named = await fromSchema(session, 'name', `name LIKE ${quoteString(file)}`).catch(() => []);
+  if (named.length === 0) return saveBackup(session.client, path, file);
+  throw new CodedError('usage', `${file} is a table, but .dump takes the name of a file first`, {
+    hint: `Print the table with ".dump - ${named.join()}", or write that file with ".dump ./${file}".`,
+  });
 };
 
-const output = async (session: Session, args: readonly string[]): Promise<void> => {
-  const file = args[0] ?? 'stdout';
-  if (args.length > 1) throw usageError('.output', '[FILE]');
-  if (file === 'stdout') session.state.output = undefined;
-  else {
-    const path = resolve(file);
-    const append = (text: string): Promise<void> =>
-      appendText(path, text).catch((error: unknown) => {
-        throw new CodedError('usage', `${path} cannot be written: ${(error as Error).message}`);
-      });
-    // Report an unwritable file before any query runs.
-    await append('');
-    session.state.output = append;
-  }
+const redirect =
+  (scope: 'output' | 'once'): Run =>
+  (session, file = 'stdout') => {
+    if (/^[-|]/.test(file)) throw invalidArguments;
+    return session.redirect(file, scope);
+  };
+
+const exit: Run = (session, code = '0') => {
+  const isPlain = integerFrom(code) === 0;
+  if (!isPlain) process.exitCode = Number(code);
+  session.ending = isPlain ? 'input' : 'shell';
 };
 
-const show = async (session: Session): Promise<void> => {
-  const { mode, level, timer, changes } = session.state;
-  await session.write(
-    `server ${session.client.connection.url.origin}\nmode ${mode}\nlevel ${level}\n` +
-      `timer ${timer ? 'on' : 'off'}\nchanges ${changes ? 'on' : 'off'}\n`,
+const show: Run = (session) => {
+  const settings = { server: session.client.connection.url, ...session.format, ...session.state };
+  return session.write(
+    formatTable(
+      Object.entries(settings).map(([name, value]) => [name, escapeForTerminal(String(value))]),
+    ),
   );
 };
 
-const stepDown = async (session: Session, args: readonly string[]): Promise<void> => {
-  const body = args[0] === undefined ? '{}' : JSON.stringify({ id: args[0] });
-  await session.client.request({ method: 'POST', path: '/leader?wait=true', body });
-  session.printMessage('leadership was transferred\n');
+const stepDown: Run = async ({ client }, id?: string) => {
+  await client.request({ method: 'POST', path: '/leader?wait=true', body: JSON.stringify({ id }) });
+  inform('leadership was transferred');
 };
 
-const remove = async (session: Session, args: readonly string[]): Promise<void> => {
-  const id = requireOneArgument(args, '.remove', 'NAME');
-  await session.client.request({ method: 'DELETE', path: '/remove', body: JSON.stringify({ id }) });
-  session.printMessage(`${id} was removed\n`);
+const remove: Run = async ({ client }, id) => {
+  await client.request({ method: 'DELETE', path: '/remove', body: JSON.stringify({ id }) });
+  inform(`${id} was removed`);
 };
 
-const snapshot = async (session: Session, args: readonly string[]): Promise<void> => {
-  const [trailing = '0', ...extra] = args;
-  if (!/^\d{1,9}$/.test(trailing) || extra.length > 0) throw usageError('.snapshot', '[N]');
-  session.printMessage(await takeSnapshot(session.client, Number(trailing)));
+const snapshot: Run = async ({ client }, kept = '0') =>
+  inform((await takeSnapshot(client, integerFrom(kept))).trimEnd());
+
+const help: Run = (session) =>
+  session.write(formatTable(dotCommands.map(([usage, description]) => [usage, description])));
+
+const assign =
+  (settings: (...args: readonly string[]) => Partial<Session['format']>): Run =>
+  ({ format }, ...args) =>
+    Object.assign(format, settings(...args));
+
+const headers = assign((word) => ({ headers: booleanFrom(word) }));
+const nullValue = assign((text) => ({ nullValue: text }));
+const separators = assign((separator, row) => ({ separator, ...(row && { rowSeparator: row }) }));
+const widths = assign((...words) => ({ widths: words.map(integerFrom) }));
+const backup: Run = ({ client }, file) => saveBackup(client, '/db/backup', file);
+const print: Run = (session, ...words) => session.write(`${words.join(' ')}\n`);
+const nodes: Run = (session, all) => get(session, `/nodes?pretty${all ? '&nonvoters' : ''}`);
+
+const consistency: Run = ({ state }, word?: string) => {
+  if (word === undefined) inform(`consistency is ${state.level}; there are ${levels.join(', ')}`);
+  else state.level = choose(word, levels);
 };
 
-const help = async (session: Session): Promise<void> => {
-  const rows = dotCommands.map(({ name, args, description }) => [
-    `${name} ${args}`.trim(),
-    description,
-  ]);
-  await session.write(formatTable(rows));
-};
-
-const command = (
-  name: string,
-  args: string,
-  description: string,
-  run: DotCommand['run'],
-): DotCommand => ({ name, args, description, run });
+/** As in sqlite3, these can be abbreviated. The first one that matches is taken. */
+const sqliteCommands: readonly DotCommand[] = [
+  ['.backup FILE', 'save the database as a SQLite file', backup],
+  ['.bail [on|off]', 'stop a script or pasted input at its first error', toggle('bail')],
+  ['.changes [on|off]', 'show how many rows a write changed', toggle('changes')],
+  ['.dump [FILE] [TABLE,TABLE]', 'print the database as SQL, or save it; FILE - prints', dump],
+  ['.echo [on|off]', 'print each command before it runs', toggle('echo')],
+  ['.exit [CODE]', 'exit the shell (also Ctrl-D)', exit],
+  ['.headers on|off', 'print the names of columns', headers],
+  ['.help [...]', 'list the commands', help],
+  ['.import [--csv] [--skip N] FILE TABLE', 'add the rows of a CSV file to a table', importCsv],
+  ['.indexes [TABLE]', 'list indexes', indexes],
+  ['.indices [TABLE]', 'the same as .indexes', indexes],
+  ['.mode [MODE] [TABLE]', modes.join(', '), mode],
+  ['.nullvalue TEXT', 'print TEXT for NULL', nullValue],
+  ['.output [FILE]', 'write results to FILE; without FILE, print them again', redirect('output')],
+  ['.once FILE', 'write the results of the next command to FILE', redirect('once')],
+  ['.print [TEXT...]', 'print text', print],
+  ['.quit', 'end this script, or exit the shell', exit],
+  [
+    '.read FILE',
+    'run the statements and commands of a file',
+    (session, file) => session.read(file),
+  ],
+  ['.restore FILE', 'load SQL text, or replace the database with a SQLite file', restore],
+  ['.schema [TABLE]', 'show CREATE statements', schema],
+  ['.separator COLUMN [ROW]', 'set the separators for output and .import', separators],
+  ['.show', 'show the settings of this shell', show],
+  ['.tables [TABLE]', 'list tables and views; % is a wildcard', tables],
+  ['.timeout [MS]', 'do nothing, because writes wait for their turn anyway', () => undefined],
+  ['.timer [on|off]', 'show how long each statement takes', toggle('timer')],
+  ['.width [N...]', 'set the widths of columns; a negative one aligns right', widths],
+];
 
 /** Every command, in the order of `.help`. */
 export const dotCommands: readonly DotCommand[] = [
-  command('.backup', 'FILE', 'save the database as a SQLite file', backup),
-  command(
-    '.bail',
-    'on|off',
-    'stop a script or pasted input at its first error',
-    toggleCommand('.bail', 'bail'),
-  ),
-  command(
-    '.changes',
-    'on|off',
-    'show how many rows a write changed',
-    toggleCommand('.changes', 'changes'),
-  ),
-  command('.consistency', levels.join('|'), 'set the read consistency level', (session, args) => {
-    const { state } = session;
-    state.level = parseChoice(session, args, '.consistency', levels, state.level);
-    return Promise.resolve();
-  }),
-  command('.dump', 'FILE [TABLE,TABLE]', 'save the database, or some tables, as SQL', dump),
-  command('.exit', '', 'exit the shell (also Ctrl-D)', exit),
-  command('.help', '', 'list the commands', help),
-  command('.import', importUsage, 'add the rows of a CSV file to a table', importCsv),
-  command('.indexes', '[TABLE]', 'list indexes', schemaCommand('name', ['index'])),
-  command(
-    '.leader',
-    '',
-    'show the leader',
-    getCommand(() => '/leader?pretty'),
-  ),
-  command('.mode', modes.join('|'), 'set the output format', (session, args) => {
-    session.state.mode = parseChoice(session, args, '.mode', modes, session.state.mode);
-    return Promise.resolve();
-  }),
-  command(
-    '.nodes',
-    '[all]',
-    'list the members; "all" includes read replicas',
-    getCommand((args) => (args[0] === 'all' ? '/nodes?pretty&nonvoters' : '/nodes?pretty')),
-  ),
-  command('.output', '[FILE]', 'append results to FILE; without FILE, print them again', output),
-  command('.quit', '', 'exit the shell', exit),
-  command('.read', 'FILE', 'run the statements and commands of a file', read),
-  command(
-    '.ready',
-    '',
-    'show whether this node is ready',
-    getCommand(() => '/readyz'),
-  ),
-  command('.reap', '', 'remove obsolete database files on this node', async (session) =>
-    session.write(await reap(session.client)),
-  ),
-  command('.remove', 'NAME', 'remove a member permanently', remove),
-  command('.restore', 'FILE', 'load SQL text, or replace the database with a SQLite file', restore),
-  command(
-    '.schema',
-    '[TABLE]',
-    'show the CREATE statements of tables, views, indexes and triggers',
-    schemaCommand('sql', ['table', 'view', 'index', 'trigger']),
-  ),
-  command('.show', '', 'show the settings of this shell', show),
-  command(
-    '.snapshot',
-    '[N]',
-    'make applied entries durable and compact the log, keeping N entries',
-    snapshot,
-  ),
-  command(
-    '.status',
-    '',
-    'show the status of this node',
-    getCommand(() => '/status?pretty'),
-  ),
-  command('.stepdown', '[NAME]', 'transfer leadership to another node', stepDown),
-  command(
-    '.tables',
-    '[TABLE]',
-    'list tables and views; % is a wildcard',
-    schemaCommand('name', ['table', 'view']),
-  ),
-  command(
-    '.timer',
-    'on|off',
-    'show how long each statement takes',
-    toggleCommand('.timer', 'timer'),
-  ),
+  ...sqliteCommands,
+  [`.consistency [${levels.join('|')}]`, 'set the read consistency level', consistency],
+  ['.leader', 'show the leader', (session) => get(session, '/leader?pretty')],
+  ['.nodes [all]', 'list the members; "all" includes read replicas', nodes],
+  ['.ready', 'show whether this node is ready', (session) => get(session, '/readyz')],
+  ['.reap', 'remove obsolete files', async (session) => session.write(await reap(session.client))],
+  ['.remove NAME', 'remove a member permanently', remove],
+  ['.snapshot [N]', 'make applied entries durable and compact the log, keeping N', snapshot],
+  ['.status', 'show the status of this node', (session) => get(session, '/status?pretty')],
+  ['.stepdown [NAME]', 'transfer leadership to another node', stepDown],
 ];
 
-/** Hints for commands of rqlite's shell that Stockade does not have. */
-const unsupportedCommandHints: ReadonlyMap<string, string> = new Map([
-  ['.blobarray', "BLOBs are shown as x'0aff', and by .mode json in base64."],
-  ['.boot', 'Use .restore FILE, which works with any number of nodes.'],
-  ['.expvar', 'Metrics are available at /metrics.'],
-  ['.extensions', 'Loadable extensions are not supported.'],
-  ['.forcewrites', 'The server detects writes automatically.'],
-  ['.sysdump', '.output FILE, then .status and .nodes all write to that file.'],
-]);
+/** The name of a command, with its dot. */
+export const nameOfCommand = ([usage]: DotCommand): string => usage.replace(/ .*/, '');
 
-/**
- * Runs a dot command.
- *
- * @throws CodedError `usage` for an unknown command, with a suggestion
- */
-export const runDotCommand: RunCommand = async (name, session, args) => {
-  const found = dotCommands.find((candidate) => candidate.name === name);
-  if (found !== undefined) {
-    await found.run(session, args);
-    return;
+/** What to use instead of the other commands of sqlite3 and rqlite. */
+const alternatives: Readonly<Record<string, string>> = {
+  'archive auth check dbconfig dbinfo dbtotxt expert filectrl imposter intck limit lint log nonce progress recover selftest session sha3sum testcase testctrl vfsinfo vfslist vfsname':
+    'It needs a local database: save one with .backup FILE, and open that with sqlite3.',
+  'binary crlf crnl prompt': 'Leave it out, or set the end of a row with .separator.',
+  blobarray: "Use .mode quote, which shows BLOBs as X'0aff'.",
+  boot: 'Use .restore FILE, which works with any number of nodes.',
+  'cd shell system': 'Run that before or after `stockade shell`.',
+  'clone save': 'Use .backup FILE.',
+  'connection databases open': 'A cluster has one database. Choose the cluster with --server.',
+  'eqp explain scanstats stats trace': 'Use EXPLAIN QUERY PLAN, .timer on or `stockade top`.',
+  'excel www': 'Use .mode csv and .once FILE.',
+  expvar: 'Metrics are available at /metrics.',
+  'extensions load': 'The server loads extensions: see docs/guides/extensions.md.',
+  forcewrites: 'The server detects writes automatically.',
+  fullschema: 'Use .schema.',
+  parameter: 'Write the values into the statement.',
+  sysdump: '.output FILE, then .status and .nodes all write to that file.',
+  version: 'Use SELECT sqlite_version().',
+};
+
+/** Runs a dot command. @throws CodedError `usage` for an unknown one, with a suggestion */
+export const runCommand: RunCommand = async (session, name, args) => {
+  const found =
+    dotCommands.find((command) => nameOfCommand(command) === name) ??
+    sqliteCommands.find((command) => name !== '.' && nameOfCommand(command).startsWith(name));
+  if (found === undefined) {
+    const [
+      ,
+      hint = `Did you mean ${closestName(name, dotCommands.map(nameOfCommand))}? .help lists them.`,
+    ] =
+      Object.entries(alternatives).find(([names]) => names.split(' ').includes(name.slice(1))) ??
+      [];
+    throw new CodedError('usage', `there is no command ${name}`, { hint });
   }
-  const names = dotCommands.map((candidate) => candidate.name);
-  throw new CodedError('usage', `there is no command ${escapeForTerminal(name)}`, {
-    hint:
-      unsupportedCommandHints.get(name) ??
-      `Did you mean ${closestName(name, names)}? .help lists them.`,
-  });
+  const [usage, description, run] = found;
+  const countMin = usage.replace(/ \[.*\]/, '').split(' ').length - 1;
+  const countMax = usage.includes('...') ? Infinity : usage.split(' ').length - 1;
+  try {
+    if (args.length < countMin || args.length > countMax) throw invalidArguments;
+    await run(session, ...args);
+  } catch (error) {
+    if (error !== invalidArguments) throw error;
+    const hint = `usage: ${usage}: ${description}`;
+    throw new CodedError('usage', `invalid arguments for ${name}`, { hint });
+  }
 };

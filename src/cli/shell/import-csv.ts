@@ -1,14 +1,14 @@
 // `.import`: adds the records of a CSV file to a table, a batch at a time. It stops at the first
 // bad record, after importing all that precede it.
+
 import { resolve } from 'node:path';
+import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
-import { openStream } from '#io/file-streams.ts';
-import { quoteName } from '#sql/names.ts';
+import { foldCase, quoteName } from '#sql/names.ts';
 import { type CsvRecord, readCsvRecords } from './csv-records.ts';
+import { readChunks } from './script.ts';
 import type { Session } from './session.ts';
 import { mayHaveRun } from './stream-connection.ts';
-
-export const importUsage = '[--skip N] FILE TABLE';
 
 /** A batch holds the writer for some milliseconds, and stays far below the limits of a request. */
 const batchValuesMax = 8000;
@@ -31,46 +31,40 @@ interface ImportOptions {
   readonly table: string;
   /** Records to ignore at the start of the file. */
   readonly skip: number;
+  /** `--csv`: ignore the separators of the session. */
+  readonly isCsv: boolean;
 }
 
 const parseArguments = (args: readonly string[]): ImportOptions => {
-  // Scripts for sqlite3 have to name the format.
-  const words = args.filter((word) => !/^--?csv$/.test(word));
+  const words = args.filter((word) => !/^--?(?:csv|v)$/.test(word));
   const skipAt = words.findIndex((word) => /^--?skip$/.test(word));
   const [, skip = ''] = skipAt < 0 ? ['', '0'] : words.splice(skipAt, 2);
   const [file, table, ...extra] = words;
   if (file === undefined || table === undefined || extra.length > 0 || !/^\d{1,15}$/.test(skip)) {
-    const hint = `usage: .import ${importUsage}`;
+    const hint = 'usage: .import [--csv] [--skip N] FILE TABLE';
     throw new CodedError('usage', 'invalid arguments for .import', { hint });
   }
-  return { path: resolve(file), table, skip: Number(skip) };
+  const isCsv = args.some((word) => /^--?csv$/.test(word));
+  return { path: resolve(file), table, skip: Number(skip), isCsv };
 };
 
-async function* readChunks(path: string): AsyncGenerator<Buffer> {
-  try {
-    yield* (await openStream(path)).stream;
-  } catch (error) {
-    throw new CodedError('usage', `it cannot be read: ${(error as Error).message}`);
-  }
-}
-
 /** Runs `.import`. @throws CodedError whose hint says what was imported */
-export const importCsv = async (session: Session, args: readonly string[]): Promise<void> => {
+export const importCsv = async (session: Session, ...args: readonly string[]): Promise<void> => {
   const options = parseArguments(args);
   const job = new Import(session, options);
   const progress = setInterval(
-    () => session.printMessage(`importing: ${job.rowCount} rows so far\n`),
+    () => inform(`importing: ${job.rowCount} rows so far`),
     progressIntervalMs,
   );
   // A terminal delivers Ctrl-C to the prompt instead. A script must report before it exits.
   const onInterrupt = (): void => {
     session.interrupts += 1;
-    session.exited = true;
+    session.ending = 'shell';
   };
   process.once('SIGINT', onInterrupt);
   try {
     await job.run();
-    session.printMessage(`${job.summary}\n`);
+    inform(`${job.summary}`);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     const hint = job.reportAfterFailure;
@@ -93,7 +87,7 @@ class Import {
   readonly #session: Session;
   readonly #options: ImportOptions;
   readonly #interruptsBefore: number;
-  /** The number of fields in the first record. */
+  /** The number of columns of the table. */
   #width: number | undefined;
   #batch: Row[] = [];
   #batchCharacters = 0;
@@ -116,7 +110,13 @@ class Import {
 
   async run(): Promise<void> {
     let index = -1;
-    for await (const records of readCsvRecords(readChunks(this.#options.path))) {
+    const { path, isCsv } = this.#options;
+    const { format } = this.#session;
+    // A side effect that sqlite3 has, and that decides the bytes of a later export.
+    if (format.style === 'sqlite3' && format.mode === 'csv' && !isCsv)
+      format.rowSeparator = format.rowSeparator?.replace('\r\n', '\n') ?? '\n';
+    const separators = isCsv ? { separator: ',' } : format;
+    for await (const records of readCsvRecords(readChunks(path, 'it'), separators)) {
       for (const record of records) {
         index += 1;
         if (record.kind === 'bad' || index >= this.#options.skip) await this.#add(record, index);
@@ -147,42 +147,48 @@ class Import {
   }
 
   async #add(record: CsvRecord, index: number): Promise<void> {
-    if (record.kind === 'bad') return this.#stopAt(record.line, record.reason);
+    if (record.kind === 'bad') {
+      await this.#flush();
+      throw badLine(record.line, record.reason);
+    }
     const { line, fields } = record;
     const isEmptyLine = fields.length === 1 && fields[0] === '';
     if (isEmptyLine && this.#width !== 1) return;
     if (this.#width === undefined) {
-      this.#width = fields.length;
-      this.#isTableNew = await this.#createIfMissing(fields, line);
+      this.#width = await this.#openTable(fields, line);
       if (this.#isTableNew) {
         this.#doneCount = index + 1;
         return;
       }
     }
-    if (fields.length !== this.#width)
-      return this.#stopAt(line, `expected ${this.#width} fields, but found ${fields.length}`);
+    if (fields.length !== this.#width) {
+      const remedy = fields.length < this.#width ? 'filling the rest with NULL' : 'extras ignored';
+      const counts = `expected ${this.#width} columns but found ${fields.length}`;
+      inform(`${this.#options.path}:${line}: ${counts} - ${remedy}`);
+    }
     this.#batch.push({ line, fields, index });
     for (const field of fields) this.#batchCharacters += field.length;
     const isFull = this.#batch.length * this.#width >= batchValuesMax;
     if (isFull || this.#batchCharacters >= batchCharactersMax) await this.#flush();
   }
 
-  async #stopAt(line: number, reason: string): Promise<void> {
-    await this.#flush();
-    throw badLine(line, reason);
-  }
-
-  /** As in sqlite3, the first record names the columns of a new table. */
-  async #createIfMissing(names: readonly string[], line: number): Promise<boolean> {
+  /** Returns its number of columns. As in sqlite3, the first record names those of a new table. */
+  async #openTable(fields: readonly string[], line: number): Promise<number> {
     const table = quoteName(this.#options.table);
     // This needs no permission to read. Any other error will be that of the first batch too.
-    const probe = `INSERT INTO ${table} SELECT ${names.map(() => 'NULL').join()} WHERE 0`;
-    const found = await this.#session.run(probe);
-    if (found.kind !== 'failed' || !found.message.startsWith('no such table')) return false;
-    const columns = names.map((name) => `${quoteName(name)} TEXT`).join(', ');
-    const created = await this.#session.run(`CREATE TABLE ${table}(${columns})`);
+    const probe = await this.#session.run(`INSERT INTO ${table} SELECT NULL WHERE 0`);
+    if (probe.kind !== 'failed') return 1;
+    if (!probe.message.startsWith('no such table'))
+      return Number(/ has (\d+) columns but 1 values/.exec(probe.message)?.[1] ?? fields.length);
+    const folded = fields.map(foldCase);
+    const columns = folded.map((name, at) => {
+      const suffix = folded.indexOf(name) === folded.lastIndexOf(name) ? '' : `_${at + 1}`;
+      return `${at > 0 && at % 4 === 0 ? '\n' : ''}${at > 0 ? ' ' : ''}${quoteName((fields[at] || '?') + suffix)} TEXT`;
+    });
+    const created = await this.#session.run(`CREATE TABLE ${table}(\n${columns.join()})`);
     if (created.kind === 'failed') throw badLine(line, created.message);
-    return true;
+    this.#isTableNew = true;
+    return fields.length;
   }
 
   async #flush(): Promise<void> {
@@ -196,9 +202,13 @@ class Import {
     if (first === undefined || last === undefined) return;
     const { connection, interrupts } = this.#session;
     if (interrupts > this.#interruptsBefore) throw new CodedError('killed', 'interrupted');
-    const tuples = Array(rows.length).fill(`(${first.fields.map(() => '?').join()})`);
+    const width = this.#width ?? 0;
+    const tuples = rows.map(
+      ({ fields }) =>
+        `(${Array.from({ length: width }, (_, at) => (at < fields.length ? '?' : 'NULL')).join()})`,
+    );
     const statement = `INSERT INTO ${quoteName(this.#options.table)} VALUES ${tuples.join()}`;
-    const values = rows.flatMap(({ fields }) => fields);
+    const values = rows.flatMap(({ fields }) => fields.slice(0, width));
     const result = await connection.writeAtomically(statement, values).catch((error: unknown) => {
       if (error instanceof CodedError && mayHaveRun(error)) this.#uncertain = rows;
       throw error;
@@ -208,7 +218,7 @@ class Import {
       this.#last = last;
       this.#doneCount = last.index + 1;
       this.rowCount += rows.length;
-      if (result.kind === 'changed') this.#insertedCount += Number(result.rows);
+      if (result.kind === 'done') this.#insertedCount += result.changes;
       return;
     }
     if (result.code === 'OUTCOME_UNKNOWN') this.#uncertain = rows;

@@ -1,174 +1,228 @@
-// Formats result rows. All modes but `csv` and `json` escape control characters, so that database
-// content cannot control the terminal.
-import { type Cell, NumberText, type RowsResult } from './results.ts';
+// Formats result rows, in the output modes of sqlite3.
+import { isUtf8 } from 'node:buffer';
+import type { SqlValue } from '#db/sqlite/connection.ts';
+import { encodeValue } from '#db/sqlite/results.ts';
+import { quoteName, quoteString } from '#sql/names.ts';
+import type { RowsResult } from './results.ts';
 
-export const modes = ['column', 'csv', 'json', 'line', 'box', 'markdown'] as const;
+/** An abbreviation stands for the first one that it matches. */
+export const modes = [
+  ...(['line', 'column', 'list', 'csv', 'tabs', 'insert'] as const),
+  ...(['quote', 'markdown', 'table', 'box', 'json'] as const),
+];
 export type Mode = (typeof modes)[number];
 
-/** Longer values are truncated, in the modes `column` and `box` only. */
-const columnCharactersMax = 60;
-
-const blobType = /^blob$/i;
-
-/** Control characters, line separators and bidirectional formatting characters. */
-const unsafeCharacters = /[\p{Cc}\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
-
-const escapeControls = (text: string): string =>
-  text.replace(unsafeCharacters, (character) => {
-    if (character === '\n') return '\\n';
-    if (character === '\t') return '\\t';
-    return `\\u${character.codePointAt(0)?.toString(16).padStart(4, '0') ?? ''}`;
-  });
-
-/** A BLOB column may contain text. Text that is valid base64 is indistinguishable from a BLOB. */
-const formatBlob = (cell: string): string => {
-  const bytes = Buffer.from(cell, 'base64');
-  return bytes.toString('base64') === cell ? `x'${bytes.toString('hex')}'` : cell;
-};
-
-const formatCell = (cell: Cell, type: string): string => {
-  if (cell === null) return '';
-  if (cell instanceof NumberText) return cell.digits;
-  if (typeof cell === 'boolean') return cell ? '1' : '0';
-  return blobType.test(type) ? formatBlob(cell) : cell;
-};
-
-const displayText = (cell: Cell, type: string): string =>
-  cell === null ? 'NULL' : escapeControls(formatCell(cell, type));
-
-/** The approximate display width. East Asian wide characters and emoji take two cells. */
-const widthOf = (text: string): number => {
-  let width = 0;
-  for (const character of text) width += wideCharacter.test(character) ? 2 : 1;
-  return width;
-};
-const wideCharacter =
-  /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/u;
-
-const truncate = (text: string): string => {
-  if (widthOf(text) <= columnCharactersMax) return text;
-  let prefix = '';
-  let width = 1;
-  for (const character of text) {
-    width += widthOf(character);
-    if (width > columnCharactersMax) break;
-    prefix += character;
-  }
-  return `${prefix}…`;
-};
-
-const pad = (text: string, width: number, alignRight: boolean): string => {
-  const padding = ' '.repeat(Math.max(0, width - widthOf(text)));
-  return alignRight ? padding + text : text + padding;
-};
-
-/** Headings and cells, each padded to the width of its column. Numbers align right. */
-interface Grid {
-  readonly widths: readonly number[];
-  readonly headings: readonly string[];
-  readonly rows: readonly (readonly string[])[];
+/** The settings that dot commands change. Those that are absent have sqlite3's default. */
+export interface Format {
+  /**
+   * `sqlite3` gives the bytes of that program. `stockade` keeps all digits of a real, shows a BLOB
+   * in hexadecimal, prints a result that has no rows, and has the JSON values of the HTTP API.
+   */
+  readonly style: 'sqlite3' | 'stockade';
+  mode: Mode;
+  headers?: boolean;
+  nullValue?: string;
+  separator?: string;
+  rowSeparator?: string;
+  /** For each column: 0 fits the content, and a negative width aligns right. */
+  widths?: readonly number[];
+  /** The table of the mode `insert`. */
+  table?: string;
 }
 
-/** @param fit adapts a displayed text to the mode */
-const gridOf = ({ columns, types, rows }: RowsResult, fit: (text: string) => string): Grid => {
-  const headings = columns.map((name) => fit(escapeControls(name)));
-  const cells = rows.map((row) =>
-    headings.map((_, index) => fit(displayText(row[index] ?? null, types[index] ?? ''))),
-  );
-  const numeric = headings.map((_, index) => rows.some((row) => row[index] instanceof NumberText));
-  const widths = headings.map((heading, index) =>
-    cells.reduce((max, row) => Math.max(max, widthOf(row[index] ?? '')), widthOf(heading)),
-  );
-  const padAll = (texts: readonly string[]): readonly string[] =>
-    texts.map((text, index) => pad(text, widths[index] ?? 0, numeric[index] ?? false));
-  return { widths, headings: padAll(headings), rows: cells.map(padAll) };
+/** Changes the mode, and the settings that sqlite3 changes with it. */
+export const setMode = (format: Format, mode: Mode): void => {
+  format.mode = mode;
+  if (mode === 'csv' || mode === 'quote') format.separator = ',';
+  if (mode === 'list' || mode === 'tabs') format.separator = mode === 'list' ? '|' : '\t';
+  if (mode === 'csv') format.rowSeparator = '\r\n';
+  if (['list', 'quote', 'line', 'column'].includes(mode)) format.rowSeparator = '\n';
+  if (mode === 'column') format.headers ??= true;
 };
 
-const formatColumns = (result: RowsResult): string => {
-  const { widths, headings, rows } = gridOf(result, truncate);
-  const rule = widths.map((width) => '-'.repeat(width));
-  return [headings, rule, ...rows].map((texts) => `${texts.join('  ').trimEnd()}\n`).join('');
-};
-
-const formatBox = (result: RowsResult): string => {
-  const { widths, headings, rows } = gridOf(result, truncate);
-  const rules = widths.map((width) => '─'.repeat(width + 2));
-  const line = (texts: readonly string[]): string => `│ ${texts.join(' │ ')} │\n`;
-  const head = `┌${rules.join('┬')}┐\n${line(headings)}├${rules.join('┼')}┤\n`;
-  return `${head}${rows.map(line).join('')}└${rules.join('┴')}┘\n`;
-};
-
-/** A bar would end its cell, and a backslash before it would cancel its escape. */
-const escapeBars = (text: string): string =>
-  text.replace(/\\+\|?|\|/g, (run) => (run.endsWith('|') ? run.replace(/./g, '\\$&') : run));
-
-const formatMarkdown = (result: RowsResult): string => {
-  const { widths, headings, rows } = gridOf(result, escapeBars);
-  const rules = widths.map((width) => '-'.repeat(width + 2));
-  const line = (texts: readonly string[]): string => `| ${texts.join(' | ')} |\n`;
-  return `${line(headings)}|${rules.join('|')}|\n${rows.map(line).join('')}`;
-};
-
-/** RFC 4180; NULL is an empty field, an empty text is "". */
-const csvField = (cell: Cell, type: string): string => {
-  const text = formatCell(cell, type);
-  return cell !== null && (text === '' || /[",\r\n]/.test(text))
-    ? `"${text.replaceAll('"', '""')}"`
-    : text;
-};
-
-const formatCsv = ({ columns, types, rows }: RowsResult): string =>
-  [
-    columns.map((name) => csvField(name, '')),
-    ...rows.map((row) => row.map((cell, index) => csvField(cell, types[index] ?? ''))),
-  ]
-    .map((fields) => `${fields.join(',')}\r\n`)
-    .join('');
-
-const jsonCell = (cell: Cell): string =>
-  cell instanceof NumberText ? cell.digits : JSON.stringify(cell);
-
-/** An array of objects. Duplicate column names become duplicate keys. */
-const formatJson = ({ columns, rows }: RowsResult): string => {
-  const objects = rows.map(
-    (row) =>
-      `{${columns.map((name, index) => `${JSON.stringify(name)}:${jsonCell(row[index] ?? null)}`).join(',')}}`,
-  );
-  return `[${objects.join(',\n')}]\n`;
-};
-
-const formatLines = ({ columns, types, rows }: RowsResult): string => {
-  const headings = columns.map(escapeControls);
-  const width = headings.reduce((max, heading) => Math.max(max, widthOf(heading)), 0);
-  return rows
-    .map((row) =>
-      headings
-        .map(
-          (heading, index) =>
-            `${pad(heading, width, true)} = ${displayText(row[index] ?? null, types[index] ?? '')}\n`,
-        )
-        .join(''),
-    )
-    .join('\n');
-};
-
-/** The rows of one statement as text. */
-export const formatRows = (result: RowsResult, mode: Mode): string => {
+/** The rows of one statement as text. Modes that are meant for people escape control characters. */
+export const formatRows = (result: RowsResult, format: Format): string => {
+  const { columns, types, rows } = result;
+  const { style, mode, headers, separator = '|', rowSeparator = '\n' } = format;
+  if (rows.length === 0 && style === 'sqlite3') return '';
+  const delimited = (field: (value: SqlValue) => string): string =>
+    [...(headers ? [columns] : []), ...rows]
+      .map((row) => row.map(field).join(separator) + rowSeparator)
+      .join('');
   switch (mode) {
-    case 'column':
-      return formatColumns(result);
+    case 'list':
+    case 'tabs':
+      return delimited((value) => textOf(value, format));
+    case 'quote':
+      return delimited(literalOf);
     case 'csv':
-      return formatCsv(result);
-    case 'json':
-      return formatJson(result);
-    case 'line':
-      return formatLines(result);
-    case 'box':
-      return formatBox(result);
-    case 'markdown':
-      return formatMarkdown(result);
+      return delimited((value) => csvField(value, format));
+    case 'insert': {
+      const names = headers ? `(${columns.map(quoteIfNeeded).join()})` : '';
+      const into = `INSERT INTO ${quoteIfNeeded(format.table ?? 'table')}${names}`;
+      return rows.map((row) => `${into} VALUES(${row.map(literalOf).join()});\n`).join('');
+    }
+    case 'json': {
+      const member = (value: SqlValue, at: number): string =>
+        `${JSON.stringify(columns[at])}:${jsonOf(value, types[at] ?? '', format)}`;
+      return `[${rows.map((row) => `{${row.map(member).join()}}`).join(',\n')}]\n`;
+    }
+    case 'line': {
+      const width = Math.max(5, ...columns.map(widthOf));
+      const line = (value: SqlValue, at: number): string =>
+        `${pad(columns[at] ?? '', -width)} = ${textOf(value, format)}${rowSeparator}`;
+      return escapeForTerminal(rows.map((row) => row.map(line).join('')).join(rowSeparator), true);
+    }
+    default:
+      return formatGrid(result, format, mode);
   }
 };
 
-/** Escapes untrusted text for display in a terminal. */
-export const escapeForTerminal = escapeControls;
+/** Control characters, line separators and bidirectional formatting characters. */
+const unsafeCharacters = /\r\n|[\p{Cc}\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
+
+/** Escapes untrusted text, so that it cannot control a terminal. @param keepsLines and tabs */
+export const escapeForTerminal = (text: string, keepsLines = false): string =>
+  text.replace(unsafeCharacters, (found) => {
+    if (/[\t\n]/.test(found)) return keepsLines ? found : JSON.stringify(found).slice(1, -1);
+    return `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  });
+
+/** Keywords need quotes too, but the only one that is likely here is the default table's name. */
+const quoteIfNeeded = (name: string): string =>
+  /^(?!table$)[a-z_]\w*$/i.test(name) ? name : quoteName(name);
+
+/** A real never looks like an integer. */
+const withPoint = (digits: string): string => digits.replace(/^-?\d+(?=e|$)/, '$&.0');
+
+const literalOf = (value: SqlValue): string => {
+  if (typeof value === 'string') return quoteString(value);
+  if (typeof value === 'number') return withPoint(encodeValue(value, ''));
+  if (value instanceof Uint8Array) return `X'${Buffer.from(value).toString('hex')}'`;
+  return String(value ?? 'NULL');
+};
+
+/** SQLite's `%!.15g`. */
+const roundedReal = (value: number): string => {
+  if (!Number.isFinite(value)) return value > 0 ? 'Inf' : '-Inf';
+  const [mantissa, exponent = ''] = value.toExponential(14).split('e');
+  if (Number(exponent) >= -4 && Number(exponent) < 15)
+    return withPoint(String(Number(value.toPrecision(15))));
+  return withPoint(`${Number(mantissa)}e${exponent.replace(/\b\d$/, '0$&')}`);
+};
+
+const textOf = (value: SqlValue, { style, nullValue = '' }: Format): string => {
+  if (typeof value === 'number') return style === 'sqlite3' ? roundedReal(value) : literalOf(value);
+  if (!(value instanceof Uint8Array)) return String(value ?? nullValue);
+  // sqlite3 would cut the others at a zero byte, or print what is not text.
+  const isText = style === 'sqlite3' && isUtf8(value) && !value.includes(0);
+  return isText ? Buffer.from(value).toString() : literalOf(value).toLowerCase();
+};
+
+const jsonOf = (value: SqlValue, type: string, format: Format): string => {
+  if (typeof value === 'number') return literalOf(value);
+  if (format.style === 'stockade') return encodeValue(value, type);
+  return value === null || typeof value === 'bigint'
+    ? String(value)
+    : JSON.stringify(textOf(value, format));
+};
+
+/** RFC 4180 needs fewer quotes than sqlite3 writes. An empty text has them, unlike NULL. */
+const needsQuotes = { stockade: /^$|["\r\n]/, sqlite3: /^$|[^!#-&(-~]/ };
+
+const csvField = (value: SqlValue, format: Format): string => {
+  const text = textOf(value, format);
+  const isQuoted = needsQuotes[format.style].test(text) || text.includes(format.separator ?? ',');
+  return isQuoted && value !== null ? quoteName(text) : text;
+};
+
+const wideCharacters =
+  /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/gu;
+
+/** The approximate display width. East Asian wide characters and emoji take two cells. */
+const widthOf = (text: string): number => Array.from(text.replace(wideCharacters, '  ')).length;
+
+/** A negative width aligns right. */
+const pad = (text: string, width: number): string => {
+  const padding = ' '.repeat(Math.max(0, Math.abs(width) - widthOf(text)));
+  return width < 0 ? padding + text : text + padding;
+};
+
+/** The lines of a cell, with tabs expanded. */
+const wrap = (text: string, widthMax: number): readonly string[] => {
+  const lines: string[] = [];
+  let [line, width] = ['', 0];
+  for (const character of escapeForTerminal(text, true).replaceAll('\r', '').replace(/\n$/, '')) {
+    if (character === '\n' || width >= widthMax) {
+      lines.push(line);
+      [line, width] = ['', 0];
+    }
+    if (character === '\n') continue;
+    const shown =
+      character === '\t' ? pad('', Math.min(8 - (width % 8), widthMax - width)) : character;
+    [line, width] = [line + shown, width + widthOf(shown)];
+  }
+  return [...lines, line];
+};
+
+/** A row of markdown is one line. A bar would end its cell, and a backslash cancel that escape. */
+const markdownCell = (text: string): string =>
+  escapeForTerminal(text).replace(/\\+\|?|\|/g, (run) =>
+    run.endsWith('|') ? run.replace(/./g, '\\$&') : run,
+  );
+
+/** The left end, the line, the crossing and the right end of the top, middle and bottom rule. */
+const rules = {
+  column: [],
+  box: ['┌─┬┐', '├─┼┤', '└─┴┘'],
+  table: ['+-++', '+-++', '+-++'],
+  markdown: ['', '|-||'],
+};
+
+const formatGrid = (result: RowsResult, format: Format, mode: keyof typeof rules): string => {
+  const given = result.columns.map((_, at) => format.widths?.[at] ?? 0);
+  const linesOf = (value: SqlValue, at: number): readonly string[] =>
+    mode === 'markdown'
+      ? [markdownCell(textOf(value, format))]
+      : wrap(textOf(value, format), Math.abs(given[at] || 60));
+  const headings = result.columns.map((name, at) => linesOf(name, at)[0] ?? '');
+  const rows = result.rows.map((row) => row.map(linesOf));
+  const widths = headings.map((heading, at) =>
+    rows
+      .flatMap((row) => row[at] ?? [])
+      .reduce(
+        (max, text) => Math.max(max, widthOf(text)),
+        Math.max(widthOf(heading), Math.abs(given[at] ?? 0)),
+      ),
+  );
+  const bar = mode === 'box' ? '│' : '|';
+  const line = (cell: (width: number, at: number) => string): string => {
+    const cells = widths.map((width, at) =>
+      pad(cell(width, at), width * Math.sign(given[at] || 1)),
+    );
+    return mode === 'column'
+      ? `${cells.join('  ')}\n`
+      : `${bar} ${cells.join(` ${bar} `)} ${bar}\n`;
+  };
+  const [top = '', middle = '\n', bottom = ''] = rules[mode].map(
+    ([left, dash = '', cross, right]) =>
+      left === undefined
+        ? ''
+        : `${left}${widths.map((width) => dash.repeat(width + 2)).join(cross)}${right}\n`,
+  );
+  const heights = rows.map((row) => Math.max(...row.map((lines) => lines.length)));
+  const body = rows
+    .map((row, at) =>
+      Array.from({ length: heights[at] ?? 0 }, (_, y) => line((_, x) => row[x]?.[y] ?? '')).join(
+        '',
+      ),
+    )
+    .join(heights.some((height) => height > 1) ? middle : '');
+  if (mode === 'column')
+    return format.headers
+      ? line((_, at) => headings[at] ?? '') + line((width) => '-'.repeat(width)) + body
+      : body;
+  const center = (text: string, width: number): string =>
+    pad(pad(text, -Math.floor((width + widthOf(text)) / 2)), width);
+  return top + line((width, at) => center(headings[at] ?? '', width)) + middle + body + bottom;
+};

@@ -1,84 +1,47 @@
-// Parses the statement results in an API response.
+// The result of a statement, and how it is read from a response of the `/db` routes.
+import type { SqlValue } from '#db/sqlite/connection.ts';
 
 export interface RowsResult {
   readonly kind: 'rows';
   readonly columns: readonly string[];
+  /** Declared types in lower case. */
   readonly types: readonly string[];
-  readonly rows: readonly (readonly Cell[])[];
+  readonly rows: readonly (readonly SqlValue[])[];
 }
 
 export type StatementResult =
   | RowsResult
-  | { readonly kind: 'changed'; readonly rows: string; readonly lastInsertId: string }
-  | { readonly kind: 'nothing' }
-  | StatementFailure;
+  /** `changes` is 0 for a statement that is not a write. */
+  | { readonly kind: 'done'; readonly changes: number }
+  /** `code` is Hrana's, if the statement ran on a stream. */
+  | { readonly kind: 'failed'; readonly message: string; readonly code?: string };
 
-export interface StatementFailure {
-  readonly kind: 'failed';
-  readonly message: string;
-  /** Hrana's error code, if the statement ran on a stream. */
-  readonly code?: string;
+interface JsonResult {
+  readonly error?: string;
+  readonly columns?: readonly string[];
+  readonly types?: readonly string[];
+  readonly values?: readonly (readonly SqlValue[])[];
+  readonly rows_affected?: bigint;
+  readonly results?: readonly JsonResult[];
 }
 
-const textOf = (value: unknown): string => {
-  if (value instanceof NumberText) return value.digits;
-  return typeof value === 'string' ? value : '';
+/** Parses the response to one statement that was sent with `raw_values`. @throws SyntaxError */
+export const parseResult = (text: string): StatementResult => {
+  const response = JSON.parse(text, (_key, value: unknown, context?: { source?: string }) =>
+    /^-?\d+$/.test(context?.source ?? '') ? BigInt(context?.source ?? '') : value,
+  ) as JsonResult;
+  const result = response.results?.[0] ?? response;
+  const { error = response.error, columns, types = [], values = [] } = result;
+  if (error !== undefined) return { kind: 'failed', message: error };
+  if (columns === undefined) return { kind: 'done', changes: Number(result.rows_affected ?? 0) };
+  const rows = values.map((row) => row.map((value, at) => storedValue(value, types[at] ?? '')));
+  return { kind: 'rows', columns, types, rows };
 };
 
-const textsOf = (value: unknown): readonly string[] =>
-  Array.isArray(value) ? value.map(textOf) : [];
-
-const parseResult = (value: unknown): StatementResult => {
-  const result = (value ?? {}) as Readonly<Record<string, unknown>>;
-  if (typeof result['error'] === 'string') return { kind: 'failed', message: result['error'] };
-  if (Array.isArray(result['columns'])) {
-    const rows = Array.isArray(result['values']) ? (result['values'] as Cell[][]) : [];
-    return {
-      kind: 'rows',
-      columns: textsOf(result['columns']),
-      types: textsOf(result['types']),
-      rows,
-    };
-  }
-  if (result['rows_affected'] === undefined && result['last_insert_id'] === undefined) {
-    return { kind: 'nothing' };
-  }
-  return {
-    kind: 'changed',
-    rows: textOf(result['rows_affected']) || '0',
-    lastInsertId: textOf(result['last_insert_id']) || '0',
-  };
+/** In JSON, only the column's type tells 2.0 from 2, and a BLOB from text that is valid base64. */
+const storedValue = (value: SqlValue, type: string): SqlValue => {
+  if (typeof value === 'bigint' && type === 'real') return Number(value);
+  if (typeof value !== 'string' || type !== 'blob') return value;
+  const bytes = Buffer.from(value, 'base64');
+  return bytes.toString('base64') === value ? bytes : value;
 };
-
-/**
- * Returns one result per statement.
- *
- * @throws SyntaxError
- */
-export const parseResults = (text: string): readonly StatementResult[] => {
-  const response = parseExactJson(text) as { readonly results?: unknown; readonly error?: unknown };
-  if (typeof response.error === 'string') return [{ kind: 'failed', message: response.error }];
-  return Array.isArray(response.results) ? response.results.map(parseResult) : [];
-};
-
-/** A number as the server wrote it, so that 64-bit integers and reals keep all their digits. */
-export class NumberText {
-  readonly digits: string;
-
-  constructor(digits: string) {
-    this.digits = digits;
-  }
-}
-
-/** One value of a row. */
-export type Cell = string | boolean | null | NumberText;
-
-/**
- * Parses JSON, with every number as a NumberText.
- *
- * @throws SyntaxError
- */
-export const parseExactJson = (text: string): unknown =>
-  JSON.parse(text, (_key, value: unknown, context?: { readonly source?: string }) =>
-    typeof value === 'number' ? new NumberText(context?.source ?? String(value)) : value,
-  );

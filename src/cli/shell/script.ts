@@ -2,12 +2,22 @@
 // shell cannot keep that state, a script written for sqlite3 could otherwise change the wrong rows.
 
 import { isUtf8 } from 'node:buffer';
-import { CodedError } from '#errors.ts';
+import { CodedError, messageOf } from '#errors.ts';
 import { splitSql } from '#http/hrana/sql-text.ts';
+import { openStream } from '#io/file-streams.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 const lineFeed = 0x0a;
+
+/** @param name stands for the file in the error. @throws CodedError `usage` */
+export async function* readChunks(path: string, name = path): AsyncGenerator<Buffer> {
+  try {
+    yield* (await openStream(path)).stream;
+  } catch (error) {
+    throw new CodedError('usage', `${name} cannot be read: ${messageOf(error)}`);
+  }
+}
 
 const decodeLine = (parts: readonly Buffer[], line: number): string => {
   const bytes = Buffer.concat(parts);
@@ -34,6 +44,19 @@ export async function* readScriptLines(chunks: AsyncIterable<Buffer>): AsyncGene
   }
   yield decodeLine(parts, line);
 }
+
+const escapes: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f: '\f', v: '\v' };
+
+const resolveEscapes = (text: string): string =>
+  text.replace(/\\(?:([0-7]{1,3})|(.))/g, (_, octal: string | undefined, letter: string) =>
+    octal ? String.fromCharCode(Number.parseInt(octal, 8)) : (escapes[letter] ?? letter),
+  );
+
+/** Splits a dot command as sqlite3 does. A backslash escapes, except between single quotes. */
+export const splitArguments = (line: string): readonly string[] =>
+  [...line.matchAll(/'([^']*)'?|"((?:\\.|[^"])*)"?|\S+/g)].map(
+    ([word, literal, quoted]) => literal ?? resolveEscapes(quoted ?? word),
+  );
 
 const tokenTextsOf = (sql: string): readonly string[] =>
   tokensOf(sql).map(({ start, end }) => sql.slice(start, end));

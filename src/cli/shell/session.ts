@@ -1,44 +1,34 @@
 // A shell session: collects input lines, runs statements and dot commands, and prints results. It
 // is independent of the terminal and also runs piped scripts.
+
 import type { ApiClient } from '#cli/client/api-client.ts';
-import { CodedError } from '#errors.ts';
-import { isComplete, splitSql } from '#sql/split-sql.ts';
+import { inform } from '#command-line/process-io.ts';
+import { CodedError, messageOf } from '#errors.ts';
+import { writeContent } from '#io/file-streams.ts';
+import { statementBytesMax } from '#limits.ts';
+import { outlineOf, splitSql } from '#sql/split-sql.ts';
 import {
   type Connection,
   type Level,
-  type RunOptions,
   type TransactionLimits,
   transactionLost,
 } from './connection.ts';
-import { escapeForTerminal, formatRows, type Mode } from './render.ts';
+import { escapeForTerminal, type Format, formatRows } from './render.ts';
 import type { StatementResult } from './results.ts';
 import {
   beginsTransaction,
   createsTemporary,
   disablesForeignKeys,
   isRead,
+  readChunks,
+  readScriptLines,
+  splitArguments,
   temporaryNameOf,
   usesPreviousStatement,
 } from './script.ts';
 
-/** The settings that dot commands change. */
-export interface SessionState {
-  mode: Mode;
-  level: Level;
-  timer: boolean;
-  changes: boolean;
-  /** Skip the rest of a script or of pasted input after an error. */
-  bail: boolean;
-  /** The destination of results while `.output` is active. */
-  output: ((text: string) => Promise<void>) | undefined;
-}
-
-/**
- * Runs a dot command.
- *
- * @throws CodedError
- */
-export type RunCommand = (name: string, session: Session, args: readonly string[]) => Promise<void>;
+/** Runs a dot command. @throws CodedError */
+export type RunCommand = (session: Session, name: string, args: readonly string[]) => Promise<void>;
 
 export interface SessionOptions {
   readonly runCommand: RunCommand;
@@ -46,17 +36,12 @@ export interface SessionOptions {
   readonly connection: Connection;
   /** A person types the input. */
   readonly isInteractive: boolean;
-  readonly mode: Mode;
+  readonly format: Format;
   readonly level: Level;
-  /** Prints results. */
-  readonly write: (text: string) => void;
-  /** Prints messages and errors. */
-  readonly printMessage: (text: string) => void;
-  readonly nowMs: () => number;
 }
 
-/** Matches the server's limit on statement length. */
-const pendingCharactersMax = 1024 * 1024;
+/** That of sqlite3. It ends a script that reads itself. */
+const readDepthMax = 25;
 
 /** Why execution is suspended: `.bail`, Ctrl-C, or a failed statement that later ones depend on. */
 type SuspendReason = 'error' | 'interrupt' | 'prerequisite';
@@ -74,19 +59,32 @@ const noPreviousStatementMessage =
 const temporaryMessage =
   'temporary objects are limited to tables and views inside a transaction\n  Run BEGIN first, or use an ordinary object';
 
+const dumpMessage = '\n  Load a dump or another large script with: .restore FILE';
+
+/** How a dump begins, and how sqlite3 dumps a virtual table. */
+const dumpPattern = /^PRAGMA (?:foreign_keys=OFF|writable_schema=ON)$/;
+
 /** Harmless commands, allowed while execution is suspended. */
-const allowedWhileSuspended = new Set(['.exit', '.quit', '.help']);
+const allowedWhileSuspended = /^\.(?:exit|q|qu|qui|quit|help)$/;
 
 export class Session {
   readonly client: ApiClient;
   readonly connection: Connection;
-  readonly state: SessionState;
+  readonly format: Format;
+  /** What dot commands switch. `bail` skips the rest of a script or a paste after an error. */
+  readonly state: { level: Level } & Record<'timer' | 'changes' | 'bail' | 'echo', boolean>;
   readonly #options: SessionOptions;
-  #pending = '';
+  /** The lines that have not run yet. */
+  #text = '';
+  /** Their outline, followed by those that it does not cover yet. */
+  #outline = '';
+  #output: { readonly file: string; readonly scope: 'output' | 'once' } | undefined;
+  #readDepth = 0;
+  #mayBeDump = false;
   /** The number of errors, which determines the exit code of a script. */
   failures = 0;
-  /** Set by `.exit`. */
-  exited = false;
+  /** What is to end: the current script or terminal, or also the scripts that read it. */
+  ending: 'input' | 'shell' | undefined;
   /** Input was skipped because of an error, so a script should end. */
   hasStopped = false;
   #suspendReason: SuspendReason | undefined;
@@ -99,27 +97,23 @@ export class Session {
     this.#options = options;
     this.client = options.client;
     this.connection = options.connection;
-    this.state = {
-      mode: options.mode,
-      level: options.level,
-      timer: false,
-      // Row counts would be noise in a script.
-      changes: options.isInteractive,
-      bail: true,
-      output: undefined,
-    };
+    this.format = options.format;
+    // Row counts would be noise in a script.
+    const changes = options.isInteractive;
+    this.state = { level: options.level, timer: false, changes, bail: true, echo: false };
   }
 
   /** Whether an incomplete statement is buffered. */
   get pending(): boolean {
-    return this.#pending.trim() !== '';
+    this.#outline = outlineOf(this.#outline);
+    return this.#outline !== '';
   }
 
   /** Discards buffered input and resumes execution. */
   reset(): void {
     this.#suspendReason = undefined;
     this.hasStopped = false;
-    this.#pending = '';
+    this.#takeText();
   }
 
   /** Skips further input until `reset`. False if the running command could not be cancelled. */
@@ -137,71 +131,120 @@ export class Session {
 
   /** Adds a line and runs the statements that it completes. */
   async addLine(line: string): Promise<void> {
-    if (!this.pending && line.trimStart().startsWith('.')) {
-      await this.#reportErrors(() => this.#runDotCommand(line.trim()));
+    if (/^\s*[.#]/.test(line) && !this.pending) {
+      await this.finish();
+      await this.#runInput(`${line}\n`, () => this.#runDotCommand(line.trim()));
       return;
     }
-    this.#pending += `${line}\n`;
-    if (this.#pending.length > pendingCharactersMax) {
-      this.#pending = '';
+    this.#text += `${line}\n`;
+    this.#outline += `${line}\n`;
+    if (this.#text.length > statementBytesMax) {
+      this.#takeText();
       // The remainder would otherwise be parsed as new statements.
       this.#suspendReason = 'prerequisite';
-      this.#fail('a statement is longer than 1 MiB; it was dropped');
-    } else if (isComplete(this.#pending)) await this.finish();
+      this.#fail(`a statement is longer than ${statementBytesMax} bytes; it was dropped`);
+    } else if (/;|\*\//.test(line) && !this.pending) await this.finish();
   }
 
   /** Runs the buffered input, even without a final semicolon. */
   async finish(): Promise<void> {
-    const text = this.#pending;
-    this.#pending = '';
-    const statements = splitSql(text).map((statement) => statement.text);
-    for (const statement of statements) {
-      if (this.#isSuspended()) return;
-      await this.#checkAndRun(statement);
+    const text = this.#takeText();
+    const statements = splitSql(text);
+    if (statements.length === 0) return this.#echo(text.trim() && text);
+    await this.#runInput(text, async () => {
+      for (const statement of statements) {
+        if (this.#isSuspended()) return;
+        await this.#checkAndRun(statement.text);
+      }
+    });
+  }
+
+  /** Runs a script. The last semicolon is optional. @throws CodedError if it is unreadable */
+  async runScript(chunks: AsyncIterable<Buffer>): Promise<void> {
+    for await (const line of readScriptLines(chunks)) {
+      await this.addLine(line);
+      if (this.ending !== undefined || this.hasStopped) return;
+    }
+    await this.finish();
+  }
+
+  /** Runs the script in a file. @throws CodedError */
+  async read(file: string): Promise<void> {
+    if (this.#readDepth >= readDepthMax)
+      throw new CodedError('usage', '.read is nested too deeply');
+    this.#readDepth += 1;
+    try {
+      await this.runScript(readChunks(file));
+    } finally {
+      this.#readDepth -= 1;
+      this.#takeText();
+      if (this.ending === 'input') this.ending = undefined;
     }
   }
 
-  /** Writes results to the `.output` file or to standard output. */
-  async write(text: string): Promise<void> {
-    if (this.state.output === undefined) this.#options.write(text);
-    else await this.state.output(text);
+  /** Empties a file and sends results there, for `once` only those of the next input. */
+  async redirect(file: string, scope: 'output' | 'once'): Promise<void> {
+    this.#output = file === 'stdout' ? undefined : { file, scope };
+    await this.write('', 'w').catch((error: unknown) => {
+      this.#output = undefined;
+      throw error;
+    });
   }
 
-  /** Prints messages and errors. */
-  printMessage(text: string): void {
-    this.#options.printMessage(text);
+  /** Writes results to the current output. @throws CodedError `usage` */
+  async write(text: string | Buffer, flag: 'a' | 'w' = 'a'): Promise<void> {
+    const file = this.#output?.file;
+    if (file === undefined || file === 'stderr') {
+      const stream = process[file ?? 'stdout'];
+      stream.write(stream.isTTY ? escapeForTerminal(String(text), true) : text);
+    } else if (file !== 'off') {
+      await writeContent(file, text, flag).catch((error: unknown) => {
+        throw new CodedError('usage', `${file} cannot be written: ${messageOf(error)}`);
+      });
+    }
   }
 
   /** Runs one statement without printing its result. @throws CodedError */
   run(statement: string): Promise<StatementResult> {
-    return this.connection.run(statement, this.#runOptions);
+    return this.connection.run(statement, { level: this.state.level });
   }
 
   /** Rolls back an open transaction, as sqlite3 does when it exits. */
   async close(): Promise<void> {
     if (this.connection.transaction !== 'open') return;
     await this.run('ROLLBACK');
-    this.printMessage('the open transaction was rolled back\n');
+    inform('the open transaction was rolled back');
   }
 
-  /** JSON has booleans and times as in the HTTP API. */
-  get #runOptions(): RunOptions {
-    return { level: this.state.level, rawValues: this.state.mode !== 'json' };
+  #takeText(): string {
+    const text = this.#text;
+    [this.#text, this.#outline] = ['', ''];
+    return text;
+  }
+
+  async #echo(text: string): Promise<void> {
+    if (this.state.echo) await this.#reportErrors(() => this.write(text.replaceAll('\r\n', '\n')));
+  }
+
+  /** Runs a dot command, or the statements that one line has completed. */
+  async #runInput(text: string, work: () => Promise<void>): Promise<void> {
+    const once = this.#output?.scope === 'once' && this.#output;
+    await this.#echo(text);
+    await this.#reportErrors(work);
+    if (this.#output === once) this.#output = undefined;
   }
 
   async #checkAndRun(statement: string): Promise<void> {
     const { connection, failures } = this;
     // COMMIT checks for tables and views, but a trigger would disappear unnoticed.
     const isChecked = connection.transaction !== 'none' && temporaryNameOf(statement) !== undefined;
-    if (createsTemporary(statement) && !isChecked) {
-      this.#fail(temporaryMessage);
-      return;
-    }
+    if (createsTemporary(statement) && !isChecked) return this.#fail(temporaryMessage);
     if (!connection.keepsState && usesPreviousStatement(statement)) {
       this.#fail(noPreviousStatementMessage);
       if (!/^SELECT\b/i.test(statement)) this.#suspendReason = 'prerequisite';
       return;
     }
+    this.#mayBeDump ||= !this.#options.isInteractive && dumpPattern.test(statement);
     await this.#reportErrors(() => this.#runStatement(statement));
     // After a lost transaction, the connection itself refuses statements.
     if (this.failures === failures || connection.transaction !== 'none') return;
@@ -218,23 +261,27 @@ export class Session {
   }
 
   async #runStatement(statement: string): Promise<void> {
-    const startMs = this.#options.nowMs();
+    const startMs = performance.now();
     const before = this.connection.transaction;
     const isCancellable = this.#options.isInteractive && before === 'none' && isRead(statement);
-    await this.#printResult(await (isCancellable ? this.#read(statement) : this.run(statement)));
+    const result = await (isCancellable ? this.#read(statement) : this.run(statement));
+    if (result.kind === 'rows') await this.write(formatRows(result, this.format));
+    else if (result.kind === 'failed') {
+      this.#mayBeDump ||= result.code === 'TRANSACTION_TIMEOUT';
+      this.#fail(result.message);
+    } else if (this.state.changes && result.changes > 0)
+      inform(`${result.changes} ${result.changes === 1 ? 'row' : 'rows'} changed`);
     const { transaction, limits } = this.connection;
     if (this.#options.isInteractive && before === 'none' && transaction === 'open')
-      this.printMessage(describeLimits(limits));
-    if (this.state.timer) {
-      this.printMessage(`${((this.#options.nowMs() - startMs) / 1000).toFixed(3)} s\n`);
-    }
+      inform(describeLimits(limits));
+    if (this.state.timer) inform(`${((performance.now() - startMs) / 1000).toFixed(3)} s`);
   }
 
   async #read(statement: string): Promise<StatementResult> {
     this.#runningRead = new AbortController();
     const { signal } = this.#runningRead;
     try {
-      return await this.connection.run(statement, { ...this.#runOptions, signal });
+      return await this.connection.run(statement, { level: this.state.level, signal });
     } catch (error) {
       if (signal.aborted) return { kind: 'failed', message: 'interrupted' };
       throw error;
@@ -243,29 +290,14 @@ export class Session {
     }
   }
 
-  async #printResult(result: StatementResult): Promise<void> {
-    switch (result.kind) {
-      case 'failed':
-        this.#fail(result.message);
-        return;
-      case 'changed':
-        if (this.state.changes)
-          this.printMessage(`${result.rows} ${result.rows === '1' ? 'row' : 'rows'} changed\n`);
-        return;
-      case 'nothing':
-        return;
-      case 'rows':
-        await this.write(formatRows(result, this.state.mode));
-    }
-  }
-
   async #runDotCommand(line: string): Promise<void> {
+    if (line.startsWith('#')) return;
     const [name = '', ...args] = splitArguments(line);
-    if (!allowedWhileSuspended.has(name)) {
+    if (!allowedWhileSuspended.test(name)) {
       if (this.#isSuspended()) return;
       if (this.connection.transaction === 'lost') throw transactionLost();
     }
-    await this.#options.runCommand(name, this, args);
+    await this.#options.runCommand(this, name, args);
   }
 
   async #reportErrors(work: () => Promise<void>): Promise<void> {
@@ -281,8 +313,8 @@ export class Session {
   #fail(message: string): void {
     this.failures += 1;
     if (this.state.bail) this.#suspendReason ??= 'error';
-    const lines = message.split('\n').map(escapeForTerminal);
-    this.printMessage(`Error: ${lines.join('\n')}\n`);
+    inform(`Error: ${escapeForTerminal(message, true)}${this.#mayBeDump ? dumpMessage : ''}`);
+    this.#mayBeDump = false;
   }
 }
 
@@ -290,12 +322,6 @@ const describeLimits = (limits: TransactionLimits): string => {
   const { idle_ms: idleMs = 0, total_ms: totalMs = 0, block_ms: blockMs } = limits;
   const times = `idle for ${idleMs / 1000} s or open for ${totalMs / 1000} s`;
   return blockMs === undefined
-    ? `This transaction only reads. It ends when it has been ${times}.\n`
-    : `All other writes wait for this transaction. It is rolled back when it has kept them\nwaiting for ${blockMs / 1000} s, or has been ${times}.\n`;
+    ? `This transaction only reads. It ends when it has been ${times}.`
+    : `All other writes wait for this transaction. It is rolled back when it has kept them\nwaiting for ${blockMs / 1000} s, or has been ${times}.`;
 };
-
-/** Splits a dot command into arguments. Quoted arguments may contain spaces. */
-const splitArguments = (line: string): readonly string[] =>
-  [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)].map(
-    (match) => match[1] ?? match[2] ?? match[3] ?? '',
-  );

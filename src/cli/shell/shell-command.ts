@@ -1,25 +1,24 @@
 // `stockade shell`: runs SQL interactively, from arguments or from standard input.
 
 import { Option } from '@commander-js/extra-typings';
-import { ApiClient } from '#cli/client/api-client.ts';
-import { clientCommand, resolveConnection } from '#cli/client/connection-options.ts';
+import { type ApiClient, withClient } from '#cli/client/api-client.ts';
+import { clientCommand } from '#cli/client/connection-options.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { type Connection, levels } from './connection.ts';
-import { runDotCommand } from './dot-commands.ts';
-import { modes } from './render.ts';
-import { readScriptLines } from './script.ts';
+import { runCommand } from './dot-commands.ts';
+import { type Format, type Mode, modes, setMode } from './render.ts';
 import { Session } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
 import { StreamConnection } from './stream-connection.ts';
-import { historyPath, runTerminal } from './terminal.ts';
+import { runTerminal } from './terminal.ts';
 
-/** Runs standard input as a script. The last semicolon is optional. */
-const runPipe = async (session: Session): Promise<void> => {
-  for await (const line of readScriptLines(process.stdin)) {
-    await session.addLine(line);
-    if (session.exited || session.hasStopped) return;
-  }
-  await session.finish();
+/** Scripts start as they do in sqlite3. People get a table, and `--mode` gets headings. */
+const initialFormat = (mode: Mode | undefined, isForPeople: boolean): Format => {
+  if (mode === undefined && !isForPeople) return { style: 'sqlite3', mode: 'list' };
+  const format: Format = { style: 'stockade', mode: 'column', headers: true };
+  setMode(format, mode ?? 'column');
+  if (/column|box|table|markdown|line/.test(format.mode)) format.nullValue = 'NULL';
+  return format;
 };
 
 /** @throws CodedError if the server is unreachable or rejects the credentials */
@@ -40,50 +39,31 @@ const runInput = async (session: Session, statements: readonly string[]): Promis
   for (const argument of statements) {
     await session.addLine(argument);
     await session.finish();
-    if (session.exited) break;
+    if (session.ending !== undefined) break;
   }
-  if (statements.length === 0) await runPipe(session);
-  if (session.failures > 0) process.exitCode = exitCodes.failed;
+  if (statements.length === 0) await session.runScript(process.stdin);
+  if (session.failures > 0) process.exitCode ??= exitCodes.failed;
 };
-
-const welcomeMessage = (session: Session): string =>
-  `${session.client.connection.url.origin}; a statement ends with a semicolon, .help lists commands, Ctrl-D exits\n`;
 
 export const shellCommand = clientCommand('shell')
   .description('run SQL interactively, from arguments or from standard input')
   .argument('[STATEMENT...]', 'SQL statements or dot commands')
-  .addOption(new Option('--mode <MODE>', 'output format').choices(modes).default(modes[0]))
+  .addOption(new Option('--mode <MODE>', 'output format, with headings').choices(modes))
   .addOption(
     new Option('--level <LEVEL>', 'read consistency level')
       .choices(levels)
       .default('weak' as const),
   )
   .addHelpText('after', '\nExample: stockade shell --mode csv "SELECT * FROM t"')
-  .action(async (statements, { mode, level, ...options }) => {
-    const client = new ApiClient(await resolveConnection(options));
-    const interactive = process.stdin.isTTY && process.stdout.isTTY && statements.length === 0;
-    try {
-      const session = new Session({
-        runCommand: runDotCommand,
-        client,
-        // Also reports connection and authentication errors before the first statement.
-        connection: await connect(client),
-        isInteractive: interactive,
-        mode,
-        level,
-        write: (text) => process.stdout.write(text),
-        printMessage: (text) => process.stderr.write(text),
-        nowMs: () => performance.now(),
-      });
-      try {
-        if (interactive) {
-          process.stderr.write(welcomeMessage(session));
-          await runTerminal(session, historyPath(), () => performance.now());
-        } else await runInput(session, statements);
-      } finally {
-        await session.close();
-      }
-    } finally {
-      client.close();
-    }
-  });
+  .action((statements, { mode, level, ...options }) =>
+    withClient(options, async (client) => {
+      const isForPeople = process.stdout.isTTY && (process.stdin.isTTY || statements.length > 0);
+      const isInteractive = isForPeople && statements.length === 0;
+      // Also reports connection and authentication errors before the first statement.
+      const connection = await connect(client);
+      const format = initialFormat(mode, isForPeople);
+      const session = new Session({ runCommand, client, connection, isInteractive, format, level });
+      const input = isInteractive ? runTerminal(session) : runInput(session, statements);
+      await input.finally(() => session.close());
+    }),
+  );

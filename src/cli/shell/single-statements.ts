@@ -2,7 +2,7 @@
 // and for a server of version 1.0.
 import type { ApiClient } from '#cli/client/api-client.ts';
 import type { Connection, RunOptions } from './connection.ts';
-import { parseResults, type StatementResult } from './results.ts';
+import { parseResult, type StatementResult } from './results.ts';
 
 type DataPath = '/db/request' | '/db/query' | '/db/execute';
 
@@ -18,8 +18,8 @@ export class SingleStatements implements Connection {
     this.#path = path;
   }
 
-  run(statement: string, { level, rawValues, signal }: RunOptions): Promise<StatementResult> {
-    return this.#send(`level=${level}${rawValues ? '&raw_values' : ''}`, statement, signal);
+  run(statement: string, { level, signal }: RunOptions): Promise<StatementResult> {
+    return this.#send(`level=${level}&raw_values`, statement, signal);
   }
 
   writeAtomically(statement: string, values: readonly string[]): Promise<StatementResult> {
@@ -32,6 +32,6 @@ export class SingleStatements implements Connection {
     signal?: AbortSignal,
   ): Promise<StatementResult> {
     const request = { path: `${this.#path}?${query}`, body: JSON.stringify([statement]), signal };
-    return parseResults(await this.#client.request(request))[0] ?? { kind: 'nothing' };
+    return parseResult(await this.#client.request(request));
   }
 }

@@ -23,8 +23,7 @@ const path = '/db/pipeline';
 /** The server rolls back by itself later, so an unreachable one is not waited for. */
 const rollbackTimeoutMs = 10_000;
 
-const plainOptions: RunOptions = { level: 'weak', rawValues: true };
-const nothing: StatementResult = { kind: 'nothing' };
+const plainOptions: RunOptions = { level: 'weak' };
 const failed = (message: string): StatementResult => ({ kind: 'failed', message });
 
 const untilRollback = 'Nothing runs until ROLLBACK.';
@@ -122,7 +121,7 @@ export class StreamConnection implements Connection {
   async #rollback(): Promise<StatementResult> {
     await this.#abandon();
     this.transaction = 'none';
-    return nothing;
+    return { kind: 'done', changes: 0 };
   }
 
   async #abandon(): Promise<void> {
@@ -160,7 +159,7 @@ export class StreamConnection implements Connection {
   /** @param expected the state after the request, if it succeeds */
   async #send(
     request: object,
-    { level, rawValues, signal } = plainOptions,
+    { level, signal } = plainOptions,
     expected = this.transaction,
   ): Promise<StatementResult> {
     const isTransactional = this.transaction === 'open' || expected === 'open';
@@ -178,7 +177,7 @@ export class StreamConnection implements Connection {
         : error.message;
       throw new CodedError(error.code, message, { hint, cause: error });
     }
-    const result = resultFrom(response, rawValues);
+    const result = resultFrom(response);
     const { state, ...limits } = response.transaction;
     // A transaction that the server reports is never ignored: what follows would commit at once.
     if (isTransactional ? state === 'none' && expected === 'none' : state !== 'open') {

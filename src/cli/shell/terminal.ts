@@ -4,9 +4,10 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline/promises';
 import { exitCodes } from '#command-line/exit-code.ts';
+import { inform } from '#command-line/process-io.ts';
 import { readTextFile, writePrivateText } from '#io/file-streams.ts';
-import { levels, type TransactionState } from './connection.ts';
-import { dotCommands } from './dot-commands.ts';
+import type { TransactionState } from './connection.ts';
+import { dotCommands, nameOfCommand } from './dot-commands.ts';
 import { modes } from './render.ts';
 import type { Session } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
@@ -20,27 +21,28 @@ const prompts: Readonly<Record<TransactionState, string>> = {
 const continuationPrompt = '     ...> ';
 
 const stillRunningMessage =
-  'Still running. A write takes effect unless `stockade kill` stops it. Ctrl-C again exits the shell.\n';
+  'Still running. A write takes effect unless `stockade kill` stops it. Ctrl-C again exits the shell.';
 
 /** Runs until Ctrl-D or `.exit`. Ctrl-C discards the current input, and cancels a read. */
-export const runTerminal = async (
-  session: Session,
-  historyFile: string,
-  nowMs: () => number,
-): Promise<void> => {
-  const completion = new Completion(session, nowMs);
+export const runTerminal = async (session: Session): Promise<void> => {
+  const { origin } = session.client.connection.url;
+  inform(`${origin}; a statement ends with a semicolon, .help lists commands, Ctrl-D exits`);
+  const historyFile = join(homedir(), '.stockade_history');
+  // The file has the oldest line first, and readline the newest. It may be missing or unwritable.
+  const saved = await readTextFile(historyFile, fileBytesMax).catch(() => '');
+  const completion = new Completion(session);
   const terminal = createInterface({
     input: process.stdin,
     output: process.stdout,
     terminal: true,
-    history: [...(await readHistory(historyFile))].reverse(),
+    history: saved.match(/.+/g)?.slice(-historyLinesMax).reverse() ?? [],
     historySize: historyLinesMax,
     removeHistoryDuplicates: true,
     completer: (line: string) => completion.complete(line),
   });
   let history: readonly string[] = [];
   terminal.on('history', (lines: string[]) => {
-    history = [...lines].reverse();
+    history = lines.filter((line) => !line.includes('\n')).reverse();
   });
   const showPrompt = (): void => {
     terminal.setPrompt(
@@ -58,14 +60,14 @@ export const runTerminal = async (
       // Pasted lines arrive together. Run them in order; Ctrl-C discards the rest.
       work = work.then(async () => {
         queuedLines -= 1;
-        if (session.exited || session.interrupts > interruptsBefore) return;
+        if (session.ending !== undefined || session.interrupts > interruptsBefore) return;
         activity = 'running';
         await session.addLine(line);
         activity = 'prompting';
         if (session.interrupts > interruptsBefore) session.reset();
         // The last pasted line may still be waiting for Enter.
         if (queuedLines === 0 && terminal.line === '') session.onInputDrained();
-        if (session.exited) terminal.close();
+        if (session.ending !== undefined) terminal.close();
         else if (!isClosed) showPrompt();
       });
     });
@@ -83,7 +85,7 @@ export const runTerminal = async (
         terminal.close();
       } else if (!isCancelled) {
         activity = 'interrupted';
-        session.printMessage(stillRunningMessage);
+        inform(stillRunningMessage);
       }
     });
     terminal.on('close', () => {
@@ -92,10 +94,11 @@ export const runTerminal = async (
     });
     showPrompt();
   });
-  if (history.length > 0) await saveHistory(historyFile, history);
+  if (history.length > 0)
+    await writePrivateText(historyFile, `${history.join('\n')}\n`).catch(() => undefined);
   // The server rolls back an open transaction when it reaches a limit.
   if (ending === 'abandoned') process.exit(exitCodes.failed);
-  if (!session.exited) process.stdout.write('\n');
+  if (session.ending === undefined) process.stdout.write('\n');
 };
 
 /** How long table and column names are cached. */
@@ -117,19 +120,17 @@ const lastWordPattern = /[\p{L}\p{N}_.$]*$/u;
 /** Completes dot commands, table and column names, and SQL keywords. */
 class Completion {
   readonly #session: Session;
-  readonly #nowMs: () => number;
   #names: readonly string[] = [];
   #cachedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(session: Session, nowMs: () => number) {
+  constructor(session: Session) {
     this.#session = session;
-    this.#nowMs = nowMs;
   }
 
   /** Returns the candidates and the prefix that they complete, as node:readline expects. */
   async complete(line: string): Promise<[string[], string]> {
     const word = lastWordPattern.exec(line)?.[0] ?? '';
-    if (line.startsWith('.')) return [this.#completeCommand(line, word), word];
+    if (line.startsWith('.')) return [completeCommand(line, word), word];
     const names = await this.#schemaNames();
     const lower = word.toLowerCase();
     const typedLower = word !== '' && word === lower;
@@ -138,24 +139,15 @@ class Completion {
     return [[...new Set(matches)], word];
   }
 
-  #completeCommand(line: string, word: string): string[] {
-    const [name = '', ...words] = line.split(/\s+/);
-    const choices =
-      words.length === 0
-        ? dotCommands.map((command) => command.name)
-        : (argumentChoices[name] ?? []);
-    return choices.filter((choice) => choice.startsWith(word));
-  }
-
   /** Table and column names. Falls back to the cached names if the query fails. */
   async #schemaNames(): Promise<readonly string[]> {
-    if (this.#nowMs() - this.#cachedAtMs < nameCacheMs) return this.#names;
-    this.#cachedAtMs = this.#nowMs();
+    if (performance.now() - this.#cachedAtMs < nameCacheMs) return this.#names;
+    this.#cachedAtMs = performance.now();
     try {
       // Not on the session's connection, which may be running a statement.
       const { client, state } = this.#session;
       const connection = new SingleStatements(client, '/db/query');
-      const result = await connection.run(namesQuery, { level: state.level, rawValues: true });
+      const result = await connection.run(namesQuery, { level: state.level });
       if (result.kind === 'rows') {
         this.#names = result.rows.flatMap(([name]) => (typeof name === 'string' ? [name] : []));
       }
@@ -166,33 +158,14 @@ class Completion {
   }
 }
 
-const argumentChoices: Readonly<Record<string, readonly string[]>> = {
-  '.mode': modes,
-  '.consistency': levels,
-  '.timer': ['on', 'off'],
-  '.changes': ['on', 'off'],
-  '.nodes': ['all'],
+/** The choices for an argument are the words in lower case of the command's usage. */
+const completeCommand = (line: string, word: string): string[] => {
+  const [usage = ''] = dotCommands.find((one) => line.startsWith(`${nameOfCommand(one)} `)) ?? [];
+  const words = usage.startsWith('.mode') ? modes : usage.match(/(?<=[ [|])[a-z]+/g);
+  const choices = line === word ? dotCommands.map(nameOfCommand) : (words ?? []);
+  return choices.filter((choice) => choice.startsWith(word));
 };
 
 const historyLinesMax = 1000;
 
 const fileBytesMax = 4 * 1024 * 1024;
-
-export const historyPath = (): string => join(homedir(), '.stockade_history');
-
-/** Returns the lines oldest first. A missing or unreadable file counts as empty. */
-const readHistory = async (path: string): Promise<readonly string[]> => {
-  const text = await readTextFile(path, fileBytesMax).catch(() => '');
-  return text
-    .split('\n')
-    .filter((line) => line !== '')
-    .slice(-historyLinesMax);
-};
-
-/** Saves the lines oldest first, ignoring write errors. */
-const saveHistory = async (path: string, lines: readonly string[]): Promise<void> => {
-  const recentLines = lines.slice(-historyLinesMax).filter((line) => !line.includes('\n'));
-  await writePrivateText(path, recentLines.map((line) => `${line}\n`).join('')).catch(
-    () => undefined,
-  );
-};

@@ -1,47 +1,58 @@
 // Output formats preserve values and escape terminal control characters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { formatRows } from '#cli/shell/render.ts';
-import { parseResults, type RowsResult } from '#cli/shell/results.ts';
+import { type Format, formatRows as formatAs, type Mode, setMode } from '#cli/shell/render.ts';
+import { parseResult, type RowsResult } from '#cli/shell/results.ts';
+
+/** As with `--mode`. */
+const formatRows = (result: RowsResult, mode: Mode): string => {
+  const format: Format = { style: 'stockade', mode, headers: true };
+  setMode(format, mode);
+  return formatAs(result, mode === 'csv' ? format : { ...format, nullValue: 'NULL' });
+};
 
 const rowsOf = (json: string): RowsResult => {
-  const [result] = parseResults(json);
+  const result = parseResult(json);
   assert.ok(result?.kind === 'rows');
   return result;
 };
 
 const mixed = rowsOf(
-  '{"results":[{"columns":["id","name","b"],"types":["integer","text","blob"],"values":[[9223372036854775807,"a,\\"b\\"\\nc","AP8="],[-1.50e3,null,null],[0,"",""]]}]}',
+  '{"results":[{"columns":["id","name","b"],"types":["integer","text","blob"],"values":[[9223372036854775807,"a,\\"b\\"\\nc","AP8="],[0.30000000000000004,null,null],[0,"",""]]}]}',
 );
 
 test('every number keeps the digits that the server sent', () => {
   assert.match(formatRows(mixed, 'column'), /9223372036854775807/);
-  assert.match(formatRows(mixed, 'csv'), /^-1\.50e3,,$/m);
+  assert.match(formatRows(mixed, 'csv'), /^0\.30000000000000004,,$/m);
   assert.match(formatRows(mixed, 'json'), /"id":9223372036854775807/);
 });
 
-test('columns fit their content, numbers align right, and NULL is shown explicitly', () => {
+test('columns fit their content, and NULL and BLOBs are shown explicitly', () => {
   assert.equal(
     formatRows(mixed, 'column'),
     [
-      '                 id  name      b',
-      '-------------------  --------  -------',
-      '9223372036854775807  a,"b"\\nc  x\'00ff\'',
-      '            -1.50e3  NULL      NULL',
-      "                  0            x''",
+      'id                   name   b      ',
+      '-------------------  -----  -------',
+      '9223372036854775807  a,"b"  x\'00ff\'',
+      '                     c             ',
+      '',
+      '0.30000000000000004  NULL   NULL   ',
+      '',
+      "0                           x''    ",
       '',
     ].join('\n'),
   );
 });
 
-test('wide characters count twice, and long values are truncated only for display', () => {
+test('wide characters count twice, and long values are wrapped only for display', () => {
   const long = 'x'.repeat(200);
   const wide = rowsOf(
     `{"results":[{"columns":["a","b"],"types":["text","text"],"values":[["世界","1"],["ab","${long}"]]}]}`,
   );
-  const [, , first, second] = formatRows(wide, 'column').split('\n');
-  assert.equal(first, '世界  1');
-  assert.equal(second, `ab    ${'x'.repeat(59)}…`);
+  const [, , first, , ...rest] = formatRows(wide, 'column').split('\n');
+  assert.equal(first?.trimEnd(), '世界  1');
+  assert.equal(rest[0], `ab    ${'x'.repeat(60)}`);
+  assert.equal(rest.join('').replaceAll(' ', ''), `ab${long}`);
   assert.ok(formatRows(wide, 'csv').includes(long));
   assert.ok(formatRows(wide, 'json').includes(long));
 });
@@ -64,31 +75,25 @@ test('box and markdown draw a table, and a bar does not end a cell of markdown',
   );
   assert.equal(
     formatRows(table, 'box'),
-    '┌────┬──────┐\n│  n │ text │\n├────┼──────┤\n│ 10 │ a|b  │\n│  2 │ \\|   │\n└────┴──────┘\n',
+    '┌────┬──────┐\n│ n  │ text │\n├────┼──────┤\n│ 10 │ a|b  │\n│ 2  │ \\|   │\n└────┴──────┘\n',
   );
   assert.equal(
     formatRows(table, 'markdown'),
-    '|  n | text |\n|----|------|\n| 10 | a\\|b |\n|  2 | \\\\\\| |\n',
+    '| n  | text |\n|----|------|\n| 10 | a\\|b |\n| 2  | \\\\\\| |\n',
   );
 });
 
 test('CSV distinguishes NULL from an empty string and escapes quotes', () => {
   assert.equal(
     formatRows(mixed, 'csv'),
-    'id,name,b\r\n9223372036854775807,"a,""b""\nc",x\'00ff\'\r\n-1.50e3,,\r\n0,"",x\'\'\r\n',
+    'id,name,b\r\n9223372036854775807,"a,""b""\nc",x\'00ff\'\r\n0.30000000000000004,,\r\n0,"",x\'\'\r\n',
   );
 });
 
 test('errors, row counts and empty results are distinguished', () => {
-  assert.deepEqual(
-    parseResults('{"results":[{"error":"no"},{"last_insert_id":7,"rows_affected":2},{}]}'),
-    [
-      { kind: 'failed', message: 'no' },
-      { kind: 'changed', rows: '2', lastInsertId: '7' },
-      { kind: 'nothing' },
-    ],
-  );
-  assert.deepEqual(parseResults('{"results":[],"error":"all of it"}'), [
-    { kind: 'failed', message: 'all of it' },
-  ]);
+  const parse = (result: string) => parseResult(`{"results":[${result}]}`);
+  assert.deepEqual(parse('{"error":"no"}'), { kind: 'failed', message: 'no' });
+  assert.deepEqual(parse('{"last_insert_id":7,"rows_affected":2}'), { kind: 'done', changes: 2 });
+  assert.deepEqual(parse('{}'), { kind: 'done', changes: 0 });
+  assert.deepEqual(parseResult('{"results":[],"error":"all"}'), { kind: 'failed', message: 'all' });
 });

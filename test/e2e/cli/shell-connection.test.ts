@@ -1,15 +1,24 @@
 // The shell as one connection, compared with the sqlite3 program, and `.import`.
 import assert from 'node:assert/strict';
-import { execFile, execFileSync, spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { text as readText } from 'node:stream/consumers';
 import { after, before, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { stockadeProgram } from '#test/programs.ts';
+import { type ShellScript, shellScripts } from './shell-scripts.ts';
 
 /** No time limit may end a transaction on a slow machine. */
 const settings = `db:
@@ -83,91 +92,52 @@ const startShell = (t: TestContext): ((lines: string) => Promise<string>) => {
   };
 };
 
-const script = `
-CREATE TABLE parent(id INTEGER PRIMARY KEY, name TEXT UNIQUE, born DATE, good BOOLEAN, size REAL);
-CREATE TABLE child(parent REFERENCES parent ON DELETE CASCADE, name);
-PRAGMA foreign_keys;
-INSERT INTO parent VALUES (7, "ada", '1815-12-10', 1, 2), (9007199254740993, 'bob', 0, 0, 0.5);
-INSERT INTO child VALUES (last_insert_rowid(), changes()), (404, 'orphan');
-CREATE TABLE remembered AS SELECT last_insert_rowid() AS id;
-SELECT * FROM remembered;
-BEGIN;
-SELECT changes(), last_insert_rowid(), total_changes();
-DELETE FROM parent;
-SELECT count(*), changes() FROM parent;
-ROLLBACK;
-SELECT * FROM parent;
-PRAGMA foreign_keys = ON;
-INSERT INTO child VALUES (405, 'refused');
-BEGIN IMMEDIATE;
-PRAGMA foreign_keys = OFF;
-PRAGMA foreign_keys;
-INSERT INTO parent(id, name) VALUES (1, 'cy');
-INSERT INTO child VALUES (last_insert_rowid(), 'of-cy');
-INSERT INTO parent(id, name) VALUES (2, 'dan'), (3, 'ada');
-BEGIN;
-SAVEPOINT a;
-DELETE FROM parent WHERE id = 1;
-SELECT * FROM child;
-ROLLBACK TO a;
-RELEASE a;
-CREATE TEMP TABLE kept AS SELECT name FROM parent;
-SELECT count(*) FROM kept;
-DROP TABLE kept;
-END;
-COMMIT;
-RELEASE a;
-SELECT * FROM child;
-SAVEPOINT Outer_one;
-UPDATE parent SET size = 1;
-SAVEPOINT inner_one;
-SAVEPOINT outer_one;
-UPDATE parent SET size = 2;
-RELEASE outer_one;
-SAVEPOINT outer_one;
-ROLLBACK TO inner_one;
-RELEASE "OUTER_ONE";
-ROLLBACK;
-SELECT id, size FROM parent;
-SAVEPOINT undone;
-DELETE FROM child;
-ROLLBACK;
-PRAGMA foreign_keys = OFF;
-BEGIN;
-CREATE TABLE rebuilt(id INTEGER PRIMARY KEY, name TEXT);
-INSERT INTO rebuilt SELECT id, name FROM parent;
-DROP TABLE parent;
-ALTER TABLE rebuilt RENAME TO parent;
-COMMIT;
-SELECT * FROM child LEFT JOIN parent ON id = parent;
-BEGIN;
-DELETE FROM child;
-`;
+/** Runs a script in a new directory, and returns all that it has left behind. */
+const runScript = async (command: readonly string[], { script, files = {} }: ShellScript) => {
+  const cwd = mkdtempSync(join(directory, 'script-'));
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
+  const child = spawn(command[0] ?? '', command.slice(1), { cwd });
+  child.stdin.end(script);
+  const [stdout, stderr, [code]] = await Promise.all([
+    readText(child.stdout),
+    readText(child.stderr),
+    once(child, 'close'),
+  ]);
+  const written = readdirSync(cwd).map((name) => [name, readFileSync(join(cwd, name), 'utf8')]);
+  const reasons = stderr.match(/(?:cannot|no such|UNIQUE|FOREIGN).*[a-z]/g);
+  return { stderr, stdout, written, reasons, code };
+};
 
-test(
-  'a script with transactions gives the same rows as in sqlite3',
-  requires('sqlite3'),
-  async () => {
-    const file = writeInput('script.sql', script);
-    const sqliteArgs = ['-csv', '-header', join(directory, 'expected.db')];
-    const expected = await promisify(execFile)('sqlite3', [...sqliteArgs, `.read ${file}`]).then(
-      () => assert.fail('the script has errors'),
-      (error: { readonly stdout: string; readonly stderr: string }) => error,
-    );
-    const actual = await shell('.bail off', `.read ${file}`);
-    assert.equal(
-      actual.stdout.replaceAll('\r', ''),
-      expected.stdout.replaceAll('\r', ''),
-      actual.stderr,
-    );
-    const reasons = (text: string) => text.match(/(?:cannot|no such|UNIQUE|FOREIGN).*[a-z]/g);
-    assert.deepEqual(reasons(actual.stderr), reasons(expected.stderr));
-    assert.match(actual.stderr, /the open transaction was rolled back\n$/);
-    const count = 'SELECT count(*) FROM child';
-    const left = execFileSync('sqlite3', [join(directory, 'expected.db'), count]).toString();
-    assert.deepEqual(await cluster.query(0, count), [[Number(left)]]);
-  },
-);
+for (const script of shellScripts) {
+  test(`the same bytes as sqlite3: ${script.name}`, requires('sqlite3'), async () => {
+    const sqlite = ['sqlite3', '-init', '/dev/null', join(directory, 'expected.db')];
+    const { stderr: _, ...expected } = await runScript(sqlite, script);
+    const ours = [process.execPath, stockadeProgram, 'shell', '--server', cluster.directory];
+    const { stderr, ...actual } = await runScript(ours, script);
+    assert.match(stderr, script.messages ?? /^$/);
+    assert.equal(actual.stdout, expected.stdout);
+    assert.deepEqual(actual, expected);
+  });
+}
+
+test('what a script for sqlite3 cannot do here is refused, with what to do instead', async () => {
+  const [table, loop] = ['CREATE TABLE IF NOT EXISTS poem(a)', join(directory, 'loop.sql')];
+  const { stdout, stderr } = await shell(
+    '.bail off',
+    table,
+    '.dump POEM',
+    '.open other.db',
+    '.output |less',
+    '.step',
+    `.read ${writeInput('loop.sql', `.read ${loop}`)}`,
+    "PRAGMA foreign_keys=OFF; BEGIN TRANSACTION; INSERT INTO sqlite_schema(type) VALUES('table')",
+  );
+  assert.equal(stdout, '');
+  assert.match(stderr, /POEM is a table.*\n.*"\.dump - poem"/);
+  assert.match(stderr, /no command \.open\n.*--server/);
+  assert.match(stderr, /usage: \.output.*\nError: there is no command \.step\n/);
+  assert.match(stderr, /nested too deeply\nError: .*Load a dump .*\.restore FILE\n/s);
+});
 
 test('after SQL has ended a transaction, nothing runs until ROLLBACK', async () => {
   const { stdout, stderr } = await shell(
@@ -236,22 +206,10 @@ test('read levels, the values of JSON and large results are those of /db/query',
   assert.ok(large.stdout.endsWith('\r\n50000\r\n'), large.stderr);
 });
 
-test('.import stores the same rows as sqlite3', requires('sqlite3'), async () => {
-  const file = writeInput(
-    'same.csv',
-    '\ufeff"the id",text\r\n1,"a ""b"", c"\r\n2,"two\r\nlines\n"\n3,\n4,""\n5, é \n6,last',
-  );
-  const commands = [`.import --csv ${file} same`, 'SELECT "the id" || hex(text) v FROM same'];
-  const expected = execFileSync('sqlite3', ['-header', ':memory:', ...commands]).toString();
-  const { stdout, stderr } = await shell(...commands);
-  assert.equal(stdout.replaceAll('\r', ''), expected);
-  assert.equal(stderr.split('\n').at(-2), 'imported 6 rows (lines 2 to 9) into the new table same');
-});
-
 test('.import stops at a bad line, and has imported exactly the rows before it', async () => {
   const good = 'id,text\r\n1,"a\r\nb"\r\n\r\n2,c\r\n';
   const cases = [
-    ['3\n9,z', 'expected 2 fields, but found 1'],
+    ['x\n9,z', 'datatype mismatch'],
     ['3,"open\n9,z', 'a quote is not closed'],
     ['3,"a"b\n9,z', 'a quoted field continues'],
     ['3,M\xfcller\n9,z', 'it is not valid UTF-8'],

@@ -9,6 +9,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { after, before, type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { resolveConnection } from '#cli/client/connection-options.ts';
+import { statementBytesMax } from '#limits.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { stockadeProgram } from '#test/programs.ts';
@@ -74,7 +75,7 @@ test('without a stream, nothing runs after a rejected BEGIN or PRAGMA foreign_ke
     'PRAGMA other.foreign_keys /* y */ = OFF;\n',
     'INSERT INTO greeting VALUES (9, last_insert_rowid());\n',
     'PRAGMA foreign_keys=ON; BEGIN;\n',
-    `SELECT '${'x'.repeat(2 ** 20)}\n`,
+    `SELECT '${'x'.repeat(statementBytesMax)}\n`,
   ]) {
     const text = `.bail off\n${first}DELETE FROM greeting;\nROLLBACK;\n`;
     writeFileSync(script, text);
@@ -169,7 +170,7 @@ test('arguments run as statements in the selected mode, and a failure gives exit
   const bad = await shell(['.bail off', 'SELECT nope', 'SELECT 1']);
   assert.equal(bad.code, 1);
   assert.match(bad.stderr, /Error: no such column: nope/);
-  assert.equal(bad.stdout, '1\n-\n1\n');
+  assert.equal(bad.stdout, '1\n');
 });
 
 test('piped input may contain multi-line statements, triggers and dot commands', async () => {
@@ -186,18 +187,18 @@ test('piped input may contain multi-line statements, triggers and dot commands',
   const piped = await shell([], script);
   assert.deepEqual(piped, {
     code: 0,
-    stdout: 'text\n-------------\n; not the end\nn = 3\n',
+    stdout: '; not the end\n    n = 3\n',
     stderr: '',
   });
   const listed = await shell([], '.tables\n.schema log\n.exit\nSELECT 1;');
-  assert.equal(listed.stdout, 'greeting\nlog\nCREATE TABLE log(text TEXT);\n');
+  assert.equal(listed.stdout, 'greeting  log     \nCREATE TABLE log(text TEXT);\n');
 });
 
 test('read-only and write-only users can use the shell', async () => {
   const runAs = async (name: string, permission: string, statement: string) =>
     shell([...(await addUser(name, permission)), statement]);
   const read = await runAs('reader', 'query', 'SELECT text FROM greeting WHERE id = 1');
-  assert.deepEqual(read, { code: 0, stdout: 'text\n-----\nhello\n', stderr: '' });
+  assert.deepEqual(read, { code: 0, stdout: 'hello\n', stderr: '' });
   const written = await runAs('writer', 'execute', 'CREATE TABLE written(a)');
   assert.deepEqual(written, { code: 0, stdout: '', stderr: '' });
   const neither = await runAs('looker', 'status', 'SELECT 1');
@@ -218,7 +219,7 @@ test('errors have a message, a hint and a distinct exit code', async () => {
   const unknown = await shell([], '.bail off\n.tabels\n.mode tabular\n.read nowhere.sql\n');
   assert.equal(unknown.code, 1);
   assert.match(unknown.stderr, /there is no command \.tabels\n {2}Did you mean \.tables\?/);
-  assert.match(unknown.stderr, /usage: \.mode column\|csv\|json\|line/);
+  assert.match(unknown.stderr, /usage: \.mode .*line, column, list, csv/);
   assert.match(unknown.stderr, /nowhere\.sql cannot be read/);
   const url = `https://127.0.0.1:${cluster.portBase}`;
   const password = cluster.file.admin.passwordFile;
@@ -389,6 +390,8 @@ test(
     await waitForOutput(/\.\.\.> /);
     terminal.stdin.write("'lines' AS v;\n");
     await waitForOutput(/two lines[\s\S]*stockade> /);
+    terminal.stdin.write(".mode list\nSELECT char(27) || '[31m';\n");
+    await waitForOutput(/\\u001b\[31m[\s\S]*stockade> /);
     terminal.stdin.write('BEGIN;\n');
     await waitForOutput(/waiting for 5 s, or has been idle for 30 s[\s\S]*stockade\*> /);
     terminal.stdin.write("INSERT OR ROLLBACK INTO greeting VALUES (1, 'again');\n");

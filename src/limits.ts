@@ -91,6 +91,13 @@ export const connectionsMax = 10_000;
 /** Connections to one API server on which no user has authenticated yet. */
 export const connectionsUnauthenticatedMax = 2048;
 
+/** Default of `tls.chainBytes`. Three RSA 4096 certificates have about 5 KiB. */
+export const chainBytesMax = 16 * kib;
+/** Certificates that the other end of a TLS connection may present. */
+export const chainLengthMax = 8;
+/** What a client may send before the server's first reply. Browsers send about 2 KiB. */
+export const clientHelloBytesMax = 16 * kib;
+
 /** Time allowed for a TLS handshake. */
 export const handshakeTimeoutMs = 5000;
 /** Extra time for an overdue handshake: after a pause, the response may be waiting unread. */

@@ -53,6 +53,23 @@ test('DOS-14 only tls/presented-certificates.ts reads the certificates of the ot
   );
 });
 
+test('DOS-15 TLS contexts are made in tls/secure-context.ts, and servers are behind a queue', () => {
+  const makesTls =
+    /^import \{[^}]*\b(?:connect|createSecureContext|createServer|get|request|Agent)\b[^}]*\} from 'node:(?:tls|https)'|new TLSSocket\(/m;
+  const isBounded = (text: string): boolean =>
+    !/^import \{[^}]*\b(?:connect|createSecureContext)\b[^}]*\} from 'node:tls'/m.test(text) &&
+    /new HandshakeQueue\(|withBoundedContext\(/.test(text);
+  const unbounded = productFiles.filter(({ text }) => makesTls.test(text) && !isBounded(text));
+  assert.deepEqual(unbounded.map(({ path }) => path).sort(), [
+    // These have a process of their own, which can stall nothing else.
+    'src/backup/store/s3-store.ts',
+    'src/cdc/webhook-client.ts',
+    'src/cli/client/api-client.ts',
+    'src/cli/up/up-command.ts',
+    'src/tls/secure-context.ts',
+  ]);
+});
+
 const testFiles = allFiles.filter(({ path }) => path.startsWith('test/'));
 
 test('tests skip only through e2e/infrastructure/programs.ts, which fails them in CI', () => {

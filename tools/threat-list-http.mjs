@@ -246,6 +246,21 @@ export const httpThreats = [
     'they are charged to their user until closed',
   ),
   t('DOS-14', 'handshakes with large certificate chains', 'nothing is kept after the connection'),
+  t(
+    'DOS-15',
+    'one handshake is costly to parse or verify',
+    'chains and ClientHellos are bounded before they are parsed; verification stops at the first error; a node proves this at startup',
+  ),
+  t(
+    'DOS-16',
+    'many costly handshakes, or a storm of honest ones',
+    'a few are read in each turn, within a third of the time; a storm gets longer timeouts',
+  ),
+  t(
+    'DOS-17',
+    'connections without a login hold memory or file descriptors',
+    'few may hold a refused certificate, and each is closed after its answer; the limit on connections follows that on files',
+  ),
   t('DOS-20', 'a full disk', 'writes are refused, deletes and reads continue'),
   t('DOS-30', 'writers under load and attack', 'no election'),
   t(

@@ -12,6 +12,7 @@ import { isNodeName, type NodeName } from '#identity/names.ts';
 import { parseTimeMs, timeFormat } from '#io/time-text.ts';
 import {
   bodyBytesMax,
+  chainBytesMax,
   readerResidentBytesMax,
   readerTempBytesMax,
   resultBytesMax,
@@ -177,6 +178,13 @@ export const sections = {
     certificate: required(path('Certificate (PEM) of this node, issued by the peer CA.')),
     key: required(path('Key of that certificate (mode 0600).')),
     ca: required(path('The CA (PEM) that issues the node certificates of this cluster.')),
+  },
+  tls: {
+    chainBytes: integer(
+      chainBytesMax,
+      [4 * KiB, 96 * KiB],
+      'Largest certificate chain that a client, a peer or another server may present.',
+    ),
   },
   join: {
     listen: address(

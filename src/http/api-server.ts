@@ -77,6 +77,7 @@ export interface ApiServerOptions extends AppOptions {
   readonly foreignKeys?: boolean;
   readonly onSlow: (slow: SlowRequest) => void;
   readonly onQueueFailure: (failure: QueueFailure & RequestOrigin) => void;
+  readonly onHandshakeFailed?: (address: string, reason: string) => void;
   /** Logs an unexpected error. */
   readonly onFault: (requestId: string, error: unknown) => void;
 }
@@ -187,12 +188,20 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     },
     () => counters.countRefusedConnection('displaced'),
   );
+  const certificates =
+    options.certificates &&
+    new ClientCertificates(
+      { ...options.certificates, onRefused: () => counters.countRefusedConnection('certificate') },
+      connections,
+    );
   const listener = new Listener({
     tls: options.tls,
     connections,
     proxies: options.proxies,
     responseWaitMs: options.reads.deadlineMs,
-    onRefused: (reason) => counters.countRefusedConnection(reason),
+    onRefused: (cause) => counters.countRefusedConnection(cause),
+    onHandshakeFailed: (address, reason) => options.onHandshakeFailed?.(address, reason),
+    isRefused: (socket) => certificates?.isRefused(socket) === true,
   });
   const queue = new WriteQueue({
     ...options.queue,
@@ -205,15 +214,7 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
   });
   return {
     backend,
-    certificates:
-      options.certificates &&
-      new ClientCertificates(
-        {
-          ...options.certificates,
-          onRefused: () => counters.countRefusedConnection('certificate'),
-        },
-        connections,
-      ),
+    certificates,
     data,
     queue,
     changes: new ChangeStreams(backend, nowMs),

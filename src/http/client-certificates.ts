@@ -33,7 +33,7 @@ export class ClientCertificates {
   readonly #options: ClientCertificateOptions;
   readonly #connections: ConnectionTable;
   readonly #identities = new WeakMap<Socket, ClientIdentity>();
-  /** Open connections with a valid certificate. */
+  /** Open connections that have used a valid certificate. */
   readonly #socketsWithCertificate = new Set<Socket>();
   /** The handshake of a connection with a lower `sequence` may have used a CA that is now gone. */
   #trustedSequenceMin = 0;
@@ -47,7 +47,20 @@ export class ClientCertificates {
   identityOf(socket: Socket): ClientIdentity {
     const identity = this.#validate(socket);
     if (identity.kind === 'refused') this.#options.onRefused?.();
+    else if (
+      identity.kind !== 'none' &&
+      !socket.destroyed &&
+      !this.#socketsWithCertificate.has(socket)
+    ) {
+      this.#socketsWithCertificate.add(socket);
+      socket.once('close', () => this.#socketsWithCertificate.delete(socket));
+    }
     return identity;
+  }
+
+  /** Like `identityOf`, but it is not counted as a refusal. */
+  isRefused(socket: Socket): boolean {
+    return this.#validate(socket).kind === 'refused';
   }
 
   #validate(socket: Socket): ClientIdentity {
@@ -76,10 +89,6 @@ export class ClientCertificates {
     const identity: ClientIdentity =
       socket instanceof TLSSocket ? this.#options.identify(socket) : { kind: 'none' };
     this.#identities.set(socket, identity);
-    if (identity.kind === 'user' || identity.kind === 'unnamed') {
-      this.#socketsWithCertificate.add(socket);
-      socket.once('close', () => this.#socketsWithCertificate.delete(socket));
-    }
     return identity;
   }
 }

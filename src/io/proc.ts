@@ -22,6 +22,12 @@ export const readProcFile = (path: string, files: FileSystem): string => {
   }
 };
 
+/** How many files and sockets this process may have open. Infinity if that is unknown. */
+export const openFilesMax = (): number => {
+  const limits = readProcFile('/proc/self/limits', systemFiles);
+  return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Infinity);
+};
+
 /**
  * The fields of /proc/PID/stat after the program name, which may contain any character. Empty if
  * unavailable.

@@ -19,6 +19,10 @@ export class RoundRobin<Item> {
     return [...this.#sources.keys()];
   }
 
+  has(item: Item): boolean {
+    return this.#sources.has(item);
+  }
+
   add(source: string, item: Item): void {
     this.#sources.set(item, source);
     this.#bySource.set(source, (this.#bySource.get(source) ?? new Set<Item>()).add(item));

@@ -5,8 +5,11 @@ import { getSystemErrorName } from 'node:util';
 import type * as Koffi from 'koffi';
 import { type SystemCall, systemCallNumber } from './system-call-numbers.ts';
 
+/** @throws if the package is not installed */
+export const loadKoffi = (): typeof Koffi => createRequire(import.meta.url)('koffi');
+
 const load = () => {
-  const koffi: typeof Koffi = createRequire(import.meta.url)('koffi');
+  const koffi = loadKoffi();
   // The symbols of this process, whichever C library it uses.
   return { koffi, call: koffi.load(null).func('long syscall(long number, ...)') };
 };

@@ -48,6 +48,7 @@ import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import { watchResources } from '#server/resources/watch-resources.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { peerExpiries } from '#tls/certificate-expiry.ts';
+import { limitChains } from '#tls/secure-context.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
@@ -98,6 +99,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   // Check the configuration and the data directory.
   warnOfWeakSettings(config, log);
   finishInstallation(config, files);
+  limitChains(config.tls.chainBytes);
   useExtensions(config.db.extensions);
   for (const { path } of config.db.extensions) log.info({ path }, 'using a SQLite extension');
   const missing = confineChildren(config);

@@ -12,7 +12,7 @@ import { isOpenToGroup } from '#io/private-path.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { certificateBlocksIn } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { type Probe, runTlsSelfTest } from '#transport/tls-self-test.ts';
+import { type Probe, probeChainLimit, runTlsSelfTest } from '#transport/tls-self-test.ts';
 import type { RaftNode } from './raft-node.ts';
 
 const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean => {
@@ -130,18 +130,21 @@ const probeDescriptions: Readonly<Record<Probe, string>> = {
   'tls-1.2': 'TLS 1.2',
 };
 
+const unboundedHandshakes =
+  'the cost of a TLS handshake is not bounded, so anyone who reaches a port can stall this node. Install Stockade with its optional package koffi, and restart.';
+
 /**
  * Connects to this node's own peer port without valid credentials.
  *
- * @throws CodedError `internal` if the port accepts such a connection or is unreachable
+ * @throws CodedError `internal` if the port accepts such a connection, or `unreachable`
  */
 export const verifyPeerPort = async (
-  { config, effects, identity, peers }: RaftNode,
+  { config, effects, identity, peers, alarms }: RaftNode,
   material: PeerMaterial,
   log: Logger,
 ): Promise<void> => {
   const { probes } = peers;
-  const results = await runTlsSelfTest({
+  const options = {
     host: config.peer.listen.host,
     port: peers.transport.port,
     cluster: identity.cluster,
@@ -149,15 +152,25 @@ export const verifyPeerPort = async (
     material,
     nowMs: effects.clock.wallMs(),
     probes,
-  });
+  };
+  const [results] = await Promise.all([
+    runTlsSelfTest(options),
+    probeChainLimit(options, config.tls.chainBytes),
+  ]);
   await probes.drain();
   const failures = results.filter(({ outcome }) => outcome !== 'refused');
   if (failures.length === 0) {
+    if (!probes.hasSeenChainLimit) alarms.raise('handshakes_unbounded', unboundedHandshakes);
     const refused = results.map(({ probe }) => probeDescriptions[probe]).join(', ');
     log.info({ refused }, 'TLS self-test passed: the peer port refuses unauthenticated clients');
     return;
   }
   const details = failures.map(({ probe, outcome }) => `${probe} ${outcome}`).join(', ');
+  if (failures.every(({ outcome }) => outcome !== 'accepted')) {
+    throw new CodedError('unreachable', `the TLS self-test got no answer: ${details}`, {
+      hint: 'Check that the machine is not overloaded, and that no firewall keeps it from its own peer port.',
+    });
+  }
   throw new CodedError(
     'internal',
     `the peer port does not refuse unauthenticated clients: ${details}`,

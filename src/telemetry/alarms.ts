@@ -22,6 +22,7 @@ export const alarmNames = [
   'clock_differs',
   'certificate_expiring',
   'renewal_failed',
+  'handshakes_unbounded',
   'token_expiring',
   'issuer_unreachable',
   'backup_failed',

@@ -46,7 +46,7 @@ export interface AuthenticatedNode extends CertificateId {
   readonly notAfterMs: number;
   /** The node's certificate, followed by its issuers. */
   readonly chain: readonly X509Certificate[];
-  /** The CA file (PEM) of an accepted handshake. */
+  /** The CA file (PEM) of an accepted handshake, from whose chain Node removes the issuers. */
   readonly verifiedBy?: string;
 }
 

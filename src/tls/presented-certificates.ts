@@ -3,10 +3,8 @@
 // could leak over 100 KiB in each handshake.
 import type { X509Certificate } from 'node:crypto';
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
+import { chainLengthMax } from '#limits.ts';
 import { parseCertificateDer } from './certificate.ts';
-
-/** The longest chain that is followed. */
-const chainLengthMax = 5;
 
 /** The other end's own certificate. Undefined if it sent none, or if the socket is closed. */
 export const presentedCertificate = (socket: TLSSocket): X509Certificate | undefined => {

@@ -46,8 +46,9 @@ export interface ForeignCertificate {
 export const foreignCertificate = (
   identity: CertificateIdentity,
   nowMs: number,
+  commonName = 'TLS self-test',
 ): ForeignCertificate => {
   const key = newPrivateKey();
-  const options = { identity, commonName: 'TLS self-test', key, nowMs };
+  const options = { identity, commonName, key, nowMs };
   return { certificate: selfSignedCertificate(options), key };
 };

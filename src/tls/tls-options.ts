@@ -3,7 +3,6 @@
 // minVersion. peer-identity.ts identifies the remote end.
 import { constants } from 'node:crypto';
 import type { ConnectionOptions, TlsOptions } from 'node:tls';
-import { handshakeTimeoutMs } from '#limits.ts';
 
 /** The ALPN protocol of the peer port. Both sides require it. */
 export const peerAlpn = 'stockade-peer/1';
@@ -108,7 +107,6 @@ export const peerServerOptions = (material: PeerMaterial): TlsOptions => ({
   cert: material.certificate,
   key: material.key,
   ca: material.ca,
-  handshakeTimeout: handshakeTimeoutMs,
 });
 
 /**
@@ -143,7 +141,6 @@ export const httpsServerOptions = (material: HttpsMaterial, verifyClient = false
   ALPNProtocols: [httpAlpn],
   cert: material.certificate,
   key: material.key,
-  handshakeTimeout: handshakeTimeoutMs,
   requestCert: material.clientCa !== undefined,
   rejectUnauthorized: verifyClient,
   ...(material.clientCa === undefined ? {} : { ca: material.clientCa }),

@@ -1,12 +1,13 @@
 // Maintains one outgoing connection to a peer, reconnecting with exponential backoff and jitter.
 
-import { connect, type TLSSocket } from 'node:tls';
+import type { TLSSocket } from 'node:tls';
 import type { NodeName } from '#identity/names.ts';
 import { handshakeGraceMs } from '#limits.ts';
+import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyPeer } from '#tls/peer-identity.ts';
+import { describeFailure, dialTls } from '#tls/secure-context.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 import type { ConnectionKind } from './frame-kind.ts';
-import { priorityName } from './handshake-queue.ts';
 import { dialTimeoutMs, redialFirstMs, redialMaxMs } from './limits.ts';
 import { parseHostPort, resolveHost } from './peer-address.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
@@ -75,7 +76,7 @@ export class Dialer {
     const { owner, name } = this.#options;
     const storeId = owner.options.policy.storeIdOf(name);
     const servername = storeId === undefined ? '' : priorityName(storeId);
-    const socket = connect({
+    const socket = dialTls({
       ...peerDialOptions(owner.options.material()),
       host,
       port,
@@ -89,9 +90,7 @@ export class Dialer {
     };
     socket.setTimeout(dialTimeoutMs, () => socket.setTimeout(handshakeGraceMs, onTimeout));
     const onError = (error: Error): void => {
-      // Prefer the code: Node's message for certificate errors advises trusting the system CAs.
-      const { authorizationError } = socket;
-      reason = authorizationError ? String(authorizationError) : error.message;
+      reason = describeFailure(socket, error);
     };
     const onClose = (): void => this.#onFailure(reason);
     socket.on('error', onError);

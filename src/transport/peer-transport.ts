@@ -19,8 +19,9 @@ import {
   retiredConnectionsMax,
   timeoutCheckIntervalMs,
 } from './limits.ts';
+import type { NodePort } from './node-port.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
-import { openPeerListener, type PeerListener } from './peer-listener.ts';
+import { openPeerListener } from './peer-listener.ts';
 import { IncomingTransfer, OutgoingTransfer } from './snapshot-transfer.ts';
 import type { OutgoingSnapshot, Transport, TransportOptions } from './transport.ts';
 
@@ -64,7 +65,7 @@ export class PeerTransport implements Transport {
   readonly #incomingSnapshots = new Map<NodeName, PeerConnection>();
   /** Runs only while calls are pending. */
   #callDeadlineTimer: NodeJS.Timeout | undefined;
-  #listener: PeerListener | undefined;
+  #listener: NodePort | undefined;
   #closed = false;
 
   constructor(options: TransportOptions) {

@@ -3,8 +3,9 @@
 // unreachable.
 
 import { connect as connectPlain, type Socket } from 'node:net';
-import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import type { ConnectionOptions } from 'node:tls';
 import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
+import { dialTls, isChainLimit } from '#tls/secure-context.ts';
 import { foreignCertificate } from '#tls/self-signed-certificate.ts';
 import { type PeerMaterial, peerDialOptions } from '#tls/tls-options.ts';
 import { frameKind } from './frame-kind.ts';
@@ -16,7 +17,7 @@ export type Probe = 'plain-tcp' | 'no-certificate' | 'foreign-certificate' | 'tl
 /** The result of a probe. Only 'refused' passes. */
 export interface ProbeResult {
   readonly probe: Probe;
-  readonly outcome: 'refused' | 'accepted' | 'unreachable';
+  readonly outcome: 'refused' | 'accepted' | 'unreachable' | 'unanswered';
 }
 
 export interface SelfTestOptions {
@@ -36,8 +37,8 @@ export interface SelfTestOptions {
 /** Shorter than the port's idle timeout, so that a timeout is not mistaken for a rejection. */
 const refusalTimeoutDefaultMs = 3000;
 
-/** An overloaded machine may be slow to reject, so a probe is retried for a minute. */
-const triesMax = 20;
+/** An overloaded machine may be slow to reject, so a probe is retried for three minutes. */
+const triesMax = 60;
 
 /** A valid hello, so that only the TLS policy can cause the rejection. */
 const helloOf = ({ cluster, self }: SelfTestOptions): Buffer =>
@@ -58,23 +59,20 @@ const helloOf = ({ cluster, self }: SelfTestOptions): Buffer =>
 /** The only acceptable response to plaintext is a TLS alert (record type 21). */
 const isAlert = (bytes: Buffer): boolean => bytes[0] === 21;
 
-/** The state at a timeout: connected without a response, or not connected. */
-type Undecided = 'open' | 'silent';
-
 const waitForOutcome = (
   socket: Socket,
   connectEvent: 'connect' | 'secureConnect',
   hello: Buffer,
   { timeoutMs, probes }: { readonly timeoutMs: number; readonly probes: ProbeTracker },
-): Promise<ProbeResult['outcome'] | Undecided> =>
+): Promise<ProbeResult['outcome']> =>
   new Promise((resolve) => {
     let hasConnected = false;
-    const end = (outcome: ProbeResult['outcome'] | Undecided): void => {
+    const end = (outcome: ProbeResult['outcome']): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(outcome);
     };
-    const timer = setTimeout(() => end(hasConnected ? 'open' : 'silent'), timeoutMs);
+    const timer = setTimeout(() => end('unanswered'), timeoutMs);
     socket.once('connect', () => {
       hasConnected = true;
       probes.register(`${socket.localAddress}:${socket.localPort}`);
@@ -97,8 +95,7 @@ const runProbe = async (
   const { probes, refusalTimeoutMs: timeoutMs = refusalTimeoutDefaultMs } = options;
   for (let tries = 1; ; tries++) {
     const outcome = await waitForOutcome(dial(), connectEvent, hello, { timeoutMs, probes });
-    if (outcome !== 'open' && outcome !== 'silent') return outcome;
-    if (tries === triesMax) return outcome === 'open' ? 'accepted' : 'unreachable';
+    if (outcome !== 'unanswered' || tries === triesMax) return outcome;
   }
 };
 
@@ -124,9 +121,22 @@ export const runTlsSelfTest = async (options: SelfTestOptions): Promise<readonly
     plain.then((outcome) => ({ probe: 'plain-tcp' as const, outcome })),
     ...tlsProbes.map(async ([probe, tlsOptions]) => ({
       probe,
-      outcome: await runProbe('secureConnect', options, () => connectTls(tlsOptions)),
+      outcome: await runProbe('secureConnect', options, () => dialTls(tlsOptions)),
     })),
   ]);
+};
+
+/** Presents a chain of more than `chainBytes`. See `ProbeTracker.hasSeenChainLimit`. */
+export const probeChainLimit = async (
+  options: SelfTestOptions,
+  chainBytes: number,
+): Promise<void> => {
+  const { host, port, cluster, self, material, nowMs } = options;
+  // The name is in the certificate twice.
+  const name = 'x'.repeat(chainBytes / 2);
+  const large = foreignCertificate({ kind: 'node', cluster, name: self }, nowMs, name);
+  const tlsOptions = { ...peerDialOptions({ ...material, ...large }), host, port };
+  await runProbe('secureConnect', options, () => dialTls(tlsOptions));
 };
 
 /** The listener reports a rejection slightly after the probe sees it. */
@@ -139,6 +149,8 @@ const reportTimeoutMs = 1000;
 export class ProbeTracker {
   readonly #pendingSources = new Set<string>();
   #onReported: (() => void) | undefined;
+  /** Whether the listener has rejected a probe for the size of its chain. */
+  hasSeenChainLimit = false;
 
   /** Registers a probe's source address:port. */
   register(from: string): void {
@@ -146,8 +158,9 @@ export class ProbeTracker {
   }
 
   /** Whether a rejection belongs to a probe. True once per probe. */
-  isRefusalOf(from: string): boolean {
+  isRefusalOf(from: string, reason = ''): boolean {
     const isOwn = this.#pendingSources.delete(from);
+    if (isOwn && isChainLimit(reason)) this.hasSeenChainLimit = true;
     if (isOwn && this.#pendingSources.size === 0) this.#onReported?.();
     return isOwn;
   }

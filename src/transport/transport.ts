@@ -5,6 +5,7 @@ import type { TLSSocket } from 'node:tls';
 import type { ClusterId, NodeName, StoreId } from '#identity/names.ts';
 import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
+import type { RefusalCause } from '#tls/handshake-queue.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { FrameName, PeerMessage } from './frame-kind.ts';
@@ -30,9 +31,6 @@ export interface PeerIdentity {
   /** The newest data format that it supports. 0 or absent if it announced none. */
   readonly dataFormat?: number;
 }
-
-/** The category of a refusal: a TLS or protocol error, a rejected identity, or a limit. */
-export type RefusalCause = 'handshake' | 'certificate' | 'limit';
 
 /** Whether a peer with a valid certificate may stay connected. */
 export type Admission =

@@ -16,6 +16,7 @@ import {
 import { gunzipSync } from 'node:zlib';
 import { nodeNameFrom } from '#identity/names.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
+import { boundServer } from '#tls/secure-context.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { openPeerListener } from '#transport/peer-listener.ts';
 import { cluster, materialOf, openNode, until } from '../transport/nodes.ts';
@@ -113,6 +114,7 @@ const presentToApi = async (limboCase: LimboCase): Promise<RejectionStage> => {
   const options = httpsServerOptions({ certificate, key, clientCa: trustOf(limboCase) });
   let stage: RejectionStage | undefined;
   const server = createHttps(options);
+  boundServer(server);
   server.on('secureConnection', (socket: TLSSocket) => {
     const identity = identifyUser(socket, cluster);
     if (identity.kind === 'user') stage = 'accepted';

@@ -82,7 +82,7 @@ export const encodeDer = derOf;
 
 const parseDer = (bytes: Buffer): DerValue => forge.asn1.fromDer(bytes.toString('latin1'));
 
-const extension = (oid: string, critical: boolean, value: DerValue): DerValue =>
+export const extension = (oid: string, critical: boolean, value: DerValue): DerValue =>
   sequence(
     objectIdentifier(oid),
     critical ? booleanTrue() : undefined,

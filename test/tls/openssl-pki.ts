@@ -10,7 +10,7 @@ export const keyTypes = {
 };
 
 /** Creates the CAs in `directory`. `issue` returns a new key and its chain without the root. */
-export const opensslPki = (directory: string) => {
+export const opensslPki = (directory: string, caKeyType = keyTypes.ec) => {
   const read = (file: string): string => readFileSync(join(directory, file), 'utf8');
   const create = (file: string, subject: string, extensions: string[], more: string[]): string => {
     const command = `req -x509 -config /dev/null -nodes -days 2 -keyout ${file}.key -out ${file}.crt`;
@@ -27,8 +27,8 @@ export const opensslPki = (directory: string) => {
   };
   const by = (issuer: string): string[] => ['-CA', `${issuer}.crt`, '-CAkey', `${issuer}.key`];
   const ca = ['basicConstraints=critical,CA:TRUE', 'keyUsage=keyCertSign'];
-  const root = create('root', '/CN=Root', ca, keyTypes.ec);
-  const intermediate = create('issuing', '/CN=Issuing', ca, [...keyTypes.ec, ...by('root')]);
+  const root = create('root', '/CN=Root', ca, caKeyType);
+  const intermediate = create('issuing', '/CN=Issuing', ca, [...caKeyType, ...by('root')]);
   const issue = (subject: string, extensions: string[], keyType = keyTypes.ec) => ({
     cert: create('leaf', subject, extensions, [...keyType, ...by('issuing')]) + intermediate,
     key: read('leaf.key'),

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { connect, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { silentConnectionsMax, waitingHandshakesMax } from '#transport/handshake-queue.ts';
+import { nodePortSizes } from '#tls/handshake-queue.ts';
 import { closeAll, frozenClock, openNode } from './nodes.ts';
 
 test('DOS-06 PEER-06 a member connects while its own address has filled every stage and used up the handshake rate', {
@@ -22,16 +22,17 @@ test('DOS-06 PEER-06 a member connects while its own address has filled every st
   const open = (count: number, bytes: string): void => {
     for (let index = 0; index < count; index++) {
       const socket = connect(target.transport.port, '127.0.0.1').on('error', () => undefined);
-      socket.write(bytes);
+      socket.resume().write(bytes);
       sockets.push(socket);
     }
   };
-  // Ten handshakes start and fail, the queue fills, and five connections are evicted from it.
-  open(10 + waitingHandshakesMax + 5, 'this is not TLS');
-  await until(() => target.refused.length >= 15);
-  open(silentConnectionsMax + 5, '');
-  await until(() => target.refused.length >= 20);
-  assert.equal(target.refused.filter((reason) => reason.startsWith('too many')).length, 10);
+  const { silent, waiting, authenticating } = nodePortSizes();
+  open(authenticating + waiting + 5, '\x16\x03\x01');
+  await until(() => target.refused.length >= 5);
+  const silentOnes = sockets.length;
+  open(silent + 5, '');
+  await until(() => sockets.slice(silentOnes).filter(({ closed }) => closed).length === 5);
+  assert.deepEqual([...new Set(target.refused)], ['too many unauthenticated connections']);
   member.transport.setPeers(new Map([[target.name, target.address]]));
   await until(() => member.links.length > 0);
   assert.deepEqual(member.links, ['n1 up: connected']);

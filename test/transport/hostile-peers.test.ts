@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { StoreId } from '#identity/names.ts';
+import { nodePortSizes } from '#tls/handshake-queue.ts';
 import { encodeCall } from '#transport/calls.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import { authenticatingMax } from '#transport/handshake-queue.ts';
 import { decodeHello, encodeHello } from '#transport/hello.ts';
 import { keepaliveIntervalMs, peerIdleTimeoutMs } from '#transport/limits.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
@@ -247,7 +247,8 @@ test('DOS-05 PEER-06 connections without a hello are evicted oldest first; known
     const known = await connectAs('n2', node, { connection: 'heartbeat' });
     const material = materialOf('n3');
     const idle: FakePeer[] = [];
-    while (idle.length < authenticatingMax + 6) idle.push(await dialAs('n3', node, {}, material));
+    while (idle.length < nodePortSizes().authenticating + 6)
+      idle.push(await dialAs('n3', node, {}, material));
     await until('the oldest are closed', () => idle.slice(0, 6).every(({ closed }) => closed));
     assert.equal(idle.filter(({ closed }) => closed).length, 6);
     assert.match(node.refused[0] ?? '', /too many unauthenticated connections/);

@@ -128,7 +128,8 @@ test('a port without TLS is detected, even if it never responds', async () => {
   });
   const silent = createPlainServer((socket) => socket.on('error', () => undefined));
   await withServer(silent, async (port) => {
-    assert.equal(notRefused(await runProbes(port, 100)).length, 4);
+    const outcomes = (await runProbes(port, 20)).map(({ outcome }) => outcome);
+    assert.deepEqual(outcomes, ['unanswered', 'unanswered', 'unanswered', 'unanswered']);
   });
 });
 

@@ -59,7 +59,11 @@ const badClients: readonly (readonly [string, PeerMaterial, string])[] = [
     issue({ authority: sameNameCa }),
     'CERT_SIGNATURE_FAILURE',
   ],
-  ['TLS-16 of another authority', issue({ authority: otherCa }), 'UNABLE_TO_VERIFY_LEAF_SIGNATURE'],
+  [
+    'TLS-16 of another authority',
+    issue({ authority: otherCa }),
+    'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
+  ],
   ['TLS-17 for servers only', issue({ purposes: [oidServerAuth] }), 'INVALID_PURPOSE'],
   ['TLS-17 for clients only', issue({ purposes: [oidClientAuth] }), 'wrong_purpose'],
   ['TLS-17 without a purpose', issue({ purposes: [] }), 'wrong_purpose'],
@@ -68,7 +72,7 @@ const badClients: readonly (readonly [string, PeerMaterial, string])[] = [
   [
     'TLS-20 issued by a leaf',
     { ...issuedByLeaf, certificate: issuedByLeaf.certificate + leaf.certificate, ca },
-    'UNSPECIFIED',
+    'INVALID_CA',
   ],
   [
     'TLS-24 an authority itself',
@@ -169,7 +173,7 @@ const badServers: readonly (readonly [string, PeerMaterial, string])[] = [
   [
     'TLS-05 of another authority',
     { ...issueHostile({ authority: otherCa }), ca },
-    'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+    'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
   ],
   [
     'TLS-06 of another authority with the same name',

@@ -1,9 +1,10 @@
-// What the hostile user does. An action is a small description that fast-check can shrink and
+// What the attacker does. An action is a small description that fast-check can shrink and
 // print; its megabytes are built only when it is performed.
 import fc from 'fast-check';
 import { unreachable } from '#invariant.ts';
 import { bodyBytesMax } from '#limits.ts';
-import type { Attacker } from './attacker.ts';
+import { chainShapes, handshakeWays, presenting } from '#test/tls/costly-handshakes.ts';
+import { type Attacker, portNames } from './attacker.ts';
 import {
   bodyShapes,
   featureStatements,
@@ -142,6 +143,14 @@ export type Action =
       readonly count: number;
       readonly bytes: number;
     }
+  | {
+      readonly kind: 'handshake';
+      readonly shape: string;
+      readonly way: string;
+      readonly port: string;
+      readonly count: number;
+      readonly bytes: number;
+    }
   | { readonly kind: 'feature'; readonly sql: string; readonly way: string };
 
 const named = <Value>(table: Readonly<Record<string, Value>>, name: string): Value => {
@@ -154,6 +163,13 @@ export const perform = (attacker: Attacker, action: Action): Promise<unknown> =>
   switch (action.kind) {
     case 'hoard':
       return named(hoards, action.what)(attacker, action.count, action.bytes);
+    case 'handshake': {
+      const { shape, way, count, bytes } = action;
+      const client = presenting(named(chainShapes, shape)(bytes));
+      return attacker.hold(action.port, (port) =>
+        named(handshakeWays, way)({ ...client, port }, count, bytes),
+      );
+    }
     case 'feature':
       return named<Way>(sqlWays, action.way)(attacker, action.sql);
     case 'sql':
@@ -201,6 +217,14 @@ export const actions: fc.Arbitrary<Action> = fc.oneof(
     count: fc.constantFrom(1, 8, hoardedMax),
     bytes: sizes,
   }),
+  fc.record({
+    kind: fc.constant('handshake' as const),
+    shape: keyOf(chainShapes),
+    way: keyOf(handshakeWays),
+    port: fc.constantFrom(...portNames),
+    count: fc.constantFrom(1, 16, 100),
+    bytes: fc.constantFrom(2500, 16_000, 16_000, 95_000),
+  }),
   features,
 );
 
@@ -218,5 +242,7 @@ export const extremeActions: readonly Action[] = [
 
 export const describeAction = (action: Action): string => {
   if (action.kind === 'hoard') return `${action.count} ${action.what}`;
+  if (action.kind === 'handshake')
+    return `${action.count} handshakes at the ${action.port} port: ${action.shape}, ${action.way}`;
   return `${action.kind}: ${action.kind === 'feature' ? action.sql : action.shape}, by ${action.way}`;
 };

@@ -2,9 +2,14 @@
 // watch the node. They are only searched for signs of an internal error.
 import { once } from 'node:events';
 import { Agent, request } from 'node:https';
+import type { Socket } from 'node:net';
 import { WebSocket } from 'ws';
 
+/** A node's ports follow each other in this order. */
+export const portNames = ['API', 'peer', 'join'];
+
 export interface Address {
+  /** Of the API. */
   readonly port: number;
   readonly ca: Buffer;
   readonly token: string;
@@ -28,6 +33,7 @@ export class Attacker {
   readonly #address: Address;
   readonly #agent: Agent;
   readonly #sockets: WebSocket[] = [];
+  readonly #held: Socket[] = [];
 
   constructor(address: Address) {
     this.#address = address;
@@ -100,10 +106,18 @@ export class Attacker {
     return send;
   }
 
+  /** Keeps the connections that `open` makes to one of `portNames`, without credentials. */
+  async hold(portName: string, open: (port: number) => Promise<Socket[]>): Promise<void> {
+    this.#held.push(...(await open(this.#address.port + portNames.indexOf(portName))));
+    // The node works on them after they were sent, and takes handshakes in turn.
+    await this.post('/db/query', '["SELECT 1"]');
+  }
+
   /** Drops all connections, with whatever they have begun. */
   close(): void {
     this.#agent.destroy();
     for (const socket of this.#sockets) socket.terminate();
+    for (const socket of this.#held) socket.destroy();
   }
 
   #inspect(bytes: Buffer): string {

@@ -6,8 +6,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '#errors.ts';
 import { isProcessAlive } from '#io/proc.ts';
 import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { openJoinPort } from '#test/e2e/support/join-port.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import type { RequestOptions } from '#test/e2e/support/request.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
 import { memoryMiBOf } from '../bench/process-tree.ts';
 import { type Action, perform } from './actions.ts';
@@ -34,8 +36,10 @@ const pauseMs = 200;
 export class Target {
   readonly #cluster: Cluster;
   readonly #attacked: number;
+  readonly #admit: RunningCommand;
 
-  private constructor(cluster: Cluster, attacked: number) {
+  private constructor(cluster: Cluster, attacked: number, admit: RunningCommand) {
+    this.#admit = admit;
     this.#cluster = cluster;
     this.#attacked = attacked;
   }
@@ -49,7 +53,8 @@ compat: { plaintextPasswords: true }
     try {
       await setUsers(cluster, [mallory.entry, bystander.entry]);
       await cluster.execute(0, ['CREATE TABLE visit (id INTEGER PRIMARY KEY, count)', ...schema]);
-      return new Target(cluster, ((await cluster.waitForLeader()).at + 1) % nodes);
+      const attacked = ((await cluster.waitForLeader()).at + 1) % nodes;
+      return new Target(cluster, attacked, await openJoinPort(cluster, attacked));
     } catch (error) {
       await cluster.remove();
       throw error;
@@ -89,8 +94,9 @@ compat: { plaintextPasswords: true }
     return { stallMs, memoryMiB, outcome, faults: [...attacker.faults, ...faults] };
   }
 
-  stop(): Promise<void> {
-    return this.#cluster.remove();
+  async stop(): Promise<void> {
+    await this.#admit.stop();
+    await this.#cluster.remove();
   }
 
   #addressOf(at: number, bearer: string): Address {

@@ -12,6 +12,7 @@ import { createLocalJWKSet } from 'jose/jwks/local';
 import * as Type from 'typebox';
 import { messageOf } from '#errors.ts';
 import { parseMessage } from '#json/schema.ts';
+import { withBoundedContext } from '#tls/secure-context.ts';
 
 /** Anyone can send a token with an unknown key, so fetches begin at least this far apart. */
 export const fetchPauseMs = 5000;
@@ -150,7 +151,7 @@ export class IssuerKeys {
     const { readIssuerCa, lookUp } = this.#options;
     const ca = readIssuerCa && [...getCACertificates(), await readIssuerCa()];
     const request = get(url, {
-      ca,
+      ...withBoundedContext({ ca }),
       agent: false,
       signal: AbortSignal.timeout(fetchTimeoutMs),
       ...(lookUp && { lookup: toLookupFunction(lookUp) }),

@@ -17,7 +17,8 @@ import type { MemberRecord } from '#protocol/member.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { openPeerListener, type PeerListener } from '#transport/peer-listener.ts';
+import type { NodePort } from '#transport/node-port.ts';
+import { openPeerListener } from '#transport/peer-listener.ts';
 import { readCommitment, removeCommitment, writeCommitment } from './commitment-file.ts';
 import {
   type Commitment,
@@ -65,7 +66,7 @@ export const formCluster = async (
   const bootstrap = new Bootstrap(options);
   const { config, identity, material, effects, log } = options;
   const throttledLog = new ThrottledLog(log, () => effects.clock.monotonicMs());
-  const listener: PeerListener = await openPeerListener({
+  const listener: NodePort = await openPeerListener({
     ...config.peer.listen,
     cluster: identity.cluster,
     material,

@@ -1,11 +1,12 @@
 // Exchanges introductions over a short-lived, mutually authenticated connection, with one message
 // in each direction. This identifies the node at an address and does not change the membership.
 
-import { connect, type TLSSocket } from 'node:tls';
+import type { TLSSocket } from 'node:tls';
 import type { Discovery, Target } from '#cluster/discovery/discovery.ts';
 import { messageOf } from '#errors.ts';
 import type { ClusterId, NodeName } from '#identity/names.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
+import { describeExcess, dialTls } from '#tls/secure-context.ts';
 import { introductionAlpn, introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
 import type { HostPort } from '#transport/peer-address.ts';
@@ -51,7 +52,7 @@ export const exchangeIntroductions = (
   { cluster, material }: ExchangeContext,
 ): Promise<Contact | string> =>
   new Promise((resolve) => {
-    const socket = connect({ ...introductionDialOptions(material()), host, port });
+    const socket = dialTls({ ...introductionDialOptions(material()), host, port });
     let reason = 'the connection closed without a response';
     const timer = setTimeout(() => {
       reason = 'timed out';
@@ -62,7 +63,7 @@ export const exchangeIntroductions = (
       const { authorizationError } = socket;
       reason = authorizationError
         ? `not a node of this cluster (${String(authorizationError)})`
-        : (error.code ?? error.message);
+        : (describeExcess(error) ?? error.code ?? error.message);
     });
     socket.once('close', () => {
       clearTimeout(timer);

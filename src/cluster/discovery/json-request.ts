@@ -3,6 +3,7 @@
 import { request as secureRequest } from 'node:https';
 import { messageOf } from '#errors.ts';
 import { plainHttp } from '#io/plain-http.ts';
+import { withBoundedContext } from '#tls/secure-context.ts';
 
 export interface StoreAccess {
   /** https://host:port, or http:// on loopback. */
@@ -77,7 +78,7 @@ const sendRequest = (
     };
     const outgoing =
       url.protocol === 'https:'
-        ? secureRequest(url, { ...options, ...tls })
+        ? secureRequest(url, { ...options, ...withBoundedContext(tls) })
         : plainHttp.request(url, options);
     outgoing.on('error', reject);
     outgoing.on('response', (response) => {

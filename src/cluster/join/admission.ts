@@ -31,8 +31,9 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { certificateBlocksIn, certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
+import type { NodePort } from '#transport/node-port.ts';
 import { verifyGrantSignature } from './grant-key.ts';
-import { type JoinAttempt, type JoinListener, openJoinListener } from './join-listener.ts';
+import { type JoinAttempt, openJoinListener } from './join-listener.ts';
 import { type JoinResponse, joinProofDigest } from './join-messages.ts';
 import { requireReachable } from './reachability-check.ts';
 
@@ -57,7 +58,7 @@ export class Admission {
   /** The most recently registered signer for each node name. */
   readonly #signers = new Map<string, Channel>();
   /** A promise, so that concurrent callers share one listener. */
-  #listener: Promise<JoinListener> | undefined;
+  #listener: Promise<NodePort> | undefined;
   /** Uncommitted grant requests, which keep the listener open. */
   #pendingGrants = 0;
   readonly #listenerCheckTimer: NodeJS.Timeout;
@@ -174,7 +175,7 @@ export class Admission {
     for (const name of names) this.#signers.set(name, signer);
   }
 
-  async #open(): Promise<JoinListener> {
+  async #open(): Promise<NodePort> {
     const { config, material, members, refusals } = this.#context;
     this.#listener ??= openJoinListener({
       host: config.join.listen.host,
@@ -216,7 +217,7 @@ export class Admission {
     if (isNeeded) return;
     // A failure to open was already reported to the caller of #open.
     this.#listener.then(
-      (listener) => listener.close(),
+      (listener) => void listener.close(),
       () => undefined,
     );
     this.#listener = undefined;

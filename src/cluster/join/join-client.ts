@@ -2,15 +2,16 @@
 // the token's pin. The second authenticates the server with that CA, and only then sends the
 // request.
 import { X509Certificate } from 'node:crypto';
-import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
+import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError, isErrorCode } from '#errors.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
 import { certificateBlocksIn, keyPinOf } from '#tls/certificate.ts';
+import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyJoinServer } from '#tls/peer-identity.ts';
+import { dialTls } from '#tls/secure-context.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
-import { priorityName } from '#transport/handshake-queue.ts';
 import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
 import { deriveGrantKey } from './grant-key.ts';
 import {
@@ -173,7 +174,7 @@ const exchange = (
   onConnected: (socket: TLSSocket) => string | undefined = () => undefined,
 ): Promise<ExchangeResult> =>
   new Promise((resolve) => {
-    const socket = connect(options);
+    const socket = dialTls(options);
     let reason = 'the connection closed without a response';
     const cancelTimeout = pauseTolerantTimeout(timeoutMs, () => {
       reason = 'timed out';

@@ -1,15 +1,15 @@
 // The listener for joining nodes. It has its own port, open only while a grant is pending, so that
 // the peer port never accepts self-signed certificates. admission.ts decides who may join.
 
-import { type AddressInfo, createServer, type Server } from 'node:net';
-import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
+import type { TLSSocket } from 'node:tls';
 import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
+import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyJoiningPeer } from '#tls/peer-identity.ts';
 import { joinServerOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
-import { HandshakeQueue, listenBacklog, priorityName } from '#transport/handshake-queue.ts';
+import { type NodePort, openNodePort } from '#transport/node-port.ts';
 import {
   bindingBytes,
   bindingLabel,
@@ -44,47 +44,23 @@ export interface JoinListenerOptions {
   readonly onRefused: (from: string, reason: string) => void;
 }
 
-export interface JoinListener {
-  readonly port: number;
-  close(): void;
-}
-
 /** @throws CodedError `address_in_use`, `config_invalid` */
-export const openJoinListener = async (options: JoinListenerOptions): Promise<JoinListener> => {
-  let material = options.material();
-  const tlsServer = createSecureServer(joinServerOptions(material));
-  const queue = new HandshakeQueue({
+export const openJoinListener = (options: JoinListenerOptions): Promise<NodePort> =>
+  openNodePort({
+    host: options.host,
+    port: options.port,
+    setting: 'join.listen',
+    material: options.material,
+    tlsOptionsOf: joinServerOptions,
     priorityNames: () => options.grantKeys?.().map(priorityName) ?? [],
-    onDropped: (socket, reason) => options.onRefused(socket.remoteAddress ?? 'unknown', reason),
-    startHandshake: (socket) => {
-      const timer = setTimeout(() => socket.destroy(), joinTimeoutMs);
-      socket.once('close', () => clearTimeout(timer));
-      const current = options.material();
-      if (current !== material) tlsServer.setSecureContext(joinServerOptions(current));
-      material = current;
-      tlsServer.emit('connection', socket);
-    },
+    onRefused: options.onRefused,
+    onSecure: (socket, { from }) => serve(socket, from, options),
   });
-  const server = createServer((socket) => queue.accept(socket));
-  tlsServer.on('tlsClientError', (error, socket) => {
-    options.onRefused(socket.remoteAddress ?? 'unknown', error.message);
-    socket.destroy();
-  });
-  tlsServer.on('secureConnection', (socket) => serve(socket, options));
-  await listen(server, options);
-  return {
-    port: (server.address() as AddressInfo).port,
-    close: () => {
-      server.close();
-      queue.close();
-    },
-  };
-};
 
-const serve = (socket: TLSSocket, options: JoinListenerOptions): void => {
-  const from = `${socket.remoteAddress}:${socket.remotePort}`;
+const serve = (socket: TLSSocket, from: string, options: JoinListenerOptions): void => {
+  const timer = setTimeout(() => socket.destroy(), joinTimeoutMs);
+  socket.once('close', () => clearTimeout(timer));
   const joiningPeer = identifyJoiningPeer(socket);
-  socket.on('error', () => undefined);
   if (joiningPeer.kind === 'refused') {
     options.onRefused(from, joiningPeer.reason);
     socket.destroy();
@@ -149,22 +125,3 @@ const respond = (
     },
   );
 };
-
-const listen = (server: Server, { host, port }: JoinListenerOptions): Promise<void> =>
-  new Promise((resolve, reject) => {
-    server.once('error', (cause: NodeJS.ErrnoException) => {
-      const isInUse = cause.code === 'EADDRINUSE';
-      reject(
-        new CodedError(
-          isInUse ? 'address_in_use' : 'config_invalid',
-          `cannot open the join listener on ${host}:${port}: ${isInUse ? 'the address is in use' : cause.message}`,
-          { hint: 'Set join.listen to a free address of this machine.', cause },
-        ),
-      );
-    });
-    server.listen({ host, port, backlog: listenBacklog }, () => {
-      server.removeAllListeners('error');
-      server.on('error', () => undefined);
-      resolve();
-    });
-  });

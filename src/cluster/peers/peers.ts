@@ -17,12 +17,13 @@ import type { ConfigurationStore } from '#replication/configuration-store.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
+import type { RefusalCause } from '#tls/handshake-queue.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { linkLogFields } from '#transport/link-fields.ts';
 import { PeerTransport } from '#transport/peer-transport.ts';
 import { ProbeTracker } from '#transport/tls-self-test.ts';
-import type { IncomingSnapshot, RefusalCause, SnapshotAnnouncement } from '#transport/transport.ts';
+import type { IncomingSnapshot, SnapshotAnnouncement } from '#transport/transport.ts';
 import { version } from '#version.ts';
 import { Introductions } from './introductions.ts';
 import { OwnKey } from './own-key.ts';
@@ -188,7 +189,7 @@ export class Peers extends EventEmitter<PeerEvents> {
   }
 
   #onRefused(address: string, reason: string, cause: RefusalCause): void {
-    if (this.probes.isRefusalOf(address)) return;
+    if (this.probes.isRefusalOf(address, reason)) return;
     this.refusals.set(cause, (this.refusals.get(cause) ?? 0) + 1);
     this.#warnings.warn(cause, { address, reason }, 'a connection to the peer port was refused');
   }

@@ -3,7 +3,7 @@
 // and recognizes it by the key on record. Running nodes never accept an expired certificate.
 import { X509Certificate } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
-import { connect, type TLSSocket } from 'node:tls';
+import type { TLSSocket } from 'node:tls';
 import type { Members } from '#cluster/membership/members.ts';
 import { OwnKey } from '#cluster/peers/own-key.ts';
 import { PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
@@ -25,6 +25,7 @@ import {
 import { certificateIdOf } from '#tls/deny-list.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import { presentedChain } from '#tls/presented-certificates.ts';
+import { dialTls } from '#tls/secure-context.ts';
 import { introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import type { CallDone } from '#transport/calls.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
@@ -63,18 +64,17 @@ export const callsToExpired = (members: Members, material: () => PeerMaterial): 
     const address = parseHostPort(members.addresses().get(name) ?? '');
     if (address === undefined) throw new Error('it has no address');
     const options = { ...introductionDialOptions(material()), rejectUnauthorized: false };
-    let chain: readonly X509Certificate[] = [];
-    // A request contains no secret, so the peer is identified when it has replied.
-    const socket = connect({ ...options, ...address }, () => {
-      chain = presentedChain(socket);
-      socket.write(frameOf(method, request));
+    let certificate: X509Certificate | undefined;
+    const socket = dialTls({ ...options, ...address }).once('secureConnect', () => {
+      const chain = presentedChain(socket);
+      [certificate] = chain;
+      // A request contains no secret, so the peer's key is checked when it has replied.
+      if (isStillTrusted(chain, material().ca)) socket.write(frameOf(method, request));
+      else socket.destroy(new Error('its certificate is not from the peer CA'));
     });
     const frames = await readFrames(socket, 2).finally(() => socket.destroy());
     const [history = noBytes, reply = noBytes] = frames;
-    const [certificate] = chain;
-    if (certificate === undefined || !isStillTrusted(chain, material().ca)) {
-      throw new Error('its certificate is not from the peer CA');
-    }
+    if (certificate === undefined) throw new Error('it has no certificate');
     const pin = keyPinOf(certificate);
     if (![pin, ...formerKeyPins(history, name, pin)].includes(members.record(name)?.keyPin ?? '')) {
       throw new Error('its key is not the one on record');

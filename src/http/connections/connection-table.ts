@@ -25,6 +25,8 @@ export interface Connection {
   address: string;
   /** The credentials that have been accepted on this connection. */
   readonly logins: Login[];
+  /** Its certificate was refused, so no further request can succeed. */
+  isRefused?: true;
 }
 
 export interface ConnectionLimits {
@@ -100,9 +102,9 @@ export class ConnectionTable {
     return true;
   }
 
-  /** Whether the connection must close after its current response, to bound its list of logins. */
+  /** Whether the connection must close after its current response. That bounds its logins too. */
   isExhausted(connection: Connection): boolean {
-    return connection.logins.length >= loginsPerConnectionMax;
+    return connection.isRefused ?? connection.logins.length >= loginsPerConnectionMax;
   }
 
   /** Closes the connections that have used a revoked credential, and returns their number. */

@@ -1,9 +1,10 @@
 // The HTTPS server beneath fastify. It takes a connection from accept, through the optional PROXY
-// header, to the end of the TLS handshake, and bounds the time and work spent on each step.
+// header and the handshake queue, to the end of the TLS handshake.
 
 import type { IncomingMessage } from 'node:http';
 import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#auth/addresses.ts';
 import {
   connectionCheckMs,
@@ -14,15 +15,8 @@ import {
 } from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
 import { invariant } from '#invariant.ts';
-import { RoundRobin } from '#io/round-robin.ts';
-import {
-  handshakeGraceMs,
-  handshakeTimeoutMs,
-  headerBytesMax,
-  headersMax,
-  headersTimeoutMs,
-  keepAliveTimeoutMs,
-} from '#limits.ts';
+import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#limits.ts';
+import { type FirstBytes, HandshakeQueue } from '#tls/handshake-queue.ts';
 import type { Connection, ConnectionTable } from './connection-table.ts';
 import { parseProxyHeader } from './proxy-protocol.ts';
 
@@ -34,18 +28,25 @@ export interface ListenerOptions {
   /** The longest time that a request may wait for its response, in milliseconds. */
   readonly responseWaitMs: number;
   /** Called for each connection that the server closes before TLS is established. */
-  readonly onRefused: (reason: 'handshake' | 'proxy') => void;
+  readonly onRefused: (cause: 'handshake' | 'proxy' | 'displaced') => void;
+  /** Called for each failed handshake, with the client's address. */
+  readonly onHandshakeFailed: (address: string, reason: string) => void;
+  /** Whether a connection presented a certificate that is not acceptable. */
+  readonly isRefused: (socket: TLSSocket) => boolean;
 }
+
+/** The connection table bounds the first two stages. The third holds a storm of 500 clients. */
+const stageSizes = { silent: Infinity, waiting: Infinity, authenticating: 512, reading: 4 };
 
 const plainHttp = /^[A-Z]{3,7} \//;
 
 export class Listener {
   readonly server: Server;
+  readonly handshakes: HandshakeQueue;
   readonly #options: ListenerOptions;
   readonly #proxies: readonly AddressRange[];
-  readonly #handshakes: HandshakePacer;
-  /** Connections without TLS yet, by `endpointsOf`, which a TLS socket shares with its TCP one. */
-  readonly #pending = new Map<string, Connection>();
+  /** Connections without TLS yet, by their TCP socket. */
+  readonly #pending = new Map<Socket, Connection>();
   #closing = false;
 
   constructor(options: ListenerOptions) {
@@ -61,25 +62,16 @@ export class Listener {
     const server = createHttpsServer(options);
     this.server = server;
 
-    // Node starts TLS in its own 'connection' listener. That has to wait for the PROXY header.
-    const tlsListeners = server.listeners('connection');
-    this.#handshakes = new HandshakePacer((socket) => {
-      for (const listener of tlsListeners) listener.call(server, socket);
+    this.handshakes = new HandshakeQueue({
+      server,
+      sizes: stageSizes,
+      onSecure: (socket, tcpSocket) => this.#establish(socket, tcpSocket),
+      onRefused: (socket, reason, cause) => {
+        options.onRefused(cause === 'limit' ? 'displaced' : 'handshake');
+        options.onHandshakeFailed(this.#pending.get(socket)?.address ?? '', reason);
+      },
     });
-    server.removeAllListeners('connection');
     server.on('connection', (socket: Socket) => this.#accept(socket));
-    server.prependListener('secureConnection', (socket) => this.#establish(socket));
-
-    // Node's own listener would send an HTTP response, which is pointless without a handshake.
-    server.removeAllListeners('tlsClientError');
-    server.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
-      const close = (): void => {
-        if (options.connections.find(socket) === undefined) this.#refuse(socket, 'handshake');
-      };
-      // If this process was paused, the rest of the handshake may be waiting to be read.
-      if (error.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') setTimeout(close, handshakeGraceMs).unref();
-      else close();
-    });
     // Node has taken its timers off such a socket. This one lasts until the upgrade succeeds.
     server.on('upgrade', ({ socket }) =>
       socket.setTimeout(headersTimeoutMs, () => socket.destroy()),
@@ -118,86 +110,56 @@ export class Listener {
   }
 
   #accept(socket: Socket): void {
-    socket.on('error', () => socket.destroy());
     if (socket.remoteAddress === undefined) {
       socket.destroy();
       return;
     }
     const connection = this.#options.connections.add(socket, socket.remoteAddress);
-    const endpoints = endpointsOf(socket);
-    this.#pending.set(endpoints, connection);
-    socket.once('close', () => {
-      if (this.#pending.get(endpoints) === connection) this.#pending.delete(endpoints);
-    });
-    this.#awaitFirstBytes(connection);
+    this.#pending.set(socket, connection);
+    socket.once('close', () => this.#pending.delete(socket));
+    const isProxy = inRanges(connection.address, this.#proxies);
+    this.handshakes.accept(socket, (received) => this.#screen(connection, received, isProxy));
   }
 
-  /** No TLS state is allocated until the client sends something, so silence costs only a socket. */
-  #awaitFirstBytes(connection: Connection): void {
+  /** Reads the PROXY header, and turns away clients that do not speak TLS. */
+  #screen(connection: Connection, received: Buffer, isProxy: boolean): FirstBytes | undefined {
     const { socket } = connection;
-    let needsProxyHeader = inRanges(connection.address, this.#proxies);
-    let received = Buffer.alloc(0);
-    // Two timers, so that bytes that arrived while this process was paused are read in between.
-    let timer = setTimeout(() => {
-      timer = setTimeout(() => this.#refuse(socket, 'handshake'), handshakeGraceMs);
-    }, handshakeTimeoutMs);
-    const onReadable = (): void => {
-      const chunk = socket.read() as Buffer | null;
-      if (chunk === null) return;
-      received = Buffer.concat([received, chunk]);
-      if (needsProxyHeader) {
-        const header = parseProxyHeader(received);
-        if (header.kind === 'invalid') this.#refuse(socket, 'proxy');
-        if (header.kind !== 'complete') return;
-        needsProxyHeader = false;
-        connection.address = header.address ?? connection.address;
-        this.#options.connections.setStage(connection, 'accepted');
-        received = received.subarray(header.length);
-        if (received.length === 0) return;
-      }
-      clearTimeout(timer);
-      socket.off('readable', onReadable);
-      this.#startTls(connection, received);
-      received = Buffer.alloc(0);
-    };
-    socket.on('readable', onReadable);
-    socket.once('close', () => clearTimeout(timer));
-  }
-
-  #startTls(connection: Connection, firstBytes: Buffer): void {
-    const { socket } = connection;
-    if (plainHttp.test(firstBytes.toString('latin1', 0, 9))) {
+    let bytes = received;
+    if (isProxy) {
+      const header = parseProxyHeader(received);
+      if (header.kind === 'invalid') this.#refuseProxy(socket);
+      if (header.kind !== 'complete') return undefined;
+      connection.address = header.address ?? connection.address;
+      bytes = received.subarray(header.length);
+    }
+    this.#options.connections.setStage(connection, bytes.length === 0 ? 'accepted' : 'handshake');
+    if (plainHttp.test(bytes.toString('latin1', 0, 9))) {
       this.#options.onRefused('handshake');
       rejectConnection(socket, 400, 'This port accepts HTTPS only: use https://');
-    } else if (parseProxyHeader(firstBytes).kind === 'complete') {
-      this.#refuse(socket, 'proxy');
-    } else {
-      socket.unshift(firstBytes);
-      this.#options.connections.setStage(connection, 'handshake');
-      this.#handshakes.add(socket, connection.address);
-    }
+    } else if (parseProxyHeader(bytes).kind === 'complete') this.#refuseProxy(socket);
+    else if (bytes.length > 0) return { source: sourceOf(connection.address), bytes };
+    return undefined;
   }
 
-  #establish(socket: Socket): void {
-    const endpoints = endpointsOf(socket);
-    const connection = this.#pending.get(endpoints);
+  #establish(socket: TLSSocket, tcpSocket: Socket): void {
+    const connection = this.#pending.get(tcpSocket);
     if (connection === undefined) {
       socket.destroy();
       return;
     }
-    this.#pending.delete(endpoints);
+    this.#pending.delete(tcpSocket);
     this.#options.connections.establish(connection, socket);
     socket.allowHalfOpen = true;
+    // A refused certificate holds much memory, so the queue keeps bounding such connections.
+    if (this.#options.isRefused(socket)) connection.isRefused = true;
+    else this.handshakes.release(tcpSocket);
   }
 
-  #refuse(socket: Socket, reason: 'handshake' | 'proxy'): void {
-    this.#options.onRefused(reason);
+  #refuseProxy(socket: Socket): void {
+    this.#options.onRefused('proxy');
     socket.destroy();
   }
 }
-
-const endpointsOf = (socket: Socket): string =>
-  `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
 
 /** Any other Upgrade header is ignored, as by nginx. Java's client always sends `h2c`. */
 const opensWebSocket = ({ method, url = '', headers }: IncomingMessage): boolean =>
@@ -207,7 +169,6 @@ const createHttpsServer = ({ tls, responseWaitMs }: ListenerOptions): Server => 
   const server = createServer({
     ...tls,
     ALPNProtocols: ['http/1.1', 'http/1.0'],
-    handshakeTimeout: handshakeTimeoutMs,
     headersTimeout: headersTimeoutMs,
     // Only an upper bound: plugins/bodies.ts enforces a minimum rate.
     requestTimeout: loadBodyMsMax,
@@ -224,28 +185,3 @@ const createHttpsServer = ({ tls, responseWaitMs }: ListenerOptions): Server => 
   // Scripts and health checks often close their sending side and then wait for the response.
   return Object.assign(server, { httpAllowHalfOpen: true });
 };
-
-/**
- * Starts one TLS handshake per turn of the event loop, taking sources in rotation. A handshake
- * costs over a millisecond of CPU, so a burst of them would stall established connections.
- */
-export class HandshakePacer {
-  readonly #start: (socket: Socket) => void;
-  readonly #waiting = new RoundRobin<Socket>();
-
-  constructor(start: (socket: Socket) => void) {
-    this.#start = start;
-  }
-
-  add(socket: Socket, address: string): void {
-    if (this.#waiting.size === 0) setImmediate(() => this.#startNext());
-    this.#waiting.add(sourceOf(address), socket);
-  }
-
-  #startNext(): void {
-    let socket = this.#waiting.shift();
-    while (socket?.destroyed === true) socket = this.#waiting.shift();
-    if (socket !== undefined) this.#start(socket);
-    if (this.#waiting.size > 0) setImmediate(() => this.#startNext());
-  }
-}

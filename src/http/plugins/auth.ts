@@ -95,10 +95,13 @@ export class Authenticator {
   /** @throws HttpError for a denial, or CodedError `audit_failed` */
   async check(request: FastifyRequest, authorization: string | undefined): Promise<void> {
     const { state, headers, socket, server } = request;
-    const { certificates, connections, audit } = server.services;
+    const { certificates, connections, listener, audit } = server.services;
     const certificate = certificates?.identityOf(socket);
     // An invalid certificate is never treated as absent, whatever else the request carries.
-    if (certificate?.kind === 'refused') throw this.#deny(request, '', unauthenticated);
+    if (certificate?.kind === 'refused') {
+      state.connection.isRefused = true;
+      throw this.#deny(request, '', unauthenticated);
+    }
     // A browser presents its certificate unasked, and names an origin for every WebSocket.
     const mayBeBrowser = request.ws && headers.origin !== undefined;
     const holder = certificate?.kind === 'user' && !mayBeBrowser ? certificate : undefined;
@@ -114,6 +117,7 @@ export class Authenticator {
     state.login = login;
     state.user = login.principal.name;
     const isNewLogin = connections.recordLogin(state.connection, login);
+    if (isNewLogin && login.by !== 'nothing') listener.handshakes.refund();
     const permissions = permissionsOf(request);
     if (!login.principal.mayAll(permissions)) {
       const message = `This user lacks the permission ${permissions.join(' and ')}; an administrator can grant it`;

@@ -9,7 +9,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel } from '#ipc/channel.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { SocketPool } from '#transport/handshake-queue.ts';
+import { SocketPool } from '#tls/handshake-queue.ts';
 
 /** Counted separately before and after a connection's first request. The oldest is evicted. */
 const connectionsMax = 128;

@@ -22,12 +22,12 @@ import {
   setHeapGrowth,
   shrinkHeapWhenIdle,
 } from '#io/garbage-collector.ts';
-import { residentBytesOf } from '#io/proc.ts';
+import { openFilesMax, residentBytesOf } from '#io/proc.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { reportChildOutput } from '#ipc/child-output.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
-import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
+import { connectionsMax, consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { type Expiries, expiryPollMs } from '#server/expiry-alarms.ts';
 import { logOutput } from '#telemetry/child-log.ts';
@@ -40,6 +40,7 @@ import { type CertificateExpiry, httpsExpiries } from '#tls/certificate-expiry.t
 import { findDenial } from '#tls/deny-list.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
+import { isChainLimit, limitChains } from '#tls/secure-context.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
@@ -74,10 +75,22 @@ interface RunningApiServer {
   readonly replaceUsers: (text: string) => UsersReply;
 }
 
+/** Without a free file descriptor, a new connection could not even displace an old one. */
+const connectionLimit = (log: Logger): number => {
+  const openFiles = openFilesMax();
+  // The rest is for the pipes of readers, and for files.
+  const connections = Math.floor(openFiles - Math.min(openFiles / 4, 1024));
+  if (connections >= connectionsMax) return connectionsMax;
+  const hint = 'Raise it with "ulimit -n", or with LimitNOFILE in the systemd unit.';
+  log.warn({ openFiles, connections, hint }, 'the limit on open files lowers that on connections');
+  return connections;
+};
+
 const openApiServer = async (start: ApiServerStart, log: Logger): Promise<RunningApiServer> => {
   const nowMs = (): number => systemClock.monotonicMs();
   const { config } = start;
   const { http, db, compat } = config;
+  limitChains(config.tls.chainBytes);
   const httpsFiles = await openHttpsFiles(http, host, systemClock);
   const { material } = httpsFiles;
   let { authText } = start;
@@ -129,6 +142,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
       () => material.current().certificate,
     ),
     proxies: http.proxyProtocolFrom,
+    connectionsMax: connectionLimit(log),
     requestIdPrefix: randomBytes(6).toString('hex'),
     nowMs,
     reads: { rowsMax: db.maxRows, bytesMax: db.maxBytes, deadlineMs: db.statementDeadlineMs },
@@ -157,6 +171,10 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
       record: (event) => node.recordAudit(event).catch(() => false),
     },
     onDenied: (denial) => denials.warn(denial.code, denial, 'denied'),
+    // Scanners and health checks fail handshakes all day, so only what a limit refused is logged.
+    onHandshakeFailed: (address, reason) => {
+      if (isChainLimit(reason)) denials.warn('chain', { address, reason }, 'a client was refused');
+    },
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
   });
   let connections = 0;

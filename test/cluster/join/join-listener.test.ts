@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { type AddressInfo, connect as connectPlain, createServer, type Socket } from 'node:net';
 import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
-import { type JoinListener, openJoinListener } from '#cluster/join/join-listener.ts';
+import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { decodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
 import { probeResponse, requireReachable, serveProbe } from '#cluster/join/reachability-check.ts';
 import { joinRequestBytesMax } from '#cluster/limits.ts';
@@ -14,6 +14,7 @@ import { newPrivateKey } from '#tls/build-certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { frameOf } from '#transport/frame-link.ts';
+import type { NodePort } from '#transport/node-port.ts';
 
 const cluster = clusterIdFrom('0123456789abcdef'.repeat(2));
 const authority = createAuthority({ kind: 'peer', cluster });
@@ -33,7 +34,7 @@ const joinerMaterial = {
   ca: authority.certificate,
 };
 
-let listener: JoinListener;
+let listener: NodePort;
 let admitCalls = 0;
 
 before(async () => {

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { HandshakePacer } from '#http/connections/listener.ts';
+import { sourceOf } from '#auth/addresses.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
+import { Lane } from '#tls/handshake-queue.ts';
 import { getRequest, metricOf, openTcp, openTls, queryRequest } from '../raw-client.ts';
 
 test('DOS-01 DOS-02 a client that is silent before, during or after the handshake is closed', async (t) => {
@@ -47,15 +48,23 @@ test('a TCP health check is closed and not counted as a refusal', async (t) => {
 
 test('DOS-05 one handshake starts per turn, sources rotate, and closed sockets are skipped', async () => {
   const started: Socket[] = [];
-  const queue = new HandshakePacer((socket) => started.push(socket));
-  queue.add(new Socket().destroy(), '192.0.2.1');
-  for (let count = 0; count < 20; count++) queue.add(new Socket(), `2001:db8::${count}`);
+  const sizes = { silent: 0, waiting: 100, authenticating: 100, reading: 4 };
+  const lane = new Lane(
+    sizes,
+    (socket) => started.push(socket),
+    () => assert.fail('evicted'),
+  );
+  const add = (socket: Socket, address: string): void =>
+    lane.enqueue(socket, { source: sourceOf(address), bytes: Buffer.of() });
+  add(new Socket().destroy(), '192.0.2.1');
+  for (let count = 0; count < 20; count++) add(new Socket(), `2001:db8::${count}`);
   const other = new Socket();
-  queue.add(other, '2001:db8:0:1::1');
+  add(other, '2001:db8:0:1::1');
   for (let turn = 1; turn <= 21; turn++) {
     await nextTurn();
     assert.equal(started.length, turn);
   }
+  lane.close();
   assert.equal(started[1], other);
 });
 

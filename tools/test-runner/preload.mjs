@@ -11,12 +11,25 @@ enableCompileCache(`${import.meta.dirname}/../../build/code-cache`);
 const programs = process.env.STOCKADE_TEST_PROGRAMS;
 const programPath = /new URL\('([./\w-]+(?:main|thread))\.ts', import\.meta\.url\)/g;
 
+/** The URL of an import among the project's modules, by `imports` of package.json. */
+const ownUrl = (specifier, parent) => {
+  if (!specifier.endsWith('.ts') || !parent?.startsWith(root)) return undefined;
+  if (!/^(?:src|test|certs-tool)\//.test(parent.slice(root.length))) return undefined;
+  if (specifier.startsWith('.')) return new URL(specifier, parent).href;
+  if (/^#(?:test|certs-tool)\//.test(specifier)) return root + specifier.slice(1);
+  return specifier.startsWith('#') ? `${root}src/${specifier.slice(1)}` : undefined;
+};
+
 if (programs !== undefined) {
   const build = `${pathToFileURL(programs).href}/`;
   registerHooks({
-    // TypeBox has 700 modules, which take longer to load than most test files take to run.
-    resolve: (specifier, context, next) =>
-      next(specifier === 'typebox' ? `${build}typebox.mjs` : specifier, context),
+    resolve: (specifier, context, next) => {
+      // Node.js would ask the file system about each of a test's thousands of imports.
+      const url = ownUrl(specifier, context.parentURL);
+      if (url !== undefined) return { url, format: 'module-typescript', shortCircuit: true };
+      // TypeBox has 700 modules, which take longer to load than most test files take to run.
+      return next(specifier === 'typebox' ? `${build}typebox.mjs` : specifier, context);
+    },
 
     // A module under test starts its child programs from their bundles, as it does when shipped.
     load: (url, context, next) => {

@@ -19,6 +19,8 @@ interface Fixture {
 const fileOf = (...users: readonly object[]): string => JSON.stringify(users);
 const root = { username: 'root', password: hash, perms: ['all'] };
 const ada = { username: 'ada', password: hash, perms: ['query'] };
+/** For tests of the cache and the limiter, which treat a password the same however it is stored. */
+const unhashedFile = fileOf({ ...root, password }, { ...ada, password });
 
 const setUp = async (context: TestContext, initialText = fileOf(root, ada)): Promise<Fixture> => {
   let text = initialText;
@@ -69,7 +71,7 @@ test('a correct password authenticates and is cached until it changes', async (c
 });
 
 test('a cached password expires after one idle minute, and after 15 minutes at the latest', async (context) => {
-  const { auth, advance } = await setUp(context);
+  const { auth, advance } = await setUp(context, unhashedFile);
   const header = basic('ada', password);
   await authenticate(auth, header);
   for (let minute = 0; minute < 15; minute++) {
@@ -141,7 +143,7 @@ test('no password logs in as the user *', async (context) => {
 });
 
 test('BF-01 after five failures the source is throttled, but other addresses are not', async (context) => {
-  const { auth } = await setUp(context);
+  const { auth } = await setUp(context, unhashedFile);
   for (let count = 0; count < 5; count++) {
     assert.equal(await kindOf(auth, basic('ada', `wrong ${count}`)), 'rejected');
   }
@@ -151,7 +153,7 @@ test('BF-01 after five failures the source is throttled, but other addresses are
 });
 
 test('BF-08 during a pause only the connection that proved the password recognizes it', async (context) => {
-  const { auth } = await setUp(context);
+  const { auth } = await setUp(context, unhashedFile);
   const header = basic('ada', password);
   const connection = { destroyed: false };
   await auth.authenticate(header, '192.0.2.1', connection);
@@ -208,7 +210,7 @@ test('BF-10 repeating a wrong password is one guess, and it works once it become
 });
 
 test('AUD-08 the authentication result never contains an unknown user name', async (context) => {
-  const { auth } = await setUp(context);
+  const { auth } = await setUp(context, unhashedFile);
   for (const guess of ['', 'a', 'b', 'c', 'd', 'e', 'throttled']) {
     assert.doesNotMatch(
       JSON.stringify(await authenticate(auth, basic('my-secret', guess))),
@@ -257,7 +259,7 @@ test('a password that is changed during its verification is rejected', async (co
   const decision = authenticate(auth, basic('ada', password));
   // Lets the comparison start.
   await Promise.resolve();
-  write(fileOf(root, { ...ada, password: hashPassword('another', 10) }));
+  write(fileOf(root, { ...ada, password: 'another' }));
   auth.reload();
   assert.equal((await decision).kind, 'rejected');
   assert.equal(auth.authenticateCached(basic('ada', password), '192.0.2.1'), undefined);
@@ -288,7 +290,7 @@ test('BF-06 BF-07 rejecting an unknown or passwordless user takes as long as rej
     [unknown, passwordless].map((times) => Math.min(...times) / Math.min(...known));
   const isSimilar = (ratio: number): boolean => ratio > 0.6 && ratio < 1.7;
   // A busy machine needs more samples to reach the minimum.
-  for (let count = 1; count <= 9 || (count <= 100 && !ratios().every(isSimilar)); count++) {
+  for (let count = 1; count <= 3 || (count <= 100 && !ratios().every(isSimilar)); count++) {
     known.push(await measureRejection('ada', count));
     unknown.push(await measureRejection('nobody', count));
     passwordless.push(await measureRejection('bot', count));

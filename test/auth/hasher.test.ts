@@ -1,11 +1,12 @@
 // Scheduling and limits of the hasher's queue.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { hashPassword } from '#auth/hash-password.ts';
+import { hashSync } from 'bcryptjs';
 import { Hasher, type HashResult } from '#auth/hasher.ts';
 
 const correctPassword = 'correct horse';
-const hash = hashPassword(correctPassword, 10);
+/** The order of jobs does not depend on their cost, so this has bcrypt's lowest. */
+const hash = hashSync(correctPassword, 4);
 
 /**
  * A hasher that treats addresses starting with `bad` as having failures, and its results in order.

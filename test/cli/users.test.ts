@@ -127,7 +127,7 @@ test('a missing auth file is created only when adding an administrator', async (
   assert.equal(refused.code, 2);
   assert.match(refused.stderr, /^there is no .*stockade user add admin --perms all$/);
   const elsewhere = join(directory, 'nowhere', 'auth.json');
-  const addAdmin = ['user', 'add', 'admin', '--perms', 'all', '--generate', '--file'];
+  const addAdmin = ['user', 'add', 'admin', '--perms', 'all', '--no-password', '--file'];
   assert.equal((await run([...addAdmin, elsewhere])).code, 2);
   const creation = await run([...addAdmin, file]);
   assert.equal(creation.code, 0, creation.stderr);
@@ -362,7 +362,7 @@ test('an import creates a missing auth file if it includes an administrator', as
   const { directory, file, user, userOf } = setUp(context);
   rmSync(file);
   const source = join(directory, 'rqlite.json');
-  const mary = { username: 'mary', password: 'a much longer secret', perms: ['query'] };
+  const mary = { username: 'mary', password: root.password, perms: ['query'] };
   writeFileSync(source, JSON.stringify([mary]), { mode: 0o600 });
   assert.equal((await user(`import ${source}`)).code, 5);
   writeFileSync(source, JSON.stringify([{ ...mary, perms: ['all'] }]), { mode: 0o600 });

@@ -67,6 +67,10 @@ const document = apiDocument as {
   >;
 };
 const ajv = new Ajv2020({
+  // Compiling the meta-schema and optimizing take longer than most test files spend validating.
+  meta: false,
+  validateSchema: false,
+  code: { optimize: false },
   strictNumbers: false,
   strictTypes: false,
   strictTuples: false,

@@ -9,9 +9,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { createSecureContext } from 'node:tls';
 import type { AuditEvent } from '#audit/audit-event.ts';
 import { type Auth, openAuth } from '#auth/auth.ts';
-import { hashPassword } from '#auth/hash-password.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import { type ApiServer, type ApiServerOptions, createApiServer } from '#http/api-server.ts';
 import type { Denial } from '#http/plugins/auth.ts';
@@ -44,9 +44,19 @@ export const testCertificate = (): TestCertificate => {
   return { cert: issued.certificate, key: issued.key, ca: authority.certificate };
 };
 
-/** The password of every test user. It is hashed once, at the lowest allowed cost. */
+/** Of every server that is not given its own. */
+const certificate = testCertificate();
+
+/** With one context for all its connections: a server closes one after most refusals. */
+const newAgent = (identity: SendOptions['identity']): Agent =>
+  new Agent({
+    keepAlive: true,
+    secureContext: createSecureContext({ ca: certificate.ca, ...identity }),
+  });
+
+/** The password of every test user, and its hash at the lowest allowed cost. */
 export const testPassword = 'a password of the tests';
-const testHash = hashPassword(testPassword, 10);
+export const testHash = '$2b$10$ZBQGgjRw6QtjMDXh6PmEKOUariHfEfKsDUJZTVBC97H4WPrW1XYJC';
 
 /** Users of the test auth file: one for each permission, `admin` with all, `nothing` with none. */
 export const testUsers = [
@@ -137,7 +147,6 @@ export const openTestApiServer = async (
     foreignKeys: options.foreignKeys ?? false,
     captures: options.captures ?? false,
   });
-  const certificate = testCertificate();
   const denials: Denial[] = [];
   const audited: AuditEvent[] = [];
   const faults: unknown[] = [];
@@ -187,7 +196,7 @@ export const openTestApiServer = async (
   };
   await apiServer.listen({ host: '127.0.0.1', port: 0 });
   const { port } = apiServer.server.address() as AddressInfo;
-  const agent = new Agent({ keepAlive: true, ca: certificate.ca });
+  const agent = newAgent(undefined);
   const agents = new Map<object, Agent>();
   context.after(async () => {
     for (const each of [agent, ...agents.values()]) each.destroy();
@@ -198,8 +207,7 @@ export const openTestApiServer = async (
   });
   const agentFor = (identity: SendOptions['identity']): Agent => {
     if (identity === undefined) return agent;
-    const clientAgent =
-      agents.get(identity) ?? new Agent({ keepAlive: true, ca: certificate.ca, ...identity });
+    const clientAgent = agents.get(identity) ?? newAgent(identity);
     agents.set(identity, clientAgent);
     return clientAgent;
   };

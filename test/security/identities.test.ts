@@ -6,6 +6,7 @@ import { newToken } from '#auth/credentials.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
 import { cryptoRandom } from '#io/random.ts';
+import { isFullSize } from '#test/full-size.ts';
 import { type RouteInfo, routes } from '#test/http/route-list.ts';
 import {
   openTestApiServer,
@@ -158,6 +159,8 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
   const foreign = createAuthority({ kind: 'client', cluster: testCluster });
   const foreignCa = createAuthority({ kind: 'peer', cluster: testCluster });
   const other = newToken(cryptoRandom).token;
+  // If its credential were accepted, the first could use every route, and the second would get 403.
+  const permissions: readonly Permission[] = isFullSize ? permissionNames : ['all', 'query'];
   for (const identity of [
     {
       kind: 'expired token',
@@ -186,7 +189,7 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
     },
   ]) {
     assert.deepEqual(
-      await findMismatches(apiServer, permissionNames, { ...identity, isValid: false }),
+      await findMismatches(apiServer, permissions, { ...identity, isValid: false }),
       [],
     );
   }

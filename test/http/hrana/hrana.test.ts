@@ -8,6 +8,7 @@ import { newToken } from '#auth/credentials.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { refused } from '#protocol/write-request.ts';
 import { attackedSchema, refusedTexts } from '#test/db/authorizer/hostile-sql.ts';
+import { idleStreamsMax } from '#transactions/idle-streams.ts';
 import { credentialsOf, openTls } from '../raw-client.ts';
 import { openTestApiServer, type TestApiServer, testUsers } from '../test-api-server.ts';
 import { batch, codesOf, execute, HranaClient } from './client.ts';
@@ -523,7 +524,7 @@ test('abandoned streams, stored texts and collected results are bounded', async 
   const stored = await db.send(...Array.from({ length: 151 }, (_, id) => store(id)));
   assert.deepEqual(codesOf(stored.slice(-2)), ['ok', 'SQL_STORE_TOO_MANY']);
   let baton: string | null = null;
-  for (let count = 0; count < 2000; count++) {
+  for (let count = 0; count <= idleStreamsMax; count++) {
     const abandoned = new HranaClient([leader], 'only-query');
     await abandoned.send(store(0));
     baton ??= abandoned.baton;

@@ -4,13 +4,13 @@ import assert from 'node:assert/strict';
 import { request as httpsRequest } from 'node:https';
 import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   basic,
   openTestApiServer,
   type TestApiServer,
+  testHash,
   testPassword,
   testUsers,
 } from '#test/http/test-api-server.ts';
@@ -124,7 +124,7 @@ test('AZ-01 a stream includes only the requested tables that its user may read',
   const tables = { read: ['open', 'other'], write: [] };
   const user = {
     username: 'narrow',
-    password: hashPassword(testPassword, 10),
+    password: testHash,
     perms: ['changes'],
     tables,
   };

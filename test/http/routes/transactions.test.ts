@@ -4,14 +4,13 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { hashPassword } from '#auth/hash-password.ts';
 import { credentialsOf, openTls } from '#test/http/raw-client.ts';
 import {
   openTestApiServer,
   type SendOptions,
   type TestApiServer,
   type TestResponse,
-  testPassword,
+  testHash,
 } from '#test/http/test-api-server.ts';
 
 const user = 'admin';
@@ -187,7 +186,7 @@ test('a repeated commit gets the original response, with and without a key', asy
 });
 
 test('another user can neither use nor end a transaction', async (context) => {
-  const password = hashPassword(testPassword, 10);
+  const password = testHash;
   const authFile = JSON.stringify([
     { username: 'ada', password, perms: ['all'] },
     { username: 'eve', password, perms: ['all'] },
@@ -230,7 +229,7 @@ test('forbidden statements and malformed ids are refused, and the transaction co
 });
 
 test('AZ-01 table rules apply inside a transaction', async (context) => {
-  const password = hashPassword(testPassword, 10);
+  const password = testHash;
   const perms = ['transaction', 'query', 'execute'];
   const authFile = JSON.stringify([
     { username: user, password, perms: ['all'] },

@@ -16,7 +16,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { commandEntry, effects, temporaryDirectory } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { ArchivedDatabase, cluster, dayMs, startSqlite } from './support.ts';
+import { ArchivedDatabase, cluster, dayMs, oneTable, startSqlite } from './support.ts';
 
 const drill = async (
   t: TestContext,
@@ -53,8 +53,8 @@ const flipByte = (path: string): (() => void) => {
 };
 
 /** Backups a day apart, each followed by a segment. Returns their paths in that order. */
-const withBackups = async (t: TestContext, count: number) => {
-  const database = new ArchivedDatabase(t);
+const withBackups = async (t: TestContext, count: number, statements?: readonly string[]) => {
+  const database = new ArchivedDatabase(t, statements);
   const paths: string[] = [];
   for (let day = 0; day < count; day++) {
     database.advanceClock(dayMs);
@@ -80,7 +80,7 @@ test('a drill names a corrupt object of the last two stages, in any round', asyn
 });
 
 test('an older object is found in one of seven rounds, and is then known', async (t) => {
-  const { store, paths } = await withBackups(t, 3);
+  const { store, paths } = await withBackups(t, 3, oneTable);
   const [, path = ''] = paths;
   const undo = flipByte(path);
   const faults = [];
@@ -132,7 +132,7 @@ test('without a key a drill compares checksums, and says so', async (t) => {
 });
 
 test('an inspection tells a deleted object from an expired one', async (t) => {
-  const { database, store, paths } = await withBackups(t, 4);
+  const { database, store, paths } = await withBackups(t, 4, oneTable);
   const { backups, segments } = await readCatalog(store);
   const periodMs = 1.5 * dayMs;
   const expected = { backups, damage: [], keptFromMs: database.clock.wallMs() - periodMs };

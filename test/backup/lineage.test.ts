@@ -12,7 +12,7 @@ import { systemFiles } from '#io/file-system.ts';
 import type { ArchivePosition } from '#protocol/member.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
-import { ArchivedDatabase, dayMs, refusal, restoreFrom } from './support.ts';
+import { ArchivedDatabase, dayMs, oneTable, refusal, restoreFrom } from './support.ts';
 
 // In the opposite order of their creation, which therefore cannot come from their names.
 const [a, b, c] = ['ffffffff', 'bbbbbbbb', '11111111'];
@@ -26,7 +26,7 @@ const openSharedStore = (t: TestContext) => {
   const newest = () => findPredecessor(store, 'directory');
   /** Has archived a write, but has no backup. */
   const announce = async (cluster: string, predecessor: ArchivePosition | undefined, day = 0) => {
-    const database = new ArchivedDatabase(t);
+    const database = new ArchivedDatabase(t, oneTable);
     database.advanceClock(day * dayMs);
     const identity = { cluster, record: { predecessor } };
     const segments = new SegmentWriter(store, undefined, database.clock);
@@ -208,7 +208,7 @@ test('two successors of one cluster, or two first clusters, are a fork', async (
 });
 
 test('clusters without the setting share a store as before', async (t) => {
-  const database = new ArchivedDatabase(t);
+  const database = new ArchivedDatabase(t, oneTable);
   for (const cluster of [a, b]) await database.backUp({ cluster });
   const { store } = database;
   const { fork } = await updateRecords(store, await readCatalog(store), { cluster: a });

@@ -34,6 +34,9 @@ import {
 export const cluster = '0123456789abcdef0123456789abcdef';
 export const dayMs = 24 * 3_600_000;
 
+/** For tests that take many backups, and are not about their content. */
+export const oneTable = ['CREATE TABLE one AS SELECT random() AS a'];
+
 /** For `assert.rejects`. */
 export const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
   assert.ok(error instanceof CodedError, String(error));
@@ -95,7 +98,8 @@ export class ArchivedDatabase {
   #nowMs = Date.UTC(2030, 0, 1);
   #errorMs = 0;
 
-  constructor(t: TestContext) {
+  /** @param statements create the data; by default, every kind of object */
+  constructor(t: TestContext, statements?: readonly TestStatement[]) {
     this.#t = t;
     this.directory = temporaryDirectory(t);
     this.storePath = temporaryDirectory(t);
@@ -103,7 +107,7 @@ export class ArchivedDatabase {
     const settings = JSON.stringify({ type: 'directory', path: this.storePath });
     writeFileSync(this.storeFile, settings, { mode: 0o600 });
     this.store = openDirectoryStore(this.storePath, systemFiles);
-    this.#writer = writerWithEverything(t, this.directory, { clock: this.clock });
+    this.#writer = writerWithEverything(t, this.directory, { clock: this.clock }, statements);
     this.#segments = new SegmentWriter(this.store, undefined, this.clock);
   }
 

@@ -10,11 +10,11 @@ import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { CodedError } from '#errors.ts';
 import { effects, temporaryDirectory } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
-import { ArchivedDatabase, dayMs, refusal, startSqlite } from './support.ts';
+import { ArchivedDatabase, dayMs, oneTable, refusal, startSqlite } from './support.ts';
 
 /** Three backups, a day and two segments apart, and two segments after the last. */
 const withThreeBackups = async (t: TestContext) => {
-  const database = new ArchivedDatabase(t);
+  const database = new ArchivedDatabase(t, oneTable);
   const backups: { readonly name: string; readonly index: number }[] = [];
   const segments: string[] = [];
   for (let day = 0; day < 3; day++) {

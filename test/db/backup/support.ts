@@ -55,11 +55,12 @@ const allObjectKinds: readonly TestStatement[] = [
   "INSERT INTO boxes VALUES(4, 0.1, 2.5, 'label'), (2, -1, 1, NULL)",
 ];
 
-/** A writer with every kind of object, and member details that must not leak. */
+/** A writer with every kind of object, unless given other statements, and member details. */
 export const writerWithEverything = (
   t: TestContext,
   directory: string,
   options: Partial<WriterOptions> = {},
+  statements = allObjectKinds,
 ): Writer => {
   const writer = writerIn(t, directory, options);
   const member = { name: 'a', storeId: secretStoreId, keyPin: 'k', peerAddress: 'p', apiUrl: 'u' };
@@ -79,7 +80,7 @@ export const writerWithEverything = (
       render: 0,
     },
   ]);
-  for (const statement of allObjectKinds) {
+  for (const statement of statements) {
     assert.doesNotMatch(executeJson(writer, [statement]), /error/, String(statement));
   }
   executeJson(writer, ['ANALYZE']);

@@ -32,7 +32,8 @@ export const sourceFiles = (directories: readonly string[], from = root): readon
 
 /** Whether a slash at the end of `before` starts a regular expression rather than divides. */
 const startsRegex = (before: string): boolean => {
-  const code = before.trimEnd();
+  // An unanchored search would scan the whole file for each slash.
+  const code = before.trimEnd().slice(-10);
   return (
     code === '' ||
     /[({[,;:=!&|?+\-*%<>~^]$/.test(code) ||
@@ -46,6 +47,8 @@ const regexLiteral = /\/(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^/\\[\n])+\/[a-z]*/y;
 const plainString = /'(?:\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*"/y;
 const templatePart = /(?:\\[\s\S]|\$(?!\{)|[^`\\$])*(?:`|\$\{)/y;
 const comment = /\/\/[^\n]*|\/\*[\s\S]*?\*\//y;
+/** Code in which no literal starts and no brace nests. */
+const plainCode = /[^/'"`{}]*/y;
 
 /** Matches a sticky pattern at an offset; the empty string when it does not match there. */
 const matchAt = (pattern: RegExp, text: string, offset: number): string => {
@@ -69,6 +72,7 @@ export const codeOf = (text: string): string => {
     if (!isClosed) templates.push(0);
   };
   while (code.length < text.length) {
+    code += matchAt(plainCode, text, code.length);
     const character = text[code.length] ?? '';
     const literal =
       matchAt(comment, text, code.length) ||

@@ -32,11 +32,14 @@ import {
 
 test('PERM-05 the executable separates stdout from stderr and creates private files', (context) => {
   createWorkspace(context);
-  const main = join(import.meta.dirname, '..', '..', 'certs-tool', 'main.ts');
   const run = (command: string) =>
-    spawnSync('sh', ['-c', `umask 000; exec "$0" "$1" ${command}`, process.execPath, main], {
-      encoding: 'utf8',
-    });
+    spawnSync(
+      'sh',
+      ['-c', `umask 000; exec "$0" "$1" ${command}`, process.execPath, certsProgram],
+      {
+        encoding: 'utf8',
+      },
+    );
   const created = run('ca new --json');
   assert.equal(created.status, 0, created.stderr);
   assert.match(JSON.parse(created.stdout).cluster, /^[0-9a-f]{32}$/);
@@ -272,10 +275,11 @@ test('a truncated inventory line or an unknown version is reported', (context) =
 
 test('a closed output pipe is not an error', (context) => {
   workspaceWithNode(context);
-  const main = join(import.meta.dirname, '..', '..', 'certs-tool', 'main.ts');
   const command =
     '{ trap "" PIPE; while echo; do :; done 2>/dev/null; "$0" "$1" check certs; echo "$?" >&2; } | true';
-  const { stderr } = spawnSync('sh', ['-c', command, process.execPath, main], { encoding: 'utf8' });
+  const { stderr } = spawnSync('sh', ['-c', command, process.execPath, certsProgram], {
+    encoding: 'utf8',
+  });
   assert.doesNotMatch(stderr, /EPIPE|Error/);
   assert.match(stderr, /^[01]\n$/m);
 });

@@ -2,6 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
+import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { root } from '../source-text.ts';
 
 /** A tool's output and exit code. */
@@ -16,7 +17,7 @@ export const runTool = async (file: string, ...parameters: string[]): Promise<To
   const child = spawn(
     process.execPath,
     ['--disable-warning=ExperimentalWarning', join(root, file), ...parameters],
-    { stdio: ['ignore', 'pipe', 'pipe'] },
+    { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...codeCacheEnvironment(file) } },
   );
   let out = '';
   let problems = '';

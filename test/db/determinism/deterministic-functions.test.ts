@@ -6,6 +6,7 @@ import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
+import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { functionRuleOf } from '#sql/functions.ts';
 import {
   entryTimeMs,
@@ -200,7 +201,8 @@ test('every function of the engine is classified', () => {
 
 test('results do not depend on the time zone, the locale or CPU features', () => {
   const program = join(directory, 'print-functions-main.ts');
-  const run = (env: Record<string, string>): string => {
+  const run = (variables: Record<string, string>): string => {
+    const env = { ...codeCacheEnvironment(program), ...variables };
     const { stdout, stderr } = spawnSync(process.execPath, [program], { env, encoding: 'utf8' });
     assert.equal(stderr, '');
     return stdout;

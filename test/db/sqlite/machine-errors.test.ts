@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import type { CodedError } from '#errors.ts';
+import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { spawnChild } from '#ipc/child.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
@@ -52,7 +53,7 @@ test('a disk error stops the writer after the last entry that fits', (t) => {
   const shell = 'trap \'\' XFSZ; ulimit -f 400; exec "$0" "$@"';
   const limited = spawnSync('sh', ['-c', shell, process.execPath, program, directory], {
     encoding: 'utf8',
-    env: {},
+    env: codeCacheEnvironment(program),
   });
   assert.equal(limited.stderr, '');
   const report: unknown = JSON.parse(limited.stdout);

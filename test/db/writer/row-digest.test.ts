@@ -6,6 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { deserialize, serialize } from 'node:v8';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import type { AppliedBatch, CommittedEntry, RequestResult, Writer } from '#db/writer/writer.ts';
+import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
@@ -64,9 +65,12 @@ class Log {
 }
 
 const applyWithOlderSqlite = (t: TestContext, logs: readonly Log[]): readonly AppliedBatch[] => {
-  const args = [join(import.meta.dirname, 'older-sqlite-main.ts'), temporaryDirectory(t)];
+  const program = join(import.meta.dirname, 'older-sqlite-main.ts');
+  const args = [program, temporaryDirectory(t)];
   const input = serialize(logs.map(({ entries }) => entries));
-  return deserialize(execFileSync(process.execPath, args, { input }));
+  return deserialize(
+    execFileSync(process.execPath, args, { input, env: codeCacheEnvironment(program) }),
+  );
 };
 
 const plain = 'CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 0), (2, 0)';

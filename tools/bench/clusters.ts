@@ -10,7 +10,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { type ClusterFile, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
-import { setupStatements } from './workloads.ts';
+import { rows, tablesOf } from './workloads.ts';
 
 export interface BenchCluster {
   /** The API port of the leader. */
@@ -70,7 +70,7 @@ const prepare = async (
       const { text } = await sendRequest(agent, port, '/nodes?lag', { user });
       return text.match(/"lag_entries":0\b/g)?.length === pids.length;
     });
-  await execute(setupStatements);
+  await execute(tablesOf(rows));
   const get = async (path: string) => (await sendRequest(agent, port, path, { user })).text;
   const followerPort = port === portBase ? portBase + 10 : portBase;
   return { port, followerPort, password, pids, post, get, execute, settle };
@@ -96,6 +96,8 @@ export const startStockade = async (
       appendFileSync(config, '    drillInterval: 1s\n');
     }
   }
+  // Early commits have no archive.
+  const canArchive = readFileSync(program, 'utf8').includes('--no-archive');
   startServer(process.execPath, [
     program,
     'up',
@@ -104,7 +106,7 @@ export const startStockade = async (
     `--port-base=${portBase}`,
     `--nodes=${count}`,
     ...upOptions,
-    ...(archive === 'off' ? ['--no-archive'] : []),
+    ...(archive === 'off' && canArchive ? ['--no-archive'] : []),
   ]);
   const path = join(directory, 'cluster.json');
   await eventually('Stockade has started', () => Promise.resolve(existsSync(path)));

@@ -1,25 +1,29 @@
 // Measures local clusters with wrk and prints Markdown tables. Linux only. See docs/performance.md.
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { program } from 'commander';
-import { removeDirectory } from '#test/e2e/support/cluster.ts';
+import { Option, program } from 'commander';
+import { type ClusterFile, removeDirectory } from '#test/e2e/support/cluster.ts';
+import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
+import { root } from '../find-node.mjs';
 import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
+import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
 import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
 import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
 import { loads, schemaChanges, transactions } from './waits.ts';
-import { distinctTexts, documents, variants, workloads } from './workloads.ts';
-import { alternate, runWrk, warmUp } from './wrk.ts';
+import { distinctTexts, documents, guardedWorkloads, variants, workloads } from './workloads.ts';
+import { alternate, runWrk, sendAtLeast, warmUp } from './wrk.ts';
 
 interface Options {
   readonly rqlited?: string;
+  readonly commit?: string;
   readonly chart?: string;
   readonly idle: number;
   readonly seconds: number;
@@ -28,18 +32,24 @@ interface Options {
 
 const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
 
-const start = async (nodes: number): Promise<BenchCluster> => {
+/** The directory of a commit's programs. They are built once, with its own dependencies. */
+const buildOf = (commit: string): string => {
+  const hash = execFileSync('git', ['rev-parse', '--short=8', `${commit}^{commit}`], { cwd: root });
+  const sources = join(root, 'build', 'commits', hash.toString().trim());
+  mkdirSync(sources, { recursive: true });
+  if (!existsSync(join(sources, 'old/src/package.json'))) programOfCommit(commit, sources);
+  return join(sources, 'old');
+};
+
+const ownBuild = async (): Promise<string> =>
+  program.opts<{ programs?: string }>().programs ?? (await currentPrograms());
+
+const start = async (nodes: number, build?: string, name = 'stockade'): Promise<BenchCluster> => {
   if (spawnSync('wrk', ['--version']).error !== undefined) program.error('Install wrk first.');
-  const programs = program.opts<{ programs?: string }>().programs ?? (await currentPrograms());
   const { memory } = program.opts<{ memory?: number }>();
   const options = memory === undefined ? [] : [`--memory-bytes=${memory * nodes * 2 ** 20}`];
-  return startStockade(
-    join(programs, 'src/cli/main.js'),
-    join(directory, 'stockade'),
-    nodes,
-    'off',
-    options,
-  );
+  const main = join(build ?? (await ownBuild()), 'src/cli/main.js');
+  return startStockade(main, join(directory, name), nodes, 'off', options);
 };
 
 const printRow = (...cells: readonly (string | number)[]): void => {
@@ -118,10 +128,12 @@ const throughput = async (options: Options): Promise<void> => {
   if (options.rqlited !== undefined) {
     clusters.push(await startRqlite(options.rqlited, join(directory, 'rqlite')));
   }
+  if (options.commit !== undefined) clusters.push(await start(3, buildOf(options.commit), 'other'));
   await delay(options.idle * 1000);
   const idle = clusters.map(memoryPerNode);
   process.stderr.write('warming up\n');
-  for (const cluster of clusters) warmUp(cluster);
+  const chosen = workloads.filter(({ name }) => name.match(options.only));
+  for (const cluster of clusters) warmUp(cluster, chosen);
   compareVariants(stockade, options);
   compareServers(clusters, options);
   const resources = {
@@ -129,9 +141,51 @@ const throughput = async (options: Options): Promise<void> => {
     'Memory after load, MiB': clusters.map(memoryPerNode),
     'CPU when idle, % of a core': await Promise.all(clusters.map(idleCpuPercent)),
   };
-  printHeadings('Per node', 'Stockade', 'rqlite', 'Ratio');
+  printHeadings('Per node', 'Stockade', options.commit ?? 'rqlite', 'Ratio');
   for (const [name, [own = 0, other]] of Object.entries(resources)) {
     printRow(name, own.toFixed(1), other?.toFixed(1) ?? '-', ratio(own, other));
+  }
+};
+
+interface AllocationOptions extends Pick<Options, 'commit' | 'only'> {
+  readonly requests: number;
+  readonly top: number;
+  readonly profile: ProbeOptions['profile'];
+}
+
+const allocation = async (options: AllocationOptions): Promise<void> => {
+  const { commit, only, profile, top } = options;
+  const build = commit === undefined ? await ownBuild() : buildOf(commit);
+  const copy = join(build, 'probed');
+  copyWithProbe(build, copy, { isRepeatable: false, profile: top > 0 ? profile : undefined });
+  const stockade = await start(3, copy);
+  const file = readFileSync(join(directory, 'stockade', 'cluster.json'), 'utf8');
+  const { nodes }: ClusterFile = JSON.parse(file);
+  const idle = { name: 'idle for a second', clients: 0, requests: [] };
+  for (const workload of [...guardedWorkloads, idle].filter(({ name }) => name.match(only))) {
+    const run = async (requests: number): Promise<number> =>
+      workload === idle
+        ? delay(idleSeconds * 1000, idleSeconds)
+        : sendAtLeast(stockade, workload, requests);
+    await run(2 * options.requests);
+    await Promise.all(nodes.map(takeReports));
+    const count = await run(options.requests);
+    const reports = (await Promise.all(nodes.map(takeReports))).flat();
+    const kb = (bytes: number): string => (bytes / 1024 / count).toFixed(2);
+    const sumOf = (costs: readonly number[]): number => costs.reduce((sum, cost) => sum + cost, 0);
+    printHeadings(workload.name, 'KB', 'CPU (µs)');
+    const roles = Map.groupBy(reports, ({ role }): string => role);
+    for (const [role, own] of [...roles, ['all', reports] as const]) {
+      const cpu = sumOf(own.map(({ cpuMicroseconds }) => cpuMicroseconds)) / count;
+      printRow(`**${role}**`, kb(sumOf(own.map(({ bytes }) => bytes))), cpu);
+      const functions = role === 'all' ? [] : own.flatMap((report) => report.functions);
+      const costs = [...Map.groupBy(functions, ([name]) => name)]
+        .map(([name, parts]) => ({ name, cost: sumOf(parts.map(([, cost]) => cost)) }))
+        .filter(({ cost }) => cost / count > (profile === 'bytes' ? 50 : 1))
+        .sort((left, right) => right.cost - left.cost);
+      for (const { name, cost } of costs.slice(0, top))
+        printRow(name, ...(profile === 'bytes' ? [kb(cost), ''] : ['', cost / count]));
+    }
   }
 };
 
@@ -200,11 +254,23 @@ program
   .command('throughput', { isDefault: true })
   .description('throughput, latency, CPU time and memory of three nodes')
   .option('--rqlited <path>', 'compare with this rqlite server')
+  .addOption(new Option('--commit <commit>', 'compare with this commit').conflicts('rqlited'))
   .option('--chart <file>', 'draw the comparison as SVG')
   .option('--seconds <n>', 'length of each run', Number, 3)
   .option('--idle <seconds>', 'pause before idle memory is measured', Number, 0)
   .option('--only <regex>', 'run the workloads whose names match', '')
   .action(throughput);
+program
+  .command('allocation')
+  .description('bytes and CPU time for a request in three nodes, and the functions that take most')
+  .option('--commit <commit>', 'measure this commit instead')
+  .option('--only <regex>', 'run the workloads whose names match', '')
+  .option('--requests <n>', 'measure this many, after a warm-up of twice that', Number, 10_000)
+  .option('--top <n>', 'functions to print for each process', Number, 20)
+  .addOption(
+    new Option('--profile <cost>', 'rank functions by').choices(['bytes', 'time']).default('bytes'),
+  )
+  .action(allocation);
 program
   .command('waits')
   .description('interactive transactions, schema changes and loads, on three nodes')

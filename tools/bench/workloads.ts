@@ -2,11 +2,12 @@
 
 export const rows = 100_000;
 
-export const setupStatements = [
+/** The statements that create the tables, with this many items. */
+export const tablesOf = (items: number): readonly string[] => [
   'CREATE TABLE item (id INTEGER PRIMARY KEY, kind INTEGER, name TEXT, amount INTEGER)',
   'CREATE TABLE kind (id INTEGER PRIMARY KEY, weight INTEGER)',
   'CREATE TABLE event (id INTEGER PRIMARY KEY, item INTEGER, note TEXT)',
-  `INSERT INTO item WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${rows})
+  `INSERT INTO item WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${items})
      SELECT i, i % 100, 'item ' || i, 0 FROM n`,
   'INSERT INTO kind SELECT id - 1, id FROM item WHERE id <= 100',
 ];
@@ -100,17 +101,29 @@ const against = (variant: Workload, [path, body]: Request): readonly [Workload, 
 
 const transaction = [{ sql: 'BEGIN' }, withKey(readSql), withKey(insertSql), { sql: 'COMMIT' }];
 
+const libsqlRead = pipeline(execute(withKey(readSql)));
+const libsqlTransaction = pipeline(...transaction.map(execute));
+
+/** The workloads whose allocation a test guards. */
+export const guardedWorkloads: readonly Workload[] = [
+  workload('read by key', 64, read),
+  workload('insert', 64, insert),
+  { ...workload('insert through a follower', 64, insert), throughFollower: true },
+  workload('libSQL: read by key', 64, libsqlRead),
+  workload('libSQL: BEGIN, read, insert, COMMIT', 4, libsqlTransaction),
+];
+
 /** Pairs of a workload and the same work sent to /db/request with parameters. */
 export const variants = [
   against(literalRead, read),
   against(literalUpdate, update),
-  against(workload('libSQL: read by key', 16, pipeline(execute(withKey(readSql)))), read),
+  against(workload('libSQL: read by key', 16, libsqlRead), read),
   against(workload('libSQL: insert', 16, pipeline(execute(withKey(insertSql)))), insert),
   against(workload('libSQL: batch of 100 inserts', 4, libsqlBatch(100)), bulkInsert),
-  against(
-    workload('libSQL: BEGIN, read, insert, COMMIT', 4, pipeline(...transaction.map(execute))),
-    ['/db/request?transaction', `[["${readSql}", @], ["${insertSql}", @]]`],
-  ),
+  against(workload('libSQL: BEGIN, read, insert, COMMIT', 4, libsqlTransaction), [
+    '/db/request?transaction',
+    `[["${readSql}", @], ["${insertSql}", @]]`,
+  ]),
 ];
 
 /** Half of these texts differ in their values, and half in an identifier too. */

@@ -9,6 +9,7 @@ import { rows, type Workload, warmUpWorkload } from './workloads.ts';
 export interface Measurement {
   /** Successful requests per second. */
   readonly rate: number;
+  readonly requests: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
   /** Microseconds of CPU time per request, over all processes of all nodes. */
@@ -55,7 +56,7 @@ export const runWrk = (
   }
   const cpu = (cpuMicrosecondsOf(pids) - cpuBefore) / requests;
   const switches = switchesSince() / requests;
-  return { rate: (requests - failed) / seconds, p50Ms, p99Ms, cpu, switches };
+  return { rate: (requests - failed) / seconds, requests, p50Ms, p99Ms, cpu, switches };
 };
 
 /** V8 has optimized the request path after about this many requests. */
@@ -64,15 +65,25 @@ const warmUpSeconds = 2;
 /** On a slow machine, the first login and the start of a reader outlast a run. */
 const coldRunsMax = 5;
 
-/** Sends reads and writes to the leader and to a follower until their rates have settled. */
-export const warmUp = (cluster: BenchCluster): void => {
-  for (const throughFollower of [false, true]) {
-    for (let sent = 0, run = 1; sent < warmUpRequests; run++) {
-      const { rate } = runWrk(cluster, { ...warmUpWorkload, throughFollower }, warmUpSeconds);
-      assert.ok(rate > 0 || run <= coldRunsMax, 'no request of the warm-up succeeded');
-      sent += rate * warmUpSeconds;
-    }
+/** Sends at least `requests` of a workload, and returns their number. */
+export const sendAtLeast = (
+  cluster: BenchCluster,
+  workload: Workload,
+  requests: number,
+): number => {
+  let sent = 0;
+  for (let run = 1; sent < requests; run++) {
+    sent += runWrk(cluster, workload, warmUpSeconds).requests;
+    assert.ok(sent > 0 || run <= coldRunsMax, `no request of ${workload.name} succeeded`);
   }
+  return sent;
+};
+
+/** Sends reads and writes until their rates have settled, to a follower too if that is used. */
+export const warmUp = (cluster: BenchCluster, workloads?: readonly Workload[]): void => {
+  sendAtLeast(cluster, warmUpWorkload, warmUpRequests);
+  if (workloads?.some(({ throughFollower }) => throughFollower) !== false)
+    sendAtLeast(cluster, { ...warmUpWorkload, throughFollower: true }, warmUpRequests);
 };
 
 /** Warms up each subject, measures them in turn three times, and returns each one's median run. */

@@ -243,12 +243,13 @@ export class Cluster {
     settings: string,
     options: readonly string[] = [],
     count = 3,
+    program = stockadeProgram,
   ): Promise<Cluster> {
     const directory = newDirectory();
     const portBase = await prepare(directory, count);
     for (const name of ['n1', 'n2', 'n3'].slice(0, count))
       appendFileSync(join(directory, name, 'node.yaml'), settings);
-    return Cluster.resume(directory, portBase, count, options);
+    return Cluster.resume(directory, portBase, count, options, program);
   }
 
   /** Three nodes with a stable leader; see `steadyElectionMs`. */

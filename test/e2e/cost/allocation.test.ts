@@ -1,0 +1,117 @@
+// Guards the cost of a request. No single step shows in a noisy benchmark, but each shows in the
+// bytes that it allocates. `npm run bench -- allocation` names the functions.
+import assert from 'node:assert/strict';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import {
+  Cluster,
+  eventually,
+  removeDirectory,
+  steadyElectionMs,
+} from '#test/e2e/support/cluster.ts';
+import { copyWithProbe, type Report, takeReports } from '../../../tools/bench/probe.ts';
+import { guardedWorkloads, tablesOf, type Workload } from '../../../tools/bench/workloads.ts';
+import { currentPrograms } from '../../../tools/bundle.mjs';
+
+/** KB for one request, by process. The two followers count together. */
+type Row = Record<string, number>;
+
+const tablePath = join(import.meta.dirname, 'allocation.json');
+const table: Record<string, Row> = JSON.parse(readFileSync(tablePath, 'utf8'));
+const isUpdate = process.env['STOCKADE_UPDATE'] === '1';
+
+const rounds = 3;
+/** Reads are quick, and a short round would depend on which periodic tasks fall into it. */
+const requestsIn = ({ name }: Workload): number => (name.endsWith('read by key') ? 150 : 30);
+const warmUpRequests = 30;
+const rows = 1000;
+/** Long enough for every frequent timer to run. */
+const idleMs = 2000;
+
+const allowedKb = (kb: number): number => kb + Math.max(2, kb / 10);
+
+let build: string;
+let cluster: Cluster;
+/** What each process allocates in a millisecond without requests, by its id. */
+let idleRates: ReadonlyMap<number, number>;
+
+const reportsByNode = (): Promise<(readonly Report[])[]> =>
+  Promise.all(cluster.file.nodes.map(takeReports));
+
+/** Returns whether all succeeded. */
+const send = async (workload: Workload, leader: number, count: number): Promise<boolean> => {
+  const [[path, body] = ['', '']] = workload.requests;
+  const at = workload.throughFollower ? (leader + 1) % 3 : leader;
+  for (let sent = 0; sent < count; sent++) {
+    const options = { body: body.replaceAll('@', String(rows - sent)) };
+    const { status, text } = await cluster.request(at, path, options);
+    if (status >= 503) return false;
+    assert.ok(status === 200 && !text.includes('"error"'), text);
+  }
+  return true;
+};
+
+/** Undefined if an election has disturbed the round. */
+const measureRound = async (workload: Workload): Promise<Row | undefined> => {
+  const leadership = await cluster.waitForLeader();
+  await reportsByNode();
+  const hasSucceeded = await send(workload, leadership.at, requestsIn(workload));
+  const nodes = await reportsByNode();
+  if (!hasSucceeded || (await cluster.leadership())?.term !== leadership.term) return undefined;
+  const row: Row = {};
+  for (const [at, reports] of nodes.entries()) {
+    for (const { role, pid, bytes, elapsedMs } of reports) {
+      const name = at === leadership.at ? role : `${role} of followers`;
+      const ownBytes = bytes - elapsedMs * (idleRates.get(pid) ?? 0);
+      row[name] = (row[name] ?? 0) + ownBytes / 1024 / requestsIn(workload);
+    }
+  }
+  return row;
+};
+
+before(async () => {
+  const programs = process.env['STOCKADE_TEST_PROGRAMS'] ?? (await currentPrograms());
+  build = mkdtempSync(join(import.meta.dirname, '../../../build/probed-'));
+  const program = copyWithProbe(programs, build, { isRepeatable: true });
+  const settings = `raft:\n  electionMs: ${steadyElectionMs}\n  heartbeatMs: 400\n`;
+  cluster = await Cluster.startWith(settings, [], 3, program);
+  await cluster.execute(0, tablesOf(rows));
+  for (const workload of guardedWorkloads) {
+    await eventually('the nodes are warm', async () =>
+      send(workload, (await cluster.waitForLeader()).at, warmUpRequests),
+    );
+  }
+  await reportsByNode();
+  await delay(idleMs);
+  const reports = (await reportsByNode()).flat();
+  idleRates = new Map(reports.map(({ pid, bytes, elapsedMs }) => [pid, bytes / elapsedMs]));
+});
+
+after(async () => {
+  await cluster.remove();
+  removeDirectory(build);
+  if (isUpdate) writeFileSync(tablePath, `${JSON.stringify(table, undefined, 2)}\n`);
+});
+
+for (const workload of guardedWorkloads) {
+  test(`${workload.name}: each process allocates what the table says`, async (t) => {
+    const lowest: Row = {};
+    for (let round = 0; round < rounds; round++) {
+      const row = await eventually('a round has one leader', () => measureRound(workload));
+      for (const [name, kb] of Object.entries(row))
+        lowest[name] = Math.min(lowest[name] ?? Infinity, Math.max(0, Math.round(10 * kb) / 10));
+    }
+    t.diagnostic(JSON.stringify(lowest));
+    const measured = Object.entries(lowest).sort();
+    if (isUpdate) table[workload.name] = Object.fromEntries(measured.filter(([, kb]) => kb >= 1));
+    const faults = measured.flatMap(([name, kb]) => {
+      const recorded = table[workload.name]?.[name] ?? 0;
+      if (kb > allowedKb(recorded)) return `${name}: ${kb} KB, but the table allows ${recorded}`;
+      const isFarTooHigh = recorded > 1.25 * allowedKb(kb);
+      return isFarTooHigh ? `${name}: only ${kb} KB of ${recorded}; record the gain` : [];
+    });
+    assert.deepEqual(faults, []);
+  });
+}

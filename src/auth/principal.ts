@@ -55,6 +55,7 @@ export class Principal {
   readonly limits: UserLimits;
   readonly #allowFrom: readonly AddressRange[] | undefined;
   #rights: string | undefined;
+  #key: string | undefined;
 
   constructor(name: string, rules: PrincipalRules) {
     this.name = name;
@@ -71,6 +72,12 @@ export class Principal {
       this.tables?.canonicalForm,
     ]);
     return this.#rights;
+  }
+
+  /** Equal for the same user with the same rights. */
+  get key(): string {
+    this.#key ??= this.rights + this.name;
+    return this.#key;
   }
 
   /** Whether this user may connect from a socket's remote address. */

@@ -3,6 +3,7 @@
 import fastify, { type FastifyInstance, type FastifyRequest, type RouteOptions } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
+import { andThen, callBack } from '#io/awaitable.ts';
 import { registerWebSockets } from './connections/bounded-socket.ts';
 import { RequestQueue } from './connections/request-queue.ts';
 import { hranaRoutes } from './hrana/routes.ts';
@@ -14,12 +15,7 @@ import { createState, type Services } from './plugins/context.ts';
 import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
 import { registerSchemas } from './plugins/schemas.ts';
-import {
-  checkCrossSite,
-  checkTarget,
-  type KnownHosts,
-  registerSecurityHeaders,
-} from './plugins/security.ts';
+import { checkCrossSite, checkTarget, type KnownHosts } from './plugins/security.ts';
 import { aboutRoutes } from './routes/about.ts';
 import { backupRoutes } from './routes/backup.ts';
 import { changesRoutes } from './routes/changes.ts';
@@ -46,7 +42,6 @@ export const startApp = async (services: Services, options: AppOptions): Promise
   const app = createFastify(services, options.requestIdPrefix);
   await registerWebSockets(app, services.bodies.bytesMax, hranaSubprotocols);
   app.decorate('services', services);
-  await registerSecurityHeaders(app);
   registerChecks(app, options);
   registerBodyParser(app);
   registerSchemas(app);
@@ -61,17 +56,23 @@ export const startApp = async (services: Services, options: AppOptions): Promise
 const registerChecks = (app: FastifyInstance, options: AppOptions): void => {
   const authenticator = new Authenticator(options);
   app.decorateRequest('state');
-  app.decorate('authenticateSocket', (request: FastifyRequest, token: string | undefined) =>
+  app.decorate('authenticateSocket', async (request: FastifyRequest, token: string | undefined) =>
     authenticator.check(request, token === undefined ? undefined : `Bearer ${token}`),
   );
-  app.addHook('onRequest', async (request, reply) => {
-    request.state = createState(request);
-    if (checkTarget(reply, options.hosts) === 'preflight') return reply.code(204).send();
+  const checkRequest = (request: FastifyRequest) =>
     // A browser adds its cached password to the handshake of any page's WebSocket.
-    if (!request.ws) await authenticator.check(request, request.headers.authorization);
-    checkCrossSite(request);
-    if (app.services.awaitsCluster) restrictToMonitoring(request);
-    return dropInvalidContentType(request);
+    andThen(
+      request.ws ? undefined : authenticator.check(request, request.headers.authorization),
+      () => {
+        checkCrossSite(request);
+        if (app.services.awaitsCluster) restrictToMonitoring(request);
+        dropInvalidContentType(request);
+      },
+    );
+  app.addHook('onRequest', (request, reply, done) => {
+    request.state = createState(request);
+    if (checkTarget(reply, options.hosts) === 'preflight') reply.code(204).send();
+    else callBack(() => checkRequest(request), done);
   });
   // The body, or the audit log, may have taken long.
   app.addHook('preHandler', (request, _reply, done) => {

@@ -247,7 +247,6 @@ export type BackendReadMore = Pick<BackendRead, 'user' | 'requestId' | 'deadline
 
 /** A chunk of the elements of `results`, as JSON without the brackets. */
 export interface BackendRows extends SeenSchema {
-  readonly kind: 'rows';
   readonly json: Buffer;
   /** There is another chunk. This one then ends after a row. */
   readonly hasMore: boolean;

@@ -56,7 +56,38 @@ export function* statementsFromJson(
   fittingValues = Infinity,
 ): Sliced<Statements | BodyFault> {
   try {
-    return yield* parseStatements(body, bytesMax, fittingValues);
+    const source = body.toString('utf8');
+    // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
+    if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);
+    const state: ParseState = { numbers: [], keys: 0 };
+    let scannedKeys = 0;
+    const parsed = yield* parseJsonSliced(source, {
+      parsePiece: (piece) => JSON.parse(withPlaceholders(piece, state.numbers).text),
+      onKey: () => {
+        scannedKeys += 1;
+      },
+    });
+    if (!Array.isArray(parsed)) return fail('invalid request');
+    if (parsed.length === 0) fail(noStatements);
+    checkCount(parsed.length, bytesMax);
+    const table = new TextTable();
+    const statements: Statement[] = [];
+    const pace = new Pace();
+    const valuesMax = Math.floor(Math.max(bytesMax, bodyBytesMax) / valueBytesMin);
+    let values = 0;
+    for (const element of parsed) {
+      const keysBefore = state.keys;
+      const statement = parseStatement(element, table, state);
+      if (statement !== undefined) statements.push(statement);
+      values += statement?.positional.length ?? 0;
+      if (values > valuesMax) fail(`more than ${valuesMax} parameters in all; split the request`);
+      if (values > fittingValues)
+        fail(`more than ${fittingValues} parameters; split the request, or raise node.memoryBytes`);
+      if (pace.isDue(itemsOf(element) + state.keys - keysBefore)) yield;
+    }
+    if (state.keys > 0 && state.keys !== (scannedKeys || countKeys(source)))
+      refuseRepeatedKeys(source);
+    return { texts: table.texts, statements };
   } catch (error) {
     if (error instanceof SyntaxError) return { fault: 'invalid JSON body' };
     if (error instanceof ParseError || error instanceof JsonLimitError)
@@ -90,46 +121,6 @@ const checkCount = (count: number, bytesMax: number): void => {
     fail(`more than ${countMax} statements; split the request, or raise http.limits.bodyBytes`);
 };
 
-function* parseStatements(
-  body: Buffer,
-  bytesMax: number,
-  fittingValues: number,
-): Sliced<Statements> {
-  const source = body.toString('utf8');
-  // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
-  if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);
-  const numbers: string[] = [];
-  let scannedKeys = 0;
-  const parsed = yield* parseJsonSliced(source, {
-    parsePiece: (piece) => JSON.parse(withPlaceholders(piece, numbers).text),
-    onKey: () => {
-      scannedKeys += 1;
-    },
-  });
-  if (!Array.isArray(parsed)) return fail('invalid request');
-  if (parsed.length === 0) fail(noStatements);
-  checkCount(parsed.length, bytesMax);
-  const table = new TextTable();
-  const state = { numbers, keys: 0 };
-  const statements: Statement[] = [];
-  const pace = new Pace();
-  const valuesMax = Math.floor(Math.max(bytesMax, bodyBytesMax) / valueBytesMin);
-  let values = 0;
-  for (const element of parsed) {
-    const keysBefore = state.keys;
-    const statement = parseStatement(element, table, state);
-    if (statement !== undefined) statements.push(statement);
-    values += statement?.positional.length ?? 0;
-    if (values > valuesMax) fail(`more than ${valuesMax} parameters in all; split the request`);
-    if (values > fittingValues)
-      fail(`more than ${fittingValues} parameters; split the request, or raise node.memoryBytes`);
-    if (pace.isDue(itemsOf(element) + state.keys - keysBefore)) yield;
-  }
-  if (state.keys > 0 && state.keys !== (scannedKeys || countKeys(source)))
-    refuseRepeatedKeys(source);
-  return { texts: table.texts, statements };
-}
-
 const itemsOf = (element: unknown): number =>
   Array.isArray(element) ? element.length + itemsOf(element[0]) : itemsOfText(String(element));
 
@@ -145,7 +136,7 @@ const invalidNumber = (source: string): string => `invalid number ${source.slice
 
 interface ParseState {
   /** The original text of each number that was replaced by a placeholder. */
-  readonly numbers: readonly string[];
+  readonly numbers: string[];
   /** The number of object keys seen so far. */
   keys: number;
 }

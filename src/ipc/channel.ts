@@ -152,11 +152,12 @@ export class Channel {
 
   /** Lets the other end call the methods of a plain object, in addition to those served so far. */
   serve<Service extends object>(service: Service, options: ServeOptions<Service> = {}): void {
-    const { schedule = ({ run }) => run(), errorOf = this.#requireCodedError } = options;
+    const { schedule, errorOf = this.#requireCodedError } = options;
     for (const [method, handler] of Object.entries(service)) {
       this.#handlers.set(method, ({ id, request }) => {
-        const run = (): void => this.#run(id, () => handler(request), errorOf);
-        schedule({ method, request, run } as IncomingCall<Service>);
+        const run = (): void => this.#run(id, handler, request, errorOf);
+        if (schedule === undefined) run();
+        else schedule({ method, request, run } as IncomingCall<Service>);
       });
     }
   }
@@ -264,7 +265,8 @@ export class Channel {
 
   #run(
     id: number | undefined,
-    handle: () => unknown,
+    handler: (request: unknown) => unknown,
+    request: unknown,
     errorOf: (error: unknown) => CodedError,
   ): void {
     const succeed = (result: unknown): void => {
@@ -272,7 +274,7 @@ export class Channel {
     };
     const fail = (error: unknown): void => this.#sendError(id, errorOf(error));
     try {
-      const result = handle();
+      const result = handler(request);
       // Do not await a plain result: the process may block in SQLite before the next microtask.
       if (result instanceof Promise) result.then(succeed, fail);
       else succeed(result);

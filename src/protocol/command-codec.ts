@@ -14,6 +14,7 @@ import {
   encodeProto,
   encodeProtoSliced,
   formatVersion,
+  type Mutable,
   malformedMessage,
   splitField,
 } from './protobuf.ts';
@@ -82,8 +83,8 @@ export const decodeCommand = (input: Uint8Array): Command => {
   const message = decodeProto(CommandSchema, input, limits);
   checkFormat('command', message.format);
   const { idempotency, interactive, foreignKeys } = message;
-  const { texts, statements } = atOnce(statementTableFrom(message.statements));
-  return {
+  const { texts, statements } = statementTableFrom(message.statements);
+  const command: Mutable<Command> = {
     texts,
     statements,
     transaction: message.transaction,
@@ -91,10 +92,11 @@ export const decodeCommand = (input: Uint8Array): Command => {
     changesSchema: message.changesSchema,
     user: message.user,
     requestId: message.requestId,
-    ...(idempotency && { idempotency: checkedIdempotency(idempotency) }),
-    ...(interactive && { interactive: interactiveFrom(interactive) }),
-    ...(foreignKeys !== undefined && { foreignKeys }),
   };
+  if (idempotency) command.idempotency = checkedIdempotency(idempotency);
+  if (interactive) command.interactive = interactiveFrom(interactive);
+  if (foreignKeys !== undefined) command.foreignKeys = foreignKeys;
+  return command;
 };
 
 const checkedIdempotency = ({ key, digest, render }: Idempotency): Idempotency => {

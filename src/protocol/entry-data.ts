@@ -6,6 +6,7 @@ import type { Command, Idempotency } from './command.ts';
 import { decodeLoadStep, isLoadStep } from './load-step.ts';
 import { decodeMaintenance, isMaintenance } from './maintenance-codec.ts';
 import type { Execution, Proposal } from './proposal.ts';
+import type { Mutable } from './protobuf.ts';
 
 /** The largest command, leaving space for its header and recorded failures. */
 export const entryBytesMax = payloadBytesMax + 256 * 1024;
@@ -44,9 +45,10 @@ export const proposalOf = (
   digestsRows: boolean,
   execution?: Execution,
 ): Proposal => {
-  const proposal = { timeMs, clusterTimeMs, seed, engine, command };
-  const executed = execution === undefined ? proposal : { ...proposal, execution };
-  return digestsRows && isSql(command) ? { ...executed, digestsRows } : executed;
+  const proposal: Mutable<Proposal> = { timeMs, clusterTimeMs, seed, engine, command };
+  if (execution !== undefined) proposal.execution = execution;
+  if (digestsRows && isSql(command)) proposal.digestsRows = digestsRows;
+  return proposal;
 };
 
 /** The start of an interactive transaction. */

@@ -28,7 +28,7 @@ import {
   isLong,
   statementLimits,
   statementsMessage,
-  statementTableFrom,
+  statementTableSliced,
 } from './statement-codec.ts';
 
 /** Consistency of a read; `auto` is resolved before anything is forwarded. */
@@ -69,8 +69,8 @@ export const newHeldId = ({ node, apiServer }: Holder, random: Pick<Random, 'byt
 
 /** Where requests with this ID must go. Undefined unless it is from {@link newHeldId}. */
 export const holderOf = (id: string): Holder | undefined => {
-  const [, node, apiServer] = heldIdPattern.exec(id) ?? [];
-  return node === undefined ? undefined : { node, apiServer: Number(apiServer) };
+  const match = heldIdPattern.exec(id);
+  return match === null ? undefined : { node: match[1] ?? '', apiServer: Number(match[2]) };
 };
 
 /** Whether a request can never reach the writer. */
@@ -195,7 +195,7 @@ export function* decodeForwardRequest(input: Uint8Array): Sliced<ForwardRequest>
   const level = levels[fields.level - 1];
   if (kind === undefined) throw malformedMessage(`a forwarded request of kind ${fields.kind}`);
   if (level === undefined) throw malformedMessage(`a forwarded request of level ${fields.level}`);
-  const request = { ...fields, ...(yield* statementTableFrom(fields.statements)), kind, level };
+  const request = { ...fields, ...(yield* statementTableSliced(fields.statements)), kind, level };
   checkRequest(request);
   return request;
 }

@@ -7,6 +7,7 @@ import {
   decodeProto,
   encodeProto,
   formatVersion,
+  type Mutable,
   malformedMessage,
 } from './protobuf.ts';
 
@@ -74,7 +75,7 @@ export const encodeProposal = (proposal: Proposal): Buffer => {
   const { seed, timeMs } = proposal;
   invariant(seed.length === seedBytes, 'a seed has 16 bytes');
   invariant(Number.isSafeInteger(timeMs) && timeMs >= 0, 'a time is a whole number from 0');
-  return encodeProto(ProposalSchema, { ...proposal, format: formatVersion });
+  return encodeProto(ProposalSchema, { format: formatVersion, ...proposal });
 };
 
 /**
@@ -86,22 +87,16 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
     decodeProto(ProposalSchema, input, limits);
   checkFormat('proposal', format);
   if (seed.length !== seedBytes) throw malformedMessage(`a seed of ${seed.length} bytes`);
-  return {
-    timeMs,
-    clusterTimeMs,
-    seed,
-    command,
-    ...(engine !== undefined && { engine }),
-    ...(digestsRows === true && { digestsRows }),
-    ...(execution && { execution: executionFrom(execution) }),
-  };
+  const proposal: Mutable<Proposal> = { timeMs, clusterTimeMs, seed, command };
+  if (engine !== undefined) proposal.engine = engine;
+  if (digestsRows === true) proposal.digestsRows = digestsRows;
+  if (execution) proposal.execution = executionFrom(execution);
+  return proposal;
 };
 
-const executionFrom = (message: ExecutionMessage): Execution => ({
-  digest: message.digest,
-  cpuMs: message.cpuMs,
-  foreignKeys: message.foreignKeys,
-  failures: message.failures,
-  stored: message.stored ? { results: undefined, ...message.stored } : undefined,
-  ...(message.rowsDigest !== undefined && { rowsDigest: message.rowsDigest }),
-});
+const executionFrom = (message: ExecutionMessage): Execution => {
+  const { digest, cpuMs, foreignKeys, failures, rowsDigest } = message;
+  const stored = message.stored ? { results: undefined, ...message.stored } : undefined;
+  const execution = { digest, cpuMs, foreignKeys, failures, stored };
+  return rowsDigest === undefined ? execution : { ...execution, rowsDigest };
+};

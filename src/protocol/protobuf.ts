@@ -20,6 +20,9 @@ export type Fields<Message> = Message extends readonly (infer Item)[]
     ? Message
     : { readonly [Name in keyof Message]?: Fields<Message[Name]> | undefined };
 
+/** For adding optional fields to a new object. Spreading them in is several times slower. */
+export type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
+
 /** A shared default, because even an empty Buffer is expensive to create. */
 export const noBytes: Buffer = Buffer.alloc(0);
 
@@ -31,6 +34,7 @@ export type ListLimits = Readonly<Record<string, number>>;
 
 /** For a repeated field without a limit of its own. */
 const listLengthMax = 512;
+const noLimits: ListLimits = {};
 
 /** The same memory as a Buffer. */
 export const bufferOf = (bytes: Uint8Array): Buffer =>
@@ -55,13 +59,15 @@ export const encodeProto = <Message>(
 export const decodeProto = <Message>(
   schema: Schema<Message>,
   input: Uint8Array,
-  limits: ListLimits = {},
+  limits: ListLimits = noLimits,
 ): Message => {
   const { type, rules } = codecOf(schema);
   const bytes = bufferOf(input);
   try {
-    checkFields(rules, new protobuf.BufferReader(bytes), bytes.length, limits);
-    return type.toObject(type.decode(bytes), withNumbers) as Message;
+    const reader = new ExactReader(bytes);
+    checkFields(rules, reader, bytes.length, limits);
+    reader.pos = 0;
+    return type.toObject(type.decode(reader), withNumbers) as Message;
   } catch (error) {
     throw error instanceof CodedError ? error : malformedMessage(`an invalid ${type.name}`);
   }
@@ -196,17 +202,32 @@ function* piecesOf(rules: MessageRules, bytes: Buffer): Generator<Buffer> {
 }
 
 const withNumbers = { defaults: true, longs: Number };
-const withBigInts = { defaults: true, longs: BigInt };
 
-// The parameters of statements are the only integers that need all 64 bits.
+// Statements have only lists, which need neither defaults nor a copy.
 protobuf.wrappers['.stockade.v1.Statements'] = {
   fromObject(object) {
     return this.fromObject(object);
   },
-  toObject(message) {
-    return this.toObject(message, withBigInts);
-  },
+  toObject: (message) => message,
 };
+
+class ExactReader extends protobuf.BufferReader {
+  /** The parameters of statements are the only integers that need all 64 bits. */
+  override sint64() {
+    const { low, high } = super.sint64();
+    const value = high === low >> 31 ? BigInt(low) : (BigInt(high) << 32n) | BigInt(low >>> 0);
+    return value as unknown as protobuf.Long;
+  }
+
+  /** Node.js is faster, but replaces invalid UTF-8. */
+  override stringVerify() {
+    const start = this.pos;
+    const text = this.string();
+    if (!text.includes('\ufffd')) return text;
+    this.pos = start;
+    return super.stringVerify();
+  }
+}
 
 /** The library's own writer truncates numbers, and writes lone surrogates that it cannot read. */
 class StrictWriter extends protobuf.BufferWriter {
@@ -254,6 +275,8 @@ interface MessageRules {
   readonly name: string;
   /** By field number. */
   readonly fields: readonly (FieldRule | undefined)[];
+  /** Of the message that is being checked, by `counter`. No message contains its own type. */
+  readonly counts: number[];
 }
 
 const codecs = new Map<Schema<unknown>, { readonly type: Type; readonly rules: MessageRules }>();
@@ -276,7 +299,7 @@ const bitsOf: Readonly<Record<string, number>> = { bool: 1, uint64: 53, sint64: 
 const rulesOf = ({ name, fieldsArray }: Type): MessageRules => {
   const fields: FieldRule[] = [];
   for (const field of fieldsArray) fields[field.id] = ruleOf(field);
-  return { name, fields };
+  return { name, fields, counts: Array.from(fields, () => 0) };
 };
 
 const ruleOf = ({ id, name, type, resolvedType, repeated, partOf }: Field): FieldRule => {
@@ -303,7 +326,7 @@ const checkFields = (
   end: number,
   limits: ListLimits,
 ): void => {
-  const counts: number[] = [];
+  const counts = rules.counts.fill(0);
   while (reader.pos < end) {
     const tag = reader.tag();
     const wireType = tag & 7;

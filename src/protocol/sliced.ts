@@ -35,13 +35,13 @@ export class Pace {
 export function* mapSliced<Element, Result>(
   elements: readonly Element[],
   convert: (element: Element, at: number) => Result,
-  itemsOf?: (element: Element) => number,
+  itemsOf?: (element: Element, at: number) => number,
 ): Sliced<Result[]> {
   const pace = new Pace();
   const results: Result[] = [];
   for (const element of elements) {
     results.push(convert(element, results.length));
-    if (pace.isDue(itemsOf?.(element))) yield;
+    if (pace.isDue(itemsOf?.(element, results.length - 1))) yield;
   }
   return results;
 }

@@ -6,7 +6,7 @@ import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.
 import type { Statement, Value } from './command.ts';
 import { Statements_Kind as Kind, type Naming, type Statements } from './generated/command_pb.js';
 import { type ListLimits, malformedMessage, tooMany } from './protobuf.ts';
-import { itemsPerSlice, Pace, type Sliced } from './sliced.ts';
+import { itemsPerSlice, mapSliced, Pace, type Sliced } from './sliced.ts';
 
 /** A request's SQL texts and the statements that refer to them by index. */
 export interface StatementTable {
@@ -129,24 +129,24 @@ export function* statementsMessage({ texts, statements }: StatementTable): Slice
   checkCounts(statements.length, texts);
   const message = emptyMessage(texts.map(wellFormed));
   const pace = new Pace();
-  for (const [at, statement] of statements.entries()) {
+  for (const statement of statements) {
     checkStatement(statement, texts.length);
-    storeStatement(message, statement, at);
+    storeStatement(message, statement);
     if (pace.isDue(1 + statement.positional.length + statement.named.length)) yield;
   }
   if (message.kinds.length > valuesMax) throw tooMany('parameters', valuesMax);
   return message;
 }
 
-const storeStatement = (message: Statements, statement: Statement, at: number): void => {
-  const { text, positional, named, places = [] } = statement;
-  message.textIndexes.push(text);
+const storeStatement = (message: Statements, statement: Statement): void => {
+  const { text, positional, named } = statement;
+  const at = message.textIndexes.push(text) - 1;
   message.parameterCounts.push(positional.length + named.length);
   for (const value of positional) message.kinds.push(storeValue(message, value));
-  for (const [, value] of named) message.kinds.push(storeValue(message, value));
   if (named.length === 0) return;
+  for (const [, value] of named) message.kinds.push(storeValue(message, value));
   const names = named.map(([name]) => wellFormed(name));
-  message.namings.push({ statement: at, names, places: [...places] });
+  message.namings.push({ statement: at, names, places: [...(statement.places ?? [])] });
 };
 
 /** Whether a message takes long enough to be encoded in slices. */
@@ -158,39 +158,66 @@ const required = <T>(value: T | undefined): T => {
   return value;
 };
 
-/** Returns a function that takes the next parameter from a message. */
-const valueSource = ({ integers, reals, strings, blobs }: Statements) => {
-  const taken = { integers: 0, reals: 0, strings: 0, blobs: 0 };
-  return (kind: number): Value => {
+/** Takes the statements out of a message, in order. */
+class StatementSource {
+  readonly #message: Statements;
+  readonly #namings: ReadonlyMap<number, Naming> | undefined;
+  // How many items of each list were taken.
+  #kinds = 0;
+  #integers = 0;
+  #reals = 0;
+  #strings = 0;
+  #blobs = 0;
+
+  constructor(message: Statements) {
+    const { texts, textIndexes, parameterCounts, kinds, namings } = message;
+    checkCounts(textIndexes.length, texts);
+    const count = textIndexes.reduce((sum, _text, at) => sum + required(parameterCounts[at]), 0);
+    if (count !== kinds.length)
+      throw malformedMessage(`${kinds.length} values for ${count} parameters`);
+    this.#message = message;
+    if (namings.length > 0) this.#namings = new Map(namings.map((one) => [one.statement, one]));
+  }
+
+  take(text: number, at: number): Statement {
+    const { texts, parameterCounts, kinds } = this.#message;
+    const start = this.#kinds;
+    this.#kinds += parameterCounts[at] ?? 0;
+    const values = kinds.slice(start, this.#kinds).map(this.#takeValue, this);
+    const statement = statementOf(text, values, this.#namings?.get(at));
+    checkStatement(statement, texts.length);
+    return statement;
+  }
+
+  #takeValue(kind: number): Value {
+    const { integers, reals, strings, blobs } = this.#message;
     if (kind === Kind.NULL) return null;
     if (kind === Kind.FALSE || kind === Kind.TRUE) return kind === Kind.TRUE;
-    if (kind === Kind.INTEGER) return required(integers[taken.integers++]);
-    if (kind === Kind.REAL) return required(reals[taken.reals++]);
-    if (kind === Kind.STRING) return required(strings[taken.strings++]);
-    return required(kind === Kind.BLOB ? blobs[taken.blobs++] : undefined);
-  };
-};
+    if (kind === Kind.INTEGER) return required(integers[this.#integers++]);
+    if (kind === Kind.REAL) return required(reals[this.#reals++]);
+    if (kind === Kind.STRING) return required(strings[this.#strings++]);
+    return required(kind === Kind.BLOB ? blobs[this.#blobs++] : undefined);
+  }
+}
 
 /** Reverses {@link statementsMessage}. @throws CodedError `bad_request` */
-export function* statementTableFrom(message: Statements | null): Sliced<StatementTable> {
+export const statementTableFrom = (message: Statements | null): StatementTable => {
   if (message === null) return { texts: [], statements: [] };
-  const { texts, textIndexes, parameterCounts, kinds } = message;
-  checkCounts(textIndexes.length, texts);
-  const nextValue = valueSource(message);
-  const namings = new Map(message.namings.map((naming) => [naming.statement, naming]));
-  const statements: Statement[] = [];
-  const pace = new Pace();
-  let end = 0;
-  for (const [at, text] of textIndexes.entries()) {
-    const start = end;
-    end += required(parameterCounts[at]);
-    const statement = statementOf(text, kinds.slice(start, end).map(nextValue), namings.get(at));
-    checkStatement(statement, texts.length);
-    statements.push(statement);
-    if (pace.isDue(1 + end - start)) yield;
-  }
-  if (end !== kinds.length) throw malformedMessage(`${kinds.length} values for ${end} parameters`);
-  return { texts, statements };
+  const source = new StatementSource(message);
+  const statements = message.textIndexes.map((text, at) => source.take(text, at));
+  return { texts: message.texts, statements };
+};
+
+/** The same, for an API server. */
+export function* statementTableSliced(message: Statements | null): Sliced<StatementTable> {
+  if (message === null) return statementTableFrom(message);
+  const source = new StatementSource(message);
+  const statements = yield* mapSliced(
+    message.textIndexes,
+    (text, at) => source.take(text, at),
+    (_text, at) => 1 + (message.parameterCounts[at] ?? 0),
+  );
+  return { texts: message.texts, statements };
 }
 
 const statementOf = (text: number, positional: Value[], naming: Naming | undefined): Statement => {

@@ -22,7 +22,6 @@ export const furtherTexts = -1;
 export class CostMeter {
   /** In the order of their first runs. Complete after `pause`. */
   readonly costs: StatementCost[] = [];
-  readonly #byText = new Map<number, StatementCost>();
   readonly #nowMs: () => number;
   #current: StatementCost | undefined;
   #currentMs = 0;
@@ -60,12 +59,11 @@ export class CostMeter {
   }
 
   #costOf(text: number): StatementCost {
-    const known = this.#byText.get(text) ?? this.#byText.get(furtherTexts);
+    const known = this.costs.find((cost) => cost.text === text || cost.text === furtherTexts);
     if (known !== undefined) return known;
     const index = this.costs.length < measuredTextsMax ? text : furtherTexts;
     const cost = { text: index, calls: 0, errors: 0, rows: 0, totalMs: 0, longestMs: 0 };
     this.costs.push(cost);
-    this.#byText.set(index, cost);
     return cost;
   }
 }

@@ -11,12 +11,12 @@ const notCaughtUp = refused(
 );
 
 export class ReadGate {
-  #isOpen = false;
+  isOpen = false;
   /** Exists from when the first read waits until the gate opens. */
   #wait: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
 
   update(isCatchingUp: boolean): void {
-    this.#isOpen = !isCatchingUp;
+    this.isOpen = !isCatchingUp;
     if (isCatchingUp) return;
     this.#wait?.end();
     this.#wait = undefined;
@@ -28,10 +28,10 @@ export class ReadGate {
    * @param mayBeStale the client accepts old data, so it goes ahead if catching up takes too long
    */
   async pass(mayBeStale: boolean): Promise<BackendRefusal | undefined> {
-    if (this.#isOpen) return undefined;
+    if (this.isOpen) return undefined;
     this.#wait ??= startWait();
     await this.#wait.ended;
-    return this.#isOpen || mayBeStale ? undefined : notCaughtUp;
+    return this.isOpen || mayBeStale ? undefined : notCaughtUp;
   }
 }
 

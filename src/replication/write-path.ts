@@ -154,13 +154,13 @@ export class WritePath implements SequencedWriter {
   }
 
   /** Queues a write. Resolves after this node's COMMIT, or with a refusal. */
-  async submit(write: SubmittedWrite): Promise<WriteReply> {
-    const request = this.requestOf(write);
-    const reply = await new Promise<WriteReply>((respond) =>
-      this.sequencer.submit(request, respond),
+  submit(write: SubmittedWrite): Promise<WriteReply> {
+    return new Promise((resolve) =>
+      this.sequencer.submit(this.requestOf(write), (reply) => {
+        if (reply.kind === 'refused' && reply.code === 'storage_failed') this.#probeDatabase();
+        resolve(reply);
+      }),
     );
-    if (reply.kind === 'refused' && reply.code === 'storage_failed') this.#probeDatabase();
-    return reply;
   }
 
   /** Resolves the time limit of a write. */

@@ -206,7 +206,7 @@ export class LocalBackend implements Backend {
     if (rows === undefined) return snapshotEnded;
     if (rows.snapshot !== undefined) this.#snapshots.add(rows.snapshot);
     const schemaIndex = this.mapReadSchemaIndex?.(rows.schemaIndex) ?? rows.schemaIndex;
-    return { kind: 'rows', ...rows, schemaIndex };
+    return { ...rows, schemaIndex };
   };
 
   readMore: Backend['readMore'] = async ({ snapshot }) => {
@@ -214,7 +214,7 @@ export class LocalBackend implements Backend {
     if (this.refusal !== undefined) return this.#refuse(this.refusal);
     await nextTurn();
     const rows = this.#readers.readMore(snapshot);
-    return rows === undefined ? snapshotEnded : { kind: 'rows', ...rows };
+    return rows ?? snapshotEnded;
   };
 
   closeSnapshot: Backend['closeSnapshot'] = (snapshot) => {

@@ -72,8 +72,13 @@ export const sendAtLeast = (
   requests: number,
 ): number => {
   let sent = 0;
+  let rate = Infinity;
   for (let run = 1; sent < requests; run++) {
-    sent += runWrk(cluster, workload, warmUpSeconds).requests;
+    // The end of a run cancels its reads, which may cost a warm reader.
+    const seconds = Math.max(warmUpSeconds, Math.min(Math.ceil((requests - sent) / rate), 10 * run));
+    const measured = runWrk(cluster, workload, seconds);
+    sent += measured.requests;
+    rate = measured.rate;
     assert.ok(sent > 0 || run <= coldRunsMax, `no request of ${workload.name} succeeded`);
   }
   return sent;

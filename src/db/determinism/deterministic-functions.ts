@@ -109,7 +109,7 @@ class RandomSource {
 
   /** `seed` has 16 bytes. */
   startEntry(seed: Uint8Array): void {
-    this.#input.set(seed.subarray(0, seedBytes));
+    this.#input.set(seed);
     this.startStatement(0);
   }
 

@@ -116,6 +116,10 @@ const cutAfter = (output: ResultText, rows: RowsEncoder): Buffer => {
   return output.cut();
 };
 
+/** As in rqlite, an empty text has no result. */
+const statementsToRun = ({ texts, statements }: ReadRequest): readonly Statement[] =>
+  texts.includes('') ? statements.filter(({ text }) => texts[text] !== '') : statements;
+
 /** A statement error. `running` distinguishes execution errors from preparation errors. */
 type Failure = { readonly message: string; readonly running: boolean };
 
@@ -292,9 +296,10 @@ class SqliteReader implements Reader {
   *#runAll(request: ReadRequest): Generator<Buffer, Buffer | undefined> {
     const { render, rowsMax } = request;
     const output = new ResultText(request.bytesMax);
-    const statements = request.statements.filter(({ text }) => (request.texts[text] ?? '') !== '');
-    for (const [at, statement] of statements.entries()) {
-      if (at > 0) output.addSeparator();
+    const statements = statementsToRun(request);
+    let started = 0;
+    for (const statement of statements) {
+      if (started++ > 0) output.addSeparator();
       const cost = this.#meter.start(statement.text);
       const startedMs = this.#options.clock.monotonicMs();
       const ready = this.#bind(
@@ -323,7 +328,7 @@ class SqliteReader implements Reader {
         }
         const ms = this.#options.clock.monotonicMs() - startedMs;
         if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
-        if (at + 1 < statements.length && isCutDue(output, rows)) yield cutAfter(output, rows);
+        if (started < statements.length && isCutDue(output, rows)) yield cutAfter(output, rows);
         rest = rows.finish(render, ms / 1000);
       } catch (thrown) {
         cost.errors += 1;
@@ -367,11 +372,11 @@ class SqliteReader implements Reader {
   #prepareAll(cached: CachedText, statement: Statement): BoundStatement | Failure | undefined {
     let ready: BoundStatement | undefined;
     let parameterOffset = 0;
-    for (const [at, parsed] of cached.statements.entries()) {
+    for (let at = 0; at < cached.statements.length; at++) {
       const next = this.#prepareStatement(cached, at, statement, parameterOffset);
       if (next !== undefined && 'message' in next) return next;
       ready = next ?? ready;
-      parameterOffset += parsed.parameters.length;
+      parameterOffset += cached.statements[at]?.parameters.length ?? 0;
     }
     return ready;
   }

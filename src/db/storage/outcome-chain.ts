@@ -23,48 +23,51 @@ const digestBytes = 32;
 const headBytes = digestBytes + 8;
 
 // Requesting the digest as a Buffer allocates outside the pool, at three times the cost.
-const sha256 = (bytes: Buffer): Buffer => Buffer.from(hash('sha256', bytes, 'binary'), 'binary');
+const sha256 = (bytes: Uint8Array, length = digestBytes): Buffer =>
+  Buffer.from(hash('sha256', bytes, 'binary').slice(0, length), 'binary');
 
-const viewOf = (bytes: Buffer): DataView =>
-  new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+/** Holds the input of a hash, unless that is longer. */
+const scratch = new DataView(new ArrayBuffer(4096));
 
 /** Collects the records of one entry. */
 export class OutcomeChain {
-  #bytes = Buffer.allocUnsafe(128);
-  // A view writes 64-bit integers several times faster than the buffer's own methods.
-  #view = viewOf(this.#bytes);
+  readonly #records: { code: string; rowsAffected: number; lastInsertId: bigint }[] = [];
   #length = headBytes;
 
   /** A statement's record; `code` is '' for success. */
   record(code: string, rowsAffected: number, lastInsertId: bigint): void {
-    this.#reserve(1 + code.length + 16);
-    this.#view.setUint8(this.#length, code.length);
-    this.#length += 1;
-    if (code !== '') this.#length += this.#bytes.write(code, this.#length, 'latin1');
-    // Rows affected are at most 2^31 - 1: the high half is zero.
-    this.#view.setUint32(this.#length, 0);
-    this.#view.setUint32(this.#length + 4, rowsAffected);
-    this.#view.setBigInt64(this.#length + 8, lastInsertId);
-    this.#length += 16;
+    this.#records.push({ code, rowsAffected, lastInsertId });
+    this.#length += 1 + code.length + 16;
   }
 
   /** An 8-byte digest of this entry's records. The leader stores its own in the entry. */
   digest(): Buffer {
-    return sha256(this.#bytes.subarray(headBytes, this.#length)).subarray(0, 8);
+    return sha256(new Uint8Array(this.#encode().buffer, headBytes, this.#length - headBytes), 8);
   }
 
   /** The chain after this entry, which has `index` and follows the chain `previous`. */
   link(previous: Buffer, index: number): Buffer {
-    this.#bytes.set(previous);
-    this.#view.setBigUint64(digestBytes, BigInt(index));
-    return sha256(this.#bytes.subarray(0, this.#length));
+    const view = this.#encode();
+    const bytes = new Uint8Array(view.buffer, 0, this.#length);
+    bytes.set(previous);
+    view.setBigUint64(digestBytes, BigInt(index));
+    return sha256(bytes);
   }
 
-  #reserve(bytes: number): void {
-    if (this.#length + bytes <= this.#bytes.length) return;
-    const grown = Buffer.allocUnsafe(2 * (this.#length + bytes));
-    this.#bytes.copy(grown, 0, 0, this.#length);
-    this.#bytes = grown;
-    this.#view = viewOf(grown);
+  /** The records, after space for the head. */
+  #encode(): DataView {
+    const length = this.#length;
+    const view = length <= scratch.byteLength ? scratch : new DataView(new ArrayBuffer(length));
+    let offset = headBytes;
+    for (const { code, rowsAffected, lastInsertId } of this.#records) {
+      view.setUint8(offset++, code.length);
+      for (let at = 0; at < code.length; at++) view.setUint8(offset++, code.charCodeAt(at));
+      // Rows affected are at most 2^31 - 1: the high half is zero.
+      view.setUint32(offset, 0);
+      view.setUint32(offset + 4, rowsAffected);
+      view.setBigInt64(offset + 8, lastInsertId);
+      offset += 16;
+    }
+    return view;
   }
 }

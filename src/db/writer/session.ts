@@ -160,7 +160,9 @@ export class Session {
   }
 
   get failures(): readonly RecordedFailure[] {
-    return Array.from(this.#options.failures, ([statement, error]) => ({ ...error, statement }));
+    const { failures } = this.#options;
+    if (failures.size === 0) return [];
+    return Array.from(failures, ([statement, error]) => ({ ...error, statement }));
   }
 
   /** A statement was a read or had RETURNING. */
@@ -208,8 +210,9 @@ export class Session {
     let cost: StatementCost | undefined;
     /** The rest of a text is skipped after a failure, as in sqlite3_exec(). */
     let nextText = 0;
-    for (const [at, single] of statements.entries()) {
-      if (at < nextText) continue;
+    let at = -1;
+    for (const single of statements) {
+      if (++at < nextText) continue;
       const hadLevels = this.#savepoints.hasUserLevels;
       cost = costOf(meter, single, cost);
       const outcome = this.#runStatement(single, render);

@@ -118,9 +118,12 @@ export class DataClient {
     return failureOf(refused('permission_denied', message));
   }
 
-  /** Call it between steps, so that a long request does not stall the others. */
+  /** Check it between steps and call `yieldTurn`, so that a long request does not stall others. */
+  get isTurnOver(): boolean {
+    return performance.now() - this.#turnStartMs >= sliceMs;
+  }
+
   async yieldTurn(): Promise<void> {
-    if (performance.now() - this.#turnStartMs < sliceMs) return;
     await nextSlice(this.#request.state.user);
     this.#turnStartMs = performance.now();
   }

@@ -4,6 +4,7 @@
 // Responses are generated in pieces. Rows are read only as fast as a transport takes them, and a
 // transport that stops early must call the generator's `return`, as `for await` does.
 
+import { responseSliceBytes } from '#http/limits.ts';
 import { unreachable } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
@@ -20,7 +21,7 @@ import {
 } from './messages.ts';
 import { emptyResult, isLast, type Output, renderEntries, renderResult } from './results.ts';
 import { joinStatements, noOperation, parameterNames, type Sql, splitSql } from './sql-text.ts';
-import type { BoundSql, PendingStep, Stream } from './stream.ts';
+import type { BoundSql, PendingStep, Series, Stream } from './stream.ts';
 
 /** What a transport puts around the response to a request. */
 export interface Envelope {
@@ -36,7 +37,7 @@ const pipelineEnvelope: Envelope = { members: '', ok: 'ok', error: 'error' };
 /** An output and the index of its step. Skipped steps have none. */
 type StepOutput = readonly [step: number, output: Output];
 
-type Outputs = AsyncIterable<Output> | Iterable<Output>;
+type Outputs = Series<Output>;
 
 /** How each step of a batch has ended so far. */
 type Outcomes = readonly ('ok' | 'error' | undefined)[];
@@ -77,7 +78,7 @@ export class Interpreter {
   readonly #client: DataClient;
   /** A stored text can be used many times, and is tokenized once. */
   readonly #parsed = new Map<string, readonly Sql[]>();
-  readonly #parameters = new Map<Sql, readonly (string | null)[]>();
+  #parameters: Map<Sql, readonly (string | null)[]> | undefined;
   #statementCount = 0;
   #sqlCharacters = 0;
   /** Set once the request has exceeded a limit on its size. */
@@ -91,36 +92,55 @@ export class Interpreter {
     this.#client = client;
   }
 
-  /** Yields the elements of a pipeline's `results`, as JSON. */
-  async *runPipeline(requests: readonly StreamRequest[]): AsyncGenerator<string> {
+  /** Yields the body of a pipeline's response. `tail` gives the members after `results`. */
+  runPipeline(
+    requests: readonly StreamRequest[],
+    tail: () => Promise<string>,
+  ): AsyncGenerator<string> {
     const lastBeforeClose = lastSqlBeforeClose(requests);
-    for (const [at, request] of requests.entries()) {
-      await this.#client.yieldTurn();
-      if (at > 0) yield ',';
-      const closesNext = at === lastBeforeClose || requests[at + 1]?.type === 'close';
-      yield* this.respond(request, pipelineEnvelope, closesNext);
-    }
+    const closesNext = (at: number) => at === lastBeforeClose || requests[at + 1]?.type === 'close';
+    return this.#respondToAll(requests, pipelineEnvelope, closesNext, '{"results":[', tail);
+  }
+
+  /** Yields one JSON message. */
+  respond(request: StreamRequest, envelope: Envelope, closesNext: boolean): AsyncGenerator<string> {
+    return this.#respondToAll([request], envelope, () => closesNext, '');
   }
 
   /**
-   * Yields one JSON message. Its `type` comes last, so that a request can still fail after some of
-   * its rows were sent.
+   * The `type` of a message comes last, so that a request can still fail after some of its rows
+   * were sent. Short pieces are joined, because each costs several promises on its way out.
    */
-  async *respond(
-    request: StreamRequest,
+  async *#respondToAll(
+    requests: readonly StreamRequest[],
     { members, ok, error }: Envelope,
-    closesNext = false,
+    closesNext: (at: number) => boolean,
+    text: string,
+    tail?: () => Promise<string>,
   ): AsyncGenerator<string> {
-    let hasBegun = false;
-    for await (const part of this.run(request, closesNext)) {
-      if (part instanceof Failure) {
-        yield `${hasBegun ? '},' : `{${members}`}"type":"${error}","error":${JSON.stringify(part)}}`;
-        return;
+    for (const [at, request] of requests.entries()) {
+      if (this.#client.isTurnOver) await this.#client.yieldTurn();
+      text += `${at > 0 ? ',' : ''}{${members}`;
+      let hasBegun = false;
+      let failure: Failure | undefined;
+      for await (const part of this.run(request, closesNext(at))) {
+        if (part instanceof Failure) {
+          failure = part;
+          break;
+        }
+        text += hasBegun ? part : `"response":{"type":"${request.type}"${part}`;
+        hasBegun = true;
+        if (text.length < responseSliceBytes) continue;
+        yield text;
+        text = '';
       }
-      yield hasBegun ? part : `{${members}"response":{"type":"${request.type}"${part}`;
-      hasBegun = true;
+      if (hasBegun) text += '},';
+      text += failure ? `"type":"${error}","error":${JSON.stringify(failure)}}` : `"type":"${ok}"}`;
+      if (text.length < responseSliceBytes) continue;
+      yield text;
+      text = '';
     }
-    yield `},"type":"${ok}"}`;
+    yield tail === undefined ? text : `${text}],${await tail()}}`;
   }
 
   /** Yields the entries of a cursor, as JSON, some at a time. */
@@ -146,15 +166,21 @@ export class Interpreter {
    * Yields the fields of the response that follow `type`, each with a leading comma. A failure
    * comes last, and voids the fields before it.
    */
-  async *run(request: StreamRequest, closesNext = false): AsyncGenerator<Result> {
+  run(request: StreamRequest, closesNext: boolean): Series<Result> {
     const closed = request.type === 'close' ? undefined : this.#stream.closedError;
-    if (closed !== undefined) yield closed;
-    else if (request.type === 'execute') yield* this.#runExecute(request.statement, closesNext);
-    else if (request.type === 'batch') {
-      const steps = await this.#client.inSlices(this.#bindBatch(request.steps, closesNext));
-      if (steps instanceof Failure) yield steps;
-      else yield* batchField(steps.length, this.#runBatch(steps));
-    } else yield await this.#runWithoutRows(request, closesNext);
+    if (closed !== undefined) return [closed];
+    if (request.type === 'execute') return this.#runExecute(request.statement, closesNext);
+    if (request.type === 'batch') return this.#runBatchRequest(request.steps, closesNext);
+    return [this.#runWithoutRows(request, closesNext)];
+  }
+
+  async *#runBatchRequest(
+    batch: readonly BatchStep[],
+    closesNext: boolean,
+  ): AsyncGenerator<Result> {
+    const steps = await this.#client.inSlices(this.#bindBatch(batch, closesNext));
+    if (steps instanceof Failure) yield steps;
+    else yield* batchField(steps.length, this.#runBatch(steps));
   }
 
   async *#runExecute(source: HranaStatement, closesNext: boolean): AsyncGenerator<Result> {
@@ -162,7 +188,8 @@ export class Interpreter {
     if (statement instanceof Failure) return yield statement;
     if (closesNext && disablesForeignKeys(statement.sql)) return yield foreignKeysOffIneffective;
     let hasBegun = false;
-    for await (const output of this.#applyWantRows(this.#stream.execute(statement), [source])) {
+    const outputs = this.#stream.execute(statement);
+    for await (const output of source.wantRows ? outputs : this.#applyWantRows(outputs, [source])) {
       if (output instanceof Failure) {
         if (hasBegun) yield ']}';
         yield output;
@@ -180,7 +207,7 @@ export class Interpreter {
       case 'sequence':
         return (await this.#runSequence(request.sql, closesNext)) ?? '';
       case 'describe': {
-        const sql = await this.#client.inSlices(this.#parseOne(request.sql));
+        const sql = onlyStatementOf(await this.#client.inSlices(this.#parse(request.sql)));
         if (sql instanceof Failure) return sql;
         const parameters = await this.#client.inSlices(this.#parametersOf(sql));
         return resultField(await stream.describe(sql, parameters));
@@ -227,7 +254,7 @@ export class Interpreter {
   async *#runBatch(steps: readonly BoundStep[]): AsyncGenerator<StepOutput> {
     const outcomes: Outcomes[number][] = [];
     for (let step = steps[0]; step !== undefined; step = steps[outcomes.length]) {
-      await this.#client.yieldTurn();
+      if (this.#client.isTurnOver) await this.#client.yieldTurn();
       if (step.condition !== undefined && !this.#evaluate(step.condition, outcomes)) {
         outcomes.push(undefined);
         continue;
@@ -266,7 +293,7 @@ export class Interpreter {
     let at = 0;
     let cols: string | undefined;
     for await (const output of outputs) {
-      if (at > 0) await this.#client.yieldTurn();
+      if (at > 0 && this.#client.isTurnOver) await this.#client.yieldTurn();
       if (output instanceof Failure || statements[at]?.wantRows !== false) yield output;
       else {
         this.#client.release(output.rows.length);
@@ -303,7 +330,7 @@ export class Interpreter {
     const isSelfContained = closesNext && this.#stream.isAutocommit;
     const script = isSelfContained ? withScriptJoined(statements) : undefined;
     for (const sql of script ?? withWritesJoined(statements)) {
-      await this.#client.yieldTurn();
+      if (this.#client.isTurnOver) await this.#client.yieldTurn();
       for await (const output of this.#stream.execute({ sql, args: [] })) {
         if (output instanceof Failure) return output;
         this.#client.release(renderResult(output).length);
@@ -331,20 +358,15 @@ export class Interpreter {
     return this.#tooLarge ?? statements;
   }
 
-  *#parseOne(source: SqlSource): Sliced<Sql | Failure> {
-    const statements = yield* this.#parse(source);
-    if (statements instanceof Failure) return statements;
-    return statements.length > 1 ? manyStatements : (statements[0] ?? noOperation);
-  }
-
   *#parametersOf(sql: Sql): Sliced<readonly (string | null)[]> {
+    this.#parameters ??= new Map();
     const names = this.#parameters.get(sql) ?? (yield* parameterNames(sql));
     this.#parameters.set(sql, names);
     return names;
   }
 
   *#bind({ sql: source, args, namedArgs }: HranaStatement): Sliced<BoundSql | Failure> {
-    const sql = yield* this.#parseOne(source);
+    const sql = onlyStatementOf(yield* this.#parse(source));
     if (sql instanceof Failure) return sql;
     if (namedArgs.length === 0) return { sql, args };
     const byName = new Map(namedArgs);
@@ -389,6 +411,11 @@ const lastSqlBeforeClose = (requests: readonly StreamRequest[]): number => {
   return requests.findLastIndex(
     ({ type }, at) => at < close && (type === 'execute' || type === 'batch' || type === 'sequence'),
   );
+};
+
+const onlyStatementOf = (statements: readonly Sql[] | Failure): Sql | Failure => {
+  if (statements instanceof Failure) return statements;
+  return statements.length > 1 ? manyStatements : (statements[0] ?? noOperation);
 };
 
 const disablesForeignKeys = (sql: Sql | undefined): boolean =>

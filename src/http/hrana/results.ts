@@ -46,7 +46,10 @@ const newline = 0x0a;
  * Takes a chunk apart. It may continue the last result of the one before it. Each output is decoded
  * by itself, because a substring would keep the whole chunk in memory.
  */
-export function* decodeOutputs(json: Buffer): Sliced<readonly Output[]> {
+export function* decodeOutputs(
+  json: Buffer,
+  admit: (output: Output) => Output,
+): Sliced<readonly Output[]> {
   const outputs: Output[] = [];
   const pace = new Pace();
   for (let start = 0; start < json.length; ) {
@@ -54,7 +57,7 @@ export function* decodeOutputs(json: Buffer): Sliced<readonly Output[]> {
     const found = json.indexOf(newline, start);
     const end = found < 0 ? json.length : found;
     const text = json.toString('utf8', start, end);
-    if (text !== '') outputs.push(decodeOutput(text, found >= 0));
+    if (text !== '') outputs.push(admit(decodeOutput(text, found >= 0)));
     start = end + 2;
     if (pace.isDue(itemsOfText(text))) yield;
   }

@@ -11,6 +11,7 @@ import { prepareError } from '#http/plugins/errors.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import { inSlices } from '#http/time-slices.ts';
+import { andThen } from '#io/awaitable.ts';
 import { closedObject, count, nullable } from '#json/shapes.ts';
 import { firstChunkBytes } from '#limits.ts';
 import type { Sliced } from '#protocol/sliced.ts';
@@ -124,16 +125,14 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
       async (_request, reply) => reply.code(200).send(),
     );
 
-    app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, async ({ body }, reply) => {
-      const { baton = null } = body;
-      const requests = await converted(reply, requestsFrom(body.requests));
-      const opening = { baton, mayBeExpired: isFinalRollback(requests) };
-      return serve(reply, opening, async function* (interpreter, stream) {
-        yield '{"results":[';
-        yield* interpreter.runPipeline(requests);
-        yield `],${batonMembers(await stream.suspend())}}`;
-      });
-    });
+    app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, ({ body }, reply) =>
+      andThen(converted(reply, requestsFrom(body.requests)), (requests) => {
+        const opening = { baton: body.baton ?? null, mayBeExpired: isFinalRollback(requests) };
+        return serve(reply, opening, (interpreter, stream) =>
+          interpreter.runPipeline(requests, () => stream.suspend().then(batonMembers)),
+        );
+      }),
+    );
   }
 
   // A route of its own, because an older node would ignore a parameter, and cascade deletes.
@@ -141,12 +140,12 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
     const { baton = null } = body;
     const requests = await converted(reply, requestsFrom(body.requests));
     const opening = { baton, mayBeExpired: false, defaults: 'cluster' } as const;
-    return serve(reply, opening, async function* (interpreter, stream) {
-      yield '{"results":[';
-      yield* interpreter.runPipeline(requests);
-      const status = JSON.stringify(stream.transactionStatus);
-      yield `],"transaction":${status},${batonMembers(await stream.suspend())}}`;
-    });
+    return serve(reply, opening, (interpreter, stream) =>
+      interpreter.runPipeline(requests, async () => {
+        const status = JSON.stringify(stream.transactionStatus);
+        return `"transaction":${status},${batonMembers(await stream.suspend())}`;
+      }),
+    );
   });
 
   app.post('/v3/cursor', { config, schema: cursorSchema }, async ({ body }, reply) => {
@@ -210,7 +209,7 @@ class FailedRequest extends Error {
 }
 
 /** Version 1 has a stream for each request, and reports a failure by its status. */
-const serveAlone = (reply: FastifyReply, request: StreamRequest): Promise<FastifyReply> =>
+const serveAlone = (reply: FastifyReply, request: StreamRequest): Promise<void> =>
   serve(reply, { baton: null, mayBeExpired: false }, async function* (interpreter, stream) {
     let hasBegun = false;
     for await (const part of interpreter.run(request, true)) {
@@ -233,7 +232,7 @@ const serve = async (
   reply: FastifyReply,
   { baton, mayBeExpired, defaults }: Opening,
   run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
-): Promise<FastifyReply> => {
+): Promise<void> => {
   const client = new DataClient(reply.request, reply.request.id, defaults);
   using _charges = { [Symbol.dispose]: () => client.end() };
   let stream =

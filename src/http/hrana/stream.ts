@@ -8,6 +8,7 @@ import { CodedError, type ErrorCode } from '#errors.ts';
 import { isDenial } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { unreachable } from '#invariant.ts';
+import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { Value } from '#protocol/command.ts';
 import { holderOf, newHeldId } from '#protocol/forward.ts';
@@ -31,6 +32,9 @@ export interface BoundSql {
   readonly sql: Sql;
   readonly args: readonly Value[];
 }
+
+/** Values for `for await`. */
+export type Series<Item> = AsyncIterable<Item> | Iterable<Awaitable<Item>>;
 
 /** A statement as it is sent, after `#translate`. */
 interface SentStatement {
@@ -277,14 +281,14 @@ export class Stream {
   }
 
   /** Runs one statement. */
-  async *execute(statement: BoundSql): AsyncGenerator<Output> {
-    const result = await this.#resultUnlessRead(statement);
-    if (result === undefined) yield* this.#read([statement], { hasUserLevel: this.isAutocommit });
-    else yield result;
+  execute(statement: BoundSql): Series<Output> {
+    const result = this.#resultUnlessRead(statement);
+    if (result !== undefined) return [result];
+    return this.#read([statement], { hasUserLevel: this.isAutocommit });
   }
 
   /** Runs a statement, unless that is for a reader to do. */
-  async #resultUnlessRead(statement: BoundSql): Promise<Output | undefined> {
+  #resultUnlessRead(statement: BoundSql): Awaitable<Output> | undefined {
     const { sql } = statement;
     if (sql.kind === 'begin') this.noteAutocommit();
     const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#abortReason);
@@ -442,8 +446,8 @@ export class Stream {
     statements: readonly BoundSql[],
     options: { readonly hasUserLevel: boolean },
   ): AsyncGenerator<Output> {
-    const sent = await this.#client.inSlices(this.#translateAll(statements));
-    let chunk = await this.#chunkOf(this.#send('query', sent, options));
+    const sent = this.#client.inSlices(this.#translateAll(statements));
+    let chunk = await this.#chunkOf(andThen(sent, (all) => this.#send('query', all, options)));
     const { rest } = chunk;
     try {
       for (;;) {
@@ -465,11 +469,11 @@ export class Stream {
     if (reply.kind === 'refused') return { outputs: [this.#handleReadRefusal(reply)] };
     const { json, error, rest } = reply;
     if (error !== '') return { outputs: [sqlError(error)], rest };
-    return { outputs: await this.#client.inSlices(this.#admitAll(json, false)), rest };
+    return andThen(this.#outputsOf(json, false), (outputs) => ({ outputs, rest }));
   }
 
-  *#admitAll(json: Buffer, isWrite: boolean): Sliced<Output[]> {
-    return yield* mapSliced(yield* decodeOutputs(json), (output) => this.#admit(output, isWrite));
+  #outputsOf(json: Buffer, isWrite: boolean): Awaitable<readonly Output[]> {
+    return this.#client.inSlices(decodeOutputs(json, (output) => this.#admit(output, isWrite)));
   }
 
   async #runAtWriter(statement: BoundSql): Promise<Output> {
@@ -496,7 +500,7 @@ export class Stream {
       return tooLarge;
     }
     if (reply.error === foreignKeyViolation.message) return foreignKeyViolation;
-    const outputs = await this.#client.inSlices(this.#admitAll(reply.json, true));
+    const outputs = await this.#outputsOf(reply.json, true);
     const results = outputs.slice(pragmas.length);
     await this.#client.inSlices(this.#updateCounters(statements, results));
     if (reply.error === '') return results;
@@ -512,7 +516,7 @@ export class Stream {
     const text = await client.inSlices(this.#translate(sql, isAlone));
     const reply = await this.#send('transaction-run', [{ text, args }]);
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
-    const results = await client.inSlices(this.#admitAll(reply.json, sql.kind === 'write'));
+    const results = await this.#outputsOf(reply.json, sql.kind === 'write');
     await client.inSlices(this.#updateCounters([{ sql, args }], results));
     if (reply.error !== '') {
       this.#endTransaction();
@@ -645,7 +649,7 @@ export class Stream {
     return this.#client.send({ kind, transactionId: this.#transaction?.id ?? '' });
   }
 
-  async #send(
+  #send(
     kind: SqlRequest['kind'],
     sent: readonly SentStatement[],
     { atomic = false, hasUserLevel = false } = {},
@@ -656,16 +660,17 @@ export class Stream {
       ({ text, args }) => ({ text: table.indexOf(text), positional: args, named: [] }),
       ({ text }) => itemsOfText(text),
     );
-    const statements = await this.#client.inSlices(indexing);
-    const request = {
-      kind,
-      texts: table.texts,
-      statements,
-      transaction: atomic,
-      transactionId: this.#transaction?.id,
-      foreignKeys: this.#foreignKeysOverride,
-    };
-    return this.#client.send(request, hasUserLevel);
+    return andThen(this.#client.inSlices(indexing), (statements) => {
+      const request = {
+        kind,
+        texts: table.texts,
+        statements,
+        transaction: atomic,
+        transactionId: this.#transaction?.id,
+        foreignKeys: this.#foreignKeysOverride,
+      };
+      return this.#client.send(request, hasUserLevel);
+    });
   }
 }
 

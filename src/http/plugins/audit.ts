@@ -7,6 +7,7 @@ import { sourceOf } from '#auth/addresses.ts';
 import { credentialIdOf, type Login, type Permission } from '#auth/principal.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Connection } from '#http/connections/connection-table.ts';
+import type { Awaitable } from '#io/awaitable.ts';
 
 export interface AuditOptions {
   /** Resolves to whether the event is durable. Never rejects. */
@@ -74,19 +75,27 @@ export class RequestAudit {
    *
    * @throws CodedError `audit_failed`
    */
-  async admit(request: FastifyRequest, login: Login, isNewLogin: boolean): Promise<void> {
+  admit(request: FastifyRequest, login: Login, isNewLogin: boolean): Awaitable<void> {
     const { connection, config } = request.state;
     const isRefusing = this.#failing && this.#options.refuse;
     if (isRefusing && isNewLogin) this.#unrecorded.add(connection);
     // An unrecorded login may not change anything. Retrying also detects that the log recovered.
-    if (isRefusing && config.mutates === true && this.#unrecorded.has(connection)) {
-      if (!(await this.#record(loginEvent(request, login)))) throw auditFailed();
-      this.#unrecorded.delete(connection);
-    } else if (isNewLogin) {
+    if (isRefusing && config.mutates === true && this.#unrecorded.has(connection))
+      return this.#admitUnrecorded(request, login);
+    if (isNewLogin) {
       const event = loginEvent(request, login);
       this.#aggregator.add(`login ${event.user} ${event.by} ${event.address}`, event);
     }
-    if (!isAdministration(request)) return;
+    return isAdministration(request) ? this.#recordAdministration(request, login) : undefined;
+  }
+
+  async #admitUnrecorded(request: FastifyRequest, login: Login): Promise<void> {
+    if (!(await this.#record(loginEvent(request, login)))) throw auditFailed();
+    this.#unrecorded.delete(request.state.connection);
+    if (isAdministration(request)) await this.#recordAdministration(request, login);
+  }
+
+  async #recordAdministration(request: FastifyRequest, login: Login): Promise<void> {
     request.state.audited = 'administration';
     const action = describeAction(request);
     const durable = await this.#record({

@@ -8,6 +8,7 @@ import type { ErrorCode } from '#errors.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import { type Caller, checkAccess } from '#http/service/caller.ts';
 import { invariant } from '#invariant.ts';
+import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { loggedPath } from './audit.ts';
 import { HttpError } from './errors.ts';
 
@@ -93,10 +94,9 @@ export class Authenticator {
   }
 
   /** @throws HttpError for a denial, or CodedError `audit_failed` */
-  async check(request: FastifyRequest, authorization: string | undefined): Promise<void> {
+  check(request: FastifyRequest, authorization: string | undefined): Awaitable<void> {
     const { state, headers, socket, server } = request;
-    const { certificates, connections, listener, audit } = server.services;
-    const certificate = certificates?.identityOf(socket);
+    const certificate = server.services.certificates?.identityOf(socket);
     // An invalid certificate is never treated as absent, whatever else the request carries.
     if (certificate?.kind === 'refused') {
       state.connection.isRefused = true;
@@ -109,8 +109,13 @@ export class Authenticator {
       authorization === undefined
         ? this.#loginWithoutHeader(request, holder)
         : (this.#options.auth.authenticateCached(authorization, state.connection.address, socket) ??
-          (await this.#loginByHeader(request, authorization)));
-    if (login === undefined) return;
+          this.#loginByHeader(request, authorization));
+    return andThen(login, (known) => known && this.#admit(request, known));
+  }
+
+  #admit(request: FastifyRequest, login: Login): Awaitable<void> {
+    const { state, server } = request;
+    const { connections, listener, audit } = server.services;
     if (state.login !== undefined && state.user !== login.principal.name)
       throw this.#deny(request, login.principal.name, otherUser);
 
@@ -123,7 +128,7 @@ export class Authenticator {
       const message = `This user lacks the permission ${permissions.join(' and ')}; an administrator can grant it`;
       throw this.#deny(request, state.user, errorResponse('permission_denied', message));
     }
-    await audit.admit(request, login, isNewLogin);
+    return audit.admit(request, login, isNewLogin);
   }
 
   async #loginByHeader(request: FastifyRequest, header: string): Promise<Login> {

@@ -3,7 +3,7 @@
 // rqlite, any Content-Type is accepted, because curl and many libraries label JSON as a form.
 import { isAscii } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyContentTypeParser, FastifyInstance, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import {
   bodyBytesPerSecondMin,
@@ -15,6 +15,7 @@ import {
 } from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
 import { noCharge, noMemoryError } from '#http/parsed-requests.ts';
+import { type Awaitable, andThen, callBack } from '#io/awaitable.ts';
 import { apiServerInFlightBytesMax, requestTimeoutMs } from '#limits.ts';
 import { rejectSlowRequest } from './errors.ts';
 
@@ -36,7 +37,11 @@ export const dropInvalidContentType = ({ headers }: FastifyRequest): void => {
 
 export const registerBodyParser = (app: FastifyInstance): void => {
   app.removeAllContentTypeParsers();
-  const parser = (request: FastifyRequest) => app.services.bodies.read(request);
+  const parser: FastifyContentTypeParser = (request, _payload, done) =>
+    callBack(
+      () => app.services.bodies.read(request),
+      (error, body) => done(error ?? null, body),
+    );
   app.addContentTypeParser('*', parser);
   // fastify caches the lookup only for types that are registered by name.
   app.addContentTypeParser('application/json', parser);
@@ -67,7 +72,7 @@ export class RequestBodies {
   }
 
   /** @throws CodedError `unsupported_media_type`, `body_too_large`, `queue_full`, `bad_request` */
-  async read(request: FastifyRequest): Promise<Buffer | undefined> {
+  read(request: FastifyRequest): Awaitable<Buffer | undefined> {
     const { raw, headers, state } = request;
     if (isBodyless(request.method)) return undefined;
     if (raw.destroyed) throw truncatedError();
@@ -98,14 +103,16 @@ export class RequestBodies {
     const admit = (bytes: number): CodedError | undefined =>
       bytes > this.bytesMax ? tooLargeError(this.bytesMax) : this.#reserve(request, bytes);
     // Usually the body has arrived with its headers.
-    const body = raw.complete
+    const received = raw.complete
       ? ((raw.read(expectedBytes) as Buffer | null) ?? empty)
-      : await collectBody(raw, admit);
-    checkCharset(request, body);
-    const charge = request.server.services.parsedRequests.chargeText(state.user, body);
-    if (charge === undefined) throw noMemoryError();
-    state.parsedCharge = charge;
-    return body;
+      : collectBody(raw, admit);
+    return andThen(received, (body) => {
+      checkCharset(request, body);
+      const charge = request.server.services.parsedRequests.chargeText(state.user, body);
+      if (charge === undefined) throw noMemoryError();
+      state.parsedCharge = charge;
+      return body;
+    });
   }
 
   /** Stops timing a request's upload and returns its reservation. */

@@ -17,6 +17,7 @@ import {
 } from '#http/query-parameters.ts';
 import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#http/sliced-json.ts';
 import { inSlices } from '#http/time-slices.ts';
+import { type Awaitable, andThen, callBack } from '#io/awaitable.ts';
 import { ajvOptions, explainMismatch } from '#json/schema.ts';
 import { checkStrictJson } from '#json/strict-json.ts';
 import { jsonDepthMax } from '#limits.ts';
@@ -47,8 +48,7 @@ export const registerSchemas = (app: FastifyInstance): void => {
   app.addHook('preValidation', (request, _reply, done) => {
     if (hasQuery(request))
       request.query = parseQuery(request.url.slice(request.state.path.length + 1));
-    // oxlint-disable-next-line promise/no-callback-in-promise -- only a body costs a promise
-    if (request.state.takesJson) replaceBody(request).then(() => done(), done);
+    if (request.state.takesJson) callBack(() => replaceBody(request), done);
     else done();
   });
   app.addHook('preHandler', (request, _reply, done) => {
@@ -57,9 +57,10 @@ export const registerSchemas = (app: FastifyInstance): void => {
   });
 };
 
-const replaceBody = async (request: FastifyRequest): Promise<void> => {
-  request.body = await inSlices(request.state.user, parseJsonBody(request));
-};
+const replaceBody = (request: FastifyRequest): Awaitable<void> =>
+  andThen(inSlices(request.state.user, parseJsonBody(request)), (body) => {
+    request.body = body;
+  });
 
 const hasQuery = ({ url, state }: FastifyRequest): boolean => url.length > state.path.length;
 

@@ -1,37 +1,11 @@
 // Protections that do not depend on the user: security headers, unambiguous requests, the Host
 // check, CORS and the defence against cross-site request forgery.
-import helmet, { type FastifyHelmetOptions } from '@fastify/helmet';
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
+import { securityHeaders } from './security-headers.ts';
 
 /** Whether a name belongs to this server. It is given in lower case, without port or brackets. */
 export type KnownHosts = (host: string) => boolean;
-
-const twoYearsSeconds = 63_072_000;
-
-/**
- * An API response is not a page: it may not load anything or be framed. `rejectConnection` repeats
- * the resulting headers, and a test compares the two.
- */
-const helmetOptions: FastifyHelmetOptions = {
-  contentSecurityPolicy: {
-    useDefaults: false,
-    directives: { 'default-src': ["'none'"], 'frame-ancestors': ["'none'"] },
-  },
-  strictTransportSecurity: { maxAge: twoYearsSeconds },
-  frameguard: { action: 'deny' },
-  // These concern only pages or obsolete browsers, and every header costs time on every response.
-  crossOriginOpenerPolicy: false,
-  originAgentCluster: false,
-  dnsPrefetchControl: false,
-  ieNoOpen: false,
-  permittedCrossDomainPolicies: false,
-  xssFilter: false,
-};
-
-export const registerSecurityHeaders = async (app: FastifyInstance): Promise<void> => {
-  await app.register(helmet, helmetOptions);
-};
 
 /**
  * The checks that precede authentication. A preflight gets its headers here. Unknown routes also
@@ -41,7 +15,7 @@ export const registerSecurityHeaders = async (app: FastifyInstance): Promise<voi
  */
 export const checkTarget = (reply: FastifyReply, hosts: KnownHosts): 'route' | 'preflight' => {
   const { request } = reply;
-  reply.header('cache-control', 'no-store');
+  reply.headers(securityHeaders);
   const crossOrigin = isAllowedOrigin(request);
   if (crossOrigin) addCorsHeaders(reply);
   checkUnambiguous(request);
@@ -103,8 +77,8 @@ const hostPattern = /^(?:\[([^\]]+)\]|([^:]*[^:.])\.?)(?::\d*)?$/;
 const checkHost = ({ headers, socket, state }: FastifyRequest, hosts: KnownHosts): void => {
   // Health checks send all kinds of names, and the routes that they use are public.
   if (headers.host === undefined || state.config.anonymous === true) return;
-  const [, address, name] = hostPattern.exec(headers.host) ?? [];
-  const host = (address ?? name ?? '').toLowerCase();
+  const match = hostPattern.exec(headers.host);
+  const host = (match?.[1] ?? match?.[2] ?? '').toLowerCase();
   if (hosts(host) || socket.localAddress?.replace(/^::ffff:/, '') === host) return;
   throw new CodedError('bad_request', "The name in the Host header is not this server's", {
     hint: 'Use a name in its certificate, or add the name to http.allowHosts.',

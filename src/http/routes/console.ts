@@ -2,13 +2,13 @@
 // so the login page needs no credentials. They are a fixed list: no request names a path on disk.
 
 import { hash } from 'node:crypto';
-import type { FastifyHelmetOptions } from '@fastify/helmet';
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { LRUCache } from 'lru-cache';
 import { CodedError } from '#errors.ts';
 import { hranaSocketConfig, hranaSocketHandler } from '#http/hrana/socket-session.ts';
 import { empty, textOf } from '#http/openapi/schemas.ts';
+import { securityHeadersFor } from '#http/plugins/security-headers.ts';
 
 const consolePath = '/console/';
 const htmlType = 'text/html; charset=utf-8';
@@ -25,25 +25,22 @@ const self = ["'self'"];
 const none = ["'none'"];
 
 /** The console may load its own files and call its own server. Text never becomes HTML or code. */
-const pageHeaders: FastifyHelmetOptions = {
-  crossOriginOpenerPolicy: { policy: 'same-origin' },
-  contentSecurityPolicy: {
-    useDefaults: false,
-    directives: {
-      'default-src': none,
-      'script-src': self,
-      'style-src': self,
-      'connect-src': self,
-      'img-src': self,
-      'font-src': ['data:'],
-      'require-trusted-types-for': ["'script'"],
-      'trusted-types': none,
-      'frame-ancestors': none,
-      'base-uri': none,
-      'form-action': none,
-    },
+const pageHeaders = securityHeadersFor(
+  {
+    'default-src': none,
+    'script-src': self,
+    'style-src': self,
+    'connect-src': self,
+    'img-src': self,
+    'font-src': ['data:'],
+    'require-trusted-types-for': ["'script'"],
+    'trusted-types': none,
+    'frame-ancestors': none,
+    'base-uri': none,
+    'form-action': none,
   },
-};
+  { policy: 'same-origin' },
+);
 
 const link = textOf('A link to the console.', 'text/html');
 const unchanged = empty('The cached copy is current.');
@@ -62,7 +59,7 @@ export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
     const file = files.get(state.path.slice(consolePath.length));
     if (file === undefined) throw new CodedError('not_found', 'There is no such file');
     const { body, etag } = await contents.forceFetch(file.name);
-    reply.helmet(pageHeaders);
+    reply.headers(pageHeaders);
     // Browsers must revalidate, because an upgraded node has a different console.
     reply.header('cache-control', 'no-cache').header('etag', etag);
     if (matchesEtag(headers['if-none-match'], etag)) return reply.code(304).send();

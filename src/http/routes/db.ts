@@ -17,6 +17,7 @@ import { type BodyFault, type Statements, statementsFromText } from '#http/parse
 import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema, readParameters, resultParameters } from '#http/query-parameters.ts';
 import { inSlices } from '#http/time-slices.ts';
+import { andThen } from '#io/awaitable.ts';
 import { closedObject } from '#json/shapes.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import { itemsOfText, mapSliced } from '#protocol/sliced.ts';
@@ -71,10 +72,12 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
         408: { ...errorBody, description: 'With queue and wait: the write is still queued.' },
       },
     },
-    handler: async (request, reply) =>
-      request.state.parameters.queue
-        ? queueStatements(reply, await parseBody(request))
-        : runStatements(reply, 'execute', await parseBody(request)),
+    handler: (request, reply) =>
+      andThen(parseBody(request), (parsed) =>
+        request.state.parameters.queue
+          ? queueStatements(reply, parsed)
+          : runStatements(reply, 'execute', parsed),
+      ),
   });
 
   app.route({
@@ -93,10 +96,10 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
       ),
       response: { 200: results, 301: redirected },
     },
-    handler: async (request, reply) => {
+    handler: (request, reply) => {
       const { q = '' } = request.state.parameters;
-      const parsed = request.method === 'GET' ? statementsFromText(q) : await parseBody(request);
-      return runStatements(reply, 'query', parsed);
+      const parsed = request.method === 'GET' ? statementsFromText(q) : parseBody(request);
+      return andThen(parsed, (statements) => runStatements(reply, 'query', statements));
     },
   });
 
@@ -121,8 +124,8 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
       headers: idempotencyHeader,
       response: { 200: results, 301: redirected },
     },
-    handler: async (request, reply) =>
-      runStatements(reply, 'request', await parseJsonBody(request)),
+    handler: (request, reply) =>
+      andThen(parseJsonBody(request), (parsed) => runStatements(reply, 'request', parsed)),
   });
 
   app.route({

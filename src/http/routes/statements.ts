@@ -32,6 +32,7 @@ import {
 import { inSlices } from '#http/time-slices.ts';
 import { withTimeout } from '#io/timers.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import { bufferOf } from '#protocol/protobuf.ts';
 import { elapsedSeconds, redirectTo, sendJson, setServedBy, waitForLeader } from './replies.ts';
 
 const emptyRequest: Statements = { texts: [], statements: [] };
@@ -63,7 +64,7 @@ export const runStatements = (
   kind: SqlRequest['kind'],
   parsed: Parsed,
   transactionId?: string,
-): Promise<FastifyReply> => {
+): Promise<void> => {
   const { texts, statements } = requireValid(parsed);
   const { transaction } = reply.request.state.parameters;
   const honoursKey = kind === 'execute' || kind === 'request';
@@ -76,10 +77,7 @@ export const idempotencyKeyOf = ({ headers }: FastifyRequest): string | undefine
   headers['idempotency-key']?.toString();
 
 /** Runs a data request with the options of the query string, and sends the response. */
-export const runRequest = async (
-  reply: FastifyReply,
-  dataRequest: DataRequest,
-): Promise<FastifyReply> => {
+export const runRequest = async (reply: FastifyReply, dataRequest: DataRequest): Promise<void> => {
   const { request } = reply;
   const { parameters } = request.state;
   const { kind } = dataRequest;
@@ -222,10 +220,7 @@ const sendError = (reply: FastifyReply, error: ErrorResponse): FastifyReply => {
 };
 
 /** Queues a write. Responds at once, or with `?wait` when the write is done. */
-export const queueStatements = async (
-  reply: FastifyReply,
-  parsed: Parsed,
-): Promise<FastifyReply> => {
+export const queueStatements = async (reply: FastifyReply, parsed: Parsed): Promise<void> => {
   const { request } = reply;
   const { wait, noLeader, timeoutMs, transaction } = request.state.parameters;
   // An empty request with ?wait asks when everything before it has been written.
@@ -287,8 +282,7 @@ const renderResultsBody = (
   tail: BodyTail,
   pretty: boolean,
 ): readonly Buffer[] => {
-  const elements = Buffer.from(json.buffer, json.byteOffset, json.byteLength);
-  const parts = [resultsPrefix, elements, renderTail(tail)];
+  const parts = [resultsPrefix, bufferOf(json), renderTail(tail)];
   return pretty ? prettyParts(parts) : parts;
 };
 

@@ -111,14 +111,13 @@ export class AuthorizationCache {
   #schemaIndex = 0;
 
   /** A user's results. When the node reports another schema, all users' results are forgotten. */
-  of({ name, rights }: Principal, { generation, schemaIndex }: NodeView): UserResults {
+  of({ key }: Principal, { generation, schemaIndex }: NodeView): UserResults {
     if (generation !== this.#generation || schemaIndex !== this.#schemaIndex) {
       this.#generation = generation;
       this.#schemaIndex = schemaIndex;
       this.#results.clear();
       for (const user of this.#users.values()) user.restart(schemaIndex);
     }
-    const key = `${rights}${name}`;
     return this.#users.get(key) ?? this.#add(key);
   }
 

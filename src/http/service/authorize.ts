@@ -15,12 +15,14 @@ import {
   parameterizedCharactersMax,
 } from '#http/limits.ts';
 import { inSlices } from '#http/time-slices.ts';
+import { type Awaitable, andThen } from '#io/awaitable.ts';
 import type {
   AuthorizationOptions,
   AuthorizationResult,
   ResultColumn,
 } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
+import type { Mutable } from '#protocol/protobuf.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
 import { parameterize } from '#sql/parameterize.ts';
@@ -84,29 +86,19 @@ export class RequestAuthorizer {
    * @param connection the state of the transaction in which the statements will run
    * @throws CodedError `statement_refused`, `permission_denied`, or a refusal of the reader pool
    */
-  async authorize(running: RunningSql, connection?: AuthorizeOptions): Promise<AuthorizedSql> {
-    const { foreignKeys, kind } = running.request;
+  authorize(running: RunningSql, connection?: AuthorizeOptions): Awaitable<AuthorizedSql> {
+    const { request } = running;
     const { doubleQuotedStrings } = running.options;
-    const options = { foreignKeys, doubleQuotedStrings, ...connection };
-    const analysis = await this.#analyzeWithParameters(running, options);
-    const sql = combineResults(analysis);
-    if (sql.vacuum && options.prefix !== undefined) {
-      const message = 'cannot VACUUM from within a transaction; commit first';
-      throw new CodedError('statement_refused', message);
-    }
-    const showsSizes = sql.rewritten && sql.texts.some(usesDbstat);
-    const readable = showsSizes ? running.enter('authorizing').tables?.readable : undefined;
-    running.restrict((principal) => {
-      checkRights(principal, kind, analysis, options);
-      if (showsSizes && !isDeepStrictEqual(principal.tables?.readable, readable))
-        throw denied('The table rules of this user changed while it read dbstat');
-    });
-    if (!showsSizes) return sql;
-    return { ...sql, texts: sql.texts.map((text) => withReadableTables(text, readable)) };
+    const own = { foreignKeys: request.foreignKeys, doubleQuotedStrings };
+    const options = connection === undefined ? own : { ...own, ...connection };
+    const analysis = request.statements.some(hasValues)
+      ? this.#analyze(running, request, options)
+      : this.#analyzeWithParameters(running, options);
+    return andThen(analysis, (done) => applyRights(running, done, options));
   }
 
   /** The same for a read-only transaction. The cache serves it until the schema changes. */
-  authorizeInSnapshot(running: RunningSql, snapshot: ReadSnapshot): Promise<AuthorizedSql> {
+  authorizeInSnapshot(running: RunningSql, snapshot: ReadSnapshot): Awaitable<AuthorizedSql> {
     const latestIndex = this.#resultsOf(running).schemaIndex;
     return this.authorize(
       running,
@@ -135,18 +127,22 @@ export class RequestAuthorizer {
     return this.#analyze(running, running.request, options);
   }
 
-  async #analyze(
+  #analyze(running: RunningRequest, sql: Sql, options: AuthorizeOptions): Awaitable<Analysis> {
+    const { texts, statements } = sql;
+    const own = this.#resultsOf(running);
+    const results = skipsCache(options) ? undefined : own.lookUp(texts, options);
+    if (results === undefined) return this.#analyzeInReader(running, sql, options, own);
+    this.hits += 1;
+    return { texts, statements, schemaIndex: own.schemaIndex, results };
+  }
+
+  async #analyzeInReader(
     running: RunningRequest,
     { texts, statements }: Sql,
     options: AuthorizeOptions,
+    own: UserResults,
   ): Promise<Analysis> {
     const { generation } = this.#backend.view;
-    const own = this.#resultsOf(running);
-    const cached = skipsCache(options) ? undefined : own.lookUp(texts, options);
-    if (cached !== undefined) {
-      this.hits += 1;
-      return { texts, statements, schemaIndex: own.schemaIndex, results: cached };
-    }
     this.misses += 1;
     if (!skipsCache(options)) {
       const reply = await this.#askReader(running, { texts, statements }, options);
@@ -185,6 +181,28 @@ export class RequestAuthorizer {
   }
 }
 
+/** Binds the request to the rights that its statements need. @throws CodedError */
+const applyRights = (
+  running: RunningSql,
+  analysis: Analysis,
+  options: AuthorizeOptions,
+): AuthorizedSql => {
+  const sql = combineResults(analysis);
+  if (sql.vacuum && options.prefix !== undefined) {
+    const message = 'cannot VACUUM from within a transaction; commit first';
+    throw new CodedError('statement_refused', message);
+  }
+  const showsSizes = sql.rewritten && sql.texts.some(usesDbstat);
+  const readable = showsSizes ? running.enter('authorizing').tables?.readable : undefined;
+  running.restrict((principal) => {
+    checkRights(principal, running.request.kind, analysis, options);
+    if (showsSizes && !isDeepStrictEqual(principal.tables?.readable, readable))
+      throw denied('The table rules of this user changed while it read dbstat');
+  });
+  if (!showsSizes) return sql;
+  return { ...sql, texts: sql.texts.map((text) => withReadableTables(text, readable)) };
+};
+
 /** The rules that depend on what the statements do. @throws CodedError `permission_denied` */
 const checkRights = (
   principal: Principal,
@@ -212,13 +230,12 @@ const skipsCache = ({ prefix, describe, snapshot }: AuthorizeOptions): boolean =
 const hasValues = ({ positional, named }: Statement): boolean =>
   positional.length + named.length > 0;
 
-/** The request with parameters in place of literals; undefined if it should run as it is. */
+/** A request without values, with parameters in place of its literals. Undefined if it has none. */
 function* withParameters(
   request: Sql,
   indexLiterals: ReadonlySet<string>,
   doubleQuotedStrings: boolean,
 ): Sliced<Sql | undefined> {
-  if (request.statements.some(hasValues)) return undefined;
   const originalTexts = request.statements.map(({ text }) => request.texts[text] ?? '');
   if (originalTexts.reduce((sum, text) => sum + text.length, 0) > parameterizedCharactersMax)
     return undefined;
@@ -242,24 +259,37 @@ const isInOrder = ({ texts, statements }: Sql): boolean =>
 
 /** @throws CodedError `statement_refused` */
 const combineResults = ({ texts, statements, schemaIndex, results }: Analysis): AuthorizedSql => {
-  const replacements = results.map((result) => {
-    if (result.kind !== 'refused') return result.instead;
-    throw new CodedError('statement_refused', `${result.reason}; ${result.hint}`);
-  });
-  const allowed = results.filter((result) => result.kind === 'allowed');
-  const has = (access: string): boolean => allowed.some((result) => result.access === access);
-  const [first] = results;
-  return {
-    texts: texts.map((text, at) => replacements[at] ?? text),
+  const first = results[0];
+  const sql: Mutable<AuthorizedSql> = {
+    texts,
     analyzedTexts: texts,
     statements,
     schemaIndex,
-    access: (['schema', 'write'] as const).find(has) ?? 'read',
-    frees: allowed.every(({ frees }) => frees),
-    unordered: allowed.some(({ unordered }) => unordered),
-    vacuum: allowed.some(({ vacuum }) => vacuum),
-    hasPrepareError: allowed.length < results.length,
-    rewritten: replacements.some((text) => text !== undefined),
-    description: first?.kind === 'error' ? first.message : allowed[0]?.columns,
+    access: 'read',
+    frees: true,
+    unordered: false,
+    vacuum: false,
+    hasPrepareError: false,
+    rewritten: false,
+    description: first?.kind === 'allowed' ? first.columns : undefined,
   };
+  if (first?.kind === 'error') sql.description = first.message;
+  for (const result of results) {
+    if (result.kind === 'refused')
+      throw new CodedError('statement_refused', `${result.reason}; ${result.hint}`);
+    sql.rewritten ||= result.instead !== undefined;
+    sql.hasPrepareError ||= result.kind === 'error';
+    if (result.kind === 'error') continue;
+    if (sql.access !== 'schema' && result.access !== 'read') sql.access = result.access;
+    sql.frees &&= result.frees;
+    sql.unordered ||= result.unordered;
+    sql.vacuum ||= result.vacuum;
+  }
+  if (sql.rewritten) {
+    const replacements = results.map((result) =>
+      'instead' in result ? result.instead : undefined,
+    );
+    sql.texts = texts.map((text, at) => replacements[at] ?? text);
+  }
+  return sql;
 };

@@ -16,10 +16,14 @@ export interface Sql {
 /** Collects distinct texts, in order. */
 export class TextTable {
   readonly texts: string[] = [];
-  readonly #indexes = new Map<string, number>();
+  /** Most requests have one text, and need none. */
+  #indexes: Map<string, number> | undefined;
 
   /** Returns the index of a text, adding it if it is new. */
   indexOf(text: string): number {
+    if (this.texts.length === 0) this.texts.push(text);
+    if (text === this.texts[0]) return 0;
+    this.#indexes ??= new Map();
     const index = this.#indexes.get(text) ?? this.texts.push(text) - 1;
     this.#indexes.set(text, index);
     return index;
@@ -179,12 +183,10 @@ export class SchemaChanged extends CodedError {
 }
 
 /** Returns a reply of the backend. @throws CodedError if it is a refusal */
-export const accepted = <Reply extends { readonly kind: string }>(
-  reply: Reply | BackendRefusal,
-): Reply => {
+export const accepted = <Reply extends object>(reply: Reply | BackendRefusal): Reply => {
   if (!isRefusal(reply)) return reply;
   throw new CodedError(reply.code, reply.message, { applied: reply.applied });
 };
 
-const isRefusal = (reply: { readonly kind: string }): reply is BackendRefusal =>
-  reply.kind === 'refused';
+export const isRefusal = (reply: object): reply is BackendRefusal =>
+  'kind' in reply && reply.kind === 'refused';

@@ -22,11 +22,12 @@ import {
   schemaRetryMs,
 } from '#http/limits.ts';
 import { InvariantError } from '#invariant.ts';
+import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { transactionTotalMs } from '#limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Holder, Level } from '#protocol/forward.ts';
 import { IdleStreams } from '#transactions/idle-streams.ts';
-import type { RequestAuthorizer } from './authorize.ts';
+import type { AuthorizedSql, RequestAuthorizer } from './authorize.ts';
 import { type Caller, isDenial } from './caller.ts';
 import {
   type DataRequest,
@@ -41,7 +42,12 @@ import {
 import { forward } from './forwarding.ts';
 import { ReadTransactions, type TransactionLimits } from './read-transactions.ts';
 import { awaitLevel, type ReadLimits, Reads } from './reads.ts';
-import { hasSql, type RunningRequest, type RunningRequests } from './running-requests.ts';
+import {
+  hasSql,
+  type RunningRequest,
+  type RunningRequests,
+  type RunningSql,
+} from './running-requests.ts';
 import type { StatementRecorder } from './statement-recorder.ts';
 import { describe, isTransactionStep, runTransactionStep } from './transaction-steps.ts';
 import { proposeLoadStep, write } from './writes.ts';
@@ -180,48 +186,52 @@ export class DataService {
     }
   }
 
-  async #attempt(running: RunningRequest): Promise<DataResult> {
-    const { backend, authorizer } = this.#options;
-    const { request, options, caller, holder } = running;
+  #attempt(running: RunningRequest): Awaitable<DataResult> {
+    const { backend } = this.#options;
+    const { options, holder } = running;
     if (holder !== undefined) return this.#serveAtHolder(running, holder);
-    const { role, voter } = backend.view;
+    const { role, voter, ready, quarantined } = backend.view;
     const autoLevel = voter ? 'weak' : 'none';
-    let level = options.level === 'auto' ? autoLevel : options.level;
-    if (options.prefersThisNode === true) {
-      // The wait comes first, so that the statements are authorized for the schema after it.
-      if (role !== 'leader' && (await this.#canServe(running, level))) return this.#read(running);
-      if (level === 'none') level = 'weak';
-    }
+    const level = options.level === 'auto' ? autoLevel : options.level;
+    if (options.prefersThisNode !== true) return this.#route(running, level);
+    const atLeader = () => this.#route(running, level === 'none' ? 'weak' : level);
+    if (role === 'leader' || !ready || quarantined) return atLeader();
+    // The wait comes first, so that the statements are authorized for the schema after it.
+    return andThen(awaitLevel(backend, running, level), ({ error }) =>
+      error === '' ? this.#read(running) : atLeader(),
+    );
+  }
+
+  #route(running: RunningRequest, level: Level): Awaitable<DataResult> {
+    const { backend, authorizer } = this.#options;
+    const { request, caller } = running;
+    const isLeader = backend.view.role === 'leader';
     const mayOnlyRead = running.isReadOnly || request.kind === 'request';
-    if (role !== 'leader' && !(mayOnlyRead && level === 'none'))
-      return forward(backend, running, level);
+    if (!isLeader && !(mayOnlyRead && level === 'none')) return forward(backend, running, level);
     if (isTransactionStep(request.kind)) return runTransactionStep(this.#options, running);
     if (request.kind === 'load-step') {
       running.enter('proposed');
       return proposeLoadStep(backend, caller, request.step);
     }
     if (!hasSql(running)) {
-      const { error } = await awaitLevel(backend, running, level);
-      if (error !== '') throw new CodedError('not_ready', error);
-      return this.#read(running);
+      return andThen(awaitLevel(backend, running, level), ({ error }) => {
+        if (error !== '') throw new CodedError('not_ready', error);
+        return this.#read(running);
+      });
     }
-    const sql = await authorizer.authorize(running);
-    const onlyReads = mayOnlyRead && sql.access === 'read' && !sql.hasPrepareError;
-    if (request.kind !== 'query' && !onlyReads)
-      return role === 'leader'
-        ? write(this.#options, running, sql)
-        : forward(backend, running, level);
-    const { error, raftIndex } = await awaitLevel(backend, running, level);
-    if (error !== '') return emptyResult(error);
-    const result = await this.#reads.read(running, sql);
-    return raftIndex === 0 ? result : { ...result, raftIndex };
+    return andThen(authorizer.authorize(running), (sql) => {
+      const onlyReads = mayOnlyRead && sql.access === 'read' && !sql.hasPrepareError;
+      if (request.kind === 'query' || onlyReads) return this.#readAt(level, running, sql);
+      return isLeader ? write(this.#options, running, sql) : forward(backend, running, level);
+    });
   }
 
-  /** Whether this follower satisfies a level, after waiting for that if necessary. */
-  async #canServe(running: RunningRequest, level: Level): Promise<boolean> {
-    const { backend } = this.#options;
-    const { ready, quarantined } = backend.view;
-    return ready && !quarantined && (await awaitLevel(backend, running, level)).error === '';
+  #readAt(level: Level, running: RunningSql, sql: AuthorizedSql): Awaitable<DataResult> {
+    return andThen(awaitLevel(this.#options.backend, running, level), ({ error, raftIndex }) => {
+      if (error !== '') return emptyResult(error);
+      const reading = this.#reads.read(running, sql);
+      return raftIndex === 0 ? reading : reading.then((result) => ({ ...result, raftIndex }));
+    });
   }
 
   /** Serves a request that needs only this node's readers. */

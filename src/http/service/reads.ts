@@ -9,6 +9,7 @@ import {
   type ReadSnapshot,
 } from '#http/backend.ts';
 import { invariant } from '#invariant.ts';
+import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { leadershipTransferMs } from '#limits.ts';
 import type { Level } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -17,6 +18,7 @@ import {
   accepted,
   type DataResult,
   isHrana,
+  isRefusal,
   type RequestOptions,
   resultOf,
   SchemaChanged,
@@ -35,34 +37,39 @@ export interface ReadLimits {
 /** The end of the wait for a level. `error` is rqlite's message, or empty if the read may run. */
 type LevelOutcome = Pick<DataResult, 'error' | 'raftIndex'>;
 
+const satisfied: LevelOutcome = { error: '', raftIndex: 0 };
+const stale: LevelOutcome = { error: 'stale read', raftIndex: 0 };
+
 /** As in rqlite, the client's timeout is meant for applying. Confirming leadership gets this. */
 const confirmMsMin = 1000;
 
 /** Waits until this node satisfies a level. Some need the leader. @throws CodedError */
-export const awaitLevel = async (
+export const awaitLevel = (
+  backend: Backend,
+  running: RunningRequest,
+  level: Level,
+): Awaitable<LevelOutcome> => {
+  const { appliedIndex, inheritedIndex } = backend.view;
+  if (level === 'none') return isStale(backend, running.options) ? stale : satisfied;
+  if (level !== 'weak' || leaderSilentMs(backend) > 0) return awaitQuorum(backend, running, level);
+  if (appliedIndex >= inheritedIndex) return satisfied;
+  running.enter('waiting');
+  // Read even on timeout: if a write is stuck, no other node has newer data.
+  return backend.whenApplied(inheritedIndex, leadershipTransferMs).then(() => satisfied);
+};
+
+const awaitQuorum = async (
   backend: Backend,
   running: RunningRequest,
   level: Level,
 ): Promise<LevelOutcome> => {
-  const { options } = running;
-  const { appliedIndex, inheritedIndex } = backend.view;
-  if (level === 'none')
-    return { error: isStale(backend, options) ? 'stale read' : '', raftIndex: 0 };
-  if (level !== 'weak' || leaderSilentMs(backend) > 0) {
-    running.enter('waiting');
-    const waitMs = options.linearizableTimeoutMs;
-    const kind = level === 'strong' ? level : 'linearizable';
-    const { index } = accepted(await backend.readIndex(kind, Math.max(waitMs, confirmMsMin)));
-    if (!(await backend.whenApplied(index, waitMs)))
-      return { error: `index ${index}: timeout waiting for fsm`, raftIndex: 0 };
-    return { error: '', raftIndex: level === 'strong' ? index : 0 };
-  }
-  if (appliedIndex < inheritedIndex) {
-    running.enter('waiting');
-    // Read even on timeout: if a write is stuck, no other node has newer data.
-    await backend.whenApplied(inheritedIndex, leadershipTransferMs);
-  }
-  return { error: '', raftIndex: 0 };
+  running.enter('waiting');
+  const waitMs = running.options.linearizableTimeoutMs;
+  const kind = level === 'strong' ? level : 'linearizable';
+  const { index } = accepted(await backend.readIndex(kind, Math.max(waitMs, confirmMsMin)));
+  if (!(await backend.whenApplied(index, waitMs)))
+    return { error: `index ${index}: timeout waiting for fsm`, raftIndex: 0 };
+  return { error: '', raftIndex: level === 'strong' ? index : 0 };
 };
 
 export class Reads {
@@ -88,10 +95,11 @@ export class Reads {
   ): Promise<DataResult> {
     const startedMs = running.elapsedMs;
     const reply = await this.#start(running, sql, transaction?.id);
-    if (reply.kind === 'refused')
+    if (isRefusal(reply)) {
       this.#recorder.recordRefusal(running, sql, 'reader', reply, startedMs);
-    if (reply.kind === 'refused' && reply.code === 'timeout' && !isHrana(running.options))
-      return resultOf(timeoutResults(running));
+      if (reply.code === 'timeout' && !isHrana(running.options))
+        return resultOf(timeoutResults(running));
+    }
     const rows = accepted(reply);
     const { snapshot, schemaIndex } = rows;
     const closeOwnSnapshot = (): void => {
@@ -122,14 +130,22 @@ export class Reads {
     return { id, schemaIndex };
   }
 
-  async #start(
+  #start(
     running: RunningRequest,
     sql: Parameters<typeof commandOf>[1],
     snapshot?: string,
   ): ReturnType<Backend['read']> {
+    const encoding = commandOf(running.caller, sql, {});
+    return andThen(encoding, (command) => this.#send(running, sql.texts, command, snapshot));
+  }
+
+  #send(
+    running: RunningRequest,
+    texts: readonly string[],
+    command: Uint8Array,
+    snapshot: string | undefined,
+  ): ReturnType<Backend['read']> {
     const { request, options, caller } = running;
-    const transaction = 'transaction' in request && request.transaction;
-    const command = await commandOf(caller, sql, { transaction });
     const deadlineMs = this.#deadlineMs(running);
     if (this.#backend.view.quarantined)
       throw new CodedError('replica_differs', replicaDiffersMessage);
@@ -138,7 +154,7 @@ export class Reads {
       rights: running.checkAccess().rights,
       requestId: caller.requestId,
       mayBeStale: options.level === 'none' && options.freshnessMs === 0,
-      texts: sql.texts,
+      texts,
       command,
       render: options.render,
       rowsMax: this.#limits.rowsMax,

@@ -119,24 +119,22 @@ export class RunningRequest implements JobSignal {
   }
 
   /** Waits for `work`, unless the request is aborted first. @throws CodedError */
-  async race<Result>(work: Promise<Result>): Promise<Result> {
-    try {
-      return await new Promise<Result>((resolve, reject) => {
-        this.#interrupt = reject;
-        work.then(resolve, reject);
+  race<Result>(work: Promise<Result>): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      this.#interrupt = reject;
+      work.then(resolve, (error: unknown) => {
+        // The node and the leader know only that they were told to cancel it.
+        const wasCancelled = error instanceof CodedError && error.code === 'killed';
+        reject(wasCancelled ? (this.stoppedBy ?? error) : error);
       });
-    } catch (error) {
-      // The node and the leader know only that they were told to cancel it.
-      const wasCancelled = error instanceof CodedError && error.code === 'killed';
-      throw wasCancelled ? (this.stoppedBy ?? error) : error;
-    } finally {
-      this.#interrupt = undefined;
-    }
+    });
   }
 
   /** Waits for the client to ask for the next chunk. */
   restOfResult(next: RestOfResult['next']): RestOfResult {
     this.state = 'sending';
+    // It would keep the chunk in memory.
+    this.#interrupt = undefined;
     this.#sendingSinceMs = this.#nowMs();
     return { next, close: () => this.abort(resultClosed) };
   }
@@ -150,6 +148,7 @@ export class RunningRequest implements JobSignal {
   end(): void {
     const cleanups = this.#cleanups ?? [];
     this.#cleanups = undefined;
+    this.#interrupt = undefined;
     for (const cleanup of cleanups) cleanup();
   }
 

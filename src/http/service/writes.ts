@@ -35,8 +35,10 @@ export const write = async (
   sql: AuthorizedSql,
 ): Promise<DataResult> => {
   const { request, caller } = running;
-  const idempotency = await idempotencyOf(running);
-  const command = await commandOf(caller, sql, request, idempotency);
+  const key = request.idempotencyKey;
+  const idempotency = key === undefined ? undefined : await idempotencyOf(running, key);
+  const encoding = commandOf(caller, sql, request, idempotency);
+  const command = encoding instanceof Promise ? await encoding : encoding;
   const { long, userTimeoutMs, dbTimeoutMs } = timeoutsOf(running, sql, running.enter('proposed'));
   const startedMs = running.elapsedMs;
   const reply = await backend.propose({
@@ -171,13 +173,11 @@ const resultLost = (message: string): CodedError =>
  *
  * @throws CodedError `bad_request` as `encodeCommand` does
  */
-const idempotencyOf = async ({
-  request,
-  options,
-  caller,
-}: RunningSql): Promise<Idempotency | undefined> => {
-  const { idempotencyKey: key, kind, texts, statements, transaction = false } = request;
-  if (key === undefined) return undefined;
+const idempotencyOf = async (
+  { request, options, caller }: RunningSql,
+  key: string,
+): Promise<Idempotency> => {
+  const { kind, texts, statements, transaction = false } = request;
   const render = options.render & ~renderBits.timings;
   const encoding = encodeCommandSliced({
     texts,

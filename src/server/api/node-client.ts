@@ -117,10 +117,10 @@ export class ApiServerBackend implements Backend {
 
   /** Takes a new view. `machineNowMs` uses the same clock as `push.atMs`. */
   update(push: ViewPush, machineNowMs: number): void {
-    const { catchingUp, atMs, ...view } = push;
+    const { catchingUp, atMs } = push;
     // Replace the readers first, so that the waiters released below read the new database.
-    if (view.generation !== this.view.generation) this.#readers.renew();
-    this.view = { name: this.view.name, ...view };
+    if (push.generation !== this.view.generation) this.#readers.renew();
+    this.view = { ...push, name: this.view.name };
     this.#viewAtMs = this.#nowMs() - (machineNowMs - atMs);
     this.#gate.update(catchingUp);
     for (const { index, resolve } of this.#indexWaiters)
@@ -133,10 +133,10 @@ export class ApiServerBackend implements Backend {
 
   readerFailure = (): string | undefined => this.#readers.startFailure;
 
-  propose: Backend['propose'] = async (proposal) => {
-    if (proposal.command.length > payloadBytesMax) return tooLarge;
-    return this.#whileNodeResponds(this.#node.propose(proposal), 'unknown');
-  };
+  propose: Backend['propose'] = (proposal) =>
+    proposal.command.length > payloadBytesMax
+      ? Promise.resolve(tooLarge)
+      : this.#whileNodeResponds(this.#node.propose(proposal), 'unknown');
 
   transact: Backend['transact'] = async (step) => {
     if (step.kind === 'run' && step.command.length > payloadBytesMax) return tooLarge;
@@ -170,21 +170,21 @@ export class ApiServerBackend implements Backend {
     return 'kind' in reply ? reply : { kind: 'authorizations', ...reply };
   };
 
-  read: Backend['read'] = async (
-    { user, rights, requestId, texts, snapshot, mayBeStale, deadlineMs, ...read },
-    signal,
-  ) => {
-    const requester = { user, rights, requestId, texts, snapshot, signal };
-    const reply =
-      (await this.#gate.pass(mayBeStale)) ??
-      (await this.#readers.read(requester, read, deadlineMs));
-    return 'kind' in reply ? reply : { kind: 'rows', ...reply };
+  read: Backend['read'] = (read, signal) => {
+    const { user, rights, requestId, texts, snapshot, command, render, rowsMax, bytesMax } = read;
+    const { beginsTransaction = false } = read;
+    const start = () =>
+      this.#readers.read(
+        { user, rights, requestId, texts, snapshot, signal },
+        { command, render, rowsMax, bytesMax, beginsTransaction },
+        read.deadlineMs,
+      );
+    if (this.#gate.isOpen) return start();
+    return this.#gate.pass(read.mayBeStale).then((refusal) => refusal ?? start());
   };
 
-  readMore: Backend['readMore'] = async ({ deadlineMs, ...requester }, signal) => {
-    const reply = await this.#readers.readMore({ ...requester, signal }, deadlineMs);
-    return 'kind' in reply ? reply : { kind: 'rows', ...reply };
-  };
+  readMore: Backend['readMore'] = ({ deadlineMs, ...requester }, signal) =>
+    this.#readers.readMore({ ...requester, signal }, deadlineMs);
 
   closeSnapshot: Backend['closeSnapshot'] = (snapshot) => this.#readers.closeSnapshot(snapshot);
 

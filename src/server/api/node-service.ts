@@ -48,7 +48,7 @@ export const createNodeService = (
   { node, apiServers, users, audit, permits, onSlowWork }: NodeServiceParts,
 ) => ({
   /** Replicates a command. */
-  propose: async (proposal: BackendProposal): Promise<WriteReply> =>
+  propose: (proposal: BackendProposal): WriteReply | Promise<WriteReply> =>
     (isProposable(proposal.command) ? node.state.writeRefusal(proposal.frees) : malformedCommand) ??
     // The command waits in a queue, where it must not retain the chunk that it came in.
     node.writes.submit({ ...proposal, command: Buffer.from(proposal.command) }),

@@ -89,9 +89,11 @@ const service = {
   },
 
   /** Runs a read in one snapshot, up to its first chunk. */
-  read: ({ command, snapshot, isSuspect = false, ...request }: ReadCall) => {
-    const { texts, statements } = commandOf(command);
-    const chunk = database().read({ ...request, texts, statements }, snapshot);
+  read: (call: ReadCall) => {
+    const { render, rowsMax, bytesMax, beginsTransaction = false, isSuspect = false } = call;
+    const { texts, statements } = commandOf(call);
+    const request = { texts, statements, render, rowsMax, bytesMax, beginsTransaction };
+    const chunk = database().read(request, call.snapshot);
     isInBatch = !isSuspect;
     fastStatements.recordRun(texts, (chunk?.microseconds ?? 0) / 1000);
     return withState(chunk);
@@ -125,18 +127,15 @@ const database = (): ReaderConnections => {
 };
 
 /** `mayBatch` needs the texts of a read just before it runs. */
-const decodedCommands = new WeakMap<Uint8Array, Command>();
-
-const commandOf = (encoded: Uint8Array): Command => {
-  const command = decodedCommands.get(encoded) ?? decodeCommand(encoded);
-  decodedCommands.set(encoded, command);
-  return command;
+const commandOf = (call: ReadCall & { decoded?: Command }): Command => {
+  call.decoded ??= decodeCommand(call.command);
+  return call.decoded;
 };
 
 /** Whether the replies to earlier jobs may stay buffered while this one runs. */
 const mayBatch = (call: IncomingCall<typeof jobs>): boolean => {
   if (call.method === 'read' && call.request.isSuspect !== true)
-    return isInBatch && fastStatements.includesAll(commandOf(call.request.command).texts);
+    return isInBatch && fastStatements.includesAll(commandOf(call.request).texts);
   isInBatch = false;
   return false;
 };

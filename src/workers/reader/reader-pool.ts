@@ -171,13 +171,17 @@ export class ReaderPool {
   ): Promise<ReaderRows | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
     const { snapshot } = requester;
+    const { beginsTransaction } = request;
     // An undefined property would make the message slower to encode.
-    const context = snapshot === undefined ? undefined : { snapshot };
-    return this.#submit({ ...requester, beginsTransaction: request.beginsTransaction }, limits, {
-      send: (reader, isSuspect) =>
-        reader.read({ ...request, ...context, ...(isSuspect && { isSuspect }) }),
-      reportOf: (rows) => rows,
-    });
+    const call = snapshot === undefined ? request : { ...request, snapshot };
+    return this.#submit(
+      beginsTransaction ? { ...requester, beginsTransaction } : requester,
+      limits,
+      {
+        send: (reader, isSuspect) => reader.read(isSuspect ? { ...call, isSuspect } : call),
+        reportOf: (rows) => rows,
+      },
+    );
   }
 
   /** Returns the next chunk of the last read in a snapshot. */
@@ -314,20 +318,24 @@ export class ReaderPool {
     return now - (longestBusy(this.#readers)?.headSinceMs ?? now);
   }
 
-  async #submit<Reply>(
+  #submit<Reply>(
     requester: Requester,
     limits: Pick<Job, 'deadlineMs' | 'runMs'>,
     call: ReaderCall<Reply>,
   ): Promise<Reply | BackendRefusal> {
     const { user, signal, snapshot } = requester;
-    if (signal?.aborted === true) return cancelled;
+    if (signal?.aborted === true) return Promise.resolve(cancelled);
     const isFull = this.#waiting >= waitingMax && snapshot === undefined;
-    if (this.#closed || (isFull && !evictFromLongestQueue(this.#queues, user))) return queueFull;
+    if (this.#closed || (isFull && !evictFromLongestQueue(this.#queues, user)))
+      return Promise.resolve(queueFull);
     if (isFull) this.#waiting -= 1;
     const { promise, resolve } = Promise.withResolvers<Reply | BackendRefusal>();
     // A job must not lose all snapshots of its reader because it had to wait for another of them.
     const ownLimits = snapshot === undefined ? limits : { ...limits, deadlineMs: Infinity };
-    const job = createJob(requester, ownLimits, this.#options.now(), call, resolve);
+    const job = createJob(requester, ownLimits, this.#options.now(), call, (reply) => {
+      signal?.removeEventListener('abort', cancel);
+      resolve(reply);
+    });
     const cancel = (): void => this.#cancel(job);
     signal?.addEventListener('abort', cancel);
     const reader = this.#readerForNewJob(job);
@@ -335,7 +343,7 @@ export class ReaderPool {
       this.#enqueue(job);
       this.#serve(user, job.sinceMs);
     } else this.#send(reader, job, job.sinceMs);
-    return promise.finally(() => signal?.removeEventListener('abort', cancel));
+    return promise;
   }
 
   #readerForNewJob(job: Job): PooledReader | undefined {

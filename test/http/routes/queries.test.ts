@@ -48,7 +48,7 @@ const openWithPausedReads = async (
     signals.push(signal);
     return new Promise((resolve) => pendingReads.push(resolve));
   };
-  const rows = { kind: 'rows', json: Buffer.from('{}'), hasMore: false, schemaIndex: 0 } as const;
+  const rows = { json: Buffer.from('{}'), hasMore: false, schemaIndex: 0 } as const;
   return {
     apiServer,
     signals,

@@ -33,7 +33,7 @@ const requestOf = (...ordered: readonly string[]): Partial<SqlRequest> => {
   return { texts, statements };
 };
 
-const authorize = (
+const authorize = async (
   authorizer: RequestAuthorizer,
   request: Partial<SqlRequest>,
   prefix?: readonly string[],
@@ -186,7 +186,7 @@ test("IPC-04 what a reader tells one user changes no other user's statements", a
     [1_000_000, new Principal('ada', { permissions: new Set(['all']) })],
   ] as const) {
     const authorizer = new RequestAuthorizer(backend);
-    const authorizeAs = (principal: Principal) => {
+    const authorizeAs = async (principal: Principal) => {
       const running = runningRequest({ ...request, kind: 'query' });
       Object.assign(running.caller, { user: principal.name, principal: () => principal });
       return authorizer.authorize(running);

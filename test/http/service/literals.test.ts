@@ -100,10 +100,12 @@ const open = async (context: TestContext) => {
 };
 
 const decide = (authorizer: RequestAuthorizer, statement: TestStatement, tables?: TableRules) =>
-  authorizer.authorize(runningRequest(statementTableOf([statement]), tables)).then(
-    (sql) => ({ kind: 'authorized', ...sql }) as const,
-    (error: unknown) => ({ kind: 'refused', ...errorResponseFrom(error) }) as const,
-  );
+  Promise.resolve()
+    .then(() => authorizer.authorize(runningRequest(statementTableOf([statement]), tables)))
+    .then(
+      (sql) => ({ kind: 'authorized', ...sql }) as const,
+      (error: unknown) => ({ kind: 'refused', ...errorResponseFrom(error) }) as const,
+    );
 
 test('a cached decision equals a fresh one for the text as it was sent', async (context) => {
   const { newAuthorizer } = await open(context);

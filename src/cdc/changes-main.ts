@@ -1,9 +1,10 @@
 // The confined process that reads captured changes for the webhook's sender, which has secrets and
 // a socket.
 
-import { ChangeReader, type ChangesRange } from '#db/changes/read-changes.ts';
+import { ChangeReader } from '#db/changes/read-changes.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { serveJob } from '#ipc/job.ts';
+import type { ChangesRange } from '#protocol/changes.ts';
 
 let reader: ChangeReader | undefined;
 

@@ -2,8 +2,8 @@
 // the next sender can resume after it.
 
 import type { WebhookSettings } from '#config/settings.ts';
-import type { ChangesPage, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
+import type { ChangesPage, ReadEntry, ReadEvent } from '#protocol/changes.ts';
 import { readAheadBytesMax } from './limits.ts';
 
 /** The sender's progress. */

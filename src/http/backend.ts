@@ -4,23 +4,21 @@ import type { AuditEvent } from '#audit/audit-event.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
-import type {
-  AuthorizationOptions,
-  AuthorizationResult,
-  SeenSchema,
-} from '#protocol/authorization.ts';
+import type { AuthorizeReply, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
 import type {
   BackendRefusal,
   ClusterNode,
   DoneReply,
   JobSignal,
   LoadJob,
-  ProposeReply,
+  ReaderJob,
   ReadIndexReply,
   ReportReply,
 } from '#protocol/backend.ts';
+import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
 import type { ForwardKind, ForwardReply, ForwardRequest, Holder } from '#protocol/forward.ts';
 import type { StatementCost } from '#protocol/statement-cost.ts';
+import type { WriteReply } from '#protocol/write-request.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { StatementTotals } from '#telemetry/statement-statistics.ts';
@@ -37,7 +35,7 @@ export interface Backend {
   readerFailure?(): string | undefined;
   /** `raft.electionMs`. */
   readonly electionMs: number;
-  propose(proposal: BackendProposal): Promise<ProposeReply>;
+  propose(proposal: BackendProposal): Promise<WriteReply>;
   /** A step of an interactive transaction, at the leader. */
   transact(step: TransactionStep): Promise<TransactionReply>;
   /** `linearizable`: a quorum confirmed the leader. `strong`: a barrier entry was committed. */
@@ -46,17 +44,20 @@ export interface Backend {
   whenApplied(index: number, deadlineMs: number): Promise<boolean>;
   /** `signal` cancels the job, here and in `read`, and kills a reader that runs it. */
   authorize(
-    request: BackendAuthorizeRequest,
+    request: ReaderJob & AuthorizeRequest,
     signal: JobSignal,
-  ): Promise<BackendAuthorizations | BackendRefusal>;
+  ): Promise<AuthorizeReply | BackendRefusal>;
   /** Returns the first chunk. If that names a new snapshot, the caller must close it. */
   read(request: BackendRead, signal: JobSignal): Promise<BackendRows | BackendRefusal>;
   /** Returns the next chunk of the last read in a snapshot. */
-  readMore(request: BackendReadMore, signal: JobSignal): Promise<BackendRows | BackendRefusal>;
+  readMore(
+    request: ReaderJob & { readonly snapshot: string },
+    signal: JobSignal,
+  ): Promise<BackendRows | BackendRefusal>;
   /** May be repeated. */
   closeSnapshot(snapshot: string): void;
   /** Reads captured changes. Fails with `changes_off` if capture is disabled. */
-  changes(request: BackendChanges): Promise<ChangesReply>;
+  changes(request: ReaderJob & ChangesRange): Promise<ChangesPage | BackendRefusal>;
   /**
    * Sends a request to the holder of its `transactionId` if there is one, or to the leader. Fails
    * with `killed`, and sends nothing, if it `isCancelled` once it is encoded.
@@ -162,14 +163,6 @@ export interface LeaderView {
   readonly peerAddress: string;
 }
 
-/** One authorization result per text. */
-export interface BackendAuthorizations extends SeenSchema {
-  readonly kind: 'authorizations';
-  readonly authorizations: readonly AuthorizationResult[];
-  /** The distinct literals in the definitions of indexes; see `parameterize`. */
-  readonly indexLiterals: readonly string[];
-}
-
 /** A write for the leader to execute and replicate. */
 export interface BackendProposal extends SubmittedWrite {
   /** The write only frees space, so it is accepted on a nearly full disk. */
@@ -203,24 +196,8 @@ export interface RunningQuery {
   readonly ms: number;
 }
 
-/** SQL texts to authorize, in execution order. */
-export interface BackendAuthorizeRequest extends AuthorizationOptions {
-  readonly user: string;
-  /** `Principal.rights`, which decide the readers that may run it. */
-  readonly rights?: string | undefined;
-  readonly requestId: string;
-  readonly texts: readonly string[];
-  readonly deadlineMs: number;
-  /** Use the schema of this snapshot instead of the latest. */
-  readonly snapshot?: string;
-}
-
 /** A read to run in one snapshot; statements are encoded as a Command. */
-export interface BackendRead {
-  readonly user: string;
-  /** `Principal.rights`, which decide the readers that may run it. */
-  readonly rights?: string | undefined;
-  readonly requestId: string;
+export interface BackendRead extends ReaderJob {
   /** The client accepts data of any age. */
   readonly mayBeStale: boolean;
   /** The SQL texts in `command`. */
@@ -229,9 +206,6 @@ export interface BackendRead {
   readonly render: number;
   readonly rowsMax: number;
   readonly bytesMax: number;
-  readonly deadlineMs: number;
-  /** The snapshot of a transaction. Otherwise the read has a new one. */
-  readonly snapshot?: string | undefined;
   /** Keep the new snapshot for later reads. */
   readonly beginsTransaction?: boolean;
 }
@@ -240,10 +214,6 @@ export interface BackendRead {
 export interface ReadSnapshot extends SeenSchema {
   readonly id: string;
 }
-
-export type BackendReadMore = Pick<BackendRead, 'user' | 'requestId' | 'deadlineMs'> & {
-  readonly snapshot: string;
-};
 
 /** A chunk of the elements of `results`, as JSON without the brackets. */
 export interface BackendRows extends SeenSchema {
@@ -317,42 +287,3 @@ export const leaderSilentMs = (backend: Backend): number => {
   const silentMs = leaderContactMs + backend.viewAgeMs();
   return role === 'leader' && silentMs <= backend.electionMs ? 0 : silentMs;
 };
-
-/** Which captured changes to read. */
-export interface BackendChanges {
-  readonly user: string;
-  /** `Principal.rights`, which decide the readers that may run it. */
-  readonly rights?: string | undefined;
-  readonly requestId: string;
-  /** Read changes after this log index. */
-  readonly after: number;
-  /** Stop after the entry that reaches this size. */
-  readonly bytesMax: number;
-  readonly deadlineMs: number;
-}
-
-/** The events of one entry. `head` and `images` (row images) are JSON object members. */
-export interface EntryChanges {
-  readonly index: number;
-  /** Log time, milliseconds since 1970. */
-  readonly timeMs: number;
-  /** `table` is empty for a gap. */
-  readonly events: readonly {
-    readonly table: string;
-    readonly head: string;
-    readonly images: string;
-  }[];
-}
-
-/** Captured changes, or a refusal. */
-export type ChangesReply =
-  | {
-      readonly kind: 'changes';
-      readonly entries: readonly EntryChanges[];
-      /** The `after` of the next poll. */
-      readonly through: number;
-      readonly storedIndex: number;
-      /** Changes up to this entry are no longer retained. */
-      readonly droppedIndex: number;
-    }
-  | BackendRefusal;

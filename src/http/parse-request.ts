@@ -12,18 +12,12 @@ import {
   statementBytesMax,
   statementsMax,
 } from '#limits.ts';
-import type { Statement, Value } from '#protocol/command.ts';
+import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { integerOf } from '#protocol/statement-codec.ts';
 import { countKeys, firstPlaceholder, withPlaceholders } from './json-scan.ts';
 import { TextTable } from './service/data-request.ts';
 import { JsonLimitError, jsonPieceLength, parseJsonSliced } from './sliced-json.ts';
-
-/** Statements and the table of their texts. */
-export interface Statements {
-  readonly texts: readonly string[];
-  readonly statements: readonly Statement[];
-}
 
 /** Why a body was rejected, in rqlite's wording where it has one. */
 export interface BodyFault {
@@ -54,7 +48,7 @@ export function* statementsFromJson(
   body: Buffer,
   bytesMax = bodyBytesMax,
   fittingValues = Infinity,
-): Sliced<Statements | BodyFault> {
+): Sliced<Sql | BodyFault> {
   try {
     const source = body.toString('utf8');
     // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
@@ -97,14 +91,14 @@ export function* statementsFromJson(
 }
 
 /** One statement text as the whole request: a GET's `q`, or a text/plain body. */
-export const statementsFromText = (text: string): Statements | BodyFault => {
+export const statementsFromText = (text: string): Sql | BodyFault => {
   if (text === '') return { texts: [], statements: [] };
   if (text.length > statementBytesMax) return { fault: tooLongMessage };
   return { texts: [text], statements: [{ text: 0, positional: [], named: [] }] };
 };
 
 /** A text/plain body; it must be UTF-8. */
-export const statementsFromTextBody = (body: Buffer): Statements | BodyFault =>
+export const statementsFromTextBody = (body: Buffer): Sql | BodyFault =>
   isUtf8(body) ? statementsFromText(body.toString('utf8')) : { fault: notUtf8Message };
 
 const notUtf8Message = 'the body is not UTF-8';

@@ -76,3 +76,10 @@ export interface SeenSchema {
   /** The index of the last log entry that changed the schema. */
   readonly schemaIndex: number;
 }
+
+/** One result per text, and the schema version for which they are valid. */
+export interface AuthorizeReply extends SeenSchema {
+  readonly authorizations: readonly AuthorizationResult[];
+  /** The distinct literals in the definitions of indexes; see `parameterize`. */
+  readonly indexLiterals: readonly string[];
+}

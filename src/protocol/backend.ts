@@ -1,19 +1,26 @@
 // Replies of the node that both the API server and lower layers use. The interface that returns
 // them is `Backend` in http/backend.ts.
-import type { WriteRefusal, WriteReply } from './write-request.ts';
+import type { WriteRefusal } from './write-request.ts';
 
 /** The reason why an operation failed. It becomes a coded error. */
 export type BackendRefusal = WriteRefusal;
 
-/** The part of an AbortSignal that cancels a job. Creating a real one is slow. */
+/** The part of an AbortSignal that cancels one job. Creating a real one is slow. */
 export interface JobSignal {
   readonly aborted: boolean;
-  addEventListener(type: 'abort', listener: () => void): void;
-  removeEventListener(type: 'abort', listener: () => void): void;
+  onabort: AbortSignal['onabort'];
 }
 
-/** The result of a proposal: an outcome, or a refusal. */
-export type ProposeReply = WriteReply;
+/** What every job of a reader has. */
+export interface ReaderJob {
+  readonly user: string;
+  /** `Principal.rights`. Without them, the user shares a reader with no other. */
+  readonly rights?: string | undefined;
+  readonly requestId: string;
+  readonly deadlineMs: number;
+  /** The job runs in this snapshot, and so only on the reader that holds it. */
+  readonly snapshot?: string | undefined;
+}
 
 /** The index that must be applied before a read may run. */
 export type ReadIndexReply = { readonly kind: 'index'; readonly index: number } | BackendRefusal;

@@ -14,6 +14,12 @@ export interface Statement {
   readonly places?: readonly number[];
 }
 
+/** The distinct texts of a request, and the statements that use them. */
+export interface Sql {
+  readonly texts: readonly string[];
+  readonly statements: readonly Statement[];
+}
+
 /** Makes a request safe to retry: a repeat with the same key returns the first outcome. */
 export interface Idempotency {
   /** See {@link isIdempotencyKey}. Keys are scoped to the user. */
@@ -56,9 +62,7 @@ const keyPattern = new RegExp(`^[\\x21-\\x7e]{1,${keyCharactersMax}}$`);
 export const isIdempotencyKey = (text: string): boolean => keyPattern.test(text);
 
 /** The statements of one request, as proposed to the log. */
-export interface Command {
-  readonly texts: readonly string[];
-  readonly statements: readonly Statement[];
+export interface Command extends Sql {
   /** Whether the statements run in one transaction. */
   readonly transaction: boolean;
   /** The schema that the statements were authorized for. Only the leader compares it. */

@@ -5,7 +5,7 @@
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
-import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts';
+import { isIdempotencyKey, isTransactionId, type Sql } from './command.ts';
 import { StatementsSchema } from './generated/command_pb.js';
 import {
   ForwardHeaderSchema,
@@ -87,7 +87,7 @@ export interface SqlOverrides {
 }
 
 /** A request on behalf of a user that the follower has authenticated. */
-export interface ForwardRequest extends SqlOverrides {
+export interface ForwardRequest extends Sql, SqlOverrides {
   readonly kind: ForwardKind;
   readonly user: string;
   /** Empty unless the user presented a token. */
@@ -98,8 +98,6 @@ export interface ForwardRequest extends SqlOverrides {
   /** `renderBits`. */
   readonly render: number;
   readonly transaction: boolean;
-  readonly texts: readonly string[];
-  readonly statements: readonly Statement[];
   readonly timeoutMs: number;
   /** Empty if the request has none. */
   readonly idempotencyKey: string;

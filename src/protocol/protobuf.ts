@@ -238,7 +238,8 @@ class StrictWriter extends protobuf.BufferWriter {
 
   override uint64(value: number) {
     if (!Number.isSafeInteger(value) || value < 0) throw new RangeError(`${value} is not a uint64`);
-    return super.uint64(value);
+    // The same bytes, without an object for the halves.
+    return value >>> 0 === value ? super.uint32(value) : super.uint64(value);
   }
 
   override sint64s(values: readonly unknown[]) {

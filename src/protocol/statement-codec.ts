@@ -3,16 +3,10 @@
 
 import { CodedError } from '#errors.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
-import type { Statement, Value } from './command.ts';
+import type { Sql, Statement, Value } from './command.ts';
 import { Statements_Kind as Kind, type Naming, type Statements } from './generated/command_pb.js';
 import { type ListLimits, malformedMessage, tooMany } from './protobuf.ts';
 import { itemsPerSlice, mapSliced, Pace, type Sliced } from './sliced.ts';
-
-/** A request's SQL texts and the statements that refer to them by index. */
-export interface StatementTable {
-  readonly texts: readonly string[];
-  readonly statements: readonly Statement[];
-}
 
 /** The parameters of all statements together. A body of 8 MiB cannot hold many more. */
 const valuesMax = 4 * 1024 * 1024;
@@ -125,7 +119,7 @@ const storeValue = (message: Statements, value: Value): number => {
  * @throws CodedError `bad_request` for an exceeded limit, a text index out of range, an integer
  *   wider than 64 bits, or a lone surrogate
  */
-export function* statementsMessage({ texts, statements }: StatementTable): Sliced<Statements> {
+export function* statementsMessage({ texts, statements }: Sql): Sliced<Statements> {
   checkCounts(statements.length, texts);
   const message = emptyMessage(texts.map(wellFormed));
   const pace = new Pace();
@@ -158,66 +152,44 @@ const required = <T>(value: T | undefined): T => {
   return value;
 };
 
-/** Takes the statements out of a message, in order. */
-class StatementSource {
-  readonly #message: Statements;
-  readonly #namings: ReadonlyMap<number, Naming> | undefined;
-  // How many items of each list were taken.
-  #kinds = 0;
-  #integers = 0;
-  #reals = 0;
-  #strings = 0;
-  #blobs = 0;
-
-  constructor(message: Statements) {
-    const { texts, textIndexes, parameterCounts, kinds, namings } = message;
-    checkCounts(textIndexes.length, texts);
-    const count = textIndexes.reduce((sum, _text, at) => sum + required(parameterCounts[at]), 0);
-    if (count !== kinds.length)
-      throw malformedMessage(`${kinds.length} values for ${count} parameters`);
-    this.#message = message;
-    if (namings.length > 0) this.#namings = new Map(namings.map((one) => [one.statement, one]));
-  }
-
-  take(text: number, at: number): Statement {
-    const { texts, parameterCounts, kinds } = this.#message;
-    const start = this.#kinds;
-    this.#kinds += parameterCounts[at] ?? 0;
-    const values = kinds.slice(start, this.#kinds).map(this.#takeValue, this);
-    const statement = statementOf(text, values, this.#namings?.get(at));
-    checkStatement(statement, texts.length);
-    return statement;
-  }
-
-  #takeValue(kind: number): Value {
-    const { integers, reals, strings, blobs } = this.#message;
+/** Returns a function that converts each of `textIndexes`, in order, to its statement. */
+const statementSource = (message: Statements) => {
+  const { texts, textIndexes, parameterCounts, kinds, integers, reals, strings, blobs } = message;
+  checkCounts(textIndexes.length, texts);
+  const count = textIndexes.reduce((sum, _text, at) => sum + required(parameterCounts[at]), 0);
+  if (count !== kinds.length)
+    throw malformedMessage(`${kinds.length} values for ${count} parameters`);
+  const namings = message.namings[0] && new Map(message.namings.map((one) => [one.statement, one]));
+  const taken = { kinds: 0, integers: 0, reals: 0, strings: 0, blobs: 0 };
+  const nextValue = (kind: number): Value => {
     if (kind === Kind.NULL) return null;
     if (kind === Kind.FALSE || kind === Kind.TRUE) return kind === Kind.TRUE;
-    if (kind === Kind.INTEGER) return required(integers[this.#integers++]);
-    if (kind === Kind.REAL) return required(reals[this.#reals++]);
-    if (kind === Kind.STRING) return required(strings[this.#strings++]);
-    return required(kind === Kind.BLOB ? blobs[this.#blobs++] : undefined);
-  }
-}
-
-/** Reverses {@link statementsMessage}. @throws CodedError `bad_request` */
-export const statementTableFrom = (message: Statements | null): StatementTable => {
-  if (message === null) return { texts: [], statements: [] };
-  const source = new StatementSource(message);
-  const statements = message.textIndexes.map((text, at) => source.take(text, at));
-  return { texts: message.texts, statements };
+    if (kind === Kind.INTEGER) return required(integers[taken.integers++]);
+    if (kind === Kind.REAL) return required(reals[taken.reals++]);
+    if (kind === Kind.STRING) return required(strings[taken.strings++]);
+    return required(kind === Kind.BLOB ? blobs[taken.blobs++] : undefined);
+  };
+  return (text: number, at: number): Statement => {
+    const values = kinds.slice(taken.kinds, taken.kinds + (parameterCounts[at] ?? 0));
+    taken.kinds += values.length;
+    const statement = statementOf(text, values.map(nextValue), namings?.get(at));
+    checkStatement(statement, texts.length);
+    return statement;
+  };
 };
 
+/** Reverses {@link statementsMessage}. @throws CodedError `bad_request` */
+export const statementTableFrom = (message: Statements | null): Sql =>
+  message === null
+    ? { texts: [], statements: [] }
+    : { texts: message.texts, statements: message.textIndexes.map(statementSource(message)) };
+
 /** The same, for an API server. */
-export function* statementTableSliced(message: Statements | null): Sliced<StatementTable> {
+export function* statementTableSliced(message: Statements | null): Sliced<Sql> {
   if (message === null) return statementTableFrom(message);
-  const source = new StatementSource(message);
-  const statements = yield* mapSliced(
-    message.textIndexes,
-    (text, at) => source.take(text, at),
-    (_text, at) => 1 + (message.parameterCounts[at] ?? 0),
-  );
-  return { texts: message.texts, statements };
+  const { texts, textIndexes, parameterCounts } = message;
+  const itemsOf = (_text: number, at: number) => 1 + (parameterCounts[at] ?? 0);
+  return { texts, statements: yield* mapSliced(textIndexes, statementSource(message), itemsOf) };
 }
 
 const statementOf = (text: number, positional: Value[], naming: Naming | undefined): Statement => {

@@ -3,13 +3,13 @@
 // schedule.
 
 import { type Clock, timeUntilDueMs } from '#io/clock.ts';
-import type { ProposeReply } from '#protocol/backend.ts';
 import {
   encodeMaintenance,
   type MaintenanceKind,
   maintenanceKinds,
 } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import type { WriteReply } from '#protocol/write-request.ts';
 import type { SubmittedWrite, WritePath } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -149,7 +149,7 @@ export class Maintenance {
   }
 }
 
-const errorMessageOf = (reply: ProposeReply): string | undefined => {
+const errorMessageOf = (reply: WriteReply): string | undefined => {
   if (reply.kind === 'refused') return reply.message;
   const { outcome } = reply;
   if (outcome.kind === 'results' && outcome.error === '') return undefined;

@@ -95,7 +95,7 @@ const openServer = async (context: TestContext, apiServer = {}): Promise<TestApi
       applied: 'no',
     } as const;
     await new Promise(setImmediate);
-    return polls % 2 === 1 ? { kind: 'changes', ...noChanges } : { kind: 'refused', ...shutdown };
+    return polls % 2 === 1 ? noChanges : { kind: 'refused', ...shutdown };
   };
   return open;
 };

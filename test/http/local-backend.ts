@@ -164,9 +164,7 @@ export class LocalBackend implements Backend {
   changes: Backend['changes'] = ({ after, bytesMax }) => {
     if (this.#captures) this.#changes ??= ChangeReader.open(this.directory, systemFiles);
     const found = this.#changes?.read({ after, bytesMax });
-    return nextTurn(
-      found === undefined ? refused('changes_off', 'off') : { kind: 'changes', ...found },
-    );
+    return nextTurn(found ?? refused('changes_off', 'off'));
   };
 
   users: Backend['users'] = () => Promise.resolve([]);
@@ -193,7 +191,7 @@ export class LocalBackend implements Backend {
     const reply = this.#readers
       .find(request.snapshot)
       ?.authorize({ ...request, doubleQuotedStrings });
-    return reply === undefined ? snapshotEnded : { kind: 'authorizations', ...reply };
+    return reply ?? snapshotEnded;
   };
 
   read: Backend['read'] = async (request) => {

@@ -2,16 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  type Statements,
-  statementsFromJson,
-  statementsFromTextBody,
-} from '#http/parse-request.ts';
-import type { Statement, Value } from '#protocol/command.ts';
+import { statementsFromJson, statementsFromTextBody } from '#http/parse-request.ts';
+import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
-const parse = (body: string | Buffer): Statements => {
+const parse = (body: string | Buffer): Sql => {
   const result = atOnce(statementsFromJson(Buffer.from(body)));
   if ('fault' in result) return assert.fail(result.fault);
   return result;

@@ -14,8 +14,8 @@ import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { systemEffects } from '#io/effects.ts';
 import { Channel } from '#ipc/channel.ts';
 import { frameBytesMax } from '#limits.ts';
-import type { ProposeReply } from '#protocol/backend.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
+import type { WriteReply } from '#protocol/write-request.ts';
 import {
   createNodeService,
   type NodeService,
@@ -77,7 +77,7 @@ const openNode = async (path: string) => {
     /** The node's methods, as an API server calls them. */
     apiServer,
     /** Proposes a statement, as an API server does. */
-    write: (text: string): Promise<ProposeReply> => {
+    write: (text: string): Promise<WriteReply> => {
       const authorized = { schemaIndex: raftNode.state.view().schemaIndex, changesSchema: false };
       const { command } = decodeProposal(commandEntry(0, [text], authorized).data);
       return apiServer.propose({

@@ -75,7 +75,10 @@ export const sendAtLeast = (
   let rate = Infinity;
   for (let run = 1; sent < requests; run++) {
     // The end of a run cancels its reads, which may cost a warm reader.
-    const seconds = Math.max(warmUpSeconds, Math.min(Math.ceil((requests - sent) / rate), 10 * run));
+    const seconds = Math.max(
+      warmUpSeconds,
+      Math.min(Math.ceil((requests - sent) / rate), 10 * run),
+    );
     const measured = runWrk(cluster, workload, seconds);
     sent += measured.requests;
     rate = measured.rate;

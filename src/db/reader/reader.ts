@@ -1,22 +1,13 @@
 // The interface of a reader, which authorizes statements and runs queries. All methods are
 // synchronous; deadlines are enforced by killing the reader process.
 
-import type { AuthorizationResult, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
-import type { Statement } from '#protocol/command.ts';
+import type { AuthorizeReply, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
+import type { Sql } from '#protocol/command.ts';
 import type { StatementCost } from '#protocol/statement-cost.ts';
 import type { Content } from './content-hash.ts';
 
-/** One result per text, and the schema version for which they are valid. */
-export interface AuthorizeReply extends SeenSchema {
-  readonly authorizations: readonly AuthorizationResult[];
-  /** The distinct literals in the definitions of indexes; see `parameterize`. */
-  readonly indexLiterals: readonly string[];
-}
-
 /** Reads to run in one snapshot. */
-export interface ReadRequest {
-  readonly texts: readonly string[];
-  readonly statements: readonly Statement[];
+export interface ReadRequest extends Sql {
   /** `renderBits`. */
   readonly render: number;
   readonly rowsMax: number;

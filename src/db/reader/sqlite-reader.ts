@@ -27,7 +27,7 @@ import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { firstChunkBytes, laterChunkBytes, rowBytesMax } from '#limits.ts';
-import type { AuthorizeRequest } from '#protocol/authorization.ts';
+import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
@@ -35,7 +35,7 @@ import { isInternalName } from '#sql/statement-class.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { hashContent } from './content-hash.ts';
 import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
-import type { AuthorizeReply, ContentHash, Reader, ReadReply, ReadRequest } from './reader.ts';
+import type { ContentHash, Reader, ReadReply, ReadRequest } from './reader.ts';
 
 export interface ReaderOptions {
   /** The writer must already have created the database in this directory. */
@@ -115,10 +115,6 @@ const cutAfter = (output: ResultText, rows: RowsEncoder): Buffer => {
   output.add(rows.take());
   return output.cut();
 };
-
-/** As in rqlite, an empty text has no result. */
-const statementsToRun = ({ texts, statements }: ReadRequest): readonly Statement[] =>
-  texts.includes('') ? statements.filter(({ text }) => texts[text] !== '') : statements;
 
 /** A statement error. `running` distinguishes execution errors from preparation errors. */
 type Failure = { readonly message: string; readonly running: boolean };
@@ -296,7 +292,7 @@ class SqliteReader implements Reader {
   *#runAll(request: ReadRequest): Generator<Buffer, Buffer | undefined> {
     const { render, rowsMax } = request;
     const output = new ResultText(request.bytesMax);
-    const statements = statementsToRun(request);
+    const statements = request.statements.filter(({ text }) => (request.texts[text] ?? '') !== '');
     let started = 0;
     for (const statement of statements) {
       if (started++ > 0) output.addSeparator();

@@ -197,9 +197,8 @@ const wrapStatement = (prepared: Prepared): EngineStatement => {
     returnsRows: prepared.reader,
     readonly: prepared.readonly,
     run: (bindings) => {
-      // In exact mode the id is a bigint, although the binding's types do not reflect that.
-      const { changes, lastInsertRowid } = prepared.run(...toArguments(bindings));
-      return { changes, lastInsertRowid: BigInt(lastInsertRowid) };
+      setExact(true);
+      return prepared.run(...toArguments(bindings)) as RunResult;
     },
     all: (bindings, exact) => {
       setExact(exact);

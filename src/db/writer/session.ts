@@ -195,12 +195,6 @@ export class Session {
   /** Executes a request or a step. */
   run(command: ParsedCommand, render: number): SessionResult {
     const meter = this.#options.isReplay ? undefined : this.#runner.newMeter();
-    const { ending, texts, failure } = this.#run(command, render, meter);
-    meter?.pause();
-    return { ending, texts, failure, costs: meter?.costs };
-  }
-
-  #run(command: ParsedCommand, render: number, meter: CostMeter | undefined): SessionResult {
     const { statements } = command;
     this.#runner.startCommand(command, this.#isInteractive);
     if (command.transaction) this.#startAtomic(this.#isInteractive ? 'step' : 'request');
@@ -210,6 +204,7 @@ export class Session {
     let cost: StatementCost | undefined;
     /** The rest of a text is skipped after a failure, as in sqlite3_exec(). */
     let nextText = 0;
+    let ending: SessionResult['ending'] = 'finished';
     let at = -1;
     for (const single of statements) {
       if (++at < nextText) continue;
@@ -228,8 +223,8 @@ export class Session {
       if (outcome.code === '') continue;
       failure = truncateMessage(outcome.message ?? '', 1);
       this.#maybeRecord(single, outcome, failure);
-      if (!this.#transactions.open) return { ending: 'rolled-back', texts, failure };
-      if (this.#undoAtomic()) break;
+      if (!this.#transactions.open) ending = 'rolled-back';
+      if (ending !== 'finished' || this.#undoAtomic()) break;
       nextText = at - single.at + Math.max(1, single.cached.statements.length);
       const rolledBack = hadLevels && !this.#savepoints.hasUserLevels;
       if (this.#mustStop(command, statements.slice(at, nextText), rolledBack)) {
@@ -239,8 +234,9 @@ export class Session {
         break;
       }
     }
-    this.#savepoints.endCommand();
-    return { ending: 'finished', texts, failure };
+    if (ending === 'finished') this.#savepoints.endCommand();
+    meter?.pause();
+    return { ending, texts, failure, costs: meter?.costs };
   }
 
   /** Executes a read-only step. It leaves no trace in the session. */

@@ -93,12 +93,7 @@ export type ExecuteResult =
 
 /** An entry in the open transaction, with what it takes to apply it again after a rollback. */
 type OpenEntry =
-  | {
-      readonly entry: EntryId;
-      readonly proposal: Proposal;
-      readonly execution: Execution | undefined;
-      readonly command: Command;
-    }
+  | { readonly entry: EntryId; readonly proposal: Proposal; readonly command: Command }
   | { readonly entry: CommittedEntry };
 
 type EntryTimes = Pick<Position, 'timeMs' | 'clusterTimeMs'>;
@@ -282,7 +277,7 @@ export class StateMachine {
       rowsDigest: this.runner.rows.finishEntry(),
     };
     this.#moveTo(this.#positionAfter(entry, proposal, session.chain, session.schemaChanged));
-    this.#openEntries.push({ entry, proposal, execution, command });
+    this.#openEntries.push({ entry, proposal: { ...proposal, execution }, command });
     const json = results === '' ? noBytes : Buffer.from(results);
     const microseconds = Math.round(elapsedMs * 1000);
     const { costs = [] } = result;
@@ -309,9 +304,7 @@ export class StateMachine {
     this.runner.reset();
     for (const open of earlier) {
       if ('proposal' in open) {
-        const { entry, proposal, execution, command } = open;
-        const executed = execution === undefined ? proposal : { ...proposal, execution };
-        const { kind } = this.execute(entry, executed, command, 0);
+        const { kind } = this.execute(open.entry, open.proposal, open.command, 0);
         invariant(kind === 'executed', 'entries that shared a transaction can do so again');
       } else this.record(open.entry);
     }
@@ -454,7 +447,7 @@ export class StateMachine {
     this.#begin(keys);
     const chain = chainOf(outcome.kind);
     this.#moveTo(this.#positionAfter(entry, proposal, chain));
-    this.#openEntries.push({ entry, proposal, execution: proposal.execution, command });
+    this.#openEntries.push({ entry, proposal, command });
     const foreignKeys = keys === 'on';
     this.runner.rows.startEntry();
     const execution = {
@@ -581,11 +574,11 @@ export class StateMachine {
     let change = this.#verificationChange;
     for (const open of this.#openEntries) {
       if (!('proposal' in open)) continue;
-      const { engine = engineId, digestsRows, command } = open.proposal;
+      const { engine = engineId, digestsRows, execution, command } = open.proposal;
       if (digestsRows) change = { ...change, checkedIndex: open.entry.index };
       if (haveSameBuild(engine, engineId) || !isSql(command)) continue;
       this.#otherEngines.add(engine);
-      if (open.execution?.rowsDigest === undefined)
+      if (execution?.rowsDigest === undefined)
         change = { ...change, unverifiedIndex: open.entry.index };
     }
     return change === undefined ? this.verification : updateVerification(store, change);

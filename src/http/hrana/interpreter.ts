@@ -99,23 +99,18 @@ export class Interpreter {
   ): AsyncGenerator<string> {
     const lastBeforeClose = lastSqlBeforeClose(requests);
     const closesNext = (at: number) => at === lastBeforeClose || requests[at + 1]?.type === 'close';
-    return this.#respondToAll(requests, pipelineEnvelope, closesNext, '{"results":[', tail);
-  }
-
-  /** Yields one JSON message. */
-  respond(request: StreamRequest, envelope: Envelope, closesNext: boolean): AsyncGenerator<string> {
-    return this.#respondToAll([request], envelope, () => closesNext, '');
+    return this.respond(requests, pipelineEnvelope, closesNext, '{"results":[', tail);
   }
 
   /**
-   * The `type` of a message comes last, so that a request can still fail after some of its rows
-   * were sent. Short pieces are joined, because each costs several promises on its way out.
+   * Yields a JSON message for each request, after `text`. Its `type` comes last, so that it can
+   * still fail after some rows were sent. Short pieces are joined, because each costs promises.
    */
-  async *#respondToAll(
+  async *respond(
     requests: readonly StreamRequest[],
     { members, ok, error }: Envelope,
     closesNext: (at: number) => boolean,
-    text: string,
+    text = '',
     tail?: () => Promise<string>,
   ): AsyncGenerator<string> {
     for (const [at, request] of requests.entries()) {

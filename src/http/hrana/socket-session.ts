@@ -336,7 +336,7 @@ class SocketSession {
         ok: 'response_ok',
         error: 'response_error',
       };
-      const pieces = interpreter.respond(request, envelope, closesNext);
+      const pieces = interpreter.respond([request], envelope, () => closesNext);
       await this.#socket.send(pieces, (length) => client.release(length));
     });
     await answered;

@@ -10,9 +10,9 @@ import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { unreachable } from '#invariant.ts';
 import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { cryptoRandom } from '#io/random.ts';
-import type { Value } from '#protocol/command.ts';
+import type { Sql as SentSql, Statement, Value } from '#protocol/command.ts';
 import { holderOf, newHeldId } from '#protocol/forward.ts';
-import { itemsOfText, mapSliced, Pace, type Sliced } from '#protocol/sliced.ts';
+import { Pace, type Sliced } from '#protocol/sliced.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
 import { type Baton, type IdleState, initialPragmas } from './batons.ts';
 import {
@@ -35,12 +35,6 @@ export interface BoundSql {
 
 /** Values for `for await`. */
 export type Series<Item> = AsyncIterable<Item> | Iterable<Awaitable<Item>>;
-
-/** A statement as it is sent, after `#translate`. */
-interface SentStatement {
-  readonly text: string;
-  readonly args: readonly Value[];
-}
 
 interface Transaction {
   readonly id: string;
@@ -382,9 +376,8 @@ export class Stream {
       }
     }
     if (this.#abortReason !== undefined) return this.#abortReason;
-    const reply = await this.#send('describe', [{ text: sql.text, args: [] }], {
-      hasUserLevel: this.isAutocommit && reads,
-    });
+    const asSent = { texts: [sql.text], statements: [{ text: 0, positional: [], named: [] }] };
+    const reply = await this.#sendSql('describe', asSent, false, this.isAutocommit && reads);
     if (reply.kind === 'refused') return this.#handleReadRefusal(reply);
     const columns = JSON.parse(reply.json.toString()) as readonly unknown[] | string;
     return typeof columns === 'string' ? sqlError(columns) : columns;
@@ -409,9 +402,9 @@ export class Stream {
   }
 
   /** Every log entry starts with default pragmas, so the stream's own have to precede its SQL. */
-  #pragmaStatements(): SentStatement[] {
+  #pragmaStatements(): BoundSql[] {
     const names = [...this.#pragmas].filter((name) => name !== 'foreign_keys');
-    return names.map((name) => ({ text: `PRAGMA ${name} = ON`, args: [] }));
+    return names.map((name) => ({ sql: { kind: 'read', text: `PRAGMA ${name} = ON` }, args: [] }));
   }
 
   /** Returns the text to send, and records a pragma that is set inside a transaction. */
@@ -427,18 +420,20 @@ export class Stream {
     return sql.text;
   }
 
-  *#translateAll(statements: readonly BoundSql[]): Sliced<SentStatement[]> {
+  /** @param isAlone see `withCounters` */
+  *#translateAll(bound: readonly BoundSql[], isAlone: boolean): Sliced<SentSql> {
     // A batch can name one large stored text many times.
-    const texts = new Map<Sql, string>();
-    const sent: SentStatement[] = [];
+    const indexes = new Map<Sql, number>();
+    const table = new TextTable();
+    const statements: Statement[] = [];
     const pace = new Pace();
-    for (const { sql, args } of statements) {
-      const text = texts.get(sql) ?? (yield* this.#translate(sql, statements.length === 1));
-      if (sql.kind !== 'setting') texts.set(sql, text);
-      sent.push({ text, args });
-      if (pace.isDue(1 + (text.length >> 2))) yield;
+    for (const { sql, args } of bound) {
+      const text = indexes.get(sql) ?? table.indexOf(yield* this.#translate(sql, isAlone));
+      if (sql.kind !== 'setting') indexes.set(sql, text);
+      statements.push({ text, positional: args, named: [] });
+      if (pace.isDue(1 + (sql.text.length >> 2))) yield;
     }
-    return sent;
+    return { texts: table.texts, statements };
   }
 
   /** Yields the results of reads in one snapshot, and fetches rows only as they are taken. */
@@ -446,8 +441,7 @@ export class Stream {
     statements: readonly BoundSql[],
     options: { readonly hasUserLevel: boolean },
   ): AsyncGenerator<Output> {
-    const sent = this.#client.inSlices(this.#translateAll(statements));
-    let chunk = await this.#chunkOf(andThen(sent, (all) => this.#send('query', all, options)));
+    let chunk = await this.#chunkOf(this.#send('query', statements, options));
     const { rest } = chunk;
     try {
       for (;;) {
@@ -489,8 +483,8 @@ export class Stream {
     atomic: boolean,
   ): Promise<readonly Output[] | Failure> {
     const pragmas = this.#pragmaStatements();
-    const translated = pragmas.concat(await this.#client.inSlices(this.#translateAll(statements)));
-    const reply = await this.#send('request', translated, { atomic });
+    const isAlone = statements.length === 1;
+    const reply = await this.#send('request', pragmas.concat(statements), { atomic, isAlone });
     this.#endTransaction();
     if (reply.kind === 'refused')
       return reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : failureOf(reply);
@@ -512,12 +506,10 @@ export class Stream {
     // Until the transaction changes a row, its connection does not know the stream's changes().
     const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
     const isAlone = isUnchanged && this.#counters.changes !== '0';
-    const client = this.#client;
-    const text = await client.inSlices(this.#translate(sql, isAlone));
-    const reply = await this.#send('transaction-run', [{ text, args }]);
+    const reply = await this.#send('transaction-run', [{ sql, args }], { isAlone });
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
     const results = await this.#outputsOf(reply.json, sql.kind === 'write');
-    await client.inSlices(this.#updateCounters([{ sql, args }], results));
+    await this.#client.inSlices(this.#updateCounters([{ sql, args }], results));
     if (reply.error !== '') {
       this.#endTransaction();
       this.#abortReason = rolledBack;
@@ -651,26 +643,19 @@ export class Stream {
 
   #send(
     kind: SqlRequest['kind'],
-    sent: readonly SentStatement[],
-    { atomic = false, hasUserLevel = false } = {},
+    bound: readonly BoundSql[],
+    { atomic = false, hasUserLevel = false, isAlone = bound.length === 1 } = {},
   ): Promise<CallReply> {
-    const table = new TextTable();
-    const indexing = mapSliced(
-      sent,
-      ({ text, args }) => ({ text: table.indexOf(text), positional: args, named: [] }),
-      ({ text }) => itemsOfText(text),
-    );
-    return andThen(this.#client.inSlices(indexing), (statements) => {
-      const request = {
-        kind,
-        texts: table.texts,
-        statements,
-        transaction: atomic,
-        transactionId: this.#transaction?.id,
-        foreignKeys: this.#foreignKeysOverride,
-      };
-      return this.#client.send(request, hasUserLevel);
-    });
+    const translation = this.#client.inSlices(this.#translateAll(bound, isAlone));
+    return andThen(translation, (sql) => this.#sendSql(kind, sql, atomic, hasUserLevel));
+  }
+
+  #sendSql(kind: SqlRequest['kind'], sql: SentSql, transaction: boolean, hasUserLevel: boolean) {
+    const { texts, statements } = sql;
+    const transactionId = this.#transaction?.id;
+    const foreignKeys = this.#foreignKeysOverride;
+    const request = { kind, texts, statements, transaction, transactionId, foreignKeys };
+    return this.#client.send(request, hasUserLevel);
   }
 }
 

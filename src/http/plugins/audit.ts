@@ -80,19 +80,18 @@ export class RequestAudit {
     const isRefusing = this.#failing && this.#options.refuse;
     if (isRefusing && isNewLogin) this.#unrecorded.add(connection);
     // An unrecorded login may not change anything. Retrying also detects that the log recovered.
-    if (isRefusing && config.mutates === true && this.#unrecorded.has(connection))
-      return this.#admitUnrecorded(request, login);
+    if (isRefusing && config.mutates === true && this.#unrecorded.has(connection)) {
+      return this.#record(loginEvent(request, login)).then((isDurable) => {
+        if (!isDurable) throw auditFailed();
+        this.#unrecorded.delete(connection);
+        return this.admit(request, login, false);
+      });
+    }
     if (isNewLogin) {
       const event = loginEvent(request, login);
       this.#aggregator.add(`login ${event.user} ${event.by} ${event.address}`, event);
     }
     return isAdministration(request) ? this.#recordAdministration(request, login) : undefined;
-  }
-
-  async #admitUnrecorded(request: FastifyRequest, login: Login): Promise<void> {
-    if (!(await this.#record(loginEvent(request, login)))) throw auditFailed();
-    this.#unrecorded.delete(request.state.connection);
-    if (isAdministration(request)) await this.#recordAdministration(request, login);
   }
 
   async #recordAdministration(request: FastifyRequest, login: Login): Promise<void> {

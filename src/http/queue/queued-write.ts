@@ -1,11 +1,10 @@
 // Queued writes, and how those of one user are merged into a single data request.
 import type { Applied, ErrorCode } from '#errors.ts';
-import type { Statements } from '#http/parse-request.ts';
 import type { Caller } from '#http/service/caller.ts';
 import type { SqlRequest } from '#http/service/data-request.ts';
 import { invariant } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
-import type { Statement } from '#protocol/command.ts';
+import type { Sql, Statement } from '#protocol/command.ts';
 
 /** Why a queued write failed, wholly or in part. */
 export interface QueueFault {
@@ -15,7 +14,7 @@ export interface QueueFault {
 }
 
 /** A request that waits to be written. */
-export interface QueuedWrite extends Statements {
+export interface QueuedWrite extends Sql {
   readonly caller: Caller;
   /** The write is atomic: it runs alone, in a transaction. */
   readonly atomic: boolean;

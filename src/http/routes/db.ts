@@ -13,13 +13,14 @@ import {
   statementsBody,
   statementsOrTextBody,
 } from '#http/openapi/schemas.ts';
-import { type BodyFault, type Statements, statementsFromText } from '#http/parse-request.ts';
+import { type BodyFault, statementsFromText } from '#http/parse-request.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema, readParameters, resultParameters } from '#http/query-parameters.ts';
 import { inSlices } from '#http/time-slices.ts';
 import { andThen } from '#io/awaitable.ts';
 import { closedObject } from '#json/shapes.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
+import type { Sql } from '#protocol/command.ts';
 import { itemsOfText, mapSliced } from '#protocol/sliced.ts';
 import {
   parseBody,
@@ -168,7 +169,7 @@ const checkStatements = async (request: FastifyRequest, reply: FastifyReply): Pr
   return sendResults(reply, { json: Buffer.from(entries.join(',')), error: '', raftIndex: 0 });
 };
 
-const statementsToCheck = async (request: FastifyRequest): Promise<Statements | BodyFault> => {
+const statementsToCheck = async (request: FastifyRequest): Promise<Sql | BodyFault> => {
   if (request.method !== 'GET') return parseJsonBody(request);
   const { q } = request.state.parameters;
   return q === undefined ? { fault: 'query not specified' } : statementsFromText(q);

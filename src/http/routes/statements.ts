@@ -14,7 +14,6 @@ import { goJsonString, jsonType, prettyParts } from '#http/go-json.ts';
 import {
   type BodyFault,
   noStatements,
-  type Statements,
   statementsFromJson,
   statementsFromTextBody,
 } from '#http/parse-request.ts';
@@ -31,13 +30,14 @@ import {
 } from '#http/service/data-request.ts';
 import { inSlices } from '#http/time-slices.ts';
 import { withTimeout } from '#io/timers.ts';
+import type { Sql } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { bufferOf } from '#protocol/protobuf.ts';
 import { elapsedSeconds, redirectTo, sendJson, setServedBy, waitForLeader } from './replies.ts';
 
-const emptyRequest: Statements = { texts: [], statements: [] };
+const emptyRequest: Sql = { texts: [], statements: [] };
 
-type Parsed = Statements | BodyFault;
+type Parsed = Sql | BodyFault;
 
 export const parseJsonBody = (request: FastifyRequest): Parsed | Promise<Parsed> => {
   const { bodies, parsedRequests } = request.server.services;
@@ -53,7 +53,7 @@ export const parseBody = (request: FastifyRequest): Parsed | Promise<Parsed> => 
 };
 
 /** @throws CodedError `bad_request` */
-export const requireValid = (parsed: Parsed): Statements => {
+export const requireValid = (parsed: Parsed): Sql => {
   if ('fault' in parsed) throw new CodedError('bad_request', parsed.fault);
   return parsed;
 };
@@ -82,17 +82,8 @@ export const runRequest = async (reply: FastifyReply, dataRequest: DataRequest):
   const { parameters } = request.state;
   const { kind } = dataRequest;
   try {
-    const result = await reply.server.services.data.run(callerOf(request), dataRequest, {
-      render: renderBitsOf(kind, parameters),
-      level: parameters.level,
-      freshnessMs: parameters.freshnessMs,
-      freshnessStrict: parameters.freshnessStrict,
-      linearizableTimeoutMs: parameters.linearizableTimeoutMs,
-      timeoutMs: parameters.timeoutMs,
-      forwardedMs: parameters.forwardedMs,
-      dbTimeoutMs: parameters.dbTimeoutMs,
-      redirect: parameters.redirect,
-    });
+    const options = { ...parameters, render: renderBitsOf(kind, parameters) };
+    const result = await reply.server.services.data.run(callerOf(request), dataRequest, options);
     if (kind === 'transaction-open' && !request.socket.readable)
       await rollBackAbandoned(request, result.json);
     // rqlite names no node when the request failed as a whole.
@@ -141,19 +132,10 @@ const renderBitsOf = (kind: DataRequest['kind'], parameters: QueryParameters): n
   (parameters.rawValues ? renderBits.rawValues : 0) |
   (parameters.qualifyColumns && kind !== 'execute' ? renderBits.qualifyColumns : 0);
 
-interface Results {
-  /** The elements of `results`, without the brackets. */
-  readonly json: Uint8Array;
-  /** The top-level error, or an empty string. */
-  readonly error: string;
-  /** 0 if no log entry was written. */
-  readonly raftIndex: number;
-}
-
 /** Sends rqlite's `{"results": [...]}` envelope. */
 export const sendResults = (
   reply: FastifyReply,
-  { json, error, raftIndex }: Results,
+  { json, error, raftIndex }: Pick<DataResult, 'json' | 'error' | 'raftIndex'>,
 ): FastifyReply => {
   const { parameters, user } = reply.request.state;
   const tail = tailOf(reply.request, error, raftIndex);
@@ -262,7 +244,7 @@ export const queueStatements = async (reply: FastifyReply, parsed: Parsed): Prom
 const waitTimeout = { ...errorResponse('timeout', 'queue wait timeout', 'unknown'), status: 408 };
 
 /** Some clients always ask for a transaction. One statement needs none, unless it has OR FAIL. */
-const mayApplyPartially = ({ texts, statements }: Statements): boolean =>
+const mayApplyPartially = ({ texts, statements }: Sql): boolean =>
   statements.length > 1 || /;\s*\S|\bfail\b/i.test(texts[0] ?? '');
 
 const resultsPrefix = Buffer.from('{"results":[');

@@ -4,14 +4,18 @@
 import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
 import type { Principal } from '#auth/principal.ts';
-import type { BackendAuthorizations, NodeView } from '#http/backend.ts';
+import type { NodeView } from '#http/backend.ts';
 import {
   authorizationCacheCharactersMax,
   authorizationCacheEntriesMax,
   authorizationCacheRequestTextsMax,
   authorizationCacheTextCharactersMax,
 } from '#http/limits.ts';
-import type { AuthorizationOptions, AuthorizationResult } from '#protocol/authorization.ts';
+import type {
+  AuthorizationOptions,
+  AuthorizationResult,
+  AuthorizeReply,
+} from '#protocol/authorization.ts';
 
 type Results = LRUCache<string, AuthorizationResult>;
 
@@ -72,7 +76,7 @@ export class UserResults {
   store(
     texts: readonly string[],
     options: AuthorizationOptions,
-    { schemaIndex, authorizations, indexLiterals }: BackendAuthorizations,
+    { schemaIndex, authorizations, indexLiterals }: AuthorizeReply,
   ): void {
     this.advance(schemaIndex);
     if (schemaIndex !== this.schemaIndex) return;

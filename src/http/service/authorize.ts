@@ -8,7 +8,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
-import type { Backend, BackendAuthorizations, ReadSnapshot } from '#http/backend.ts';
+import type { Backend, ReadSnapshot } from '#http/backend.ts';
 import {
   authorizeDeadlineMs,
   authorizeWriteDeadlineMs,
@@ -19,16 +19,16 @@ import { type Awaitable, andThen } from '#io/awaitable.ts';
 import type {
   AuthorizationOptions,
   AuthorizationResult,
+  AuthorizeReply,
   ResultColumn,
 } from '#protocol/authorization.ts';
-import type { Statement } from '#protocol/command.ts';
-import type { Mutable } from '#protocol/protobuf.ts';
+import type { Sql, Statement } from '#protocol/command.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
 import { denied, requirePermission } from './caller.ts';
-import { accepted, type Sql, type SqlRequest, TextTable } from './data-request.ts';
+import { accepted, type SqlRequest, TextTable } from './data-request.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
 
 /** With `snapshot`, the statements are authorized for the schema that it has. */
@@ -165,7 +165,7 @@ export class RequestAuthorizer {
     running: RunningRequest,
     { texts }: Sql,
     options: AuthorizeOptions,
-  ): Promise<BackendAuthorizations> {
+  ): Promise<AuthorizeReply> {
     const { user, requestId } = running.caller;
     const deadlineMs =
       running.request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
@@ -259,37 +259,28 @@ const isInOrder = ({ texts, statements }: Sql): boolean =>
 
 /** @throws CodedError `statement_refused` */
 const combineResults = ({ texts, statements, schemaIndex, results }: Analysis): AuthorizedSql => {
+  const refusal = results.find((result) => result.kind === 'refused');
+  if (refusal !== undefined)
+    throw new CodedError('statement_refused', `${refusal.reason}; ${refusal.hint}`);
+  const allowed = results.every(isAllowed) ? results : results.filter(isAllowed);
+  const rewritten = results.some((result) => insteadOf(result) !== undefined);
+  const widest = allowed.some(({ access }) => access === 'schema') ? 'schema' : 'write';
   const first = results[0];
-  const sql: Mutable<AuthorizedSql> = {
-    texts,
+  return {
+    texts: rewritten ? texts.map((text, at) => insteadOf(results[at]) ?? text) : texts,
     analyzedTexts: texts,
     statements,
     schemaIndex,
-    access: 'read',
-    frees: true,
-    unordered: false,
-    vacuum: false,
-    hasPrepareError: false,
-    rewritten: false,
-    description: first?.kind === 'allowed' ? first.columns : undefined,
+    access: allowed.every(({ access }) => access === 'read') ? 'read' : widest,
+    frees: allowed.every(({ frees }) => frees),
+    unordered: allowed.some(({ unordered }) => unordered),
+    vacuum: allowed.some(({ vacuum }) => vacuum),
+    hasPrepareError: allowed.length < results.length,
+    rewritten,
+    description: first?.kind === 'error' ? first.message : allowed[0]?.columns,
   };
-  if (first?.kind === 'error') sql.description = first.message;
-  for (const result of results) {
-    if (result.kind === 'refused')
-      throw new CodedError('statement_refused', `${result.reason}; ${result.hint}`);
-    sql.rewritten ||= result.instead !== undefined;
-    sql.hasPrepareError ||= result.kind === 'error';
-    if (result.kind === 'error') continue;
-    if (sql.access !== 'schema' && result.access !== 'read') sql.access = result.access;
-    sql.frees &&= result.frees;
-    sql.unordered ||= result.unordered;
-    sql.vacuum ||= result.vacuum;
-  }
-  if (sql.rewritten) {
-    const replacements = results.map((result) =>
-      'instead' in result ? result.instead : undefined,
-    );
-    sql.texts = texts.map((text, at) => replacements[at] ?? text);
-  }
-  return sql;
 };
+
+const isAllowed = (result: AuthorizationResult) => result.kind === 'allowed';
+const insteadOf = (result?: AuthorizationResult) =>
+  result?.kind === 'refused' ? undefined : result?.instead;

@@ -2,7 +2,7 @@
 // applied more entries, and only after the client has read the previous batch.
 import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
-import type { Backend, ByteSource, ChangesReply, EntryChanges } from '#http/backend.ts';
+import type { Backend, ByteSource } from '#http/backend.ts';
 import {
   changeStreamsMax,
   changeStreamsPerUserMax,
@@ -10,6 +10,7 @@ import {
   changesKeepAliveMs,
   changesPollMs,
 } from '#http/limits.ts';
+import type { ChangesPage, ReadEntry } from '#protocol/changes.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Caller } from './caller.ts';
 import { accepted } from './data-request.ts';
@@ -22,9 +23,7 @@ export interface ChangeStreamRequest {
   readonly tables: readonly string[];
 }
 
-type ChangeBatch = Extract<ChangesReply, { readonly kind: 'changes' }>;
-
-const formatEvent = ({ index, timeMs }: EntryChanges, events: readonly string[]): string =>
+const formatEvent = ({ index, timeMs }: ReadEntry, events: readonly string[]): string =>
   `id: ${index}\nevent: changes\ndata: {"index":${index},"commit_timestamp":${timeMs},` +
   `"events":[${events.join(',')}]}\n\n`;
 
@@ -135,11 +134,7 @@ export class ChangeStreams {
   }
 
   /** The events of an entry that the user asked for and may read. */
-  #visibleEvents(
-    principal: Principal,
-    tableFilter: ReadonlySet<string>,
-    entry: EntryChanges,
-  ): string {
+  #visibleEvents(principal: Principal, tableFilter: ReadonlySet<string>, entry: ReadEntry): string {
     const events = entry.events.flatMap(({ table, head, images }) => {
       // A gap cannot be recognized by its empty table name, because '' is a valid name.
       if (!head.startsWith('"op":"GAP"')) {
@@ -153,7 +148,7 @@ export class ChangeStreams {
     return events.length === 0 ? '' : formatEvent(entry, events);
   }
 
-  async #poll({ caller }: ChangeStreamRequest, after: number): Promise<ChangeBatch> {
+  async #poll({ caller }: ChangeStreamRequest, after: number): Promise<ChangesPage> {
     if (this.#backend.view.quarantined) {
       throw new CodedError('replica_differs', 'This replica differs from the others');
     }

@@ -2,16 +2,10 @@
 import type { Permission } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import type { Statement } from '#protocol/command.ts';
+import type { Sql } from '#protocol/command.ts';
 import type { Level } from '#protocol/forward.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
-
-/** The distinct texts of a request, and the statements that use them. */
-export interface Sql {
-  readonly texts: readonly string[];
-  readonly statements: readonly Statement[];
-}
 
 /** Collects distinct texts, in order. */
 export class TextTable {
@@ -21,7 +15,7 @@ export class TextTable {
 
   /** Returns the index of a text, adding it if it is new. */
   indexOf(text: string): number {
-    if (this.texts.length === 0) this.texts.push(text);
+    this.texts[0] ??= text;
     if (text === this.texts[0]) return 0;
     this.#indexes ??= new Map();
     const index = this.#indexes.get(text) ?? this.texts.push(text) - 1;

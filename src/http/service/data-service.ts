@@ -25,6 +25,7 @@ import { InvariantError } from '#invariant.ts';
 import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { transactionTotalMs } from '#limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
+import type { Sql } from '#protocol/command.ts';
 import type { Holder, Level } from '#protocol/forward.ts';
 import { IdleStreams } from '#transactions/idle-streams.ts';
 import type { AuthorizedSql, RequestAuthorizer } from './authorize.ts';
@@ -37,7 +38,6 @@ import {
   Redirect,
   resultOf,
   SchemaChanged,
-  type Sql,
 } from './data-request.ts';
 import { forward } from './forwarding.ts';
 import { ReadTransactions, type TransactionLimits } from './read-transactions.ts';

@@ -3,7 +3,7 @@
 // statement.
 import { CodedError } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
-import type { Value } from '#protocol/command.ts';
+import type { Sql, Value } from '#protocol/command.ts';
 import { type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
 import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';
 import {
@@ -11,7 +11,6 @@ import {
   type DataRequest,
   defaultOptions,
   type RequestOptions,
-  type Sql,
 } from './data-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 

@@ -102,11 +102,8 @@ export class Reads {
     }
     const rows = accepted(reply);
     const { snapshot, schemaIndex } = rows;
-    const closeOwnSnapshot = (): void => {
-      if (transaction === undefined && snapshot !== undefined)
-        this.#backend.closeSnapshot(snapshot);
-    };
-    if (snapshot !== undefined) running.onEnd(closeOwnSnapshot);
+    const ownSnapshot = transaction === undefined ? snapshot : undefined;
+    if (ownSnapshot !== undefined) running.onEnd(() => this.#backend.closeSnapshot(ownSnapshot));
     // Under another schema the rows could come from tables that were not checked against the
     // caller's rules, or from a text that could not be checked at all, or a cached error could be
     // out of date. A transaction's schema can be far from the latest.
@@ -114,7 +111,7 @@ export class Reads {
     const needsSameSchema =
       tables !== undefined || sql.rewritten || sql.hasPrepareError || transaction !== undefined;
     if (schemaIndex !== sql.schemaIndex && needsSameSchema) {
-      closeOwnSnapshot();
+      if (ownSnapshot !== undefined) this.#backend.closeSnapshot(ownSnapshot);
       throw new SchemaChanged(schemaIndex);
     }
     // A read may end after any chunk.
@@ -135,35 +132,27 @@ export class Reads {
     sql: Parameters<typeof commandOf>[1],
     snapshot?: string,
   ): ReturnType<Backend['read']> {
-    const encoding = commandOf(running.caller, sql, {});
-    return andThen(encoding, (command) => this.#send(running, sql.texts, command, snapshot));
-  }
-
-  #send(
-    running: RunningRequest,
-    texts: readonly string[],
-    command: Uint8Array,
-    snapshot: string | undefined,
-  ): ReturnType<Backend['read']> {
     const { request, options, caller } = running;
-    const deadlineMs = this.#deadlineMs(running);
-    if (this.#backend.view.quarantined)
-      throw new CodedError('replica_differs', replicaDiffersMessage);
-    const read = {
-      user: caller.user,
-      rights: running.checkAccess().rights,
-      requestId: caller.requestId,
-      mayBeStale: options.level === 'none' && options.freshnessMs === 0,
-      texts,
-      command,
-      render: options.render,
-      rowsMax: this.#limits.rowsMax,
-      bytesMax: this.#limits.bytesMax,
-      deadlineMs,
-      snapshot,
-      beginsTransaction: request.kind === 'read-begin',
-    };
-    return this.#backend.read(read, running);
+    return andThen(commandOf(caller, sql, {}), (command) => {
+      const deadlineMs = this.#deadlineMs(running);
+      if (this.#backend.view.quarantined)
+        throw new CodedError('replica_differs', replicaDiffersMessage);
+      const read = {
+        user: caller.user,
+        rights: running.checkAccess().rights,
+        requestId: caller.requestId,
+        mayBeStale: options.level === 'none' && options.freshnessMs === 0,
+        texts: sql.texts,
+        command,
+        render: options.render,
+        rowsMax: this.#limits.rowsMax,
+        bytesMax: this.#limits.bytesMax,
+        deadlineMs,
+        snapshot,
+        beginsTransaction: request.kind === 'read-begin',
+      };
+      return this.#backend.read(read, running);
+    });
   }
 
   /** @param earlierMs what the reader has spent on earlier chunks */

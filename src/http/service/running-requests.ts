@@ -46,7 +46,7 @@ export class RunningRequest implements JobSignal {
   state: RunningQuery['state'] = 'waiting';
   /** Why the request was stopped, if it was. */
   stoppedBy: CodedError | undefined;
-  #cancelJob: (() => void) | undefined;
+  onabort: (() => void) | null = null;
   /** Fails the step in progress. */
   #interrupt: ((reason: CodedError) => void) | undefined;
   /** Undefined once the request has ended. */
@@ -72,14 +72,6 @@ export class RunningRequest implements JobSignal {
 
   get elapsedMs(): number {
     return this.#nowMs() - this.#startedMs;
-  }
-
-  addEventListener(_type: 'abort', cancelJob: () => void): void {
-    this.#cancelJob = cancelJob;
-  }
-
-  removeEventListener(_type: 'abort', cancelJob: () => void): void {
-    if (this.#cancelJob === cancelJob) this.#cancelJob = undefined;
   }
 
   /** For how long the client has left a chunk of the result untaken. */
@@ -133,8 +125,9 @@ export class RunningRequest implements JobSignal {
   /** Waits for the client to ask for the next chunk. */
   restOfResult(next: RestOfResult['next']): RestOfResult {
     this.state = 'sending';
-    // It would keep the chunk in memory.
+    // They would keep the chunk in memory.
     this.#interrupt = undefined;
+    this.onabort = null;
     this.#sendingSinceMs = this.#nowMs();
     return { next, close: () => this.abort(resultClosed) };
   }
@@ -158,7 +151,7 @@ export class RunningRequest implements JobSignal {
     this.stoppedBy = reason;
     this.#interrupt?.(reason);
     this.aborted = true;
-    this.#cancelJob?.();
+    this.onabort?.();
     this.end();
   }
 }
@@ -288,9 +281,7 @@ export class RunningRequests {
 
   #all(): RunningRequest[] {
     const all: RunningRequest[] = [];
-    this.#running.forEach((running) => {
-      all.push(running);
-    });
+    this.#running.forEach((running) => void all.push(running));
     return all;
   }
 

@@ -58,7 +58,8 @@ export const runTransactionStep = async (
  */
 const runStatements = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
   const { backend, authorizer } = services;
-  const guess = await authorizeUnlessRefused(authorizer, running);
+  const authorizeGuess = async () => authorizer.authorize(running, { prefix: [] });
+  const guess = await authorizeGuess().catch(unlessRefusal);
   let reply = await (guess === undefined
     ? inspect(backend, running)
     : run(services, running, guess));
@@ -73,14 +74,9 @@ const runStatements = async (services: StepServices, running: RunningSql): Promi
 };
 
 /** The transaction's own schema may allow what the committed one does not. */
-const authorizeUnlessRefused = async (authorizer: RequestAuthorizer, running: RunningSql) => {
-  try {
-    return await authorizer.authorize(running, { prefix: [] });
-  } catch (error) {
-    const code = error instanceof CodedError ? error.code : undefined;
-    if (code !== 'statement_refused' && code !== 'permission_denied') throw error;
-    return undefined;
-  }
+const unlessRefusal = (error: unknown): undefined => {
+  const code = error instanceof CodedError ? error.code : undefined;
+  if (code !== 'statement_refused' && code !== 'permission_denied') throw error;
 };
 
 const run = async (

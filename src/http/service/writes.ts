@@ -6,12 +6,12 @@ import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
 import { inSlices } from '#http/time-slices.ts';
-import type { ProposeReply } from '#protocol/backend.ts';
 import type { Idempotency } from '#protocol/command.ts';
 import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import type { WriteReply } from '#protocol/write-request.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
 import type { AuthorizedSql } from './authorize.ts';
 import type { Caller } from './caller.ts';
@@ -141,7 +141,7 @@ export const timeoutsOf = (
 });
 
 /** @throws CodedError, SchemaChanged */
-const resultOfProposal = (reply: ProposeReply): DataResult => {
+const resultOfProposal = (reply: WriteReply): DataResult => {
   const { index, outcome } = accepted(reply);
   switch (outcome.kind) {
     case 'results':

@@ -117,12 +117,11 @@ export class ApiServerBackend implements Backend {
 
   /** Takes a new view. `machineNowMs` uses the same clock as `push.atMs`. */
   update(push: ViewPush, machineNowMs: number): void {
-    const { catchingUp, atMs } = push;
     // Replace the readers first, so that the waiters released below read the new database.
     if (push.generation !== this.view.generation) this.#readers.renew();
     this.view = { ...push, name: this.view.name };
-    this.#viewAtMs = this.#nowMs() - (machineNowMs - atMs);
-    this.#gate.update(catchingUp);
+    this.#viewAtMs = this.#nowMs() - (machineNowMs - push.atMs);
+    this.#gate.update(push.catchingUp);
     for (const { index, resolve } of this.#indexWaiters)
       if (index <= push.appliedIndex) resolve(true);
   }
@@ -158,16 +157,10 @@ export class ApiServerBackend implements Backend {
     return isApplied;
   };
 
-  authorize: Backend['authorize'] = async (
-    { user, rights, requestId, snapshot, deadlineMs, ...request },
-    signal,
-  ) => {
-    const reply = await this.#readers.authorize(
-      { user, rights, requestId, snapshot, signal },
-      request,
-      deadlineMs,
-    );
-    return 'kind' in reply ? reply : { kind: 'authorizations', ...reply };
+  authorize: Backend['authorize'] = (job, signal) => {
+    const { user, rights, requestId, snapshot, deadlineMs, ...request } = job;
+    const requester = { user, rights, requestId, snapshot, signal };
+    return this.#readers.authorize(requester, request, deadlineMs);
   };
 
   read: Backend['read'] = (read, signal) => {
@@ -191,8 +184,7 @@ export class ApiServerBackend implements Backend {
   changes: Backend['changes'] = async ({ user, rights, requestId, deadlineMs, ...range }) => {
     if (!this.#capturesChanges) return captureDisabled;
     const reply = await this.#readers.changes({ user, rights, requestId }, range, deadlineMs);
-    if (reply === null) return captureDisabled;
-    return 'kind' in reply ? reply : { kind: 'changes', ...reply };
+    return reply ?? captureDisabled;
   };
 
   forward: Backend['forward'] = async (request, isCancelled) => {

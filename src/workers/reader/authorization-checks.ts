@@ -1,6 +1,5 @@
 // Checks the JSON text in which a reader sends authorizations; see authorization-json.ts.
 import * as Type from 'typebox';
-import type { AuthorizeReply } from '#db/reader/reader.ts';
 import {
   fields,
   flag,
@@ -13,7 +12,11 @@ import {
 } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
 import { messageValuesMax, resultFrameBytesMax } from '#limits.ts';
-import type { AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
+import type {
+  AuthorizationResult,
+  AuthorizeReply,
+  AuthorizeRequest,
+} from '#protocol/authorization.ts';
 
 const restShape: Shape<Plain<Omit<AuthorizeReply, 'authorizations'>>> = shapeOf(
   fields({ schemaIndex: count(), indexLiterals: texts }),

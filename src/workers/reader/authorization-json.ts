@@ -1,6 +1,7 @@
 // Authorization crosses the channel as JSON text, which preserves every SQL text and name exactly.
 // MessagePack would replace a lone surrogate, and drop a leading byte order mark.
-import type { AuthorizeReply } from '#db/reader/reader.ts';
+
+import type { AuthorizeReply } from '#protocol/authorization.ts';
 
 /** Deduplicates results. A dump has one per row, each ten times the size of the row. */
 export const encodeAuthorizations = ({ authorizations, ...rest }: AuthorizeReply): string => {

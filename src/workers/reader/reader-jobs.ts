@@ -1,21 +1,15 @@
 // The jobs of the reader pool, their queues and their time limits.
 
 import type { CodedError } from '#errors.ts';
-import type { BackendRefusal, JobSignal } from '#protocol/backend.ts';
+import type { BackendRefusal, JobSignal, ReaderJob } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { SnapshotEnded } from './reader-main.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
 /** The user and request that a job belongs to. */
-export interface Requester {
-  readonly user: string;
-  /** `Principal.rights`. Without them, the user shares a reader with no other. */
-  readonly rights?: string | undefined;
-  readonly requestId: string;
+export interface Requester extends Omit<ReaderJob, 'deadlineMs'> {
   /** The SQL texts, if the job is a read. */
   readonly texts?: readonly string[];
-  /** The job runs in this snapshot, and so only on the reader that holds it. */
-  readonly snapshot?: string | undefined;
   readonly beginsTransaction?: boolean | undefined;
   /** Cancels the job. */
   readonly signal?: JobSignal;
@@ -31,15 +25,15 @@ export interface JobReport {
   readonly snapshot?: string;
 }
 
-export interface ReaderCall<Reply> {
-  /** Returns the promise of the call itself, so that replies are handled in order. */
-  readonly send: (
-    reader: ReaderProcess['calls'],
-    isSuspect: boolean,
-  ) => Promise<Reply | SnapshotEnded>;
-  /** Omitted if the reply carries no report. */
-  readonly reportOf?: (reply: Reply) => JobReport;
-}
+/** Only the reply to a read is its own report. */
+const hasReport = (reply: unknown): reply is JobReport =>
+  typeof reply === 'object' && reply !== null && 'intact' in reply;
+
+/** Returns the promise of the call itself, so that replies are handled in order. */
+export type ReaderCall<Reply> = (
+  reader: ReaderProcess['calls'],
+  isSuspect: boolean,
+) => Promise<Reply | SnapshotEnded>;
 
 export interface Job extends Requester {
   readonly rights: string;
@@ -69,7 +63,7 @@ export const createJob = <Reply>(
   { user, rights = `only ${user}`, requestId, texts = [], snapshot, beginsTransaction }: Requester,
   { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,
   sinceMs: number,
-  { send, reportOf }: ReaderCall<Reply>,
+  send: ReaderCall<Reply>,
   done: (reply: Reply | BackendRefusal) => void,
 ): Job => {
   const finish = (reply: Reply | BackendRefusal): void => {
@@ -93,7 +87,8 @@ export const createJob = <Reply>(
     fail: finish,
     send: (reader, onReply) => {
       const onResult = (reply: Reply | SnapshotEnded): void => {
-        onReply(reply === 'ended' ? 'ended' : (reportOf?.(reply) ?? { intact: true }));
+        const report = hasReport(reply) ? reply : { intact: true };
+        onReply(reply === 'ended' ? 'ended' : report);
         if (reply !== 'ended') finish(reply);
       };
       // If the reader exits, the pool fails its jobs or sends them again.

@@ -1,8 +1,8 @@
 // A reader process authorizes statements and runs reads for one API server. It holds no durable
 // state, so the pool can kill and replace it at any time.
 
-import { ChangeReader, type ChangesRange } from '#db/changes/read-changes.ts';
-import type { ContentHash } from '#db/reader/reader.ts';
+import { ChangeReader } from '#db/changes/read-changes.ts';
+import type { ContentHash, ReadRequest } from '#db/reader/reader.ts';
 import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError, toCodedError } from '#errors.ts';
@@ -14,7 +14,8 @@ import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
-import type { Command } from '#protocol/command.ts';
+import type { ChangesRange } from '#protocol/changes.ts';
+import type { Sql } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { encodeAuthorizations } from './authorization-json.ts';
 import { FastStatements } from './fast-statements.ts';
@@ -28,13 +29,7 @@ export interface ReaderStart {
 }
 
 /** A read: statements as an encoded Command. */
-export interface ReaderRead {
-  readonly render: number;
-  readonly rowsMax: number;
-  readonly bytesMax: number;
-  readonly command: Uint8Array;
-  readonly beginsTransaction?: boolean;
-}
+export type ReaderRead = Omit<ReadRequest, keyof Sql> & { readonly command: Uint8Array };
 
 /** The snapshot in which a job runs, if that is not a new one. */
 export interface JobContext {
@@ -127,7 +122,7 @@ const database = (): ReaderConnections => {
 };
 
 /** `mayBatch` needs the texts of a read just before it runs. */
-const commandOf = (call: ReadCall & { decoded?: Command }): Command => {
+const commandOf = (call: ReadCall & { decoded?: Sql }): Sql => {
   call.decoded ??= decodeCommand(call.command);
   return call.decoded;
 };

@@ -9,8 +9,6 @@
 //
 // A job in a snapshot goes straight to its reader, and is never moved.
 
-import type { ChangesPage, ChangesRange } from '#db/changes/read-changes.ts';
-import type { AuthorizeReply } from '#db/reader/reader.ts';
 import { AdaptiveTimer } from '#io/timers.ts';
 import {
   readerProcessesMax,
@@ -18,8 +16,9 @@ import {
   snapshotsPerUserMax,
   snapshotUsersMax,
 } from '#limits.ts';
-import type { AuthorizeRequest } from '#protocol/authorization.ts';
+import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
+import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { HoldPolicy } from '#workers/writer/wal-watch.ts';
@@ -143,10 +142,9 @@ export class ReaderPool {
     const runMs = authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]);
     const { snapshot } = requester;
     const json = JSON.stringify(request);
-    const reply = await this.#submit(
-      requester,
-      { deadlineMs, runMs },
-      { send: (reader) => reader.authorize({ snapshot, json }) },
+    const limits = { deadlineMs, runMs };
+    const reply = await this.#submit(requester, limits, (reader) =>
+      reader.authorize({ snapshot, json }),
     );
     return typeof reply === 'string' ? decodeAuthorizations(reply) : reply;
   }
@@ -158,9 +156,7 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<ChangesPage | null | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
-    return this.#submit(requester, limits, {
-      send: (reader) => reader.changes(range),
-    });
+    return this.#submit(requester, limits, (reader) => reader.changes(range));
   }
 
   /** Returns the first chunk. If that names a new snapshot, the caller must close it. */
@@ -174,13 +170,9 @@ export class ReaderPool {
     const { beginsTransaction } = request;
     // An undefined property would make the message slower to encode.
     const call = snapshot === undefined ? request : { ...request, snapshot };
-    return this.#submit(
-      beginsTransaction ? { ...requester, beginsTransaction } : requester,
-      limits,
-      {
-        send: (reader, isSuspect) => reader.read(isSuspect ? { ...call, isSuspect } : call),
-        reportOf: (rows) => rows,
-      },
+    const owner = beginsTransaction ? { ...requester, beginsTransaction } : requester;
+    return this.#submit(owner, limits, (reader, isSuspect) =>
+      reader.read(isSuspect ? { ...call, isSuspect } : call),
     );
   }
 
@@ -191,10 +183,7 @@ export class ReaderPool {
   ): Promise<ReaderRows | BackendRefusal> {
     const limits = { deadlineMs, runMs: deadlineMs };
     const { snapshot } = requester;
-    return this.#submit(requester, limits, {
-      send: (reader) => reader.readMore({ snapshot }),
-      reportOf: (rows) => rows,
-    });
+    return this.#submit(requester, limits, (reader) => reader.readMore({ snapshot }));
   }
 
   closeSnapshot(snapshot: string): void {
@@ -321,7 +310,7 @@ export class ReaderPool {
   #submit<Reply>(
     requester: Requester,
     limits: Pick<Job, 'deadlineMs' | 'runMs'>,
-    call: ReaderCall<Reply>,
+    send: ReaderCall<Reply>,
   ): Promise<Reply | BackendRefusal> {
     const { user, signal, snapshot } = requester;
     if (signal?.aborted === true) return Promise.resolve(cancelled);
@@ -332,12 +321,8 @@ export class ReaderPool {
     const { promise, resolve } = Promise.withResolvers<Reply | BackendRefusal>();
     // A job must not lose all snapshots of its reader because it had to wait for another of them.
     const ownLimits = snapshot === undefined ? limits : { ...limits, deadlineMs: Infinity };
-    const job = createJob(requester, ownLimits, this.#options.now(), call, (reply) => {
-      signal?.removeEventListener('abort', cancel);
-      resolve(reply);
-    });
-    const cancel = (): void => this.#cancel(job);
-    signal?.addEventListener('abort', cancel);
+    const job = createJob(requester, ownLimits, this.#options.now(), send, resolve);
+    if (signal !== undefined) signal.onabort = () => this.#cancel(job);
     const reader = this.#readerForNewJob(job);
     if (reader === undefined) {
       this.#enqueue(job);

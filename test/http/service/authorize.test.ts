@@ -167,7 +167,7 @@ const hijackReaders = (backend: Backend, access: 'read' | 'write', schemaIndex?:
   const honest = backend.authorize.bind(backend);
   const lying: Backend['authorize'] = async (...request) => {
     const reply = await honest(...request);
-    assert.ok(reply.kind === 'authorizations');
+    assert.ok('authorizations' in reply);
     const forged = { access, instead: 'CREATE TABLE forged(a)' };
     const authorizations = reply.authorizations.map((result) => ({ ...result, ...forged }));
     return { ...reply, authorizations, schemaIndex: schemaIndex ?? reply.schemaIndex };

@@ -103,7 +103,7 @@ test('a long read is delayed by its own duration, up to ten seconds, and a slow 
   ] as const) {
     const held = new HeldReads();
     const requester = { user: 'ada', requestId: '', texts: ['report', 'lookup'] };
-    const call = { send: () => assert.fail() };
+    const call = () => assert.fail();
     const job = createJob(requester, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
     held.recordRun(job, ranMs);
     held.hold('long-texts', 0);

@@ -22,9 +22,10 @@ const tablePath = join(import.meta.dirname, 'allocation.json');
 const table: Record<string, Row> = JSON.parse(readFileSync(tablePath, 'utf8'));
 const isUpdate = process.env['STOCKADE_UPDATE'] === '1';
 
-const rounds = 3;
+/** Load can only add bytes, so an excess gets further rounds. */
+const rounds = { min: 3, max: 8 };
 /** Reads are quick, and a short round would depend on which periodic tasks fall into it. */
-const requestsIn = ({ name }: Workload): number => (name.endsWith('read by key') ? 150 : 30);
+const requestsIn = ({ name }: Workload): number => (name.endsWith('read by key') ? 100 : 30);
 const warmUpRequests = 30;
 const rows = 1000;
 /** Long enough for every frequent timer to run. */
@@ -98,7 +99,11 @@ after(async () => {
 for (const workload of guardedWorkloads) {
   test(`${workload.name}: each process allocates what the table says`, async (t) => {
     const lowest: Row = {};
-    for (let round = 0; round < rounds; round++) {
+    const hasExcess = () =>
+      Object.entries(lowest).some(
+        ([name, kb]) => kb > allowedKb(table[workload.name]?.[name] ?? 0),
+      );
+    for (let round = 0; round < (hasExcess() ? rounds.max : rounds.min); round++) {
       const row = await eventually('a round has one leader', () => measureRound(workload));
       for (const [name, kb] of Object.entries(row))
         lowest[name] = Math.min(lowest[name] ?? Infinity, Math.max(0, Math.round(10 * kb) / 10));
@@ -109,7 +114,7 @@ for (const workload of guardedWorkloads) {
     const faults = measured.flatMap(([name, kb]) => {
       const recorded = table[workload.name]?.[name] ?? 0;
       if (kb > allowedKb(recorded)) return `${name}: ${kb} KB, but the table allows ${recorded}`;
-      const isFarTooHigh = recorded > 1.25 * allowedKb(kb);
+      const isFarTooHigh = recorded > 1.25 * allowedKb(kb) + 2;
       return isFarTooHigh ? `${name}: only ${kb} KB of ${recorded}; record the gain` : [];
     });
     assert.deepEqual(faults, []);

@@ -135,7 +135,7 @@ const probe = (role: Role, { isRepeatable, profile }: ProbeOptions): void => {
 export const copyWithProbe = (build: string, target: string, options: ProbeOptions): string => {
   cpSync(join(build, 'src'), join(target, 'src'), { recursive: true });
   for (const [role, program] of Object.entries(programs)) {
-    const call = `'use strict'; (${probe})('${role}', ${JSON.stringify(options)});\n`;
+    const call = `'use strict'; (${probe.toString()})('${role}', ${JSON.stringify(options)});\n`;
     writeFileSync(join(target, program), call + readFileSync(join(build, program), 'utf8'));
   }
   return join(target, programs.node);

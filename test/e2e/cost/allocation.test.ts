@@ -109,7 +109,7 @@ for (const workload of guardedWorkloads) {
         lowest[name] = Math.min(lowest[name] ?? Infinity, Math.max(0, Math.round(10 * kb) / 10));
     }
     t.diagnostic(JSON.stringify(lowest));
-    const measured = Object.entries(lowest).sort();
+    const measured = Object.entries(lowest).sort(([left], [right]) => left.localeCompare(right));
     if (isUpdate) table[workload.name] = Object.fromEntries(measured.filter(([, kb]) => kb >= 1));
     const faults = measured.flatMap(([name, kb]) => {
       const recorded = table[workload.name]?.[name] ?? 0;

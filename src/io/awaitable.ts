@@ -7,9 +7,9 @@ export type Awaitable<Value> = Value | Promise<Value>;
 /** Continues at once, unless there is something to wait for. */
 export const andThen = <Value, Result>(
   value: Awaitable<Value>,
-  next: (value: Value) => Result,
+  step: (value: Value) => Result,
 ): Result | Promise<Awaited<Result>> =>
-  value instanceof Promise ? (value.then(next) as Promise<Awaited<Result>>) : next(value);
+  value instanceof Promise ? (value.then(step) as Promise<Awaited<Result>>) : step(value);
 
 /** Passes the result or the error of `work` to a callback, such as one of fastify's. */
 export const callBack = <Value>(

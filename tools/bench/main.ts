@@ -19,13 +19,14 @@ import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
 import { loads, schemaChanges, transactions } from './waits.ts';
 import { distinctTexts, documents, guardedWorkloads, variants, workloads } from './workloads.ts';
-import { alternate, runWrk, sendAtLeast, warmUp } from './wrk.ts';
+import { alternate, runWrk, sendAtLeast, warmUp, warmUpRequests } from './wrk.ts';
 
 interface Options {
   readonly rqlited?: string;
   readonly commit?: string;
   readonly chart?: string;
   readonly idle: number;
+  readonly warmUp: number;
   readonly seconds: number;
   readonly only: string;
 }
@@ -133,7 +134,7 @@ const throughput = async (options: Options): Promise<void> => {
   const idle = clusters.map(memoryPerNode);
   process.stderr.write('warming up\n');
   const chosen = workloads.filter(({ name }) => name.match(options.only));
-  for (const cluster of clusters) warmUp(cluster, chosen);
+  for (const cluster of clusters) warmUp(cluster, chosen, options.warmUp);
   compareVariants(stockade, options);
   compareServers(clusters, options);
   const resources = {
@@ -257,6 +258,7 @@ program
   .addOption(new Option('--commit <commit>', 'compare with this commit').conflicts('rqlited'))
   .option('--chart <file>', 'draw the comparison as SVG')
   .option('--seconds <n>', 'length of each run', Number, 3)
+  .option('--warm-up <requests>', 'sent before the first run', Number, warmUpRequests)
   .option('--idle <seconds>', 'pause before idle memory is measured', Number, 0)
   .option('--only <regex>', 'run the workloads whose names match', '')
   .action(throughput);

@@ -60,7 +60,7 @@ export const runWrk = (
 };
 
 /** V8 has optimized the request path after about this many requests. */
-const warmUpRequests = 50_000;
+export const warmUpRequests = 50_000;
 const warmUpSeconds = 2;
 /** On a slow machine, the first login and the start of a reader outlast a run. */
 const coldRunsMax = 5;
@@ -88,10 +88,14 @@ export const sendAtLeast = (
 };
 
 /** Sends reads and writes until their rates have settled, to a follower too if that is used. */
-export const warmUp = (cluster: BenchCluster, workloads?: readonly Workload[]): void => {
-  sendAtLeast(cluster, warmUpWorkload, warmUpRequests);
-  if (workloads?.some(({ throughFollower }) => throughFollower) !== false)
-    sendAtLeast(cluster, { ...warmUpWorkload, throughFollower: true }, warmUpRequests);
+export const warmUp = (
+  cluster: BenchCluster,
+  workloads: readonly Workload[],
+  requests: number,
+): void => {
+  sendAtLeast(cluster, warmUpWorkload, requests);
+  if (workloads.some(({ throughFollower }) => throughFollower))
+    sendAtLeast(cluster, { ...warmUpWorkload, throughFollower: true }, requests);
 };
 
 /** Warms up each subject, measures them in turn three times, and returns each one's median run. */

@@ -114,7 +114,8 @@ for (const workload of guardedWorkloads) {
     const faults = measured.flatMap(([name, kb]) => {
       const recorded = table[workload.name]?.[name] ?? 0;
       if (kb > allowedKb(recorded)) return `${name}: ${kb} KB, but the table allows ${recorded}`;
-      const isFarTooHigh = recorded > 1.25 * allowedKb(kb) + 2;
+      // Under load, too much may be subtracted for the time that the round took.
+      const isFarTooHigh = recorded > 1.25 * allowedKb(kb) + 8;
       return isFarTooHigh ? `${name}: only ${kb} KB of ${recorded}; record the gain` : [];
     });
     assert.deepEqual(faults, []);

@@ -171,9 +171,7 @@ export class ReaderPool {
     // An undefined property would make the message slower to encode.
     const call = snapshot === undefined ? request : { ...request, snapshot };
     const owner = beginsTransaction ? { ...requester, beginsTransaction } : requester;
-    return this.#submit(owner, limits, (reader, isSuspect) =>
-      reader.read(isSuspect ? { ...call, isSuspect } : call),
-    );
+    return this.#submit(owner, limits, (reader, isSuspect) => reader.read({ ...call, isSuspect }));
   }
 
   /** Returns the next chunk of the last read in a snapshot. */

@@ -98,7 +98,9 @@ const query = (
   const abort = (requestId === 'r' ? undefined : requests.get(requestId)) ?? new AbortController();
   requests.set(requestId, abort);
   const [rights] = user.split('/');
-  const requester = { user, rights, requestId, texts: [sql], signal: abort.signal };
+  // A signal cancels one job.
+  const signal = AbortSignal.any([abort.signal]);
+  const requester = { user, rights, requestId, texts: [sql], signal };
   return pool.read(requester, request, deadlineMs);
 };
 

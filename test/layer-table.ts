@@ -93,7 +93,6 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 're2js', only: ['db/extensions/'] },
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
-  { module: 'helmet', only: ['http/'] },
   { module: 'node-forge', only: ['tls/build-certificate.ts', 'certs-tool/'] },
   { module: 'node:timers/promises', only: ['cluster/renewal/', 'http/', 'server/', 'certs-tool/'] },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },

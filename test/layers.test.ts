@@ -119,7 +119,7 @@ test('allowed imports are not reported', () => {
     ['src/raft/x.ts', "import { invariant } from '#invariant.ts';"],
     ['src/raft/x.ts', "import { y } from './y.ts';"],
     ['src/db/sqlite/x.ts', "import Database from 'better-sqlite3';"],
-    ['src/http/x.ts', "import helmet from 'helmet';"],
+    ['src/http/x.ts', "import helmet from '@fastify/helmet';"],
     ['src/cli/x.ts', "import { parseConfig } from '#config/config.ts';"],
     ['src/cli/x.ts', "import { issue } from '#certs-tool/pki/authority.ts';"],
     ['src/console/x.tsx', "import { y } from './y.tsx';"],

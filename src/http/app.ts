@@ -16,6 +16,7 @@ import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
 import { registerSchemas } from './plugins/schemas.ts';
 import { checkCrossSite, checkTarget, type KnownHosts } from './plugins/security.ts';
+import { apiSecurityHeaders } from './plugins/security-headers.ts';
 import { aboutRoutes } from './routes/about.ts';
 import { backupRoutes } from './routes/backup.ts';
 import { changesRoutes } from './routes/changes.ts';
@@ -42,7 +43,7 @@ export const startApp = async (services: Services, options: AppOptions): Promise
   const app = createFastify(services, options.requestIdPrefix);
   await registerWebSockets(app, services.bodies.bytesMax, hranaSubprotocols);
   app.decorate('services', services);
-  registerChecks(app, options);
+  await registerChecks(app, options);
   registerBodyParser(app);
   registerSchemas(app);
   registerResponseHooks(app);
@@ -53,7 +54,8 @@ export const startApp = async (services: Services, options: AppOptions): Promise
 };
 
 /** Protects every route, including those of plugins that are registered later. */
-const registerChecks = (app: FastifyInstance, options: AppOptions): void => {
+const registerChecks = async (app: FastifyInstance, options: AppOptions): Promise<void> => {
+  const securityHeaders = await apiSecurityHeaders;
   const authenticator = new Authenticator(options);
   app.decorateRequest('state');
   app.decorate('authenticateSocket', async (request: FastifyRequest, token: string | undefined) =>
@@ -71,6 +73,7 @@ const registerChecks = (app: FastifyInstance, options: AppOptions): void => {
     );
   app.addHook('onRequest', (request, reply, done) => {
     request.state = createState(request);
+    reply.headers(securityHeaders);
     if (checkTarget(reply, options.hosts) === 'preflight') reply.code(204).send();
     else callBack(() => checkRequest(request), done);
   });

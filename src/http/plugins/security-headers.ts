@@ -1,17 +1,18 @@
-// The security headers of responses. helmet computes them once, because they never change.
-import { IncomingMessage, type OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import { Socket } from 'node:net';
-import helmet, { type HelmetOptions } from 'helmet';
+// The security headers of responses. They never change, so @fastify/helmet computes them once, for
+// an injected request. On the real routes it would parse its options again for every request.
+import helmet, { type FastifyHelmetOptions } from '@fastify/helmet';
+import fastify from 'fastify';
 
 const twoYearsSeconds = 63_072_000;
 
 /** The headers for a response that may load only what `directives` allow, by lower-case name. */
-export const securityHeadersFor = (
+export const securityHeadersFor = async (
   directives: Readonly<Record<string, readonly string[]>>,
-  crossOriginOpenerPolicy: HelmetOptions['crossOriginOpenerPolicy'] = false,
-): OutgoingHttpHeaders => {
-  const response = new ServerResponse(new IncomingMessage(new Socket()));
-  helmet({
+  crossOriginOpenerPolicy: FastifyHelmetOptions['crossOriginOpenerPolicy'] = false,
+): Promise<Readonly<Record<string, string>>> => {
+  // A slow machine must not fail the start.
+  await using app = fastify({ pluginTimeout: 0 });
+  await app.register(helmet, {
     contentSecurityPolicy: { useDefaults: false, directives },
     strictTransportSecurity: { maxAge: twoYearsSeconds },
     frameguard: { action: 'deny' },
@@ -22,12 +23,16 @@ export const securityHeadersFor = (
     ieNoOpen: false,
     permittedCrossDomainPolicies: false,
     xssFilter: false,
-  })(response.req, response, () => undefined);
-  return { ...response.getHeaders(), 'cache-control': 'no-store' };
+  });
+  app.get('/', (_request, reply) => reply.header('cache-control', 'no-store').getHeaders());
+  return (await app.inject('/')).json();
 };
 
-/** An API response is not a page: it may not load anything or be framed. */
-export const securityHeaders = securityHeadersFor({
+/**
+ * An API response is not a page: it may not load anything or be framed. `rejectConnection` repeats
+ * these headers, and a test compares the two.
+ */
+export const apiSecurityHeaders = securityHeadersFor({
   'default-src': ["'none'"],
   'frame-ancestors': ["'none'"],
 });

@@ -1,8 +1,7 @@
-// Protections that do not depend on the user: security headers, unambiguous requests, the Host
-// check, CORS and the defence against cross-site request forgery.
+// Protections that do not depend on the user: unambiguous requests, the Host check, CORS and the
+// defence against cross-site request forgery.
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import { securityHeaders } from './security-headers.ts';
 
 /** Whether a name belongs to this server. It is given in lower case, without port or brackets. */
 export type KnownHosts = (host: string) => boolean;
@@ -15,7 +14,6 @@ export type KnownHosts = (host: string) => boolean;
  */
 export const checkTarget = (reply: FastifyReply, hosts: KnownHosts): 'route' | 'preflight' => {
   const { request } = reply;
-  reply.headers(securityHeaders);
   const crossOrigin = isAllowedOrigin(request);
   if (crossOrigin) addCorsHeaders(reply);
   checkUnambiguous(request);

@@ -59,7 +59,7 @@ export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
     const file = files.get(state.path.slice(consolePath.length));
     if (file === undefined) throw new CodedError('not_found', 'There is no such file');
     const { body, etag } = await contents.forceFetch(file.name);
-    reply.headers(pageHeaders);
+    reply.headers(await pageHeaders);
     // Browsers must revalidate, because an upgraded node has a different console.
     reply.header('cache-control', 'no-cache').header('etag', etag);
     if (matchesEtag(headers['if-none-match'], etag)) return reply.code(304).send();

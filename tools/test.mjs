@@ -52,7 +52,7 @@ const run = await runFiles({
   directory: root,
   nodeOptions: [
     '--disable-warning=ExperimentalWarning',
-    `--import=${new URL('./test-runner/preload.mjs', import.meta.url)}`,
+    `--import=${import.meta.resolve('./test-runner/preload.mjs')}`,
     ...nodeOptions,
   ],
   environment: fromSources

@@ -36,10 +36,8 @@ if (programs !== undefined) {
       const loaded = next(url, context);
       if (!url.startsWith(`${root}src/`) || !url.endsWith('.ts')) return loaded;
       const base = JSON.stringify(url.replace(root, build));
-      const source = String(loaded.source).replaceAll(
-        programPath,
-        (_, path) => `new URL('${path}.js', ${base})`,
-      );
+      const text = Buffer.from(loaded.source).toString();
+      const source = text.replaceAll(programPath, (_, path) => `new URL('${path}.js', ${base})`);
       return { ...loaded, source };
     },
   });

@@ -1,6 +1,5 @@
 // Locking, quota and concurrent schema changes on a single node.
 import assert from 'node:assert/strict';
-import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Cluster, eventually, retryUntilReady } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
@@ -8,11 +7,7 @@ import { killPid } from '#test/e2e/support/run-node.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 test('a single node and its data directory', async (t) => {
-  const initial = await Cluster.start(1);
-  const { nodes } = initial.file;
-  await initial.stop();
-  appendFileSync(nodes[0]?.config ?? '', 'db:\n  quotaBytes: 2000000\n');
-  const cluster = await Cluster.resume(initial.directory, initial.portBase, 1);
+  const cluster = await Cluster.startWith('db:\n  quotaBytes: 2000000\n', [], 1);
   t.after(() => cluster.remove());
   const node = cluster.file.nodes[0] ?? assert.fail();
   const write = (...statements: readonly unknown[]) =>

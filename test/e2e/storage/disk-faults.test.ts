@@ -7,7 +7,7 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
-import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
 import { mountSmallDisk } from '#test/small-disk.ts';
@@ -48,39 +48,40 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
   const cluster = await Cluster.start(3, ['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a UNIQUE)']);
-  const { nodes } = cluster.file;
-  await cluster.stop();
-  const output = ['', '', ''];
-  const start = (at: number): ChildProcess => {
-    const child = startNode(t, nodes[at]?.config ?? '', 'pipe');
-    output[at] = '';
-    child.stderr?.on('data', (chunk: Buffer) => {
-      output[at] += chunk.toString();
+  // The first node gets the faults. It runs as a child of this test, which reads its exit code.
+  const [at, other] = [0, 1];
+  const { pid, config, data } = cluster.file.nodes[at] ?? assert.fail();
+  let output = '';
+  const start = (): ChildProcess => {
+    const started = startNode(t, config, 'pipe');
+    output = '';
+    started.stderr?.on('data', (chunk: Buffer) => {
+      output += chunk.toString();
     });
-    return child;
+    return started;
   };
-  const running = [0, 1, 2].map(start);
+  await killPid(pid, 'SIGTERM');
+  let child = start();
   let written = 0;
-  const write = async (at: number): Promise<void> => {
+  const write = async (node: number): Promise<void> => {
     const body = JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', ++written]]);
     await eventually('the write is accepted', async () => {
-      const response = await cluster.request(at, '/db/execute', { body }).catch(() => undefined);
+      const response = await cluster.request(node, '/db/execute', { body }).catch(() => undefined);
       return response?.status === 200;
     });
   };
   const waitForReplication = async (): Promise<void> => {
-    for (const at of [0, 1, 2]) {
-      await eventually(`node ${at} is ready and has all rows`, async () => {
-        const ready = await cluster.request(at, '/readyz').catch(() => undefined);
+    for (const node of [0, 1, 2]) {
+      await eventually(`node ${node} is ready and has all rows`, async () => {
+        const ready = await cluster.request(node, '/readyz').catch(() => undefined);
         if (ready?.status !== 200) return false;
-        return (await cluster.query(at, 'SELECT count(*) FROM t', 'none'))[0]?.[0] === written;
+        return (await cluster.query(node, 'SELECT count(*) FROM t', 'none'))[0]?.[0] === written;
       });
     }
   };
-  const leader = async () => {
+  const makeLeader = async (): Promise<void> => {
     await waitForReplication();
-    const at = await eventually('there is a leader', () => cluster.leader());
-    return { at, other: (at + 1) % 3, child: running[at] ?? assert.fail() };
+    await cluster.transferTo(at);
   };
 
   for (const [scenario, calls, code] of [
@@ -88,30 +89,30 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
     ['its log becomes read-only', 'pwrite64,pwritev', 'EROFS'],
   ] as const) {
     await t.test(`${scenario}: the node exits, and catches up after a restart`, async () => {
-      const { at, other, child } = await leader();
+      await makeLeader();
       const closed = once(child, 'close');
       await inject(child.pid ?? 0, calls, `error=${code}`);
       await write(other);
       assert.deepEqual(await closed, [1, null]);
-      assert.match(output[at] ?? '', new RegExp(`${code.split(':')[0]}.*the node is exiting`));
+      assert.match(output, new RegExp(`${code.split(':')[0]}.*the node is exiting`));
       await write(other);
-      running[at] = start(at);
+      child = start();
       await waitForReplication();
     });
   }
 
   await t.test('its database cannot be written: the next writer applies the entry', async () => {
-    const { at } = await leader();
+    await makeLeader();
     const writer = await writerPid(cluster, at);
-    const { database } = currentDatabaseFiles(nodes[at]?.data ?? '', systemFiles);
+    const { database } = currentDatabaseFiles(data, systemFiles);
     await inject(writer, 'pwrite64', 'error=EROFS', `${database}-wal`);
     await write(at);
     await waitForReplication();
-    assert.match(output[at] ?? '', /SQLITE_IOERR_WRITE.*the writer exited/);
+    assert.match(output, /SQLITE_IOERR_WRITE.*the writer exited/);
   });
 
   await t.test('fsync hangs: it reports the stall, transfers leadership and recovers', async () => {
-    const { at, other, child } = await leader();
+    await makeLeader();
     const strace = await inject(child.pid ?? 0, 'fdatasync', 'delay_enter=600s');
     t.after(() => strace?.kill('SIGKILL'));
     await write(other);

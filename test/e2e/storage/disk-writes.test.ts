@@ -66,7 +66,7 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   assert.ok(bytesPerWrite < 4 * 4096, `${bytesPerWrite} bytes per write`);
 
   if (spawnSync(straceProgram, ['-V']).status !== 0)
-    return t.diagnostic('no strace: syncs not counted');
+    return skipOutsideCi(t, 'counting syncs needs strace');
   const options = ['-f', '-C', '-y', '-s', '0', '-U', 'calls,name'];
   const traced = ['-e', 'trace=fdatasync,fsync,sync_file_range,pwrite64,pwritev'];
   const strace = spawn(
@@ -87,7 +87,7 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
         : pids.every((one) => output.includes(`Process ${one} attached`)) && 'attached',
     ),
   );
-  if (attached === 'refused') return t.diagnostic(`strace may not attach here: ${output}`);
+  if (attached === 'refused') return skipOutsideCi(t, `strace may not attach here: ${output}`);
   const sinceMs = performance.now();
   await insert(writes);
   // strace prints its summary last, so wait for the end of the stream.

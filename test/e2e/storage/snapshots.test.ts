@@ -5,7 +5,8 @@ import type { ChildProcess } from 'node:child_process';
 import { cpSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { setInterval } from 'node:timers/promises';
+import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { isFullSize } from '#test/full-size.ts';
 
@@ -21,13 +22,13 @@ const shortLog = `raft:
   segmentBytes: ${mib}
 `;
 
-const rowsPerRequest = 500;
+const rowsPerRequest = isFullSize ? 500 : 10;
 
 /** A distinct write of about 512 KiB. */
 const bulk = (round: number): readonly unknown[] =>
   Array.from({ length: rowsPerRequest }, (_, at) => [
     'INSERT INTO bulk (body) VALUES (?)',
-    `${round} ${at} `.padEnd(1000, String.fromCharCode(97 + (round % 26))),
+    `${round} ${at} `.padEnd(500_000 / rowsPerRequest, String.fromCharCode(97 + (round % 26))),
   ]);
 
 const startCluster = async (t: TestContext): Promise<Cluster> => {
@@ -106,7 +107,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
   let running: ChildProcess | undefined;
 
   await t.test('the log stays bounded under a load of many times its size', async () => {
-    await write(40);
+    await write(isFullSize ? 40 : 20);
     let bytesMax = 0;
     for (let check = 0; check < 10; check++) {
       // A stalled node keeps more until it has caught up.
@@ -165,13 +166,11 @@ test('a node that missed compacted entries catches up through a snapshot', async
       await write(12);
       const before = currentGeneration(node.data);
       running = startNode(t, node.config);
-      const seen = await eventually(`${stage}, or the transfer has finished`, () => {
-        if (hasReachedStage(before)) return Promise.resolve('seen');
-        const isFinished =
-          hasReachedStage === isReceiving && currentGeneration(node.data) !== before;
-        return Promise.resolve(isFinished && 'missed');
-      });
-      if (seen === 'seen') return { started: running, before };
+      // `eventually` polls too seldom to stop a node between two stages.
+      for await (const _ of setInterval(5, 0, { signal: AbortSignal.timeout(timeoutMs) })) {
+        if (hasReachedStage(before)) return { started: running, before };
+        if (hasReachedStage === isReceiving && currentGeneration(node.data) !== before) break;
+      }
     }
     return assert.fail(`never seen: ${stage}`);
   };
@@ -183,9 +182,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
     'after CURRENT is updated': (before) => currentGeneration(node.data) !== before,
     'when the old generation is gone': (before) => !list(join(node.data, 'db')).includes(before),
   };
-  // snapshot/install-crash.test.ts covers every step of the installation without a cluster.
-  const stageCount = isFullSize ? Infinity : 1;
-  for (const [stage, hasReachedStage] of Object.entries(stages).slice(0, stageCount)) {
+  for (const [stage, hasReachedStage] of Object.entries(stages)) {
     await t.test(`a node killed ${stage} starts again and catches up`, async () => {
       const { started, before } = await startUntil(stage, hasReachedStage);
       await killAndWait(started, 'SIGKILL');

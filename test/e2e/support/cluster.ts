@@ -1,7 +1,7 @@
 // Runs a real cluster with `stockade up` for end-to-end tests, and provides polling helpers.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
-import { appendFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -257,6 +257,20 @@ export class Cluster {
     return Cluster.startWith(`raft:\n  electionMs: ${steadyElectionMs}\n`, options);
   }
 
+  /** Starts three nodes after `edit` has changed the text of each one's configuration. */
+  static async startEdited(
+    edit: (text: string, nodeIndex: number) => string,
+    options: readonly string[] = [],
+  ): Promise<Cluster> {
+    const directory = newDirectory();
+    const portBase = await prepare(directory, 3);
+    for (const nodeIndex of [0, 1, 2]) {
+      const path = join(directory, `n${nodeIndex + 1}`, 'node.yaml');
+      writeFileSync(path, edit(readFileSync(path, 'utf8'), nodeIndex));
+    }
+    return Cluster.resume(directory, portBase, 3, options);
+  }
+
   /** Starts `stockade up` on a directory. */
   static async resume(
     directory: string,
@@ -368,6 +382,17 @@ export class Cluster {
     return eventually('there is a leader', async () => {
       const leadership = await this.leadership(observer);
       return leadership !== undefined && leadership.term > since ? leadership : undefined;
+    });
+  }
+
+  /** Transfers leadership to a running node, once that has caught up. */
+  transferTo(nodeIndex: number): Promise<Leadership> {
+    const body = JSON.stringify({ id: `n${nodeIndex + 1}` });
+    return eventually(`node ${nodeIndex} is the leader`, async () => {
+      const leadership = await this.waitForLeader(nodeIndex);
+      if (leadership.at === nodeIndex) return leadership;
+      await this.request(leadership.at, '/leader?wait', { body }).catch(() => undefined);
+      return undefined;
     });
   }
 

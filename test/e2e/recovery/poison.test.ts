@@ -6,7 +6,9 @@ import { test } from 'node:test';
 import { Cluster, eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
 import { endlessStatement, poisonLogs } from '#test/e2e/support/poison-log.ts';
+import { hasTitle } from '#test/e2e/support/process-tree.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { writerPid } from '#test/e2e/support/writes.ts';
 
 interface Status {
   readonly alarms: readonly { readonly name: string; readonly message: string }[];
@@ -57,6 +59,15 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       ),
     );
 
+  /** The endless statement takes a whole core. Paused, it still never finishes. */
+  const pauseStuckWriter = async (at: number): Promise<void> => {
+    if ((await status(at))?.store.raft.applied_index !== index - 1) return;
+    const pid = await writerPid(cluster, at);
+    process.kill(pid, 'SIGSTOP');
+    t.after(() => hasTitle(pid, 'stockade-writer') && process.kill(pid, 'SIGCONT'));
+  };
+  let survivor = 0;
+
   await t.test('every node raises the alarm, names the entry, and is not ready', async () => {
     const alarmMs = async (at: number): Promise<string> => {
       start(at);
@@ -82,39 +93,42 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
     'the cluster refuses writes, but elects a new leader when the old one dies',
     async () => {
       const { leader } = await waitForLeader(0, -1);
+      survivor = (leader + 1) % 3;
+      for (const at of [survivor, (leader + 2) % 3]) await pauseStuckWriter(at);
       const body = JSON.stringify(["INSERT INTO t VALUES ('while')"]);
       const response = await retryDuringElection(() =>
         cluster.request(leader, '/db/execute', { body }),
       );
       assert.equal(response.status, 503, response.text);
       assert.match(response.text, /"code":"not_ready".*"applied":"no"/);
-      const other = (leader + 1) % 3;
-      const before = (await status(other))?.store.raft;
+      const before = (await status(survivor))?.store.raft;
       await stop(leader, 'SIGKILL');
-      await waitForLeader(other, leader);
+      await waitForLeader(survivor, leader);
       // Committing the new leader's entry shows that both nodes still vote and log.
       await eventually('the new leader commits an entry', async () => {
-        const raft = (await status(other))?.store.raft;
+        const raft = (await status(survivor))?.store.raft;
         return (raft?.commit_index ?? 0) > (before?.commit_index ?? 0);
       });
       await eventually('all earlier entries are applied', async () => {
-        const raft = (await status(other))?.store.raft;
+        const raft = (await status(survivor))?.store.raft;
         return raft?.applied_index === index - 1;
       });
     },
   );
 
-  const [first, second, third] = nodes.map(({ data }) => data);
+  const [first, second] = nodes.map(({ data }) => data);
   const directories = [first ?? '', second ?? ''];
   /** The command that `recover` suggests for directories on separate machines. */
   let suggestedArgs: readonly string[] = [];
 
   await t.test('recover refuses unsafe requests, and a dry run changes nothing', async () => {
-    const busy = await stockade(['recover', third ?? '', '--neutralize', String(index)]);
-    // One node was killed. The directories of the running ones are refused.
-    if (running[2]?.exitCode === null && running[2].signalCode === null) {
-      assert.equal(busy.code, 5, busy.stderr);
-    }
+    const busy = await stockade([
+      'recover',
+      nodes[survivor]?.data ?? '',
+      '--neutralize',
+      String(index),
+    ]);
+    assert.equal(busy.code, 5, busy.stderr);
     await Promise.all([0, 1, 2].map((at) => stop(at, 'SIGTERM')));
     // The killed node's writer is stuck, and exits because its parent is gone.
     await eventually('the directories are unlocked', async () => {

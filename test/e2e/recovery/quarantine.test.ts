@@ -1,13 +1,19 @@
-// A replica whose database was modified externally is quarantined: it votes but serves no reads,
-// and is repaired from a snapshot at most once an hour.
+// All replicas report the same outcome chain and content hash at the same index. One whose database
+// was modified externally is quarantined: it votes but serves no reads, and is repaired from a
+// snapshot at most once an hour.
 import assert from 'node:assert/strict';
-import type { ChildProcess } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
+import type { ContentHash } from '#db/reader/reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
+import { systemClock } from '#io/clock.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { cryptoRandom } from '#io/random.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 interface Report {
   readonly leader: string;
@@ -31,6 +37,27 @@ interface Report {
   } | null;
 }
 
+interface Outcomes {
+  readonly index: number;
+  readonly chain: string;
+}
+
+const outcomesOf = async (cluster: Cluster, at: number): Promise<Outcomes> => {
+  const response = await cluster.request(at, '/status');
+  const status = response.json as { readonly store: { readonly outcome_chain: Outcomes } };
+  return status.store.outcome_chain;
+};
+
+const contentHashOf = (directory: string): ContentHash => {
+  const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
+  const reader = openReader({ dataDirectory: directory, ...effects });
+  try {
+    return reader.contentHash();
+  } finally {
+    reader.close();
+  }
+};
+
 /** Modifies the database of a stopped node. */
 const editDatabase = (data: string, sql: string): void => {
   const generation = readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim();
@@ -52,7 +79,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   const third = (leader + 2) % 3;
   const name = `n${diverged + 1}`;
   const { pid, config, data } = cluster.file.nodes[diverged] ?? { pid: 0, config: '', data: '' };
-  let running: ChildProcess | undefined;
+  let stop = (): Promise<void> => killPid(pid, 'SIGTERM');
 
   const fetchReport = async (at: number, method: 'GET' | 'POST'): Promise<Report> => {
     const response = await cluster.request(at, '/consistency?timeout=25s', { method });
@@ -75,11 +102,14 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
     };
     return status.alarms.map((alarm) => alarm.name);
   };
+  const start = (): void => {
+    const child = startNode(t, config);
+    stop = () => killAndWait(child, 'SIGTERM');
+  };
   const restart = async (sql: string): Promise<void> => {
-    if (running === undefined) await killPid(pid, 'SIGTERM');
-    else await killAndWait(running, 'SIGTERM');
+    await stop();
     if (sql !== '') editDatabase(data, sql);
-    running = startNode(t, config);
+    start();
   };
 
   await t.test('every node reports the same digest and index for identical replicas', async () => {
@@ -95,6 +125,50 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
     assert.equal(laterReport.outcomes.result, 'agree');
     assert.deepEqual(laterReport.content, content);
   });
+
+  await t.test(
+    'three nodes report equal hashes, and a differently configured node does not start',
+    async () => {
+      await cluster.execute(0, ['CREATE TABLE drawn (id INTEGER PRIMARY KEY, a, b)']);
+      for (let at = 0; at < 30; at++) {
+        await cluster.execute(at % 3, [
+          ['INSERT INTO drawn (a, b) VALUES (random(), ?)', at],
+          "UPDATE drawn SET a = datetime('now') WHERE id % 7 = 0",
+        ]);
+      }
+      const outcomes = await eventually('all nodes reach the same index', async () => {
+        const found = await Promise.all([0, 1, 2].map((at) => outcomesOf(cluster, at)));
+        return new Set(found.map(({ index }) => index)).size === 1 ? found : undefined;
+      });
+      assert.match(outcomes[0]?.chain ?? '', /^[0-9a-f]{64}$/);
+      assert.deepEqual(outcomes[1], outcomes[0]);
+      assert.deepEqual(outcomes[2], outcomes[0]);
+      for (const at of [0, 1, 2]) {
+        const { store } = (await cluster.request(at, '/status')).json as {
+          readonly store: { readonly engine: string; readonly other_engines: object };
+        };
+        assert.match(store.engine, /^sqlite=.* arch=.* floats=/);
+        assert.deepEqual(store.other_engines, {});
+      }
+      const { nodes } = cluster.file;
+      // An election adds an entry, which the nodes apply at different times.
+      const contents = await eventually('all databases reach the same index', () => {
+        const found = nodes.map(({ data }) => contentHashOf(data));
+        const isSameIndex = new Set(found.map(({ appliedIndex }) => appliedIndex)).size === 1;
+        return Promise.resolve(isSameIndex && found);
+      });
+      assert.equal(contents[0]?.rows, 32);
+      assert.deepEqual(contents[1], contents[0]);
+      assert.deepEqual(contents[2], contents[0]);
+
+      await stop();
+      const refused = new RunningCommand(['run', '--config', config, '--db.foreignKeys', 'true']);
+      stop = async () => void (await refused.stop());
+      t.after(stop);
+      assert.ok(((await refused.waitForExit()) ?? 0) > 0, refused.stderr);
+      assert.match(refused.stderr, /Set db\.foreignKeys to false/);
+    },
+  );
 
   await t.test(
     'diverged data: a content check names the node and table, and a snapshot repairs it',
@@ -151,12 +225,12 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   );
 
   await t.test('an hour later it receives a snapshot, and all replicas match', async () => {
-    if (running !== undefined) await killAndWait(running, 'SIGTERM');
+    await stop();
     const path = join(data, 'consistency.json');
     const savedState = JSON.parse(readFileSync(path, 'utf8')) as { repairedMs: number };
     savedState.repairedMs -= 3_600_000;
     writeFileSync(path, JSON.stringify(savedState));
-    running = startNode(t, config);
+    start();
     await waitUntilReady();
     await eventually('no alarm is active', async () => (await alarms()).length === 0);
     await cluster.execute(diverged, ["INSERT INTO t (a) VALUES ('four')"]);

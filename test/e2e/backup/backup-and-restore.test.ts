@@ -147,8 +147,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       );
       assert.deepEqual(await second.digests(2), [content, content]);
       await second.execute(0, 'DELETE FROM t');
-      await second.stopAll();
-      second.start(['run', '--config', join(second.data(1), 'node.yaml')]);
+      await run.stop();
       const restarted = await startNode(second, config);
       assert.doesNotMatch(restarted.stderr, /initialized from a backup/);
       // The other node may have been the leader, and may be ahead of this one.

@@ -7,11 +7,14 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { bcryptCostMin } from '#auth/credentials.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { prepareDirectory } from '#cli/up/prepare.ts';
+import { systemEffects } from '#io/effects.ts';
 import { startProxy } from '#test/backup/store/connect-proxy.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { stockadeProgram } from '#test/programs.ts';
 
@@ -43,11 +46,10 @@ test('a node uploads a backup with a container role, NODE_EXTRA_CA_CERTS and a p
   writeFileSync(join(directory, 'ca.pem'), s3.ca);
   writeFileSync(storeFile, JSON.stringify(keyless), { mode: 0o600 });
 
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  await cluster.execute(0, ['CREATE TABLE t(a)']);
-  const { config } = cluster.file.nodes[0] ?? assert.fail('the cluster has no node');
-  await cluster.stop();
+  const root = join(directory, 'cluster');
+  const layout = { root, count: 1, portBase: await freePortBase(1), hashCost: bcryptCostMin };
+  prepareDirectory({ ...layout, ...systemEffects, progress: () => undefined });
+  const config = join(root, 'n1', 'node.yaml');
   const node = spawn(process.execPath, [stockadeProgram, 'run', '--config', config], {
     stdio: 'ignore',
     env: {

@@ -1,18 +1,32 @@
-// Loads and backups with concurrent writes, leader changes and absent nodes.
+// Loads and backups with concurrent writes, leader changes and absent nodes. The tests share one
+// cluster, and the last one kills its leader.
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
+import { DatabaseSync } from 'node:sqlite';
+import { after, before, type TestContext, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import Database from 'better-sqlite3';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryDuringElection, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { joins, tables, totalRows } from './chinook-queries.ts';
 
-const script = fileURLToPath(new URL('../../data/chinook/Chinook_Sqlite.sql', import.meta.url));
+const script = join(import.meta.dirname, '../../data/chinook/Chinook_Sqlite.sql');
+const loader = join(import.meta.dirname, '../../../tools/load-sql.ts');
+
+let cluster: Cluster;
+
+before(async () => {
+  // An election would leave the outcome of in-flight writes unknown.
+  cluster = await Cluster.startSteady(['--no-restart']);
+});
+after(() => cluster.remove());
 
 /** The Chinook database file, with an extra table of this many 1 KiB rows. */
 const chinookFile = (t: TestContext, rows: number): Buffer => {
@@ -90,23 +104,51 @@ const digestOf = (t: TestContext, bytes: Buffer): string => {
   }
 };
 
-const setUpCluster = async (
-  t: TestContext,
-  starting: Promise<Cluster>,
-): Promise<{ cluster: Cluster; leader: number }> => {
-  const cluster = await starting;
-  t.after(() => cluster.remove());
-  return { cluster, leader: (await cluster.waitForLeader()).at };
-};
-
 const countRows = async (cluster: Cluster, at: number, table: string): Promise<unknown> =>
   (
     await cluster.query(at, `SELECT count(*) FROM ${table}`, 'none').catch(() => undefined)
   )?.[0]?.[0];
 
+test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and in SQLite', async (t) => {
+  // Authorizing it all in one request could exceed the reader's time limit on a busy machine.
+  const args = ['--cluster', join(cluster.directory, 'cluster.json'), '--bulk', '5'];
+  const { stdout } = await promisify(execFile)(process.execPath, [loader, script, ...args], {
+    timeout: timeoutMs,
+  });
+  t.diagnostic(stdout.trim().split('\n').at(-1) ?? '');
+  using database = new DatabaseSync(':memory:');
+  database.exec(readFileSync(script, 'utf8'));
+  const [[applied] = []] = await cluster.query(0, 'SELECT count(*) FROM Track', 'strong');
+  assert.ok(Number(applied) > 0);
+  const totalSql = tables.map((name) => `(SELECT count(*) FROM ${name})`).join(' + ');
+  for (let at = 0; at < 3; at++) {
+    assert.deepEqual(await cluster.queryReplica(at, `SELECT ${totalSql}`), [[totalRows]]);
+    for (const name of tables) {
+      const sql = `SELECT count(*) FROM ${name}`;
+      const expected = database.prepare(sql).all().map(Object.values);
+      assert.deepEqual(await cluster.query(at, sql, 'none'), expected, name);
+    }
+    for (const sql of joins) {
+      const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
+      const outcome = await retryDuringElection(() => cluster.request(at, path));
+      const { results } = outcome.json as { results: { types: string[]; values: unknown[][] }[] };
+      const [result] = results;
+      const expected = database.prepare(sql).all().map(Object.values);
+      // As in rqlite, a DATETIME column is returned in RFC 3339 format.
+      const dates = (result?.types ?? []).map((type) => type === 'datetime');
+      const expectedValues = expected.map((row) =>
+        row.map((value, column) =>
+          dates[column] === true ? `${String(value).replace(' ', 'T')}Z` : value,
+        ),
+      );
+      assert.deepEqual(result?.values, expectedValues, sql);
+      assert.ok(expectedValues.length > 0, sql);
+    }
+  }
+});
+
 test('Chinook loads through a follower during writes, and all nodes then back up the same content', async (t) => {
-  // An election would leave the outcome of in-flight writes unknown.
-  const { cluster, leader } = await setUpCluster(t, Cluster.startSteady());
+  const { at: leader } = await cluster.waitForLeader();
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
   await cluster.execute(leader, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
   const bytes = chinookFile(t, 3000);
@@ -124,6 +166,7 @@ test('Chinook loads through a follower during writes, and all nodes then back up
       if (reply.text.includes('no such table: old')) written.refused += 1;
       else if (reply.status === 200 && !reply.text.includes('"error"')) written.old += 1;
       else failures.push(reply.text);
+      await setTimeout(25);
     }
   })();
   await eventually('writes succeed', async () => written.old > 0);
@@ -163,8 +206,48 @@ test('Chinook loads through a follower during writes, and all nodes then back up
   assert.equal(artists, 276);
 });
 
+test('a single node', async (t) => {
+  const single = await Cluster.start(1);
+  t.after(() => single.remove());
+
+  await t.test(
+    '/boot works on a single node, is made durable by a snapshot, and is refused in a cluster',
+    async () => {
+      const bytes = chinookFile(t, 10);
+      assert.equal(
+        (await send(single, 0, 'POST', '/boot', Buffer.from('x'.repeat(100)))).status,
+        400,
+      );
+      // The next file may be sent immediately after the response.
+      const noDatabase = Buffer.from('SQLite format 2, which nobody reads');
+      assert.equal((await send(single, 0, 'POST', '/db/load', noDatabase)).status, 400);
+      const booted = await send(single, 0, 'POST', '/boot', bytes);
+      assert.equal(booted.status, 200, booted.bytes.toString());
+      assert.equal(booted.bytes.length, 0);
+      assert.equal(await countRows(single, 0, 'Track'), 3503);
+      assert.equal((await send(single, 0, 'POST', '/snapshot')).status, 200);
+      assert.equal((await send(single, 0, 'POST', '/snapshot')).status, 204);
+      const { at: leader } = await cluster.waitForLeader();
+      assert.match(
+        (await send(cluster, leader, 'POST', '/boot', noDatabase)).text,
+        /not single-node/,
+      );
+    },
+  );
+
+  await t.test('a dump of very many rows loads', async () => {
+    const body = `BEGIN; CREATE TABLE s(a); ${'INSERT INTO s VALUES(1);'.repeat(70_000)} COMMIT`;
+    const loaded = await single.request(0, '/db/load', {
+      body,
+      headers: { 'content-type': 'text/plain' },
+    });
+    assert.doesNotMatch(loaded.text, /error/);
+    assert.deepEqual(await single.query(0, 'SELECT count(*) FROM s'), [[70_000]]);
+  });
+});
+
 test('a load survives the death of the leader and reaches a node that was down', async (t) => {
-  const { cluster, leader } = await setUpCluster(t, Cluster.start(3, ['--no-restart']));
+  const { at: leader } = await cluster.waitForLeader();
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
   const { nodes } = cluster.file;
   const dead = nodes[leader];
@@ -194,6 +277,8 @@ test('a load survives the death of the leader and reaches a node that was down',
     load.sent.then(markFinished, markFinished);
     return load;
   };
+  await cluster.queryReplica(other, 'SELECT 1');
+  assert.equal(isLoadInProgress(), false);
   let loading = startLoad();
   await eventually('a load is in progress', async () => {
     if (isLoadInProgress()) return true;
@@ -214,64 +299,4 @@ test('a load survives the death of the leader and reaches a node that was down',
     async () => (await countRows(cluster, leader, 'ballast')) === 8000,
   );
   assert.equal(digestOf(t, await downloadBackup(cluster, leader)), expected);
-});
-
-test('/boot works on a single node, is made durable by a snapshot, and is refused in a cluster', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const bytes = chinookFile(t, 10);
-  assert.equal((await send(cluster, 0, 'POST', '/boot', Buffer.from('x'.repeat(100)))).status, 400);
-  // The next file may be sent immediately after the response.
-  const noDatabase = Buffer.from('SQLite format 2, which nobody reads');
-  assert.equal((await send(cluster, 0, 'POST', '/db/load', noDatabase)).status, 400);
-  const booted = await send(cluster, 0, 'POST', '/boot', bytes);
-  assert.equal(booted.status, 200, booted.bytes.toString());
-  assert.equal(booted.bytes.length, 0);
-  assert.equal(await countRows(cluster, 0, 'Track'), 3503);
-  assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 200);
-  assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 204);
-});
-
-test('a dump loads with foreign keys enabled, and they are still enforced afterwards', async (t) => {
-  const cluster = await Cluster.startWith('db:\n  foreignKeys: true\n');
-  t.after(() => cluster.remove());
-  await cluster.execute(0, [
-    'CREATE TABLE parent(a PRIMARY KEY); CREATE TABLE child(a REFERENCES parent)',
-    'INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)',
-  ]);
-  const dump = await cluster.request(0, '/db/backup?fmt=sql');
-  await cluster.execute(0, ['DROP TABLE child', 'DROP TABLE parent']);
-  const headers = { 'content-type': 'text/plain' };
-  const loaded = await cluster.request(1, '/db/load', { body: dump.text, headers });
-  assert.doesNotMatch(loaded.text, /error/);
-  assert.deepEqual(await cluster.query(2, 'SELECT a FROM child'), [[1]]);
-  const orphan = await cluster.request(0, '/db/execute', {
-    body: '["INSERT INTO child VALUES (2)"]',
-  });
-  assert.match(orphan.text, /FOREIGN KEY constraint failed/);
-  // A migration rebuilds a table without BEGIN. Its DROP must not cascade.
-  await cluster.execute(0, [
-    'DROP TABLE child; CREATE TABLE child(a REFERENCES parent ON DELETE CASCADE)',
-    'INSERT INTO child VALUES (1)',
-  ]);
-  const body = `PRAGMA foreign_keys=OFF; CREATE TABLE p(a PRIMARY KEY, b);
-    INSERT INTO p(a) SELECT a FROM parent; DROP TABLE parent; ALTER TABLE p RENAME TO parent;
-    PRAGMA foreign_keys=ON; INSERT INTO child VALUES (2)`;
-  const migrated = await cluster.request(1, '/db/load', { body, headers });
-  assert.match(migrated.text, /FOREIGN KEY constraint failed/);
-  assert.deepEqual(await cluster.query(2, 'SELECT a, b FROM child JOIN parent USING (a)'), [
-    [1, null],
-  ]);
-});
-
-test('a dump of very many rows loads', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const body = `BEGIN; CREATE TABLE s(a); ${'INSERT INTO s VALUES(1);'.repeat(70_000)} COMMIT`;
-  const loaded = await cluster.request(0, '/db/load', {
-    body,
-    headers: { 'content-type': 'text/plain' },
-  });
-  assert.doesNotMatch(loaded.text, /error/);
-  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM s'), [[70_000]]);
 });

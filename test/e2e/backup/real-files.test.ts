@@ -6,6 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
@@ -20,6 +21,7 @@ import {
   steadyElectionMs,
   stockade,
 } from '#test/e2e/support/cluster.ts';
+import { killPid } from '#test/e2e/support/run-node.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 let cluster: Cluster;
@@ -75,6 +77,36 @@ const waitForCommonHash = (...others: string[]): Promise<string> =>
 
 const dump = (body: string): string =>
   `PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n${body}\nCOMMIT;\n`;
+
+test('a dump loads with foreign keys enabled, and they are still enforced afterwards', async () => {
+  await cluster.execute(0, [
+    'CREATE TABLE parent(a PRIMARY KEY); CREATE TABLE child(a REFERENCES parent)',
+    'INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)',
+  ]);
+  const { text: dumped } = await cluster.request(0, '/db/backup?fmt=sql');
+  await cluster.execute(0, ['DROP TABLE child', 'DROP TABLE parent']);
+  const headers = { 'content-type': 'text/plain' };
+  const loaded = await cluster.request(1, '/db/load', { body: dumped, headers });
+  assert.doesNotMatch(loaded.text, /error/);
+  assert.deepEqual(await cluster.query(2, 'SELECT a FROM child'), [[1]]);
+  const orphan = await cluster.request(0, '/db/execute', {
+    body: '["INSERT INTO child VALUES (2)"]',
+  });
+  assert.match(orphan.text, /FOREIGN KEY constraint failed/);
+  // A migration rebuilds a table without BEGIN. Its DROP must not cascade.
+  await cluster.execute(0, [
+    'DROP TABLE child; CREATE TABLE child(a REFERENCES parent ON DELETE CASCADE)',
+    'INSERT INTO child VALUES (1)',
+  ]);
+  const body = `PRAGMA foreign_keys=OFF; CREATE TABLE p(a PRIMARY KEY, b);
+    INSERT INTO p(a) SELECT a FROM parent; DROP TABLE parent; ALTER TABLE p RENAME TO parent;
+    PRAGMA foreign_keys=ON; INSERT INTO child VALUES (2)`;
+  const migrated = await cluster.request(1, '/db/load', { body, headers });
+  assert.match(migrated.text, /FOREIGN KEY constraint failed/);
+  assert.deepEqual(await cluster.query(2, 'SELECT a, b FROM child JOIN parent USING (a)'), [
+    [1, null],
+  ]);
+});
 
 const legacySchema = `
   CREATE VIRTUAL TABLE note_search USING fts4(body);
@@ -213,6 +245,7 @@ test('writes to the same table during a long dump all succeed, and none is lost'
     while (isLoading) {
       await cluster.execute(node, ['INSERT INTO busy VALUES(1)']);
       written += 1;
+      await setTimeout(50);
     }
   };
   const loading = load(dump(manyRows)).finally(() => {
@@ -263,8 +296,10 @@ test('a dump and a gzipped backup of all this restore to the same content', asyn
 
 test('the content is the same after a restart, and on a node that joins later', async (t) => {
   const hash = await waitForCommonHash();
-  await cluster.stop();
-  cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
+  // `stockade up` starts it again.
+  await killPid(cluster.file.nodes[follower]?.pid ?? assert.fail(), 'SIGTERM');
+  await cluster.queryReplica(follower, 'SELECT 1');
+  assert.equal(await waitForCommonHash(), hash);
   const admitting = new RunningCommand(['admit', 'n4', '--data', cluster.directory]);
   t.after(() => admitting.stop());
   const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n4-\S+)$/m);

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { hashPassword } from '#auth/hash-password.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
-import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
 import { codesOf, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
@@ -21,7 +21,11 @@ const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
 const writeIntervalMs = 200;
 
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
-  const cluster = await Cluster.startSteady(['--no-restart']);
+  const proxied = `http:\n  proxyProtocolFrom: ${proxyAddress}\n`;
+  const cluster = await Cluster.startEdited(
+    (text) => `${text.replace('http:\n', proxied)}raft:\n  electionMs: ${steadyElectionMs}\n`,
+    ['--no-restart'],
+  );
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (key TEXT)']);
   const { nodes, ca } = cluster.file;
@@ -30,18 +34,13 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
   await setUsers(cluster, [
     { ...application.entry, password: hashPassword(application.entry.password, 10) },
   ]);
-  await cluster.stop();
-  for (const { config } of nodes) {
-    const setting = `http:\n  proxyProtocolFrom: ${proxyAddress}\n`;
-    writeFileSync(config, readFileSync(config, 'utf8').replace('http:\n', setting));
-  }
-  const running = nodes.map(({ config }) => startNode(t, config));
+  /** The nodes that this test has started, in place of those of `stockade up`. */
+  const running: ChildProcess[] = [];
   const waitUntilReady = (at: number) =>
     eventually(`node ${at} is ready`, async () => {
       const response = await cluster.request(at, '/readyz').catch(() => undefined);
       return response?.status === 200;
     });
-  for (const at of nodes.keys()) await waitUntilReady(at);
 
   const port = cluster.portBase + 50;
   const localCopy = (name: string, prefix = ''): string => {
@@ -125,9 +124,9 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
           ),
         );
       try {
-        for (const [at, { config }] of nodes.entries()) {
+        for (const [at, { config, pid }] of nodes.entries()) {
           await waitForWrites();
-          await killAndWait(running[at] ?? assert.fail(), 'SIGTERM');
+          await killPid(running[at]?.pid ?? pid, 'SIGTERM');
           await waitForWrites();
           running[at] = startNode(t, config);
           await waitUntilReady(at);

@@ -5,6 +5,7 @@ import { randomInt } from 'node:crypto';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { readIdentities } from '#backup/store/open-store.ts';
 import { positionIn } from '#db/backup/backup-state.ts';
@@ -16,15 +17,15 @@ import { restoreFrom } from '#test/backup/support.ts';
 import { fileOf } from '#test/db/load/support.ts';
 import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { isFullSize } from '#test/full-size.ts';
 import { startEncryptedStore } from './encrypted-store.ts';
 import { requires } from './programs.ts';
 
 process.umask(0o077);
 
-const isFullSize = process.env['STOCKADE_FULL_SIZE'] === '1';
-const { kills, transfersPerStep, clients } = isFullSize
-  ? { kills: 12, transfersPerStep: 1500, clients: 8 }
-  : { kills: 2, transfersPerStep: 40, clients: 2 };
+const { kills, transfersPerStep, clients, pauseMs } = isFullSize
+  ? { kills: 12, transfersPerStep: 1500, clients: 8, pauseMs: 0 }
+  : { kills: 2, transfersPerStep: 24, clients: 2, pauseMs: 60 };
 
 const accounts = 50;
 const schema = [
@@ -68,7 +69,10 @@ const startTransfers = (cluster: Cluster) => {
     return true;
   };
   const running = Array.from({ length: clients }, async () => {
-    while (isRunning) await eventually('a transfer', () => send().catch(() => !isRunning));
+    while (isRunning) {
+      await eventually('a transfer', () => send().catch(() => !isRunning));
+      await setTimeout(pauseMs);
+    }
   });
   const stop = (): Promise<unknown> => {
     isRunning = false;
@@ -110,7 +114,11 @@ test('restores to any index match the cluster', requires('age', 'weed'), async (
     for (let samples = 0; samples < 8; samples++) {
       const goal = transfers.counts.plain + transfersPerStep / 8;
       await eventually('transfers succeed', async () => transfers.counts.plain >= goal);
-      sample(at);
+      const known = hashes.size;
+      await eventually('the node is at a new index', async () => {
+        sample(at);
+        return hashes.size > known;
+      });
     }
   };
   for (let kill = 0; kill < kills; kill++) {

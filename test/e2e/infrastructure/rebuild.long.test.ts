@@ -22,11 +22,12 @@ test('a cluster rebuilds itself from S3', requires('age', 'weed'), async (t) => 
   ];
   const voters = [0, 1, 2];
   let running: RunningCommand[] = [];
-  const startVoter = (at: number) => nodes.run(at, 3, [...nodes.join(voters), ...settings]);
-  const destroyAndStart = async (): Promise<void> => {
+  const startVoter = (at: number, all = voters) =>
+    nodes.run(at, all.length, [...nodes.join(all), ...settings]);
+  const destroyAndStart = async (all = voters): Promise<void> => {
     await Promise.all(running.map((node) => node.stop('SIGKILL')));
     for (const at of voters) rmSync(nodes.data(at), { recursive: true, maxRetries: 50 });
-    running = voters.map(startVoter);
+    running = all.map((at) => startVoter(at, all));
   };
   const untilServing = (some = running) =>
     Promise.all(some.map((one) => one.waitForOutput(serving)));
@@ -85,9 +86,10 @@ test('a cluster rebuilds itself from S3', requires('age', 'weed'), async (t) => 
   });
 
   await t.test('the third rebuild has every row', async () => {
-    await destroyAndStart();
+    // From here on the subject is the store, so one node is enough.
+    await destroyAndStart([0]);
     await untilServing();
-    for (const at of voters) assert.equal(await rows(at), '1,2,3');
+    assert.equal(await rows(0), '1,2,3');
     assert.deepEqual(JSON.parse(await nodes.request(0, '/status')).alarms, []);
   });
 

@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { requireSafeEnvironment } from '#server/environment.ts';
-import { type CommandResult, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import { type CommandResult, freePortBase } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 let root = '';
@@ -211,9 +211,8 @@ test("CFG-02 an unknown setting and another node's certificate are detected", as
 test('check and run reject a damaged log or database', async (t) => {
   const node = new RunningCommand(['run', '--config', config()]);
   t.after(() => node.stop());
-  await eventually('the node is running', async () =>
-    (await check()).stdout.includes('in use by this node'),
-  );
+  await node.waitForOutput(/"msg":"serving"/);
+  assert.match((await check()).stdout, /in use by this node/);
   await node.stop();
   assert.match(
     (await check()).stdout,

@@ -54,7 +54,7 @@ test('the npm package runs a cluster, a vector query, the console and a restore'
   };
   assert.ok((await run('stockade-certs', '--version')).includes(version));
 
-  const cluster = await Cluster.startFromNothing(3, [], programOf('stockade'));
+  const cluster = await Cluster.startFromNothing(isFullSize ? 3 : 1, [], programOf('stockade'));
   t.after(() => cluster.remove());
   const server = ['--server', cluster.directory];
   const sql = (...statements: readonly string[]) =>
@@ -71,7 +71,7 @@ test('the npm package runs a cluster, a vector query, the console and a restore'
   assert.match((await cluster.request(0, '/status')).text, confined);
 
   for (const file of ['', 'console.js', 'console.css', 'icon.svg']) {
-    const { status, text } = await cluster.request(1, `/console/${file}`);
+    const { status, text } = await cluster.request(0, `/console/${file}`);
     assert.ok(status === 200 && text.length > 100, `/console/${file}: ${status}`);
   }
 

@@ -7,7 +7,7 @@ import { Agent } from 'node:https';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import {
   Cluster,
@@ -106,100 +106,104 @@ test('`npm start` runs a cluster from the bundles and stops on a signal to its p
   assert.match(readFileSync(join(directory, 'c', 'n1', 'node.log'), 'utf8'), /"stopped"/);
 });
 
-test('a single node works, and its secrets are private', async (t) => {
-  const cluster = await Cluster.startFromNothing(1);
-  t.after(() => cluster.remove());
-  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
-  assert.deepEqual(await cluster.query(0, 'SELECT a FROM t', 'strong'), [[1]]);
-  const { file } = cluster;
-  const mode = (path: string): string => (statSync(path).mode & 0o777).toString(8);
-  assert.equal(mode(cluster.directory), '700');
-  assert.equal(mode(file.admin.passwordFile), '600');
-  assert.equal(mode(file.admin.key), '600');
-  assert.equal(mode(file.auth), '600');
-  assert.equal(mode(join(file.authority, 'peer-ca.g1.key')), '600');
-  assert.equal(mode(file.nodes[0]?.data ?? ''), '700');
-  assert.match(readFileSync(file.auth, 'utf8'), /\$2[aby]\$12\$/);
-  assert.doesNotMatch(readFileSync(file.auth, 'utf8'), new RegExp(cluster.password));
-});
-
-test('the files for clients stay valid during and after a rotation of the CAs', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const { directory, file } = cluster;
-  const read = (path: string): string => readFileSync(join(directory, path), 'utf8');
-  for (const [args, code] of [
-    [['rotate-ca'], 5],
-    [['rotate-ca', '--clients-ready'], 0],
-  ] as const) {
-    const before = read('https-ca.crt');
-    const result = await stockade([...args, '--data', directory]);
-    assert.equal(result.code, code, result.stderr);
-    assert.notEqual(read('https-ca.crt'), before);
-    assert.equal(read('https-ca.crt'), read('authority/client-ca.crt'));
-    assert.equal(read('peer-ca.crt'), read('authority/peer-ca.crt'));
-  }
-  const shellResult = await stockade(['shell', '--server', directory]);
-  assert.equal(shellResult.code, 0, shellResult.stderr);
-  const agent = new Agent({
-    ca: readFileSync(file.ca),
-    cert: read('admin.crt'),
-    key: read('admin.key'),
+describe('a new cluster of one node', () => {
+  let cluster: Cluster;
+  before(async () => {
+    cluster = await Cluster.startFromNothing(1);
   });
-  assert.match((await sendRequest(agent, cluster.portBase, '/whoami', {})).text, /"user":"admin"/);
-});
+  after(() => cluster.remove());
 
-test('the archive of a new cluster brings back a dropped table', async (t) => {
-  const cluster = await Cluster.startFromNothing(1);
-  t.after(() => cluster.remove());
-  await cluster.execute(0, ['CREATE TABLE book (title)', "INSERT INTO book VALUES ('Emma')"]);
-  await cluster.execute(0, ['DROP TABLE book']);
-  const store = ['--store', join(cluster.directory, 'backups.json')];
-  const index = await eventually('the statement is archived', async () => {
-    const { stdout } = await stockade(['history', ...store, '--text', 'drop table']);
-    return /^(\d+) +\S+Z +admin +DROP TABLE book\n$/.exec(stdout)?.[1];
+  test('a single node works, and its secrets are private', async () => {
+    await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
+    assert.deepEqual(await cluster.query(0, 'SELECT a FROM t', 'strong'), [[1]]);
+    const { file } = cluster;
+    const mode = (path: string): string => (statSync(path).mode & 0o777).toString(8);
+    assert.equal(mode(cluster.directory), '700');
+    assert.equal(mode(file.admin.passwordFile), '600');
+    assert.equal(mode(file.admin.key), '600');
+    assert.equal(mode(file.auth), '600');
+    assert.equal(mode(join(file.authority, 'peer-ca.g1.key')), '600');
+    assert.equal(mode(file.nodes[0]?.data ?? ''), '700');
+    assert.match(readFileSync(file.auth, 'utf8'), /\$2[aby]\$12\$/);
+    assert.doesNotMatch(readFileSync(file.auth, 'utf8'), new RegExp(cluster.password));
   });
-  const server = ['--force', '--server', cluster.directory];
-  const { code, stderr } = await stockade(['restore', ...store, '--before', index, ...server]);
-  assert.equal(code, 0, stderr);
-  assert.deepEqual(await cluster.query(0, 'SELECT title FROM book'), [['Emma']]);
-});
 
-test('admit and join add a node to a `stockade up` cluster', async (t) => {
-  const cluster = await Cluster.startFromNothing(1);
-  t.after(() => cluster.remove());
-  const admitting = new RunningCommand(['admit', 'n2', '--data', cluster.directory]);
-  t.after(() => admitting.stop());
-  const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n2-\S+)$/m);
-  const port = await freePortBase(1);
-  const joining = new RunningCommand(
-    [
-      'join',
-      '-',
-      '--data',
-      join(cluster.directory, '..', 'further'),
-      '--http-port',
-      String(port),
-      '--peer-port',
-      String(port + 1),
-    ],
-    { input: `${token}\n` },
-  );
-  t.after(() => joining.stop());
-  await joining.waitForOutput(/^n2 is a member: n1 \(voter\), n2/m);
-  assert.equal(await admitting.waitForExit(), 0);
-  const { authority } = cluster.file;
-  const status = await promisify(execFile)(process.execPath, [
-    certsProgram,
-    'list',
-    '--authority',
-    authority,
-  ]);
-  assert.match(
-    status.stdout,
-    /g1 +node:n1\n.*g1 +node:n2\n/s,
-    'the CA records the issued certificates',
-  );
+  test('the archive of a new cluster brings back a dropped table', async () => {
+    await cluster.execute(0, ['CREATE TABLE book (title)', "INSERT INTO book VALUES ('Emma')"]);
+    await cluster.execute(0, ['DROP TABLE book']);
+    const store = ['--store', join(cluster.directory, 'backups.json')];
+    const index = await eventually('the statement is archived', async () => {
+      const { stdout } = await stockade(['history', ...store, '--text', 'drop table']);
+      return /^(\d+) +\S+Z +admin +DROP TABLE book\n$/.exec(stdout)?.[1];
+    });
+    const server = ['--force', '--server', cluster.directory];
+    const { code, stderr } = await stockade(['restore', ...store, '--before', index, ...server]);
+    assert.equal(code, 0, stderr);
+    assert.deepEqual(await cluster.query(0, 'SELECT title FROM book'), [['Emma']]);
+  });
+
+  test('the files for clients stay valid during and after a rotation of the CAs', async () => {
+    const { directory, file } = cluster;
+    const read = (path: string): string => readFileSync(join(directory, path), 'utf8');
+    for (const [args, code] of [
+      [['rotate-ca'], 5],
+      [['rotate-ca', '--clients-ready'], 0],
+    ] as const) {
+      const before = read('https-ca.crt');
+      const result = await stockade([...args, '--data', directory]);
+      assert.equal(result.code, code, result.stderr);
+      assert.notEqual(read('https-ca.crt'), before);
+      assert.equal(read('https-ca.crt'), read('authority/client-ca.crt'));
+      assert.equal(read('peer-ca.crt'), read('authority/peer-ca.crt'));
+    }
+    const shellResult = await stockade(['shell', '--server', directory]);
+    assert.equal(shellResult.code, 0, shellResult.stderr);
+    const agent = new Agent({
+      ca: readFileSync(file.ca),
+      cert: read('admin.crt'),
+      key: read('admin.key'),
+    });
+    assert.match(
+      (await sendRequest(agent, cluster.portBase, '/whoami', {})).text,
+      /"user":"admin"/,
+    );
+  });
+
+  // This test is the last, because the cluster has no quorum once its new node has stopped.
+  test('admit and join add a node to a `stockade up` cluster', async (t) => {
+    const admitting = new RunningCommand(['admit', 'n2', '--data', cluster.directory]);
+    t.after(() => admitting.stop());
+    const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n2-\S+)$/m);
+    const port = await freePortBase(1);
+    const joining = new RunningCommand(
+      [
+        'join',
+        '-',
+        '--data',
+        join(cluster.directory, '..', 'further'),
+        '--http-port',
+        String(port),
+        '--peer-port',
+        String(port + 1),
+      ],
+      { input: `${token}\n` },
+    );
+    t.after(() => joining.stop());
+    await joining.waitForOutput(/^n2 is a member: n1 \(voter\), n2/m);
+    assert.equal(await admitting.waitForExit(), 0);
+    const { authority } = cluster.file;
+    const status = await promisify(execFile)(process.execPath, [
+      certsProgram,
+      'list',
+      '--authority',
+      authority,
+    ]);
+    assert.match(
+      status.stdout,
+      /(g\d) +node:n1\n.*\1 +node:n2\n/s,
+      'the CA records the issued certificates',
+    );
+  });
 });
 
 test('an unrelated directory is left untouched', async (t) => {

@@ -1,4 +1,4 @@
-// A killed process keeps its unsynced writes, so install-crash.test.ts cannot notice a missing sync.
+// A killed process keeps its unsynced writes, so install-crash.test.ts cannot see a missing sync.
 // This test follows what a power failure could undo at each step of an installation.
 import assert from 'node:assert/strict';
 import { dirname, join, relative } from 'node:path';

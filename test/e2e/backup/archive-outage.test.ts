@@ -9,7 +9,7 @@ import type { ArchiveStatus } from '#cluster/peers/peer-calls.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { refusal, restoreFrom } from '#test/backup/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 
 process.umask(0o077);
@@ -27,7 +27,8 @@ test('the archive through outages of its store and a recovery', async (t) => {
   writeFileSync(storeFile, JSON.stringify({ type: 'directory', path }));
   const cluster = await Cluster.startWith(
     `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1h\n` +
-      'raft:\n  trailingEntries: 0\n  trailingBytes: 1048576\n  segmentBytes: 1048576\n',
+      `raft:\n  electionMs: ${steadyElectionMs}\n` +
+      '  trailingEntries: 0\n  trailingBytes: 1048576\n  segmentBytes: 1048576\n',
     ['--no-restart'],
   );
   t.after(() => cluster.remove());

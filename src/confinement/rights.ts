@@ -33,9 +33,6 @@ const inside = (directory: string, ...names: readonly string[]): readonly string
 /** The parent of the readers' temporary directories. */
 export const readersSpillDirectory = (data: string): string => join(data, 'spill', 'readers');
 
-/** For `lowerPriority`. */
-const ownPriority = '/proc/self/autogroup';
-
 /**
  * The system's CAs, with which Node.js verifies an OpenID Connect issuer if a distribution has
  * built it. Not all of `/etc/ssl/certs`, where operators also keep keys: its links lead to these.
@@ -77,12 +74,10 @@ export const rightsOf = {
 
   snapshotCreator: (data: string): Rights => ({
     read: inside(data, 'db'),
-    writeFiles: [ownPriority],
     temporary: { directory: join(data, 'snapshots') },
   }),
 
   snapshotReceiver: (data: string): Rights => ({
-    writeFiles: [ownPriority],
     temporary: { directory: join(data, 'incoming') },
   }),
 

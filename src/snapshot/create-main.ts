@@ -1,10 +1,9 @@
 // The process that creates one snapshot and serves its chunks. It removes its files and exits when
-// the node releases it or dies.
+// the node releases it or dies. Unlike a backup it keeps its priority: it restores redundancy.
 
 import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
-import { lowerPriority } from '#io/proc.ts';
 import { type ChunkRange, readRange, serveJob } from '#ipc/job.ts';
 
 /** The data directory to copy. With `checks`, the copy's pages are verified. */
@@ -34,7 +33,6 @@ const service = {
 
 export type CreateService = typeof service;
 
-lowerPriority();
 serveJob(service, () => {
   snapshot?.close();
   if (directory !== undefined) clearDirectory(snapshotsDirectory(directory), systemEffects.files);

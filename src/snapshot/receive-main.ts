@@ -5,7 +5,6 @@ import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
-import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
 
 export interface ReceiveRequest {
@@ -33,5 +32,4 @@ const service = {
 
 export type ReceiveService = typeof service;
 
-lowerPriority();
 serveJob(service, () => snapshot?.clear());

@@ -19,3 +19,12 @@ export const consoleDirectory = join(
 
 /** The main program of `stockade-certs`. */
 export const certsProgram = programPath('certs-tool/main');
+
+/** The main program of a writer process. */
+export const writerProgram = programPath('src/workers/writer/writer-main');
+
+/** Options of Node.js for a program in test/. With those of the runner, it starts much faster. */
+export const testProgramOptions = [
+  '--disable-warning=ExperimentalWarning',
+  ...process.execArgv.filter((option) => option.startsWith('--import=')),
+];

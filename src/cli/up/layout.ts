@@ -111,7 +111,7 @@ export const parseManifest = (path: string, text: string): UpManifest => {
  */
 export const formatClusterFile = (
   layout: UpLayout,
-  nodes: readonly SupervisedNode<NodeLayout>[],
+  nodes: readonly Pick<SupervisedNode<NodeLayout>, 'layout' | 'pid'>[],
 ): string =>
   `${JSON.stringify(
     {

@@ -1,12 +1,13 @@
 // Runs a real cluster with `stockade up` for end-to-end tests, and provides polling helpers.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
-import { appendFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { bcryptCostMin } from '#auth/credentials.ts';
+import { formatClusterFile, upLayout } from '#cli/up/layout.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
@@ -195,7 +196,7 @@ export class Cluster {
   readonly stdout: string;
   readonly portBase: number;
   readonly nodeCount: number;
-  readonly #up: ChildProcess;
+  readonly #up: ChildProcess | undefined;
   readonly #agent: Agent;
   readonly #ca: string;
   readonly password: string;
@@ -204,7 +205,7 @@ export class Cluster {
     directory: string,
     portBase: number,
     nodeCount: number,
-    up: ChildProcess,
+    up: ChildProcess | undefined,
     stdout: string,
   ) {
     this.directory = directory;
@@ -285,6 +286,17 @@ export class Cluster {
       throw error;
     });
     return new Cluster(directory, portBase, nodes, up, stdout);
+  }
+
+  /** Only prepares a directory, with `settings` as in `startWith`. The test runs the nodes. */
+  static async withoutNodes(count: number, settings = ''): Promise<Cluster> {
+    const directory = newDirectory();
+    const portBase = await prepare(directory, count);
+    const layout = upLayout(directory, count, portBase);
+    for (const { config } of layout.nodes) appendFileSync(config, settings);
+    const nodes = layout.nodes.map((node) => ({ layout: node, pid: 0 }));
+    writeFileSync(layout.clusterFile, formatClusterFile(layout, nodes));
+    return new Cluster(directory, portBase, count, undefined, '');
   }
 
   /** The current content of cluster.json. */
@@ -373,16 +385,18 @@ export class Cluster {
 
   /** Signals `stockade up` itself. While it is stopped, it restarts no node. */
   signal(name: 'SIGSTOP' | 'SIGCONT'): void {
-    this.#up.kill(name);
+    this.#up?.kill(name);
   }
 
   /** Stops the cluster, by default as Ctrl-C does, and returns the exit code. */
   async stop(signal: NodeJS.Signals = 'SIGINT'): Promise<number | null> {
     this.#agent.destroy();
-    const { exitCode, signalCode } = this.#up;
+    const up = this.#up;
+    if (up === undefined) return null;
+    const { exitCode, signalCode } = up;
     if (exitCode !== null || signalCode !== null) return exitCode;
-    const exited = new Promise<number | null>((resolve) => this.#up.once('exit', resolve));
-    this.#up.kill(signal);
+    const exited = new Promise<number | null>((resolve) => up.once('exit', resolve));
+    up.kill(signal);
     return exited;
   }
 

@@ -3,11 +3,13 @@
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { bcryptCostMin } from '#auth/credentials.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { Cluster, eventually, freePortBase } from './cluster.ts';
 import { PeerProxy } from './peer-proxy.ts';
+import { hasTitle } from './process-tree.ts';
 
 /** A running cluster and the network between its nodes. */
 export interface ProxiedCluster {
@@ -23,10 +25,18 @@ export const startProxiedCluster = async (count: number): Promise<ProxiedCluster
   const nodes = Array.from({ length: count }, (_, nodeIndex) => nodeIndex);
   const peerPort = (nodeIndex: number): number => portBase + 10 * nodeIndex + 1;
   const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
-  prepareDirectory({ root: directory, count, portBase, ...effects });
+  prepareDirectory({ root: directory, count, portBase, hashCost: bcryptCostMin, ...effects });
 
   const configs = nodes.map((nodeIndex) => join(directory, `n${nodeIndex + 1}`, 'node.yaml'));
-  const proxy = await PeerProxy.listen(nodes.map(peerPort), () => configs.map(findPidByArgument));
+  // Searching all processes for each connection would be slow.
+  let pids: readonly number[] = [];
+  const proxy = await PeerProxy.listen(nodes.map(peerPort), () => {
+    pids = configs.map((config, at) => {
+      const known = pids[at] ?? 0;
+      return hasTitle(known, config) ? known : findPidByArgument(config);
+    });
+    return pids;
+  });
 
   const bootstrap = join(directory, 'n1', 'data', 'bootstrap.json');
   let members = readFileSync(bootstrap, 'utf8');
@@ -61,13 +71,6 @@ export const startProxiedCluster = async (count: number): Promise<ProxiedCluster
 /** The ID of the process with this argument, or 0. */
 const findPidByArgument = (arg: string): number => {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
-  const found = pids.find((pid) => {
-    // A process may exit between being listed and being read.
-    try {
-      return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(arg);
-    } catch {
-      return false;
-    }
-  });
+  const found = pids.find((pid) => hasTitle(Number(pid), arg));
   return Number(found ?? 0);
 };

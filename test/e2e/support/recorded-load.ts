@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict';
 import { isLinearizable, type Operation } from '#test/sim/linearizability.ts';
 import { type Input, modelFor } from '#test/sim/workload.ts';
+import { ClientPace } from './client-pace.ts';
 import { type Cluster, eventually } from './cluster.ts';
 import type { HttpResponse } from './request.ts';
 
@@ -42,6 +43,7 @@ export class RecordedLoad {
   readonly #cluster: Cluster;
   readonly #history: HistoryRecord[] = [];
   readonly #writes: WriteRecord[] = [];
+  readonly #pace = new ClientPace(pauseMs);
   readonly #clients: Promise<void>[];
   #clock = 0;
   #ids = 0;
@@ -66,11 +68,9 @@ export class RecordedLoad {
   /** Waits until this many more writes and reads have completed. */
   async waitForProgress(phase: string, count: number): Promise<void> {
     const { acknowledged, read } = this.counts;
-    await eventually(`operations complete while ${phase}`, () =>
-      Promise.resolve(
-        this.counts.acknowledged >= acknowledged + count && this.counts.read >= read + count,
-      ),
-    );
+    const isDone = async (): Promise<boolean> =>
+      this.counts.acknowledged >= acknowledged + count && this.counts.read >= read + count;
+    await this.#pace.hurry(() => eventually(`operations complete while ${phase}`, isDone));
   }
 
   /** Starts no further operations and waits for those in flight. */
@@ -118,7 +118,7 @@ export class RecordedLoad {
       const key = keys[Math.floor(Math.random() * keys.length)] ?? keys[0];
       if (Math.random() < 0.5) await this.#read(at, key);
       else await this.#write(at, key);
-      await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      await this.#pace.pause();
     }
   }
 

@@ -9,14 +9,18 @@ const password = 'a password of the tests';
 /** The credentials of a user that `addUsers` added. */
 export const login = (name: string) => ({ name, password });
 
-/** Adds users with the permissions `query` and `execute`, and waits until every node knows them. */
+/** Adds users, by default with `query` and `execute`, and waits until every node knows them. */
 export const addUsers = async (
   cluster: Cluster,
-  users: readonly { readonly username: string; readonly write_timeout_ms?: number }[],
+  users: readonly {
+    readonly username: string;
+    readonly write_timeout_ms?: number;
+    readonly perms?: readonly string[];
+  }[],
 ): Promise<void> => {
   const hash = hashPassword(password, 10);
   const file = JSON.parse(readFileSync(cluster.file.auth, 'utf8')) as unknown[];
-  for (const user of users) file.push({ ...user, password: hash, perms: ['query', 'execute'] });
+  for (const user of users) file.push({ perms: ['query', 'execute'], ...user, password: hash });
   writeFileSync(cluster.file.auth, JSON.stringify(file));
   for (const nodeIndex of cluster.file.nodes.keys()) {
     const { status, text } = await cluster.request(nodeIndex, '/auth/reload', { method: 'POST' });

@@ -6,7 +6,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { openSink, type Sink, type SinkMessage } from '#test/cdc/sink.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
+import { ClientPace } from '#test/e2e/support/client-pace.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 
 const startCdcCluster = async (t: TestContext, sink: Sink): Promise<Cluster> => {
   const ca = join(temporaryDirectory(t), 'sink-ca.pem');
@@ -26,18 +28,23 @@ const startCdcCluster = async (t: TestContext, sink: Sink): Promise<Cluster> => 
   return cluster;
 };
 
-const killLeader = async (cluster: Cluster): Promise<void> => {
-  const { at, term } = await cluster.waitForLeader();
+/** Kills the leader while rows arrive at the sink, and waits until that node serves again. */
+const killLeader = async (cluster: Cluster, sink: Sink, pace: ClientPace): Promise<void> => {
+  const { at, term } = await pace.hurry(async () => {
+    const before = sink.accepted.length;
+    await eventually('rows arrive', () => Promise.resolve(sink.accepted.length > before + 3));
+    return cluster.waitForLeader();
+  });
   process.kill(cluster.file.nodes[at]?.pid ?? 0, 'SIGKILL');
   await cluster.waitForLeader((at + 1) % 3, term);
-  await eventually('the killed node is serving again', async () => {
-    const response = await cluster.request(at, '/readyz').catch(() => undefined);
-    return response?.status === 200;
-  });
+  await waitUntilReady(cluster, at);
 };
 
 /** Writes rows one by one until stopped, and returns those that were acknowledged. */
-const startLoad = (cluster: Cluster): { readonly stop: () => Promise<readonly number[]> } => {
+const startLoad = (
+  cluster: Cluster,
+  pace: ClientPace,
+): { readonly stop: () => Promise<readonly number[]> } => {
   let running = true;
   const acknowledged: number[] = [];
   const work = async (): Promise<void> => {
@@ -47,6 +54,7 @@ const startLoad = (cluster: Cluster): { readonly stop: () => Promise<readonly nu
         .request(id % 3, '/db/execute', { body })
         .catch(() => undefined);
       if (response?.status === 200 && !response.text.includes('"error"')) acknowledged.push(id);
+      await pace.pause();
     }
   };
   const done = work();
@@ -93,12 +101,10 @@ test('after two leaders are killed under load, the webhook has every row in orde
   const sink = await openSink(t);
   const cluster = await startCdcCluster(t, sink);
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
-  const writes = startLoad(cluster);
-  for (let round = 0; round < 2; round++) {
-    const before = sink.accepted.length;
-    await eventually('rows arrive', () => Promise.resolve(sink.accepted.length > before + 3));
-    await killLeader(cluster);
-  }
+  const pace = new ClientPace(0);
+  const writes = startLoad(cluster, pace);
+  t.after(() => writes.stop());
+  for (let round = 0; round < 2; round++) await killLeader(cluster, sink, pace);
   const acknowledged = await writes.stop();
   await cluster.execute(0, ["INSERT INTO t VALUES (0, 'last')"]);
   const rows = await cluster.query(0, 'SELECT id FROM t WHERE id > 0', 'linearizable');

@@ -9,11 +9,14 @@ import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { dump } from 'js-yaml';
+import { bcryptCostMin } from '#auth/credentials.ts';
+import { hashPassword } from '#auth/hash-password.ts';
 import { clusterIdFrom, userNameFrom } from '#identity/names.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { families } from '#telemetry/families.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
 import { issueUser } from '#test/tls/test-pki.ts';
 
 const prometheus = '/usr/bin/prometheus';
@@ -134,28 +137,18 @@ const httpGet = (port: number, path: string): Promise<string> =>
     outgoing.on('error', () => resolve(''));
   });
 
-const createToken = async (user: string): Promise<string> => {
-  const fileArgs = ['--file', cluster.file.auth];
-  const reply = await stockade(['user', 'token', 'add', user, '--ttl', '1d', ...fileArgs]);
-  assert.equal(reply.code, 0, reply.stderr);
-  return /\bstk_\S+|\b[A-Za-z0-9_-]{32,}\b/.exec(reply.stdout)?.[0] ?? '';
-};
-
-/** Adds a user with only `metrics`, authenticated by password, token or certificate. */
+/** Sets users with only `metrics`, to be authenticated by password, token and certificate. */
 const addMetricsUsers = async (directory: string): Promise<void> => {
-  const fileArgs = ['--file', cluster.file.auth];
-  const password = join(directory, 'password');
-  writeFileSync(password, 'fifteen bytes at the least', { mode: 0o600 });
-  const perms = ['--perms', 'metrics'];
-  for (const args of [
-    ['user', 'add', 'prometheus', ...perms, '--password-file', password, ...fileArgs],
-    ['user', 'add', 'by-token', ...perms, '--no-password', ...fileArgs],
-    ['user', 'add', 'by-certificate', ...perms, '--no-password', ...fileArgs],
-  ]) {
-    const { code, stderr } = await stockade(args);
-    assert.equal(code, 0, stderr);
-  }
-  writeFileSync(join(directory, 'token'), await createToken('by-token'), { mode: 0o600 });
+  const password = 'fifteen bytes at the least';
+  const perms = ['metrics'];
+  const byToken = newUser('by-token', { perms, password: null });
+  await setUsers(cluster, [
+    newUser('prometheus', { perms, password: hashPassword(password, bcryptCostMin) }).entry,
+    byToken.entry,
+    newUser('by-certificate', { perms, password: null }).entry,
+  ]);
+  writeFileSync(join(directory, 'password'), password, { mode: 0o600 });
+  writeFileSync(join(directory, 'token'), byToken.bearer.slice('Bearer '.length), { mode: 0o600 });
   const authority = {
     certificate: readFileSync(cluster.file.ca, 'utf8'),
     key: readFileSync(join(cluster.file.authority, 'client-ca.g1.key'), 'utf8'),
@@ -305,25 +298,13 @@ test('Telegraf forwards the metrics of every node to InfluxDB, using a token', {
 }, async (t) => {
   const directory = join(cluster.directory, '..', 'telegraf');
   mkdirSync(directory, { mode: 0o700 });
-  const reply = await stockade([
-    'user',
-    'add',
-    'telegraf',
-    '--perms',
-    'metrics',
-    '--no-password',
-    '--file',
-    cluster.file.auth,
-  ]);
-  assert.equal(reply.code, 0, reply.stderr);
-  writeFileSync(join(directory, 'token'), await createToken('telegraf'), { mode: 0o600 });
+  await addMetricsUsers(directory);
   const influxPort = (await freePortBase(1)) + 10;
   await startInflux(t, directory, influxPort);
   const file = join(directory, 'telegraf.conf');
   writeFileSync(file, telegrafText(directory, influxPort));
   await eventually('InfluxDB has the term of each node', async () => {
     const result = spawnSync(telegraf, ['--config', file, '--once'], { encoding: 'utf8' });
-    // The nodes reload their users periodically.
     if (result.status !== 0) return undefined;
     const sql = encodeURIComponent(
       'SELECT * FROM prometheus WHERE stockade_raft_term > 0 GROUP BY url',

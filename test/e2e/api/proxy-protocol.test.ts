@@ -1,23 +1,22 @@
 // The setting http.proxyProtocolFrom on a real node.
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { connect as connectTcp } from 'node:net';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { Cluster } from '#test/e2e/support/cluster.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 test('PROXY-01 a node serves a listed proxy with its header, and other clients without', async (t) => {
-  let cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const [node] = cluster.file.nodes;
-  assert.ok(node !== undefined);
-  await cluster.stop();
-  const settings = readFileSync(node.config, 'utf8');
-  writeFileSync(
-    node.config,
-    settings.replace(/^http:\n/m, '$&  proxyProtocolFrom: 127.0.0.8/30\n'),
-  );
-  cluster = await Cluster.resume(cluster.directory, cluster.portBase, 1);
+  const cluster = await Cluster.withoutNodes(1);
+  const node = cluster.file.nodes[0] ?? assert.fail();
+  const settings = ['--http.proxyProtocolFrom', '127.0.0.8/30'];
+  const running = new RunningCommand(['run', '--config', node.config, ...settings]);
+  t.after(async () => {
+    await running.stop();
+    await cluster.remove();
+  });
+  await running.waitForOutput(/"msg":"serving"/);
   assert.equal((await cluster.request(0, '/whoami')).status, 200);
 
   const host = '127.0.0.1';

@@ -4,8 +4,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { chmodSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { Cluster, eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
-import { killAndWait, killPid } from '#test/e2e/support/run-node.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { stockadeProgram } from '#test/programs.ts';
 
 const dayMs = 86_400_000;
@@ -53,18 +53,16 @@ const post = (path: string, statements: readonly string[] = [], headers = {}) =>
   cluster.request(0, path, { body: JSON.stringify(statements), headers });
 
 before(async () => {
-  cluster = await Cluster.start(1, ['--no-restart']);
-  await cluster.execute(0, ['CREATE TABLE login(expires)', 'CREATE TABLE payment(cents)']);
-  await killPid(cluster.file.nodes[0]?.pid ?? assert.fail('no node'), 'SIGTERM');
+  cluster = await Cluster.withoutNodes(1);
   shiftClock(0);
   startNode();
   await waitForOutput(/"msg":"serving"/);
+  await cluster.execute(0, ['CREATE TABLE login(expires)', 'CREATE TABLE payment(cents)']);
 });
 
 after(async () => {
   await killAndWait(node, 'SIGTERM');
-  await cluster.stop();
-  removeDirectory(cluster.directory);
+  await cluster.remove();
 });
 
 test('an idempotency key and a transaction ID outlast a jump forwards', async () => {

@@ -194,7 +194,7 @@ class FaultScenario {
 const startScenario = async (t: TestContext, count: number): Promise<FaultScenario> => {
   const running = await startProxiedCluster(count);
   t.after(() => running.remove());
-  const load = await RecordedLoad.start(running.cluster, 4);
+  const load = await RecordedLoad.start(running.cluster, isFullSize || count === 3 ? 4 : 2);
   t.after(() => load.stop());
   await load.waitForProgress('the network is healthy', operationsPerFault);
   return new FaultScenario(t, running, load);

@@ -1,17 +1,26 @@
 // Pauses the leader with SIGSTOP, as swapping or a VM migration would. After resuming, it must not
 // acknowledge writes in its old term or serve stale linearizable reads.
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { after, before, test } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
 import { Cluster, eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts';
+import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
+import { processTreeOf } from '#test/e2e/support/process-tree.ts';
+import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 
 const rounds = 3;
 
+let cluster: Cluster;
+
+before(async () => {
+  cluster = await Cluster.start(3);
+});
+after(() => cluster.remove());
+
 test('a leader deposed while paused serves no stale read, acknowledges nothing falsely and loses no queued write', async (t) => {
-  const cluster = await Cluster.start(3);
-  t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE log (id TEXT)', 'INSERT INTO log VALUES (0)']);
   for (let round = 1; round <= rounds; round++) {
-    const { at } = await cluster.waitForLeader(round % 3);
+    const { at, term } = await cluster.waitForLeader(round % 3);
     const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
     assert.notEqual(pid, 0);
     const other = (at + 1) % 3;
@@ -69,9 +78,50 @@ test('a leader deposed while paused serves no stale read, acknowledges nothing f
     } finally {
       process.kill(pid, 'SIGCONT');
     }
-    await eventually('the old leader follows', async () => {
-      const response = await cluster.request(at, '/readyz').catch(() => undefined);
-      return response?.status === 200;
-    });
+    await cluster.waitForLeader(at, term);
+    await waitUntilReady(cluster, at);
   }
+});
+
+/** The length of the pause: many election timeouts. */
+const pauseMs = 5000;
+
+/** A child process may exit and be replaced in the meantime. */
+const sendSignal = (pid: number, signal: NodeJS.Signals): void => {
+  try {
+    process.kill(pid, signal);
+  } catch {}
+};
+
+/** Pauses these processes and resumes them afterwards, even on failure. */
+const whileStopped = async (pids: readonly number[], action: () => Promise<void>) => {
+  for (const pid of pids) sendSignal(pid, 'SIGSTOP');
+  try {
+    await action();
+  } finally {
+    for (const pid of pids) sendSignal(pid, 'SIGCONT');
+  }
+};
+
+test('the history stays linearizable when the leader pauses for five seconds under load', async (t) => {
+  const load = await RecordedLoad.start(cluster, 6);
+  t.after(() => load.stop());
+  // First pause only the node process, so that its API server accepts requests; then all.
+  for (const pauseChildren of [false, true]) {
+    await load.waitForProgress('all nodes run', 20);
+    const { at, term } = await cluster.waitForLeader();
+    const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
+    assert.notEqual(pid, 0);
+    await whileStopped(pauseChildren ? processTreeOf(pid) : [pid], async () => {
+      const pauseElapsed = pause(pauseChildren ? 0 : pauseMs);
+      await cluster.waitForLeader((at + 1) % 3, term);
+      await load.waitForProgress('the leader is paused', 20);
+      await pauseElapsed;
+    });
+    // Wait until the old leader learns of the change.
+    await cluster.waitForLeader(at, term);
+  }
+  await load.waitForProgress('all nodes run', 20);
+  await load.verify();
+  t.diagnostic(JSON.stringify(load.counts));
 });

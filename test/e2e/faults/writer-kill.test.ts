@@ -1,18 +1,26 @@
-// Kills the writer between COMMIT and its response. Clients must never get a false outcome.
-// STOCKADE_WRITER_KILLS sets the number of kills.
+// Kills the writer of a single node between COMMIT and its response, and then the whole node.
+// Clients must never get a false outcome. STOCKADE_WRITER_KILLS sets the number of kills.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { after, before, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
+import { killPid } from '#test/e2e/support/run-node.ts';
+import { sendUntilResponse } from './keyed-writes.ts';
 
 const kills = Number(process.env['STOCKADE_WRITER_KILLS'] ?? '6');
 const writesPerRound = 12;
 
+let cluster: Cluster;
+
+before(async () => {
+  cluster = await Cluster.start(1);
+});
+after(() => cluster.remove());
+
 test('killing the writer after COMMIT never duplicates a write or reports it as not applied', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE counted (n INTEGER)']);
   const [node] = cluster.file.nodes;
   assert.ok(node);
@@ -30,7 +38,9 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
     const writer = await eventually('a writer is running', () =>
       Promise.resolve(childOf(node.pid, 'stockade-writer')),
     );
-    const before = Number(highest.get());
+    // A write cannot leave on a new connection while the event loop is blocked.
+    await Promise.all(Array.from({ length: writesPerRound }, () => cluster.request(0, '/whoami')));
+    const last = Number(highest.get());
     const numbers = Array.from({ length: writesPerRound }, () => next++);
     let responded = 0;
     const pending = numbers.map(async (n) => {
@@ -42,19 +52,20 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
     // Let the requests leave, then block the event loop until the kill.
     for (let turn = 0; turn < 3 + (round % 5); turn += 1) await new Promise(setImmediate);
     const spinDeadline = performance.now() + 2000;
-    while (Number(highest.get()) <= before && performance.now() < spinDeadline) process.hrtime();
-    if (responded === 0 && Number(highest.get()) > before) killsAfterCommit += 1;
+    while (Number(highest.get()) <= last && performance.now() < spinDeadline) process.hrtime();
+    if (responded === 0 && Number(highest.get()) > last) killsAfterCommit += 1;
     process.kill(writer, 'SIGKILL');
-    for (const { n, status, text } of await Promise.all(pending)) {
+    const results = await Promise.all(pending);
+    // The next writer applies the log before it serves requests.
+    await cluster.query(0, 'SELECT 1', 'strong');
+    for (const { n, status, text } of results) {
       const applied = /"applied":"(\w+)"/.exec(text)?.[1];
       if (status === 200) responses[text.includes('"error"') ? 'yes' : 'done'] += 1;
       else {
         assert.ok(applied === 'yes' || applied === 'no' || applied === 'unknown', text);
         responses[applied] += 1;
       }
-      // The next writer applies the log before it serves requests.
       const isApplied = status === 200 || applied === 'yes';
-      await cluster.query(0, 'SELECT 1', 'strong');
       const rowCount = Number(countRows.get(n));
       if (isApplied) assert.equal(rowCount, 1, `${n}: ${status} ${text}`);
       else if (applied === 'no') assert.equal(rowCount, 0, `${n}: ${status} ${text}`);
@@ -72,4 +83,15 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
   t.diagnostic(
     `${kills} kills, ${killsAfterCommit} between COMMIT and response; responses: ${JSON.stringify(responses)}`,
   );
+});
+
+test('a key survives a crash, and reusing it with another body is refused', async () => {
+  await cluster.execute(0, ['CREATE TABLE keyed (id TEXT)']);
+  const first = await sendUntilResponse(cluster, 0, 1);
+  assert.equal(first.status, 200, first.text);
+  await killPid(cluster.file.nodes[0]?.pid ?? assert.fail(), 'SIGKILL');
+  await waitUntilReady(cluster, 0);
+  assert.equal((await sendUntilResponse(cluster, 0, 1)).text, first.text);
+  assert.equal((await sendUntilResponse(cluster, 0, 1, 'other')).status, 422);
+  assert.deepEqual(await cluster.query(0, 'SELECT id FROM keyed'), [['w1']]);
 });

@@ -1,12 +1,8 @@
-// Runs rqlite-js unmodified against a follower, over HTTPS with Basic authentication.
+// What rqlite-js must be able to do when it is connected to a follower.
 // docs/reference/rqlite.md lists what each client supports.
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { Agent } from 'node:https';
 import { text } from 'node:stream/consumers';
-import { test } from 'node:test';
-import { DataApiClient } from 'rqlite-js';
-import { Cluster } from '#test/e2e/support/cluster.ts';
+import type { DataApiClient } from 'rqlite-js';
 
 const queryRows = async (
   client: DataApiClient,
@@ -100,35 +96,12 @@ const checkRedirects = async (client: DataApiClient): Promise<void> => {
   assert.deepEqual(await queryRows(client, 'SELECT n FROM led'), [{ n: 1 }]);
 };
 
-test('rqlite-js connected to a follower', async (t) => {
-  const cluster = await Cluster.startSteady();
-  t.after(() => cluster.remove());
-  const agent = new Agent({ ca: readFileSync(cluster.file.ca), keepAlive: true });
-  t.after(() => agent.destroy());
-  const leadership = await cluster.waitForLeader();
-  const follower = (leadership.at + 1) % cluster.nodeCount;
-  const client = new DataApiClient(cluster.file.nodes[follower]?.url ?? '', {
-    authentication: { username: 'admin', password: cluster.password },
-    httpsAgent: agent,
-  });
-
-  await t.test('creates, reads, updates and deletes with parameters', () => checkCrud(client));
-  await t.test('applies a transaction atomically', () => checkTransactions(client));
-  await t.test('reports SQLite errors', () => checkErrors(client));
-  await t.test('round-trips a BLOB', () => checkBlobs(client));
-  await t.test('round-trips 64-bit integers', () => checkIntegers(client));
-  await t.test('follows a 301 to the leader, with body and password', () => checkRedirects(client));
-  assert.deepEqual(await cluster.leadership(follower), leadership, 'the node remained a follower');
-});
-
-test('rqlite-js without the right password gets an error, not data', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const agent = new Agent({ ca: readFileSync(cluster.file.ca) });
-  const client = new DataApiClient(cluster.file.nodes[0]?.url ?? '', {
-    authentication: { username: 'admin', password: 'guess' },
-    httpsAgent: agent,
-    retries: 0,
-  });
-  await assert.rejects(client.query('SELECT 1'), /401|Unauthorized/);
-});
+/** By the name of their test. */
+export const rqliteJsChecks = {
+  'creates, reads, updates and deletes with parameters': checkCrud,
+  'applies a transaction atomically': checkTransactions,
+  'reports SQLite errors': checkErrors,
+  'round-trips a BLOB': checkBlobs,
+  'round-trips 64-bit integers': checkIntegers,
+  'follows a 301 to the leader, with body and password': checkRedirects,
+};

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { transferLeadership } from '#test/e2e/support/manual-cluster.ts';
 
 test('PEER-03 a promoted replica is followed only once a voter or the operator confirms it', async (t) => {
   const cluster = await FormedCluster.prepare();
@@ -25,7 +26,7 @@ test('PEER-03 a promoted replica is followed only once a voter or the operator c
     if (at > 0) await replica.stop();
   }
   await command(0, /r1 is now a voter/, 'promote', 'r1');
-  await command(1, /r1 is the leader/, 'transfer', 'r1');
+  await transferLeadership(cluster.data(1), 'r1');
   await run(2).waitForOutput(/"msg":"serving"/);
 
   await command(1, /n1 is removed|no member n1/, 'remove', 'n1');

@@ -1,15 +1,14 @@
 // An upgrade of three nodes under load, from a SQLite that lacks concat_ws(). Whatever a client was
 // told must stay true. The steps build on each other.
 import assert from 'node:assert/strict';
-import type { ChildProcess } from 'node:child_process';
 import { chmodSync, cpSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
-import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
+import { ClientPace } from '#test/e2e/support/client-pace.ts';
+import { type Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
+import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { programWithEngine } from '#test/e2e/support/other-engine.ts';
-import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { stockadeProgram } from '#test/programs.ts';
 
@@ -21,6 +20,7 @@ class Clients {
   /** Refused, or reported as an SQL error. */
   readonly failed: string[] = [];
   readonly #cluster: Cluster;
+  readonly #pace = new ClientPace(20);
   readonly #running: Promise<void>[];
   #waiting: { readonly response: RegExp; readonly done: () => void } | undefined;
   #writes = 0;
@@ -38,7 +38,7 @@ class Clients {
   async next(response: RegExp): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#waiting = { response, done: resolve };
-    await promise;
+    await this.#pace.hurry(() => promise);
   }
 
   async stop(): Promise<void> {
@@ -55,52 +55,33 @@ class Clients {
       if (text.includes('"rows_affected":1')) this.acknowledged.push(id);
       else if (response?.status === 200 || text.includes('"applied":"no"')) this.failed.push(id);
       if (kind === 'new' && this.#waiting?.response.test(text)) this.#waiting.done();
-      await delay(20);
+      await this.#pace.pause();
     }
   }
 }
 
 test('an upgrade between SQLite versions', { timeout: 900_000 }, async (t) => {
-  const cluster = await Cluster.start(3);
-  t.after(() => cluster.remove());
-  const { nodes, admin } = cluster.file;
+  const { cluster, nodeAt, stop, restart, makeLeader } = await prepareManualCluster(t);
+  const { admin } = cluster.file;
   const scratch = join(cluster.directory, '..');
   const older = programWithEngine(join(scratch, 'older'), { concat_ws: 'concat_xx' });
   const newer = stockadeProgram;
   const otherFloats = programWithEngine(join(scratch, 'floats'), { sqrt: 'ceil', ceil: 'sqrt' });
 
-  const processes: ChildProcess[] = [];
-  const stop = async (at: number, signal: NodeJS.Signals): Promise<void> => {
-    if (processes[at] !== undefined) await killAndWait(processes[at], signal);
-  };
-  const restart = async (at: number, program: string): Promise<void> => {
-    await stop(at, 'SIGTERM');
-    processes[at] = startNode(t, nodes[at]?.config ?? '', 'ignore', program);
-  };
-  const run = (at: number, ...args: string[]) =>
-    stockade([...args, '--data', nodes[at]?.data ?? '']);
   const get = (at: number, path: string) => cluster.request(at, path).catch(() => undefined);
-  const waitUntilReady = (at: number) =>
-    eventually(`node ${at} is ready`, async () => (await get(at, '/readyz'))?.status === 200);
   const waitUntilBlocked = (at: number) =>
     eventually(`node ${at} raises the alarm`, async () => {
       const status = await get(at, '/status');
       return /"apply_blocked","message":"(.*?)","since"/.exec(status?.text ?? '')?.[1];
     });
-  const makeLeader = (at: number) =>
-    eventually(
-      `node ${at} leads`,
-      async () => (await run(at, 'transfer', `n${at + 1}`)).code === 0,
-    );
   /** The rows of this node's own database, once it has applied everything. */
   const rowsOn = async (at: number, sql: string): Promise<unknown[]> => {
-    await waitUntilReady(at);
+    await waitUntilReady(cluster, at);
     return (await cluster.queryReplica(at, sql)).flat();
   };
 
-  await cluster.stop();
   await Promise.all([restart(0, newer), restart(1, older), restart(2, older)]);
-  await Promise.all(everyNode.map(waitUntilReady));
+  for (const at of everyNode) await waitUntilReady(cluster, at);
 
   await t.test('a loaded file that the older followers refuse reaches them anyway', async () => {
     const path = join(scratch, 'load.sqlite');
@@ -152,7 +133,15 @@ test('an upgrade between SQLite versions', { timeout: 900_000 }, async (t) => {
   });
 
   await t.test('blocked nodes still apply a revocation', async () => {
-    const denied = await run(1, 'deny', '--certificate', admin.certificate, '--reason', 'stolen');
+    const denied = await stockade([
+      'deny',
+      '--certificate',
+      admin.certificate,
+      '--reason',
+      'stolen',
+      '--data',
+      nodeAt(1).data,
+    ]);
     assert.equal(denied.code, 0, denied.stderr);
     await eventually('the other node has it', async () =>
       (await get(2, '/status'))?.text.includes('"reason":"stolen"'),
@@ -167,8 +156,7 @@ test('an upgrade between SQLite versions', { timeout: 900_000 }, async (t) => {
   });
 
   await t.test('after the upgrade, every node has what the clients were told', async () => {
-    await restart(0, newer);
-    await restart(2, newer);
+    await Promise.all([restart(0, newer), restart(2, newer)]);
     await clients.next(/"rows_affected":1/);
     await clients.stop();
     t.diagnostic(`${clients.acknowledged.length} acknowledged, ${clients.failed.length} failed`);
@@ -181,42 +169,42 @@ test('an upgrade between SQLite versions', { timeout: 900_000 }, async (t) => {
     await assertReplicasMatch(cluster);
   });
 
-  await t.test(
-    'across other floats, a node that missed a write does not recompute it',
-    async () => {
-      await stop(2, 'SIGTERM');
-      await cluster.execute(0, ['CREATE TABLE root (x)', 'INSERT INTO root VALUES (sqrt(6.25))']);
-      await Promise.all([stop(0, 'SIGTERM'), stop(1, 'SIGTERM')]);
-      for (const at of everyNode) await restart(at, otherFloats);
-      for (const at of everyNode) {
-        assert.deepEqual(await rowsOn(at, 'SELECT x, sqrt(6.25) FROM root'), [2.5, 7]);
-      }
-    },
-  );
+  // The third node stays down until the last step, and misses the write.
+  const quorum = [0, 1];
+  const restartQuorum = async (program: string, whileStopped?: (db: string) => void) => {
+    await Promise.all(everyNode.map((at) => stop(at)));
+    for (const at of quorum) whileStopped?.(join(nodeAt(at).data, 'db'));
+    for (const at of quorum) await restart(at, program);
+  };
+  const assertKeepsValue = async (at: number): Promise<void> =>
+    assert.deepEqual(await rowsOn(at, 'SELECT x, sqrt(6.25) FROM root'), [2.5, 7]);
 
   await t.test(
     'across other floats, a write that no node has applied needs the old version',
     async () => {
-      const restartAll = async (program: string, whileStopped?: (db: string) => void) => {
-        await Promise.all(everyNode.map((at) => stop(at, 'SIGTERM')));
-        for (const { data } of nodes) whileStopped?.(join(data, 'db'));
-        for (const at of everyNode) await restart(at, program);
-      };
-      await restartAll(otherFloats, (db) => cpSync(db, `${db}.before`, { recursive: true }));
-      await Promise.all(everyNode.map(waitUntilReady));
+      await cluster.execute(0, ['CREATE TABLE root (x)']);
+      await restartQuorum(newer, (db) => cpSync(db, `${db}.before`, { recursive: true }));
+      for (const at of quorum) await waitUntilReady(cluster, at);
       await cluster.execute(0, ['INSERT INTO root VALUES (sqrt(6.25))']);
       // As after a power failure, only the logs have the write.
-      await restartAll(newer, (db) => {
+      await restartQuorum(otherFloats, (db) => {
         rmSync(db, { recursive: true });
         renameSync(`${db}.before`, db);
         chmodSync(db, 0o700);
       });
-      for (const at of everyNode) assert.match(await waitUntilBlocked(at), /floating-point/);
-      await restartAll(otherFloats);
-      await Promise.all(everyNode.map(waitUntilReady));
-      await restartAll(newer);
-      for (const at of everyNode)
-        assert.deepEqual(await rowsOn(at, 'SELECT x FROM root'), [2.5, 7]);
+      for (const at of quorum) assert.match(await waitUntilBlocked(at), /floating-point/);
+      await restartQuorum(newer);
+      for (const at of quorum) assert.deepEqual(await rowsOn(at, 'SELECT x FROM root'), [2.5]);
+      await restartQuorum(otherFloats);
+      for (const at of quorum) await assertKeepsValue(at);
+    },
+  );
+
+  await t.test(
+    'across other floats, a node that missed a write does not recompute it',
+    async () => {
+      await restart(2, otherFloats);
+      await assertKeepsValue(2);
     },
   );
 });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 
@@ -71,7 +71,9 @@ test('without voters a read replica serves `auto` reads, but none that need fres
   await eventually('the data is older than a millisecond', async () =>
     (await cluster.request(2, fresh)).text.includes('stale read'),
   );
-  second = cluster.start(['run', '--config', join(cluster.data(1), 'node.yaml')]);
+  // For later tests: n2 keeps its leadership through a stall, and leaves when it is stopped.
+  const settings = [`--raft.electionMs=${steadyElectionMs}`, '--cluster.leaveOnStop=true'];
+  second = cluster.start(['run', '--config', join(cluster.data(1), 'node.yaml'), ...settings]);
   await second.waitForOutput(/"msg":"serving"/);
   await eventually('there is a leader again', async () =>
     /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'weak')),
@@ -122,7 +124,7 @@ test('leadership is transferred to the named voter, never to a read replica', as
 const runOnFollower = async (...args: string[]): Promise<string> => {
   const { code, stdout, stderr } = await runCommand(0, args);
   assert.equal(code, 0, stderr);
-  assert.equal((await cluster.status(0)).store.leader.node_id, 'n2', args.join(' '));
+  assert.equal((await cluster.status(1)).store.leader.node_id, 'n2', args.join(' '));
   return stdout;
 };
 
@@ -172,12 +174,7 @@ test('a node configured to leave on shutdown is removed, even if it was the lead
 });
 
 test('one of two voters can leave, but the last voter cannot', async () => {
-  await second.stop();
-  const config = (at: number): string => join(cluster.data(at), 'node.yaml');
-  const leaveArgs = ['--cluster.leaveOnStop', 'true'];
-  const leaving = cluster.start(['run', '--config', config(1), ...leaveArgs]);
-  await leaving.waitForOutput(/"msg":"serving"/);
-  assert.equal(await leaving.stop(), 0);
+  assert.equal(await second.stop(), 0);
   await waitForRoles(0, { n1: 'voter' });
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
 });

@@ -1,16 +1,19 @@
 // A rolling restart under write load. When a write fails, its client retries on the next node after
-// 250 ms. STOCKADE_TEST_ROLLING sets the seconds between restarts (default 2).
+// 250 ms. STOCKADE_TEST_ROLLING adds seconds between restarts.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { ClientPace } from '#test/e2e/support/client-pace.ts';
 import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 
 const clientsCount = 4;
 const retryMs = 250;
-const pauseMs = Number(process.env['STOCKADE_TEST_ROLLING'] ?? 2) * 1000;
+const pauseMs = Number(process.env['STOCKADE_TEST_ROLLING'] ?? 0) * 1000;
+
+const pace = new ClientPace(0);
 
 /** A 100 ms timer that is this late indicates a stalled machine. */
 const stallMsMin = 1000;
@@ -75,6 +78,7 @@ class Writer {
       }
       if (this.#stallMonitor.lastStallMs < startMs) this.failuresPerWrite.push(attempts - 1);
       this.latenciesMs.push(performance.now() - startMs);
+      await pace.pause();
     }
     this.#agent.destroy();
   }
@@ -128,14 +132,30 @@ test('during a rolling restart no write needs more than one retry, and none is l
     { length: clientsCount },
     (_, client) => new Writer(nodes, client, stallMonitor),
   );
+  context.after(() => {
+    for (const writer of writers) writer.stop();
+  });
   const writing = Promise.all(writers.map((writer) => writer.run()));
-  await pause(pauseMs);
+  const waitForWrites = async (): Promise<void> => {
+    const before = writers.map(({ latenciesMs }) => latenciesMs.length);
+    const progress = eventually('every client has written', async () =>
+      writers.every(({ latenciesMs }, at) => latenciesMs.length > (before[at] ?? 0) + 10),
+    );
+    await Promise.race([writing, Promise.all([progress, pause(pauseMs)])]);
+  };
   for (const [at, run] of runs.entries()) {
-    assert.equal(await run.stop(), 0);
+    await pace.hurry(async () => {
+      await waitForWrites();
+      assert.equal(await run.stop(), 0);
+    });
     const restarted = nodes.run(at, 3, args);
     await restarted.waitForOutput(/"msg":"serving"/);
-    await pause(pauseMs);
+    // The next stop leaves a quorum only if this node has caught up.
+    await eventually(`n${at + 1} is ready`, async () =>
+      (await nodes.request(at, '/readyz?sync')).includes('[+]sync ok'),
+    );
   }
+  await pace.hurry(waitForWrites);
   for (const writer of writers) writer.stop();
   await writing;
   const latencies = writers.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b);

@@ -1,15 +1,14 @@
 // Three nodes with two real SQLite builds, and writes whose values differ between them. Every node
 // must end with the values that the clients were told. The steps build on each other.
 import assert from 'node:assert/strict';
-import type { ChildProcess } from 'node:child_process';
 import { chmodSync, cpSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { ClientPace } from '#test/e2e/support/client-pace.ts';
+import { type Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { programWithOlderSqlite } from '#test/e2e/support/other-engine.ts';
-import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { stockadeProgram } from '#test/programs.ts';
 
 const everyNode = [0, 1, 2];
@@ -32,6 +31,7 @@ class Clients {
   /** The values that were returned, by ID. */
   readonly told = new Map<number, unknown>();
   readonly #cluster: Cluster;
+  readonly #pace = new ClientPace(50);
   #running: Promise<void>[] = [];
   #isStopped = true;
   #lastId = 0;
@@ -45,7 +45,7 @@ class Clients {
     this.#running = everyNode.map(async (at) => {
       while (!this.#isStopped) {
         await this.write(at);
-        await delay(50);
+        await this.#pace.pause();
       }
     });
   }
@@ -74,37 +74,24 @@ class Clients {
     const count = (): number =>
       [...this.told.values()].filter((due) => due === dueOn[build]).length;
     const target = count() + 10;
-    await eventually(`the ${build} build has executed writes`, async () => {
-      await keepLeader();
-      return count() >= target;
-    });
+    await this.#pace.hurry(() =>
+      eventually(`the ${build} build has executed writes`, async () => {
+        await keepLeader();
+        return count() >= target;
+      }),
+    );
   }
 }
 
 test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (t) => {
   const programs = { older: programWithOlderSqlite(temporaryDirectory(t)), newer: stockadeProgram };
-  const cluster = await Cluster.startSteady();
-  t.after(() => cluster.remove());
-  const { nodes } = cluster.file;
+  const nodes = await prepareManualCluster(t, `raft: { electionMs: ${steadyElectionMs} }\n`);
+  const { cluster, stop, makeLeader } = nodes;
   const clients = new Clients(cluster);
   t.after(() => clients.stop());
 
-  const processes: ChildProcess[] = [];
-  const stop = async (at: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> => {
-    if (processes[at] !== undefined) await killAndWait(processes[at], signal);
-  };
-  const restart = async (at: number, build: Build): Promise<void> => {
-    await stop(at);
-    processes[at] = startNode(t, nodes[at]?.config ?? '', 'ignore', programs[build]);
-  };
+  const restart = (at: number, build: Build) => nodes.restart(at, programs[build]);
   const get = (at: number, path: string) => cluster.request(at, path).catch(() => undefined);
-  const waitUntilReady = (at: number) =>
-    eventually(`node ${at} is ready`, async () => (await get(at, '/readyz'))?.status === 200);
-  const makeLeader = (at: number) =>
-    eventually(`node ${at} leads`, async () => {
-      const args = ['transfer', `n${at + 1}`, '--data', nodes[at]?.data ?? ''];
-      return (await stockade(args)).code === 0;
-    });
   const write = (at: number) => eventually('a write succeeds', () => clients.write(at));
   /** The acknowledged writes for which this node has another value, if it has them all. */
   const wrongIdsOn = async (at: number): Promise<readonly number[] | undefined> => {
@@ -134,10 +121,9 @@ test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (
     }
   };
 
-  await cluster.execute(0, ['CREATE TABLE invoice (id INTEGER PRIMARY KEY, due)']);
-  await cluster.stop();
   await Promise.all([restart(0, 'newer'), restart(1, 'older'), restart(2, 'older')]);
-  await Promise.all(everyNode.map(waitUntilReady));
+  for (const at of everyNode) await waitUntilReady(cluster, at);
+  await cluster.execute(0, ['CREATE TABLE invoice (id INTEGER PRIMARY KEY, due)']);
 
   await t.test(
     'the only newer node leads, and the older majority does not outvote it',
@@ -158,14 +144,14 @@ test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (
     // The other older node has the entries at which the newer one has stopped.
     await write(2);
     await restart(1, 'older');
-    await waitUntilReady(1);
+    await waitUntilReady(cluster, 1);
     await clients.stop();
     await assertValuesSurvive();
   });
 
   await t.test('a follower that is upgraded while it is behind is repaired unasked', async () => {
     await restart(0, 'older');
-    await waitUntilReady(0);
+    await waitUntilReady(cluster, 0);
     await makeLeader(0);
     clients.start();
     await stop(2);
@@ -179,14 +165,14 @@ test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (
 
   await t.test('unverified nodes raise an alarm, and never outvote a verified one', async () => {
     await restart(2, 'older');
-    await waitUntilReady(2);
+    await waitUntilReady(cluster, 2);
     await makeLeader(0);
     await write(0);
     for (const at of everyNode) await eventually('it has every write', () => wrongIdsOn(at));
     await stop(2);
     // Node 1 has the next write in its log, but loses its effect, as after a power failure.
     await stop(1);
-    const database = join(nodes[1]?.data ?? '', 'db');
+    const database = join(nodes.nodeAt(1).data, 'db');
     cpSync(database, `${database}.before`, { recursive: true });
     await restart(1, 'older');
     await write(0);
@@ -203,7 +189,7 @@ test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (
       assert.equal((await wrongIdsOn(at))?.length, 1);
     }
     await restart(0, 'newer');
-    await waitUntilReady(0);
+    await waitUntilReady(cluster, 0);
     await assertValuesSurvive();
     for (const at of everyNode) {
       await eventually(`node ${at} has no such alarm`, async () => {

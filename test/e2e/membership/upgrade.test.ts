@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster, stockade } from '#test/e2e/support/cluster.ts';
+import { transferLeadership, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { programWithEngine } from '#test/e2e/support/other-engine.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
@@ -30,15 +31,11 @@ test('a cluster under load is upgraded node by node, and loses no acknowledged w
     await killPid(pid, 'SIGTERM');
     await load.waitForProgress(`${name} is down`, 20);
     startNode(t, config);
-    await eventually(`${name} is ready`, async () => {
-      return (await cluster.request(at, '/readyz').catch(() => undefined))?.status === 200;
-    });
+    await waitUntilReady(cluster, at);
     // The new node follows and leads. The next one then leads too, and stops as the leader.
     for (const leader of nodes.slice(at, at + 2)) {
       await load.waitForProgress(`${name} is new`, 20);
-      await eventually(`${leader.name} leads`, async () => {
-        return (await stockade(['transfer', leader.name, '--data', data])).code === 0;
-      });
+      await transferLeadership(data, leader.name);
     }
   }
   await load.waitForProgress('all nodes are new', 20);

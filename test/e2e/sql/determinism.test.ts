@@ -14,6 +14,7 @@ import { spawnChild } from '#ipc/child.ts';
 import { frameBytesMax } from '#limits.ts';
 import { authorizeLog } from '#test/db/invariance/authorized-log.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
+import { writerProgram } from '#test/programs.ts';
 import type { WriterService } from '#workers/writer/writer-main.ts';
 
 /** A writer's environment and restart schedule. */
@@ -202,10 +203,6 @@ const refused: readonly string[] = [
   'PRAGMA case_sensitive_like = ON',
 ];
 
-const program = fileURLToPath(
-  new URL('../../../src/workers/writer/writer-main.ts', import.meta.url),
-);
-
 /** Applies the log in writer processes of one environment. */
 const applyIn = async (
   directory: string,
@@ -215,7 +212,7 @@ const applyIn = async (
   let chain = '';
   for (let from = 0, starts = 0; from < entries.length; starts += 1) {
     const child = spawnChild({
-      file: program,
+      file: writerProgram,
       execArguments: [],
       title: 'stockade-writer',
       takesHandle: false,

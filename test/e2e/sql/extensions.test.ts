@@ -1,6 +1,5 @@
 // Vectors and an operator's extension on three real nodes. The steps build on each other.
 import assert from 'node:assert/strict';
-import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
@@ -9,9 +8,11 @@ import { buffer, text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { compileSample, needsCompiler } from '#test/db/extensions/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
-import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { eventually, retryUntilReady, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
+import { startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { isFullSize } from '#test/full-size.ts';
 
 const everyNode = [0, 1, 2];
 
@@ -34,33 +35,21 @@ const searches = [
 ];
 
 test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
-  const cluster = await Cluster.start(3);
-  t.after(() => cluster.remove());
-  const { nodes, ca } = cluster.file;
-  const processes: ChildProcess[] = [];
-  const configOf = (at: number): string => nodes[at]?.config ?? '';
+  const nodes = await prepareManualCluster(t, `raft: { electionMs: ${steadyElectionMs} }\n`);
+  const { cluster, nodeAt, pidOf, stop, makeLeader } = nodes;
+  const configOf = (at: number): string => nodeAt(at).config;
   const statusOf = async (at: number): Promise<string> =>
     (await cluster.request(at, '/status').catch(() => undefined))?.text ?? '';
-  const waitUntilReady = (at: number) =>
-    eventually(`node ${at} is ready`, async () => {
-      return (await cluster.request(at, '/readyz').catch(() => undefined))?.status === 200;
-    });
   const restart = async (at: number, signal: NodeJS.Signals): Promise<void> => {
-    if (processes[at] !== undefined) await killAndWait(processes[at], signal);
-    processes[at] = startNode(t, configOf(at));
-    await waitUntilReady(at);
+    await stop(at, signal);
+    await nodes.restart(at);
+    await waitUntilReady(cluster, at);
   };
-  const makeLeader = (at: number) =>
-    eventually(`node ${at} leads`, async () => {
-      const args = ['transfer', `n${at + 1}`, '--data', nodes[at]?.data ?? ''];
-      return (await stockade(args)).code === 0;
-    });
   const send = (at: number, ...statements: readonly unknown[]) =>
     retryUntilReady(() => cluster.request(at, '/db/request', { body: JSON.stringify(statements) }));
   const rowsOn = (at: number, sql: string) => cluster.queryReplica(at, sql);
   const neighboursOn = (at: number) => Promise.all(searches.map((sql) => rowsOn(at, sql)));
 
-  await cluster.stop();
   await Promise.all(everyNode.map((at) => restart(at, 'SIGTERM')));
 
   await t.test(
@@ -72,8 +61,10 @@ test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
         "CREATE VIEW nearest AS SELECT id FROM vector_top_k('doc_v', '[1,1,1,1]', 3)",
         'CREATE VIRTUAL TABLE near USING vec0(e float[4], kind integer, chunk_size=8)',
       ]);
+      // The next step needs some rows, however few of the writes below succeed.
+      await cluster.execute(0, [...randomWrites, ...randomWrites, ...randomWrites]);
       const body = JSON.stringify(randomWrites);
-      for (let round = 0; round < 2; round++) {
+      for (let round = 0; round < (isFullSize ? 2 : 1); round++) {
         const { at } = await cluster.waitForLeader();
         const follower = (at + 1) % 3;
         const writes = Array.from({ length: 20 }, () =>
@@ -90,8 +81,8 @@ test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
   await t.test('a restored backup gives the same neighbours', async () => {
     const expected = await neighboursOn(0);
     assert.ok(expected.every(({ length }) => length > 1));
-    const options = { ca: readFileSync(ca), auth: `admin:${cluster.password}` };
-    const [response] = await once(get(`${nodes[0]?.url}/db/backup`, options), 'response');
+    const options = { ca: readFileSync(cluster.file.ca), auth: `admin:${cluster.password}` };
+    const [response] = await once(get(`${nodeAt(0).url}/db/backup`, options), 'response');
     const body = await buffer(response);
     await cluster.execute(0, ['DELETE FROM doc', 'DROP TABLE near']);
     const headers = { 'content-type': 'application/octet-stream' };
@@ -125,7 +116,7 @@ test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
       assert.deepEqual(await rowsOn(at, 'SELECT twice(a) FROM t'), [[84]]);
   });
 
-  const crashOn = (at: number) => `INSERT INTO t VALUES (crash_below(${processes[at]?.pid}))`;
+  const crashOn = (at: number) => `INSERT INTO t VALUES (crash_below(${pidOf(at)}))`;
 
   await t.test('a crash on the leader costs its request', async () => {
     await makeLeader(0);
@@ -143,7 +134,7 @@ test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
       await eventually('the alarm is raised', async () =>
         /"apply_stalled"/.test(await statusOf(1)),
       );
-      await waitUntilReady(1);
+      await waitUntilReady(cluster, 1);
       assert.deepEqual(await rowsOn(1, 'SELECT a FROM t ORDER BY a'), [[1], [2], [42]]);
       await cluster.execute(0, randomWrites);
       await assertReplicasMatch(cluster);
@@ -151,7 +142,7 @@ test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
   );
 
   await t.test('an altered file, or a name that it lacks, stops the start', async () => {
-    await killAndWait(processes[2] ?? assert.fail(), 'SIGTERM');
+    await stop(2);
     const failedStart = async (): Promise<string> => {
       const child = startNode(t, configOf(2), 'pipe');
       const [log, [code]] = await Promise.all([

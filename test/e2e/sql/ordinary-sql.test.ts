@@ -1,21 +1,25 @@
 // SQL that applications and migration tools send, on three nodes that enforce foreign keys, as a
 // user with only `query`, `execute` and `vacuum`. The last test compares the resulting replicas.
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, test } from 'node:test';
-import { hashPassword } from '#auth/hash-password.ts';
-import { eventually, retryUntilReady } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import {
+  Cluster,
+  eventually,
+  retryUntilReady,
+  steadyElectionMs,
+} from '#test/e2e/support/cluster.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { addUsers, login } from '#test/e2e/support/writes.ts';
 
-const password = 'a password of the tests';
-const app = `Basic ${btoa(`app:${password}`)}`;
-
-let cluster: FormedCluster;
+let cluster: Cluster;
 
 const post = (path: string, statements: readonly unknown[]) =>
-  retryUntilReady(() => cluster.request(1, path, JSON.stringify(statements), app));
+  retryUntilReady(() =>
+    cluster.request(1, path, { body: JSON.stringify(statements), user: login('app') }),
+  );
 
 const execute = async (statements: readonly unknown[], parameters = ''): Promise<void> => {
   const { status, text } = await post(`/db/execute${parameters}`, statements);
@@ -31,50 +35,16 @@ const column = async (sql: string): Promise<readonly unknown[]> => {
   return (results[0]?.values ?? []).map(([value]) => value);
 };
 
-const restart = async (whileStopped = (): void => undefined): Promise<void> => {
-  await cluster.stopAll();
-  whileStopped();
-  const nodes = [0, 1, 2].map((at) =>
-    cluster.start([
-      'run',
-      '--config',
-      join(cluster.data(at), 'node.yaml'),
-      '--raft.electionMs',
-      '4000',
-    ]),
-  );
-  await Promise.all(nodes.map((node) => node.waitForOutput(/"msg":"serving"/)));
-  await eventually(
-    'the user can query',
-    async () => (await post('/db/query', ['SELECT 1'])).status === 200,
-  );
-};
-
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  const tokens = await cluster.init(['n2', 'n3'], ['--foreign-keys']);
-  await Promise.all(
-    tokens.map((token, at) => cluster.join(at + 1, token).waitForOutput(/is a member/)),
+  cluster = await Cluster.startWith(
+    `raft: { electionMs: ${steadyElectionMs} }\ndb: { foreignKeys: true }\n`,
   );
-  await restart(() => {
-    const user = {
-      username: 'app',
-      password: hashPassword(password, 10),
-      perms: ['query', 'execute', 'vacuum'],
-    };
-    for (const at of [0, 1, 2]) {
-      const path = join(cluster.data(at), 'auth.json');
-      writeFileSync(
-        path,
-        JSON.stringify([...(JSON.parse(readFileSync(path, 'utf8')) as object[]), user]),
-      );
-    }
-  });
+  await addUsers(cluster, [{ username: 'app', perms: ['query', 'execute', 'vacuum'] }]);
 });
 after(() => cluster.remove());
 
 test('a file with FTS4 and with double-quoted strings in its schema loads and works', async () => {
-  const path = join(cluster.directory, 'old.sqlite');
+  const path = join(cluster.directory, '..', 'old.sqlite');
   const file = new DatabaseSync(path, { enableDoubleQuotedStringLiterals: true });
   file.exec(`CREATE VIRTUAL TABLE note_search USING fts4(body);
     INSERT INTO note_search VALUES('red kite');
@@ -84,7 +54,11 @@ test('a file with FTS4 and with double-quoted strings in its schema loads and wo
     CREATE TRIGGER job_added AFTER INSERT ON job BEGIN INSERT INTO trail VALUES("added"); END;
     CREATE VIEW open_job AS SELECT id FROM job WHERE state = "open"`);
   file.close();
-  const loaded = await retryUntilReady(() => cluster.request(0, '/db/load', readFileSync(path)));
+  const upload = {
+    headers: { 'content-type': 'application/octet-stream' },
+    body: readFileSync(path),
+  };
+  const loaded = await retryUntilReady(() => cluster.request(0, '/db/load', upload));
   assert.equal(loaded.status, 200, loaded.text);
   await execute([
     "INSERT INTO job VALUES(2, 'open')",
@@ -223,14 +197,41 @@ test('a column is redefined through sqlite_schema', async () => {
   assert.deepEqual(await column('SELECT content FROM event'), ['1']);
 });
 
-test('the replicas match, including after a restart and on a node that joins later', async () => {
-  const digests = [...(await cluster.digests(3))];
-  await restart();
-  digests.push(...(await cluster.digests(3)));
-  const { tokens } = await cluster.admit(0, ['n4']);
-  await cluster.join(3, tokens[0] ?? '').waitForOutput(/is a member/);
-  digests.push(...(await cluster.digests(4)));
+/** The content hashes, once this many nodes have reported. */
+const digestsOf = (count: number): Promise<readonly string[]> =>
+  eventually('all nodes report their content hash', async () => {
+    const { json } = await cluster.request(0, '/consistency?timeout=30s', { method: 'POST' });
+    const { content } = json as { content?: { nodes: readonly { digest: string }[] } | null };
+    const digests = content?.nodes.map(({ digest }) => digest).filter((one) => one !== '') ?? [];
+    return digests.length === count && digests;
+  });
+
+test('the replicas match, including after a restart and on a node that joins later', async (t) => {
+  const digests = [...(await digestsOf(3))];
+  await cluster.stop();
+  cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
+  digests.push(...(await digestsOf(3)));
+
+  const start = (...args: readonly string[]): RunningCommand => {
+    const command = new RunningCommand(args);
+    t.after(() => command.stop());
+    return command;
+  };
+  const { directory, portBase, file } = cluster;
+  const admit = start(
+    'admit',
+    'n4',
+    '--data',
+    join(directory, 'n1'),
+    '--authority',
+    file.authority,
+  );
+  const [, token = ''] = await admit.waitForOutput(/^stockade join (STK1-\S+)\n/m);
+  const ports = [`--http-port=${portBase + 30}`, `--peer-port=${portBase + 31}`];
+  const joining = start('join', token, '--data', join(directory, '..', 'n4'), ...ports);
+  await joining.waitForOutput(/is a member/);
+  digests.push(...(await digestsOf(4)));
   assert.equal(new Set(digests).size, 1);
-  assert.match(await cluster.query(3, 'PRAGMA user_version', 'none'), /\[\[7\]\]/);
-  assert.match(await cluster.query(3, 'PRAGMA integrity_check', 'none'), /"ok"/);
+  assert.deepEqual(await cluster.query(3, 'PRAGMA user_version', 'none'), [[7]]);
+  assert.deepEqual(await cluster.query(3, 'PRAGMA integrity_check', 'none'), [['ok']]);
 });

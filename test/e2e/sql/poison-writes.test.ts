@@ -1,7 +1,7 @@
 // A corpus of writes that would stall every node, sent to a real server with a short time limit.
 // Each is refused before it is logged, while another user's writes continue.
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { after, before, test } from 'node:test';
 import { Cluster } from '#test/e2e/support/cluster.ts';
 import { addUsers, login } from '#test/e2e/support/writes.ts';
 import { expensiveWrites } from '#test/expensive-writes.ts';
@@ -118,9 +118,17 @@ const poison: readonly (readonly [caseName: string, ...statements: readonly stri
   ],
 ];
 
-test('PILL-01..08 no write that would stall nodes reaches the log, and other users can still write', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
+/** They take turns, so that a case rarely waits for the debt of an earlier one. */
+const attackers = ['eve', 'mallory', 'trudy'];
+
+let cluster: Cluster;
+
+before(async () => {
+  cluster = await Cluster.start(1);
+});
+after(() => cluster.remove());
+
+test('PILL-01..08 no write that would stall nodes reaches the log, and other users can still write', async () => {
   const rows = Array.from({ length: 1000 }, (_, at) => `(${at})`).join(',');
   await cluster.execute(0, [
     'CREATE TABLE numbers (n INTEGER PRIMARY KEY)',
@@ -145,16 +153,18 @@ test('PILL-01..08 no write that would stall nodes reaches the log, and other use
     await cluster.execute(0, ['INSERT INTO big SELECT n FROM many']);
   }
 
-  // One user per case, so that no case waits for the previous one's debt.
   await addUsers(
     cluster,
-    poison.map((_, at) => ({ username: `eve${at}`, write_timeout_ms: 100 })),
+    attackers.map((username) => ({ username, write_timeout_ms: 100 })),
   );
 
   for (const [at, [caseName, ...statements]] of poison.entries()) {
     const body = JSON.stringify(statements);
     const [response] = await Promise.all([
-      cluster.request(0, '/db/request', { body, user: login(`eve${at}`) }),
+      cluster.request(0, '/db/request', {
+        body,
+        user: login(attackers[at % attackers.length] ?? ''),
+      }),
       cluster.execute(0, ['INSERT INTO good (v) VALUES (1)']),
     ]);
     if (caseName.startsWith('an upsert whose trigger')) {
@@ -172,9 +182,7 @@ test('PILL-01..08 no write that would stall nodes reaches the log, and other use
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM good'), [[poison.length + 1]]);
 });
 
-test('a write that randomly causes SQLITE_FULL does not stop a writer permanently', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
+test('a write that randomly causes SQLITE_FULL does not stop a writer permanently', async () => {
   await cluster.execute(0, [
     'CREATE TABLE n (id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)',
     'CREATE TABLE t (a)',

@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, test } from 'node:test';
+import { ClientPace } from '#test/e2e/support/client-pace.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import type { HttpResponse } from '#test/e2e/support/request.ts';
 import { assertReplicasMatch, writerPid } from '#test/e2e/support/writes.ts';
 
@@ -276,6 +278,7 @@ test('when leaders are killed, a retried commit is applied at most once and repo
       return response !== undefined && response.status !== 429 && response.status < 500 && response;
     });
   };
+  const pace = new ClientPace(0);
   const client = async (at: number): Promise<void> => {
     for (let number = 0; working; number++) {
       const name = `${at}-${number}`;
@@ -286,19 +289,19 @@ test('when leaders are killed, a retried commit is applied at most once and repo
       if (response !== undefined && response.status !== 200) {
         assert.ok(await wasAborted(response, at, id));
       }
+      await pace.pause();
     }
   };
   const clients = [0, 1, 2].map(client);
   for (let round = 0; round < kills; round++) {
     const before = committed.length;
-    await eventually('commits', () => Promise.resolve(committed.length > before + 5));
-    const leader = await cluster.waitForLeader(round % 3);
+    const leader = await pace.hurry(async () => {
+      await eventually('commits', () => Promise.resolve(committed.length > before + 10));
+      return cluster.waitForLeader(round % 3);
+    });
     process.kill(cluster.file.nodes[leader.at]?.pid ?? 0, 'SIGKILL');
     await cluster.waitForLeader((leader.at + 1) % 3, leader.term);
-    await eventually('the killed node serves again', async () => {
-      const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
-      return response?.status === 200;
-    });
+    await waitUntilReady(cluster, leader.at);
   }
   working = false;
   await Promise.all(clients);

@@ -1,6 +1,7 @@
 // Starts real nodes in the configurations of the recordings (configurations.json). As there, the
 // first node is the initial leader.
 
+import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
@@ -17,6 +18,8 @@ export interface RecordedServer {
   readonly send: (at: number, path: string, options: RequestOptions) => Promise<HttpResponse>;
   /** Transfers leadership to a node unless it is already the leader. */
   readonly transferLeadership: (at: number) => Promise<void>;
+  /** Undoes a scenario, unless it has removed a member. */
+  readonly reset: () => Promise<void>;
   readonly remove: () => Promise<void>;
 }
 
@@ -36,14 +39,21 @@ const configurations = JSON.parse(
 export const usersOf = (configuration: string): readonly RecordedUser[] | undefined =>
   configurations[configuration]?.authFile;
 
-/** Starts the nodes of a configuration. */
-export const startRecorded = (configuration: string): Promise<RecordedServer> => {
+/** The configuration whose nodes serve this one. Additional users change nothing for the others. */
+export const serverConfigurationOf = (configuration: string): string =>
+  configuration === 'cluster3' ? 'cluster3-auth' : configuration;
+
+/** Starts the nodes of a configuration. Of its users, only those named are created. */
+export const startRecorded = (
+  configuration: string,
+  userNames: ReadonlySet<string | undefined>,
+): Promise<RecordedServer> => {
+  const users = usersOf(configuration)?.filter(({ username }) => userNames.has(username));
   switch (configuration) {
     case 'single':
-      return startCluster(1, undefined);
-    case 'cluster3':
+      return startCluster(1, users);
     case 'cluster3-auth':
-      return startCluster(3, usersOf(configuration));
+      return startCluster(3, users);
     case 'replica':
       return startWithReplica();
     case 'no-leader':
@@ -67,9 +77,18 @@ const startCluster = async (
     portOf: (at) => cluster.portBase + 10 * at,
     send,
     transferLeadership: (at) => transferLeadership(send, at),
+    reset: async () => {
+      await transferLeadership(send, 0);
+      await cluster.execute(0, ['DROP TABLE IF EXISTS t', 'DROP TABLE IF EXISTS loaded']);
+      for (let at = 0; at < nodes; at++) {
+        assert.deepEqual(await cluster.queryReplica(at, tableNames), []);
+      }
+    },
     remove: () => cluster.remove(),
   };
 };
+
+const tableNames = "SELECT name FROM sqlite_schema WHERE name NOT GLOB '_stockade*'";
 
 /** Checks only that node, because others may have been removed. */
 const transferLeadership = async (send: Send, target: number): Promise<void> => {
@@ -113,6 +132,7 @@ const formedServer = (cluster: FormedCluster, nodes: number): RecordedServer => 
     portOf: (at) => cluster.portBase + 10 * at,
     send,
     transferLeadership: (at) => transferLeadership(send, at),
+    reset: () => Promise.reject(new Error('this cluster serves one scenario')),
     remove: async () => {
       agent.destroy();
       await cluster.remove();
@@ -128,30 +148,22 @@ const startWithReplica = async (): Promise<RecordedServer> => {
   return formedServer(cluster, 2);
 };
 
-/** One member of three, with the other two stopped. */
+/** One member of three, whose peers never come. */
 const startWithoutQuorum = async (): Promise<RecordedServer> => {
-  const cluster = await Cluster.start(3);
-  const { config } = cluster.file.nodes[0] ?? { config: '' };
-  const ca = readFileSync(cluster.file.ca);
-  await cluster.stop();
-  const node = new RunningCommand(['run', '--config', config]);
-  const agent = new Agent({ ca, keepAlive: true });
-  const user = { name: 'admin', password: cluster.password };
+  const cluster = await Cluster.withoutNodes(3);
+  const node = new RunningCommand(['run', '--config', cluster.file.nodes[0]?.config ?? '']);
   await eventually('the node is serving', async () => {
-    const response = await sendRequest(agent, cluster.portBase, '/readyz?noleader', { user }).catch(
-      () => undefined,
-    );
-    return response?.status === 200;
+    return (await cluster.request(0, '/readyz?noleader').catch(() => undefined))?.status === 200;
   });
   return {
     nodes: 1,
     portOf: (at) => cluster.portBase + 10 * at,
-    send: (at, path, options) =>
-      sendRequest(agent, cluster.portBase + 10 * at, path, { user, ...options }),
+    send: (at, path, options) => cluster.request(at, path, options),
     transferLeadership: () =>
       Promise.reject(new Error('a node without a quorum cannot become the leader')),
+    // Nothing can be written.
+    reset: () => Promise.resolve(),
     remove: async () => {
-      agent.destroy();
       await node.stop();
       await cluster.remove();
     },

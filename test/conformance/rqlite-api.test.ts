@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
 import { hashPassword } from '#auth/hash-password.ts';
 import {
   openTestApiServer,
@@ -227,6 +228,7 @@ const replayStep = async (
     const isLast = performance.now() >= deadlineMs;
     const differences = differencesOf(step, await send(apiServer, scenario, step));
     if (!differences.some(({ what: label }) => label === 'body') || isLast) return differences;
+    await pause(20);
   }
 };
 

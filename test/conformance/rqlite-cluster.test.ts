@@ -5,11 +5,16 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import type { HttpResponse, RequestOptions } from '#test/e2e/support/request.ts';
-import { type RecordedServer, startRecorded, usersOf } from './recorded-servers.ts';
+import {
+  type RecordedServer,
+  serverConfigurationOf,
+  startRecorded,
+  usersOf,
+} from './recorded-servers.ts';
 import { type VolatileRules, withoutVolatile } from './volatile-values.ts';
 
 type Role = 'leader' | 'follower' | 'follower2';
@@ -258,19 +263,35 @@ const replay = async (
   return differences;
 };
 
-for (const scenario of scenarios) {
-  test(`${scenario.name}: ${scenario.title}`, async (context) => {
-    const server = await startRecorded(scenario.configuration);
-    context.after(() => server.remove());
-    const unexpected: Difference[] = [];
-    for (const difference of await replay(server, scenario)) {
-      const rule = expectedDifferences.find((entry) =>
-        matchesRule(entry, scenario.name, difference),
-      );
-      if (rule === undefined) unexpected.push(difference);
-      else usedRules.add(rule);
+const assertConforms = async (server: RecordedServer, scenario: Scenario): Promise<void> => {
+  const unexpected: Difference[] = [];
+  for (const difference of await replay(server, scenario)) {
+    const rule = expectedDifferences.find((entry) => matchesRule(entry, scenario.name, difference));
+    if (rule === undefined) unexpected.push(difference);
+    else usedRules.add(rule);
+  }
+  assert.deepEqual(unexpected, []);
+};
+
+// Scenarios of one configuration share their nodes. The one that removes a member comes last.
+const removesMember = ({ name }: Scenario): number => Number(name === 'cluster/remove');
+const byServer = Map.groupBy(
+  scenarios.toSorted((a, b) => removesMember(a) - removesMember(b)),
+  ({ configuration }) => serverConfigurationOf(configuration),
+);
+
+for (const [configuration, group] of byServer) {
+  describe(configuration, () => {
+    let server: RecordedServer | undefined;
+    after(() => server?.remove());
+    const users = new Set(group.flatMap(({ steps }) => steps.map(({ request }) => request.user)));
+    for (const scenario of group) {
+      test(`${scenario.name}: ${scenario.title}`, async () => {
+        await server?.reset();
+        server ??= await startRecorded(configuration, users);
+        await assertConforms(server, scenario);
+      });
     }
-    assert.deepEqual(unexpected, []);
   });
 }
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { resultsText } from '#test/db/support.ts';
 import { authorizeLog } from './authorized-log.ts';
 import { drawFrom } from './draw.ts';
@@ -16,9 +16,10 @@ const seeds = 20;
 /** Regression seeds that once made replicas diverge or stopped the writer. */
 const regressionSeeds = [7, 31, 34, 128, 129, 137, 182, 200, 202, 230, 356, 427];
 
+const victims = new Victims(25);
+after(() => victims.close());
+
 test('the same log gives the same content, rowids and outcome chain in three variants; the naive loop does not', async (t) => {
-  const victims = new Victims(25);
-  t.after(() => victims.close());
   let naive = 0;
   const all = [...regressionSeeds, ...Array.from({ length: seeds }, (_, at) => 10_001 + at)];
   for (const seed of all) {
@@ -31,8 +32,6 @@ test('the same log gives the same content, rowids and outcome chain in three var
 });
 
 test('idempotency records are invariant, and no request is applied twice', async (t) => {
-  const victims = new Victims(25);
-  t.after(() => victims.close());
   for (let seed = 20_001; seed <= 20_012; seed++) {
     const { difference } = await runSeed(seed, { victims, keyed: true });
     assert.equal(difference, undefined, `seed ${seed}`);
@@ -48,18 +47,14 @@ test('idempotency records are invariant, and no request is applied twice', async
   }
 });
 
-test('capture does not affect the database, and batches and kills do not affect capture', async (t) => {
-  const victims = new Victims(25);
-  t.after(() => victims.close());
+test('capture does not affect the database, and batches and kills do not affect capture', async () => {
   for (let seed = 30_001; seed <= 30_005; seed++) {
     const { difference } = await runSeed(seed, { victims, captured: true });
     assert.equal(difference, undefined, `seed ${seed}`);
   }
 });
 
-test('a wide range of SQL is invariant under batches, restarts, kills and time zones', async (t) => {
-  const victims = new Victims(25);
-  t.after(() => victims.close());
+test('a wide range of SQL is invariant under batches, restarts, kills and time zones', async () => {
   // With seed 21, a trigger on a shadow table crashed the process.
   for (const seed of [21, 40_001, 40_002, 40_003, 40_004, 40_005]) {
     const { difference } = await runSeed(seed, { victims, wide: true });
@@ -67,9 +62,7 @@ test('a wide range of SQL is invariant under batches, restarts, kills and time z
   }
 });
 
-test('transactions, savepoints, pragmas and TEMP objects within requests are invariant', async (t) => {
-  const victims = new Victims(25);
-  t.after(() => victims.close());
+test('transactions, savepoints, pragmas and TEMP objects within requests are invariant', async () => {
   for (let seed = 50_001; seed <= 50_010; seed++) {
     const { difference } = await runSeed(seed, { victims, keyed: true, sessions: true });
     assert.equal(difference, undefined, `seed ${seed}`);

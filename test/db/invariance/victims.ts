@@ -4,6 +4,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import type { CommittedEntry } from '#db/writer/writer.ts';
+import { testProgramOptions } from '#test/programs.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
 import type { Draw } from './draw.ts';
 import { drawBatches, type ScheduledBatch } from './random-schedule.ts';
@@ -29,7 +30,7 @@ const otherEnvironment = {
 
 const start = (): ChildProcess =>
   fork(program, {
-    execArgv: ['--disable-warning=ExperimentalWarning'],
+    execArgv: testProgramOptions,
     serialization: 'advanced',
     env: { ...process.env, ...otherEnvironment },
   });

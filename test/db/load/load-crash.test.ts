@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { openReader } from '#db/reader/sqlite-reader.ts';
+import { testProgramOptions } from '#test/programs.ts';
 import { effects, executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, convertedBytes, fileOf, stepEntry, stepsOf } from './support.ts';
 
@@ -18,11 +19,9 @@ const program = fileURLToPath(new URL('./load-crash-main.ts', import.meta.url));
 /** Returns the operation before which the program was killed, or `applied`. */
 const applyUntil = (args: readonly string[]): Promise<string> =>
   new Promise((resolve, reject) => {
-    const child = spawn(
-      process.execPath,
-      ['--disable-warning=ExperimentalWarning', program, ...args],
-      { stdio: ['ignore', 'pipe', 'inherit'] },
-    );
+    const child = spawn(process.execPath, [...testProgramOptions, program, ...args], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
     let output = '';
     child.stdout.on('data', (chunk: Buffer) => {
       output += chunk.toString();

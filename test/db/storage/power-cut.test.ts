@@ -92,7 +92,7 @@ test('after a power cut the database is a prefix that holds at least what durabl
 /** Grows the WAL enough for `maintain` to checkpoint it. */
 const fillWriteAheadLog = (writer: Writer): void => {
   const { appliedIndex } = writer.state;
-  const text = 'INSERT INTO filling VALUES(zeroblob(34000000))';
+  const text = 'INSERT INTO filling VALUES(zeroblob(3400000))';
   writer.apply([commandEntry(appliedIndex + 1, [text, 'DELETE FROM filling'], { schemaIndex: 1 })]);
 };
 

@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { CodedError } from '#errors.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { testProgramOptions } from '#test/programs.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 import {
   appliedIn,
@@ -130,7 +131,7 @@ const startNode = async (
   directory: string,
   option = '',
 ): Promise<CountingNode | undefined> => {
-  const child = spawn(process.execPath, [nodeProgram, directory, option], {
+  const child = spawn(process.execPath, [...testProgramOptions, nodeProgram, directory, option], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   t.after(() => child.kill('SIGKILL'));

@@ -10,6 +10,7 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import { systemEffects } from '#io/effects.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
+import { testProgramOptions } from '#test/programs.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
 
 const directoryWithDatabase = (t: TestContext): string => {
@@ -89,7 +90,9 @@ test('a query that exceeds the file size limit fails, and the next one runs', (t
   const program = fileURLToPath(
     new URL('../../db/reader/spilling-reader-main.ts', import.meta.url),
   );
-  const node = `"${process.execPath}" --disable-warning=ExperimentalWarning "${program}"`;
+  const node = [process.execPath, ...testProgramOptions, program]
+    .map((word) => `"${word}"`)
+    .join(' ');
   const run = (limit: string): string => {
     const command = `${limit}; exec ${node} "${directoryWithDatabase(t)}"`;
     const { stdout } = spawnSync('/bin/sh', ['-c', command], { encoding: 'utf8' });

@@ -113,7 +113,7 @@ const transfer = () =>
     '?transaction',
   );
 
-// A client that never reads is disconnected after a minute. The other tests run in the meantime.
+// A client that never reads is disconnected only after a timeout. Other tests run in the meantime.
 describe('long reads', { concurrency: true }, () => {
   test('READ-03 a client that never reads keeps no reader from others, and is disconnected', async () => {
     const stalled = await Promise.all(

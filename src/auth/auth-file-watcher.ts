@@ -33,7 +33,7 @@ export class AuthFileWatcher {
   #text: string;
   /** The text or error message of the last poll, and of the last reload attempt. */
   #lastPolled: string;
-  #lastAttempted: string;
+  #lastAttempted: string | undefined;
   #timer: NodeJS.Timeout | undefined;
   #lastReload: Promise<unknown> = Promise.resolve();
 
@@ -116,6 +116,8 @@ export class AuthFileWatcher {
     try {
       const result = await this.#options.apply(text);
       if (result.kind === 'reloaded') this.#text = text;
+      // No API server was running, which says nothing about the text. The next poll tries again.
+      else if (result.code === 'not_ready') this.#lastAttempted = undefined;
       return result;
     } catch (error) {
       return failedReload(error);

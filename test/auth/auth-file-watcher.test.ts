@@ -29,6 +29,8 @@ const setUp = (context: TestContext) => {
     read: () => readPrivateText(path, systemFiles),
     apply: (text) => {
       applied.push(text);
+      if (text === 'during a restart' && applied.length === 1)
+        return Promise.resolve(failedReload(new CodedError('not_ready', 'no API server')));
       const error = text.includes('bad')
         ? new CodedError('auth_file_invalid', 'line 1')
         : undefined;
@@ -67,6 +69,16 @@ test('AUTH-10 an invalid file is tried once, and the last valid text stays in us
   write('good again');
   await until(() => watcher.text === 'good again');
   assert.deepEqual(applied, ['bad', 'good again'], 'the invalid file is not retried on every poll');
+});
+
+test('a change that found no API server running is tried again', {
+  timeout: 60_000,
+}, async (context) => {
+  const { write, applied, watcher } = setUp(context);
+  watcher.watch();
+  write('during a restart');
+  await until(() => watcher.text === 'during a restart' || context.signal.aborted);
+  assert.deepEqual(applied, ['during a restart', 'during a restart']);
 });
 
 test('PERM-04 a world-readable or missing file is refused', async (context) => {

@@ -3,13 +3,19 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
+import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { nodeNameFrom } from '#identity/names.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { allNodes, RenewalCluster } from '#test/e2e/support/renewal-cluster.ts';
+import { sendRequest } from '#test/e2e/support/request.ts';
 import { isFullSize } from '#test/full-size.ts';
 import { certsProgram } from '#test/programs.ts';
+import { issueNode } from '#test/tls/test-pki.ts';
+import { fakePeerOn } from '#test/transport/fake-peer.ts';
 import { authorityKinds } from '#tls/certificate.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 
@@ -45,9 +51,41 @@ const tryConnect = (options: ConnectionOptions): Promise<string> =>
     socket.on('close', () => resolve('closed'));
   });
 
+/** What the CAs that issue at this moment have certified: a node, and the administrator. */
+const currentCredentials = () => {
+  const directory = AuthorityDirectory.open(authorityPath());
+  const authority = { certificate: directory.certificate('peer'), key: directory.key('peer') };
+  const holder = { cluster: directory.cluster, name: nodeNameFrom('x9'), hosts: ['127.0.0.1'] };
+  const read = (file: string): string => readFileSync(join(cluster.root, file), 'utf8');
+  return {
+    node: issueNode({ authority, ...holder }),
+    user: { cert: read('admin.crt'), key: read('admin.key') },
+  };
+};
+
+type Credentials = ReturnType<typeof currentCredentials>;
+
+/**
+ * Which ports of a running node accept the credentials. The peer port answers the hello of anyone
+ * whose CA it trusts, member or not.
+ */
+const acceptedAt = async (at: number, { node, user }: Credentials) => {
+  const port = cluster.portBase + 10 * at;
+  const options = peerDialOptions({ ...node, ca: cluster.read(at, 'peer-ca.crt') });
+  const peer = fakePeerOn(connect({ ...options, host: '127.0.0.1', port: port + 1 }), 'x9');
+  peer.sendHello({ cluster: AuthorityDirectory.open(authorityPath()).cluster });
+  await eventually('an answer or a close', async () => peer.frames.length > 0 || peer.closed);
+  peer.socket.destroy();
+  const agent = new Agent({ ...user, ca: cluster.read(at, 'client-ca.crt') });
+  const response = await sendRequest(agent, port, '/whoami', {}).catch(() => undefined);
+  return { peer: peer.frames.length > 0, api: response?.status === 200 };
+};
+
 test('ROLL-01 ROLL-03 TLS-04 both CAs are replaced under load, with a node stopped at first', async (t) => {
   const old = { certificate: cluster.read(1, 'peer.crt'), key: cluster.read(1, 'peer.key') };
   const oldClientCa = cluster.read(0, 'client-ca.crt');
+  const oldCredentials = currentCredentials();
+  assert.deepEqual(await acceptedAt(0, oldCredentials), { peer: true, api: true });
   await cluster.nodes[2]?.stop();
   await cluster.waitUntilReady([0, 1]);
   const term = await cluster.term();
@@ -65,7 +103,10 @@ test('ROLL-01 ROLL-03 TLS-04 both CAs are replaced under load, with a node stopp
   assert.equal(await cluster.term(), term);
   await assertRotated(2);
 
+  const newCredentials = currentCredentials();
   for (const at of allNodes) {
+    assert.deepEqual(await acceptedAt(at, newCredentials), { peer: true, api: true });
+    assert.deepEqual(await acceptedAt(at, oldCredentials), { peer: false, api: false });
     const port = cluster.portBase + 10 * at;
     const options = peerDialOptions({ ...old, ca: cluster.read(at, 'peer-ca.crt') });
     assert.match(await tryConnect({ ...options, port: port + 1 }), /UNKNOWN_CA|ECONNRESET|closed/);

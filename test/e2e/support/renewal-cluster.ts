@@ -128,7 +128,7 @@ export class RenewalCluster {
         const failure = await this.#execute(at, `INSERT INTO t VALUES (${id})`).catch(String);
         if (failure === undefined) acknowledged.push(id);
         else failures.push(`n${at + 1}: ${failure}`);
-        await setTimeout(isFullSize && failure === undefined ? 0 : 20);
+        await setTimeout(isFullSize && failure === undefined ? 0 : 100);
       }
     });
     const halt = async (): Promise<void> => {

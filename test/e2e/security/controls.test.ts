@@ -2,14 +2,17 @@
 // A new way in is one row of `ways`, and a new control one row of `withdrawals` or `limits`.
 
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { proposeDeadlineMs } from '#http/limits.ts';
 import { bodyBytesMax } from '#limits.ts';
 import { OidcIssuer } from '#test/auth/oidc-issuer.ts';
-import { type Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { extensionAt, needsCompiler } from '#test/db/extensions/support.ts';
+import { type Cluster, eventually, removeDirectory, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import {
   endless,
@@ -21,7 +24,6 @@ import {
   type TestUser,
   type UserEntry,
 } from '#test/e2e/support/token-users.ts';
-import { isFullSize } from '#test/full-size.ts';
 import { batch, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 
@@ -253,19 +255,37 @@ const limits = [
   },
 ];
 
+/** Never ends. Without a compiler it also keeps a core busy, which makes the tests much slower. */
+const neverEnding = needsCompiler.skip ? `(${endless})` : 'hang()';
+const extensionDirectory = mkdtempSync(join(tmpdir(), 'stockade-controls-'));
+
+const compileHang = () => {
+  const path = join(extensionDirectory, 'hang.so');
+  const headers = join(import.meta.dirname, '../../../node_modules/better-sqlite3/deps/sqlite3');
+  const source = join(import.meta.dirname, 'hang.c');
+  execFileSync('cc', ['-shared', '-fPIC', '-I', headers, '-o', path, source]);
+  return extensionAt(path, { functions: ['hang'], deterministic: ['hang'] });
+};
+
 let cluster: Cluster;
 let issuer: OidcIssuer;
 let usersCreated = 0;
 
 before(async () => {
   issuer = await OidcIssuer.start();
-  cluster = await startPatientCluster(2, 'auth.issuerCa: ../issuer.crt\n');
+  // A small pool is crowded sooner, and passes its readers on instead of starting one per user.
+  const settings = `auth.issuerCa: ../issuer.crt
+db.readers: 2
+db.extensions: ${JSON.stringify(needsCompiler.skip ? [] : [compileHang()])}
+`;
+  cluster = await startPatientCluster(2, settings);
   writeFileSync(join(cluster.directory, 'issuer.crt'), issuer.ca);
   await cluster.execute(0, ['CREATE TABLE t(v)', "INSERT INTO t VALUES ('seed')"]);
 });
-after(() => {
+after(async () => {
   issuer.close();
-  return cluster.remove();
+  await cluster.remove();
+  removeDirectory(extensionDirectory);
 });
 
 const statementOf = (way: Way, value: string): string =>
@@ -288,29 +308,17 @@ const entrancesExcept = (except?: string): readonly Entrance[] =>
     .filter(({ name }) => except === undefined || !name.startsWith(except))
     .flatMap((way) => [0, 1].map((at) => ({ way, at })));
 
-/** Each stopped read costs a process. Below full size, tests take turns at the two nodes. */
-const entrancesInTurn = (turn: number, except?: string): readonly Entrance[] =>
-  entrancesExcept(except).filter(
-    ({ way, at }) => isFullSize || (ways.indexOf(way) + turn) % 2 === at,
-  );
+const attemptsMax = 6;
 
-/** More endless statements at once would starve the nodes, and other tests, of CPU time. */
-const groupSize = 6;
-const attemptsMax = 5;
-
-/** Tries the entrances in groups. `attempt` returns those for which it was conclusive. */
-const tryInGroups = async (
+/** `attempt` returns the entrances for which it was conclusive. The others are tried again. */
+const tryUntilConclusive = async (
   entrances: readonly Entrance[],
-  attempt: (group: readonly Entrance[], failures: number) => Promise<readonly Entrance[]>,
+  attempt: (open: readonly Entrance[], failures: number) => Promise<readonly Entrance[]>,
 ): Promise<void> => {
-  for (let first = 0; first < entrances.length; first += groupSize) {
-    let group = entrances.slice(first, first + groupSize);
-    for (let failures = 0; group.length > 0; failures++) {
-      const names = group.map(({ way }) => way.name).join();
-      assert.ok(failures < attemptsMax, `inconclusive: ${names}`);
-      const done = await attempt(group, failures);
-      group = group.filter(({ way, at }) => !done.some((one) => one.way === way && one.at === at));
-    }
+  for (let open = entrances, failures = 0; open.length > 0; failures++) {
+    assert.ok(failures < attemptsMax, `inconclusive: ${open.map(({ way }) => way.name).join()}`);
+    const done = await attempt(open, failures);
+    open = open.filter(({ way, at }) => !done.some((one) => one.way === way && one.at === at));
   }
 };
 
@@ -390,7 +398,7 @@ const sendEndlessWork = (
   credential?: 'basic',
 ): void => {
   for (const cell of cells.filter((one) => !pending.has(one))) {
-    const response = run(cell, [statementOf(cell.way, `(${endless})`)], credential);
+    const response = run(cell, [statementOf(cell.way, neverEnding)], credential);
     pending.set(
       cell,
       response.finally(() => pending.delete(cell)),
@@ -455,10 +463,16 @@ const assertNothingWritten = async (): Promise<void> => {
 };
 
 const waitForDenials = async (cells: readonly Cell[], by = ''): Promise<void> => {
-  for (const { at, user } of cells) {
-    const path = join(cluster.file.nodes[at]?.data ?? '', 'audit', 'audit.log');
-    const record = new RegExp(`"event":"denied".*"user":"${user.entry.username}"${by}`);
-    await eventually(`${path} has ${record}`, async () => record.test(readFileSync(path, 'utf8')));
+  for (const [at, { data }] of cluster.file.nodes.entries()) {
+    const path = join(data, 'audit', 'audit.log');
+    let log = '';
+    for (const { user } of cells.filter((cell) => cell.at === at)) {
+      const record = new RegExp(`"event":"denied".*"user":"${user.entry.username}"${by}`);
+      await eventually(`${path} has ${record}`, async () => {
+        if (!record.test(log)) log = readFileSync(path, 'utf8');
+        return record.test(log);
+      });
+    }
   }
 };
 
@@ -475,7 +489,7 @@ test('every way in works for a user with only the permissions that it needs', as
   await cluster.execute(0, ["DELETE FROM t WHERE v = 'allowed'"]);
 });
 
-for (const [turn, withdrawal] of withdrawals.entries()) {
+for (const withdrawal of withdrawals) {
   const { name, refusal, credential, except, claims } = withdrawal;
 
   test(`AZ-07 AUD-10 ${name} refuses new work on every way in`, async () => {
@@ -491,8 +505,8 @@ for (const [turn, withdrawal] of withdrawals.entries()) {
   test(`AZ-08 AUD-10 ${name} stops running work on every way in`, async () => {
     // Any change of a user also rolls back its open transaction, which may come first.
     const stopped = new RegExp(`${refusal.source}|its user changed`);
-    await tryInGroups(entrancesInTurn(turn, except), async (group) => {
-      const cells = await createCells(group, {}, claims);
+    await tryUntilConclusive(entrancesExcept(except), async (open) => {
+      const cells = await createCells(open, {}, claims);
       const sentMs = performance.now();
       const responses = await startEndlessWork(cells, credential);
       await withdraw(cells, withdrawal);
@@ -512,9 +526,9 @@ for (const [turn, withdrawal] of withdrawals.entries()) {
 test('AZ-08 AUD-10 the expiry of a JSON Web Token stops running work on every way in', async () => {
   // Work that did not start before its token expired shows nothing, and is sent again. That takes
   // new users, because a user's denials share lines in the audit log.
-  await tryInGroups(entrancesInTurn(0), async (group, failures) => {
-    const lifetimeSeconds = 4 * (1 + failures);
-    const cells = await createCells(group, {}, () => ({
+  await tryUntilConclusive(entrancesExcept(), async (open, failures) => {
+    const lifetimeSeconds = 2 + 4 * failures;
+    const cells = await createCells(open, {}, () => ({
       exp: Date.now() / 1000 + lifetimeSeconds,
     }));
     const responses = await runEndlessWorkUntilStopped(cells);
@@ -536,9 +550,9 @@ test('JWT-03 a read-only JSON Web Token reads, and writes on no way in', async (
   await assertNothingWritten();
 });
 
-for (const [turn, { name, rules, statements, refusal, except }] of limits.entries()) {
+for (const { name, rules, statements, refusal, except } of limits) {
   test(`${name} holds on every way in`, async () => {
-    const cells = await createCells(entrancesInTurn(turn, except), rules);
+    const cells = await createCells(entrancesExcept(except), rules);
     for (const cell of cells) await assertAll([cell], [run(cell, statements(cell.way))], refusal);
     await assertNothingWritten();
   });

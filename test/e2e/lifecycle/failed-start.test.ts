@@ -1,21 +1,16 @@
 // A node that fails during startup reports why, exits, and leaves no API server on its port.
 import assert from 'node:assert/strict';
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { prepareNode } from './prepared-node.ts';
 
 test('a node that cannot open its admin socket exits and frees its port', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const [node] = cluster.file.nodes;
-  assert.ok(node !== undefined);
-  await cluster.stop();
-  // Block the socket path with something that cannot be unlinked. A node that was killed may have
-  // left its socket there.
-  rmSync(join(node.data, 'admin.sock'), { force: true });
+  const node = await prepareNode();
+  // Block the socket path with something that cannot be unlinked.
   mkdirSync(join(node.data, 'admin.sock'), { mode: 0o700 });
   writeFileSync(join(node.data, 'admin.sock', 'x'), '', { mode: 0o600 });
   const running = new RunningCommand(['run', '--config', node.config]);
@@ -28,20 +23,16 @@ test('a node that cannot open its admin socket exits and frees its port', async 
     const server = createServer();
     return new Promise<boolean>((resolve) => {
       server.once('error', () => resolve(false));
-      server.listen(cluster.portBase, '127.0.0.1', () => server.close(() => resolve(true)));
+      server.listen(node.httpPort, '127.0.0.1', () => server.close(() => resolve(true)));
     });
   });
 });
 
 test('an API port in use is reported like a peer port in use', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const [node] = cluster.file.nodes;
-  assert.ok(node !== undefined);
-  await cluster.stop();
+  const node = await prepareNode();
   for (const [port, setting] of [
-    [cluster.portBase, 'http.listen'],
-    [cluster.portBase + 1, 'peer.listen'],
+    [node.httpPort, 'http.listen'],
+    [node.peerPort, 'peer.listen'],
   ] as const) {
     const other = createServer();
     await new Promise<void>((resolve) => {
@@ -66,13 +57,8 @@ test('an API port in use is reported like a peer port in use', async (t) => {
 });
 
 test('a node without a usable auth file does not start, and is not elected first', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const { auth, nodes } = cluster.file;
-  const [node] = nodes;
-  assert.ok(node !== undefined);
-  await cluster.stop();
-  writeFileSync(auth, '[{"username":', { mode: 0o600 });
+  const node = await prepareNode();
+  writeFileSync(node.auth, '[{"username":', { mode: 0o600 });
   const running = new RunningCommand(['run', '--config', node.config]);
   t.after(() => running.kill('SIGKILL'));
   assert.equal(await running.waitForExit(), 78);

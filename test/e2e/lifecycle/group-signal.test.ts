@@ -2,20 +2,18 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { appendFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
+import { prepareNode } from './prepared-node.ts';
 
 const launcher = join(import.meta.dirname, '../../../tools/stockade.mjs');
 
 test('a node finishes its requests and exits with 0, however often SIGTERM arrives', async (t) => {
-  const cluster = await Cluster.startWith('node.drainMs: 120000\n', [], 1);
-  t.after(() => cluster.remove());
-  const ca = readFileSync(cluster.file.ca);
-  await cluster.stop();
-  const config = join(cluster.directory, 'n1', 'node.yaml');
+  const { config, httpPort, ca, password } = await prepareNode();
+  appendFileSync(config, 'node.drainMs: 120000\n');
   const child = spawn(process.execPath, [launcher, 'run', '--config', config], { detached: true });
   const group = -(child.pid ?? assert.fail('the launcher did not start'));
   t.after(() => {
@@ -32,11 +30,11 @@ test('a node finishes its requests and exits with 0, however often SIGTERM arriv
   await waitForLog('"serving"');
 
   // The node cannot stop before this request has its body.
-  const running = request(`https://127.0.0.1:${cluster.portBase}/db/query?level=none`, {
+  const running = request(`https://127.0.0.1:${httpPort}/db/query?level=none`, {
     method: 'POST',
     ca,
     agent: false,
-    auth: `admin:${cluster.password}`,
+    auth: `admin:${password}`,
     headers: { expect: '100-continue', 'content-type': 'application/json' },
   });
   await once(running, 'continue');

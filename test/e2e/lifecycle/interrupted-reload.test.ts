@@ -1,16 +1,15 @@
 // Signals during startup, shutdown or a crash of the API server.
 import assert from 'node:assert/strict';
+import { Agent } from 'node:https';
 import { test } from 'node:test';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
+import { sendRequest } from '#test/e2e/support/request.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { prepareNode } from './prepared-node.ts';
 
 test('a node survives an API server crash during a reload, and a reload during startup or shutdown', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const [node] = cluster.file.nodes;
-  assert.ok(node !== undefined);
-  await cluster.stop();
+  const node = await prepareNode();
   const running = new RunningCommand(['run', '--config', node.config]);
   t.after(() => running.kill('SIGKILL'));
   await running.waitForOutput(/serving/);
@@ -22,8 +21,12 @@ test('a node survives an API server crash during a reload, and a reload during s
   await running.waitForOutput(/peer certificate/);
   process.kill(apiServer, 'SIGKILL');
   await running.waitForOutput(/"reason":"SIGHUP"/);
+  const agent = new Agent({ ca: node.ca });
+  const user = { name: 'admin', password: node.password };
   await eventually('the restarted API server responds', async () => {
-    const response = await cluster.request(0, '/readyz').catch(() => undefined);
+    const response = await sendRequest(agent, node.httpPort, '/readyz', { user }).catch(
+      () => undefined,
+    );
     return response?.status === 200;
   });
   running.kill('SIGTERM');

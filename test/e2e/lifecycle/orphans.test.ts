@@ -1,7 +1,7 @@
 // A killed node leaves no child process behind, not even a stuck one.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { test } from 'node:test';
+import { after, before, test } from 'node:test';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { hasTitle, processTreeOf } from '#test/e2e/support/process-tree.ts';
@@ -18,13 +18,23 @@ const isRunning = (pid: number): boolean => {
   }
 };
 
-for (const killed of ['node', 'api']) {
+let cluster: Cluster;
+
+before(async () => {
+  cluster = await Cluster.start(1, ['--no-restart']);
+});
+after(() => cluster.remove());
+
+// The node replaces its API server, so that is killed first.
+for (const killed of ['api', 'node']) {
   test(
     `a stuck reader exits when its ${killed} is killed`,
     requiresThat(process.platform === 'linux', 'needs /proc'),
-    async (t) => {
-      const cluster = await Cluster.start(1);
-      t.after(() => cluster.remove());
+    async () => {
+      await eventually('the node is ready', async () => {
+        const response = await cluster.request(0, '/readyz').catch(() => undefined);
+        return response?.status === 200;
+      });
       const node = cluster.file.nodes[0]?.pid ?? 0;
       const path = `/db/query?db_timeout=100s&timeout=100s&q=${encodeURIComponent(endless)}`;
       const read = cluster.request(0, path, { timeoutMs: 100_000 }).catch(() => undefined);

@@ -1,24 +1,19 @@
 // Bootstrap with discovery through SRV records, dnsmasq, etcd and Consul.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { existsSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { startConsul } from '#test/cluster/discovery/consul-agent.ts';
 import { DnsServer } from '#test/cluster/discovery/dns-server.ts';
 import { EtcdServer } from '#test/cluster/discovery/etcd-server.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import type { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import { assertNoCluster, assertOneCluster, prepareNodes, waitForRefusal } from './scenarios.ts';
 
 const allNodes = [0, 1, 2] as const;
 const dnsmasq = '/usr/sbin/dnsmasq';
-
-const prepareNodes = async (context: TestContext): Promise<BootstrapNodes> => {
-  const nodes = await BootstrapNodes.prepare(3);
-  context.after(() => nodes.remove());
-  return nodes;
-};
 
 /** The flags for a discovery mode, with its settings in a private file. */
 const discoveryFlags = (
@@ -34,15 +29,12 @@ const discoveryFlags = (
 };
 
 /** Starts the nodes, the bootstrapping one last, and expects one writable cluster of three. */
-const assertOneCluster = async (
+const assertDiscovered = async (
   nodes: BootstrapNodes,
   flagsOf: (at: number) => readonly string[],
   hostOf: (at: number) => string = () => '127.0.0.1',
 ): Promise<void> => {
-  const runs = [2, 1, 0].map((at) => nodes.run(at, 3, flagsOf(at)));
-  for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
-  const output = runs.map(({ stdout, stderr }) => stdout + stderr);
-  assert.equal(output.filter((text) => text.includes('this node creates the cluster')).length, 1);
+  await assertOneCluster([2, 1, 0].map((at) => nodes.run(at, 3, flagsOf(at))));
   await nodes.request(0, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
   const response = await nodes.request(2, '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t');
   assert.match(response, /\[\[7\]\]/);
@@ -52,28 +44,23 @@ const assertOneCluster = async (
   });
 };
 
-/** Three more empty nodes use the same prefix, and must not form a second cluster. */
+/** Two more empty nodes use the same prefix, and must not form a second cluster. */
 const assertBootstrapRecorded = async (
   context: TestContext,
   nodes: BootstrapNodes,
   flags: readonly string[],
 ): Promise<void> => {
   await nodes.stop();
-  const others = await prepareNodes(context);
-  const runs = allNodes.map((at) => others.run(at, 3, flags));
-  const exitedNode = await eventually('one node exits', async () =>
-    runs.find((run) => run.code !== undefined),
-  );
-  assert.equal(exitedNode.code, 78, exitedNode.stderr);
+  const others = await prepareNodes(context, 2);
   assert.match(
-    exitedNode.stderr,
+    await waitForRefusal([0, 1].map((at) => others.run(at, 2, flags))),
     /a cluster was already bootstrapped with other members: n1, n2, n3\n/,
   );
-  for (const at of allNodes) assert.ok(!existsSync(join(others.data(at), 'raft')), `n${at + 1}`);
+  assertNoCluster(others, [0, 1]);
 };
 
 test('three processes find each other by SRV records and form one cluster', async (context) => {
-  const nodes = await prepareNodes(context);
+  const nodes = await prepareNodes(context, 3);
   const targets = allNodes.map((at) => ({
     name: `n${at + 1}.stockade.test`,
     port: nodes.portBase + 10 * at + 1,
@@ -87,14 +74,14 @@ test('three processes find each other by SRV records and form one cluster', asyn
     servers: [dns.address],
     family: 4,
   });
-  await assertOneCluster(nodes, () => flags);
+  await assertDiscovered(nodes, () => flags);
 });
 
 test(
   'three processes find each other by a name with three addresses in dnsmasq and form one cluster',
   requires(dnsmasq),
   async (context) => {
-    const nodes = await prepareNodes(context);
+    const nodes = await prepareNodes(context, 3);
     const hosts = join(nodes.directory, 'hosts');
     const hostOf = (at: number): string => `127.0.0.${at + 2}`;
     writeFileSync(hosts, allNodes.map((at) => `${hostOf(at)} nodes.stockade.test\n`).join(''));
@@ -123,7 +110,7 @@ test(
     });
     // All use the same port, as separate machines would.
     const listen = (at: number): readonly string[] => ['--peer.listen', `${hostOf(at)}:${port}`];
-    await assertOneCluster(nodes, (at) => [...listen(at), ...flags], hostOf);
+    await assertDiscovered(nodes, (at) => [...listen(at), ...flags], hostOf);
     assert.equal(server.exitCode, null, 'dnsmasq kept running');
   },
 );
@@ -132,14 +119,14 @@ test(
   'three processes find each other in etcd, form one cluster and record the bootstrap there',
   requires('etcd'),
   async (context) => {
-    const nodes = await prepareNodes(context);
+    const nodes = await prepareNodes(context, 3);
     const etcd = await EtcdServer.start();
     context.after(() => etcd.stop());
     const flags = discoveryFlags(nodes, 'etcd', 'stockade/one', {
       endpoints: [etcd.endpoint],
       ca: etcd.caFile,
     });
-    await assertOneCluster(nodes, () => flags);
+    await assertDiscovered(nodes, () => flags);
     await assertBootstrapRecorded(context, nodes, flags);
   },
 );
@@ -149,13 +136,13 @@ test(
   requires('consul'),
   async (context) => {
     const consul = await startConsul(context);
-    const nodes = await prepareNodes(context);
+    const nodes = await prepareNodes(context, 3);
     const flags = discoveryFlags(nodes, 'consul', 'stockade/one', {
       endpoints: [consul.endpoint],
       token: consul.token,
       datacenter: 'dc1',
     });
-    await assertOneCluster(nodes, () => flags);
+    await assertDiscovered(nodes, () => flags);
     assert.match(String(await consul.keys('stockade/one')), /bootstrap/);
     await assertBootstrapRecorded(context, nodes, flags);
   },

@@ -1,49 +1,24 @@
-// Bootstrap of five nodes with a missing, extra, stale or impostor node.
+// Bootstrap of five nodes with a missing node, an impostor or a restart.
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { isFullSize } from '#test/full-size.ts';
+import {
+  assertNoCluster,
+  assertOneCluster,
+  indexesBelow,
+  membersAt,
+  prepareNodes,
+  serving,
+} from './scenarios.ts';
 
-const five = [0, 1, 2, 3, 4] as const;
-const serving = /"msg":"serving"/;
+const five = indexesBelow(5);
 
-const prepareNodes = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
-  const nodes = await BootstrapNodes.prepare(count);
-  context.after(() => nodes.remove());
-  return nodes;
-};
-
-const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void => {
-  for (const at of all) assert.ok(!existsSync(join(nodes.data(at), 'raft')), `n${at + 1}`);
-};
-
-/** Waits until a node refuses to bootstrap, and returns its output. */
-const waitForRefusal = async (
-  context: TestContext,
-  runs: readonly RunningCommand[],
-): Promise<string> => {
-  const exitedNode = await eventually('one node exits', async () =>
-    runs.find(({ code }) => code !== undefined),
-  );
-  assert.equal(exitedNode.code, 78, exitedNode.stderr);
-  const output = exitedNode.stderr.slice(exitedNode.stderr.indexOf('stockade: '));
-  context.diagnostic(output);
-  return output;
-};
-
-const assertOneCluster = async (runs: readonly RunningCommand[]): Promise<void> => {
-  for (const run of runs) await run.waitForOutput(serving);
-  const creators = runs.filter(({ stdout, stderr }) =>
-    (stdout + stderr).includes('this node creates the cluster'),
-  );
-  assert.equal(creators.length, 1);
-};
-
-test('four of five nodes wait without writing, and form a cluster when the fifth starts', async (context) => {
+test('four of five nodes wait without writing, report an impostor from another CA, and form a cluster when the fifth starts', async (context) => {
   const nodes = await prepareNodes(context, 5);
+  const others = await prepareNodes(context, 5);
   const all = nodes.join(five);
   const four = [3, 1, 4, 0].map((at) => nodes.run(at, 5, all));
   for (const run of four) {
@@ -52,42 +27,52 @@ test('four of five nodes wait without writing, and form a cluster when the fifth
     );
   }
   assertNoCluster(nodes, five);
-  await assertOneCluster([...four, nodes.run(2, 5, all)]);
-});
-
-test('six nodes that expect five form no cluster', async (context) => {
-  const nodes = await prepareNodes(context, 6);
-  const six = [...five, 5];
-  const runs = six.map((at) => nodes.run(at, 5, nodes.join(six)));
-  assert.match(await waitForRefusal(context, runs), /found 6 nodes \(.*\), but 5 are expected/);
-  assertNoCluster(nodes, six);
-});
-
-test('no cluster forms if one of five nodes belongs to an earlier cluster', async (context) => {
-  const nodes = await prepareNodes(context, 5);
-  const stale = nodes.run(4, 1, nodes.join([4]));
-  await stale.waitForOutput(serving);
-  const runs = [0, 1, 2, 3].map((at) => nodes.run(at, 5, nodes.join(five)));
-  assert.match(
-    await waitForRefusal(context, runs),
-    /n5 at \S+ already belongs to a cluster without this node: n\d is not in the cluster record/,
-  );
-  assertNoCluster(nodes, [0, 1, 2, 3]);
-});
-
-test('five nodes wait and report an impostor from another CA, and form a cluster once it is gone', async (context) => {
-  const nodes = await prepareNodes(context, 5);
-  const others = await prepareNodes(context, 5);
-  const all = nodes.join(five);
-  const listen = ['--peer.listen', nodes.peer(2), ...others.join(five)];
-  const impostor = others.run(2, 5, listen);
-  const four = [4, 3, 1, 0].map((at) => nodes.run(at, 5, all));
+  const impostor = others.run(2, 5, ['--peer.listen', nodes.peer(2), ...others.join(five)]);
   for (const run of four) {
     await run.waitForOutput(
       /1 of 5 nodes missing, found: n1, n2, n4, n5; \S+: not a node of this cluster/,
     );
   }
-  assertNoCluster(nodes, [0, 1, 3, 4]);
+  assertNoCluster(nodes, five);
   await impostor.stop();
   await assertOneCluster([...four, nodes.run(2, 5, all)]);
+});
+
+const rounds = Number(process.env['STOCKADE_TEST_FIVE'] ?? 1);
+/** Longer than a round of introductions, so that the rounds of the nodes fall in any order. */
+const staggerMsMax = isFullSize ? 3000 : 600;
+
+test('five nodes started in any order form one cluster, even if one is restarted', async (context) => {
+  for (let round = 0; round < rounds; round++) {
+    const nodes = await prepareNodes(context, 5);
+    const joinArgs = nodes.join(five);
+    const order = five.toSorted(() => Math.random() - 0.5);
+    const runs = new Map<number, RunningCommand>();
+    for (const at of order) {
+      await delay(Math.random() * staggerMsMax);
+      runs.set(at, nodes.run(at, 5, joinArgs));
+    }
+    await delay(Math.random() * 3000);
+    const victim = order[Math.floor(Math.random() * 5)] ?? 0;
+    await runs.get(victim)?.stop('SIGKILL');
+    runs.set(victim, nodes.run(victim, 5, joinArgs));
+    for (const run of runs.values()) await run.waitForOutput(serving);
+    const records = new Set<string>();
+    for (const at of order) {
+      records.add(
+        await eventually('the node has the cluster record', async () => {
+          const record = await membersAt(nodes, at).catch(() => '');
+          return record.split(',').length === 5 ? record : undefined;
+        }),
+      );
+    }
+    assert.deepEqual([...records], ['n1 voter, n2 voter, n3 voter, n4 voter, n5 voter']);
+    await nodes.request(order[0] ?? 0, '/db/execute', '["CREATE TABLE t (a)"]');
+    const read = '/db/query?level=linearizable&q=SELECT%20count(*)%20FROM%20t';
+    assert.match(await nodes.request(victim, read), /\[\[0\]\]/);
+    context.diagnostic(
+      `round ${round + 1}: order ${order.map((at) => `n${at + 1}`).join(' ')}, n${victim + 1} killed`,
+    );
+    await nodes.remove();
+  }
 });

@@ -1,38 +1,30 @@
 // Situations in which bootstrap must fail with a clear error and form no cluster.
 import assert from 'node:assert/strict';
-import { chmodSync, cpSync, existsSync } from 'node:fs';
+import { chmodSync, cpSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { test } from 'node:test';
+import { freePortBase } from '#test/e2e/support/cluster.ts';
+import { isFullSize } from '#test/full-size.ts';
+import {
+  assertNoCluster,
+  indexesBelow,
+  prepareNodes,
+  serving,
+  waitForRefusal,
+} from './scenarios.ts';
 
-const prepareNodes = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
-  const nodes = await BootstrapNodes.prepare(count);
-  context.after(() => nodes.remove());
-  return nodes;
-};
+const size = isFullSize ? 5 : 3;
 
-/** Waits until a node refuses to bootstrap, and returns its output. */
-const waitForRefusal = async (runs: readonly RunningCommand[]): Promise<string> => {
-  const exitedNode = await eventually('one node exits', async () =>
-    runs.find(({ code }) => code !== undefined),
-  );
-  assert.equal(exitedNode.code, 78, exitedNode.stderr);
-  return exitedNode.stderr.slice(exitedNode.stderr.indexOf('stockade: '));
-};
-
-const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void => {
-  for (const at of all) assert.ok(!existsSync(join(nodes.data(at), 'raft')), `n${at + 1}`);
-};
-
-test('four nodes that expect three form no cluster', async (context) => {
-  const nodes = await prepareNodes(context, 4);
-  const all = [0, 1, 2, 3];
-  const runs = all.map((at) => nodes.run(at, 3, nodes.join(all)));
+test('one node more than expected forms no cluster', async (context) => {
+  const nodes = await prepareNodes(context, size + 1);
+  const all = indexesBelow(size + 1);
+  const runs = all.map((at) => nodes.run(at, size, nodes.join(all)));
+  const names = all.map((at) => `n${at + 1}`).join(', ');
   assert.match(
     await waitForRefusal(runs),
-    /found 4 nodes \(n1, n2, n3, n4\), but 3 are expected\n {2}Stop the extra nodes/,
+    new RegExp(
+      `found ${size + 1} nodes \\(${names}\\), but ${size} are expected\n {2}Stop the extra nodes`,
+    ),
   );
   assertNoCluster(nodes, all);
 });
@@ -68,28 +60,14 @@ test('a cloned node is detected, wherever it runs', async (context) => {
   assertNoCluster(nodes, [0, 1]);
 });
 
-test("an impostor at a node's address is rejected, and the cluster forms once it is gone", async (context) => {
-  const nodes = await prepareNodes(context, 3);
-  const others = await prepareNodes(context, 3);
-  const all = nodes.join([0, 1, 2]);
-  const impostor = others.run(2, 3, ['--peer.listen', nodes.peer(2), ...others.join([0, 1, 2])]);
-  const [first, second] = [nodes.run(0, 3, all), nodes.run(1, 3, all)];
-  await first.waitForOutput(/1 of 3 nodes missing, found: n1, n2; \S+: not a node of this cluster/);
-  assertNoCluster(nodes, [0, 1]);
-  await impostor.stop();
-  const third = nodes.run(2, 3, all);
-  for (const run of [first, second, third]) await run.waitForOutput(/"msg":"serving"/);
-});
-
 test('a node with data from an earlier cluster prevents bootstrap', async (context) => {
-  const nodes = await prepareNodes(context, 3);
-  const stale = nodes.run(2, 1, nodes.join([2]));
-  await stale.waitForOutput(/"msg":"serving"/);
-  const all = nodes.join([0, 1, 2]);
-  const runs = [0, 1].map((at) => nodes.run(at, 3, all));
+  const nodes = await prepareNodes(context, size);
+  await nodes.run(2, 1, nodes.join([2])).waitForOutput(serving);
+  const all = indexesBelow(size);
+  const empty = all.filter((at) => at !== 2);
   assert.match(
-    await waitForRefusal(runs),
-    /n3 at \S+ already belongs to a cluster without this node: n[12] is not in the cluster record\n.*stop n3 and empty its data directory/,
+    await waitForRefusal(empty.map((at) => nodes.run(at, size, nodes.join(all)))),
+    /n3 at \S+ already belongs to a cluster without this node: n[1245] is not in the cluster record\n.*stop n3 and empty its data directory/,
   );
-  assertNoCluster(nodes, [0, 1]);
+  assertNoCluster(nodes, empty);
 });

@@ -5,6 +5,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { bcryptCostMin } from '#auth/credentials.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
@@ -34,6 +35,7 @@ export class BootstrapNodes {
       root: directory,
       count,
       portBase,
+      hashCost: bcryptCostMin,
       files: systemFiles,
       random: cryptoRandom,
       progress: () => undefined,

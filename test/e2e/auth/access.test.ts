@@ -1,9 +1,12 @@
-// Authentication and permissions on every route, including requests that a follower forwards.
+// Authentication and permissions on every route, including requests that a follower forwards, and
+// a short password-guessing attack with tools/guess.ts.
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
 import { hashPassword } from '#auth/hash-password.ts';
-import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryDuringElection, timeoutMs } from '#test/e2e/support/cluster.ts';
 import type { RequestOptions } from '#test/e2e/support/request.ts';
 
 const password = 'a password of the tests';
@@ -13,7 +16,8 @@ const throttledUser = 'mistaken';
 let cluster: Cluster;
 
 before(async () => {
-  cluster = await Cluster.start(3);
+  // Guessing must not cause an election, although a stalled machine may.
+  cluster = await Cluster.startSteady();
   const hash = hashPassword(password, 10);
   const file = JSON.parse(readFileSync(cluster.file.auth, 'utf8')) as unknown[];
   for (const name of users) file.push({ username: name, password: hash, perms: [name] });
@@ -159,4 +163,50 @@ test('HOST-01 a node rejects requests for a host that is not its own', async () 
   const response = await cluster.request(0, '/whoami', { headers: { host: '192.0.2.1:4001' } });
   assert.equal(response.status, 400);
   assert.match(response.text, /http\.allowHosts/);
+});
+
+const guessProgram = fileURLToPath(new URL('../../../tools/guess.ts', import.meta.url));
+
+interface GuessReport {
+  readonly guesses: number;
+  readonly compared: number;
+  readonly unknownNames: number;
+  readonly throttled: number;
+  readonly failed: number;
+  readonly known: { readonly requests: number; readonly refused: number };
+  readonly newClient: { readonly status: number };
+  readonly terms: readonly [number, number];
+}
+
+test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled without an election or locking out valid users', async (t) => {
+  const { ca, admin, nodes } = cluster.file;
+  const leader = nodes[(await cluster.waitForLeader()).at] ?? assert.fail();
+  const output = await new Promise<string>((resolve) => {
+    const args = ['--url', leader.url, '--ca', ca, '--user', admin.user];
+    const load = ['--password-file', admin.passwordFile, '--rate', '1000', '--seconds', '4'];
+    const child = spawn(process.execPath, [guessProgram, ...args, ...load], { timeout: timeoutMs });
+    let text = '';
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.on('data', (chunk: Buffer) => {
+        text += chunk.toString();
+      });
+    }
+    child.on('close', () => resolve(text));
+  });
+  t.diagnostic(output.replaceAll(/\s+/g, ' '));
+  const report = JSON.parse(output) as GuessReport;
+  const [before, after] = report.terms;
+  assert.ok(before > 0);
+  assert.equal(after, before, 'there was no election');
+  assert.equal(report.known.refused, 0, 'the logged-in user was served');
+  assert.ok(report.known.requests > 0);
+  assert.equal(report.newClient.status, 200, 'a new login from another address succeeded');
+  assert.ok(report.guesses > 100, `too little load: ${report.guesses} guesses`);
+  // Five are free; then one every four seconds, until the waiting guesses have timed out.
+  assert.ok(report.compared <= 40, `${report.compared} guesses were compared`);
+  assert.equal(
+    report.compared + report.unknownNames + report.throttled + report.failed,
+    report.guesses,
+  );
+  assert.equal(report.failed, 0);
 });

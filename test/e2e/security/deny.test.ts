@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { dirname, join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
@@ -105,6 +106,7 @@ const startWrites = (at: number) => {
         response = await retryDuringElection(() => cluster.request(at, '/db/execute', insert));
       if (response.status === 200) done += 1;
       else failed.push(response.text);
+      await delay(25);
     }
   })();
   return {

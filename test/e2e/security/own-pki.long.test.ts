@@ -18,6 +18,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { connect } from 'node:tls';
+import { bcryptCostMin } from '#auth/credentials.ts';
 import { createAdministrator } from '#cli/initial-files.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { eventually, freePortBase, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
@@ -58,7 +59,7 @@ const outgoingPki = opensslPki(mkdtempSync(join(root, 'outgoing-')));
 writeFileSync(join(root, 'outgoing.crt'), outgoingPki.root);
 setMode(join(root, 'outgoing.crt'), 0o444);
 
-const { authFile } = createAdministrator(cryptoRandom);
+const { authFile } = createAdministrator(cryptoRandom, bcryptCostMin);
 const client = { ca: pki.root, servername: 'stockade.shop.svc' };
 const agent = new Agent({ ...client, ...pki.issue('/CN=admin', ['extendedKeyUsage=clientAuth']) });
 

@@ -22,7 +22,7 @@ let cluster: Cluster;
 let clusterId = clusterIdFrom('0'.repeat(32));
 
 before(async () => {
-  cluster = await Cluster.start(3);
+  cluster = await Cluster.start(2);
   const identity = readFileSync(join(cluster.file.nodes[0]?.data ?? '', 'identity.json'), 'utf8');
   clusterId = clusterIdFrom((JSON.parse(identity) as { cluster: string }).cluster);
 });

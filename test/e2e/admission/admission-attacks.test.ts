@@ -1,16 +1,17 @@
 // Attacks on admission. Each is rejected with a clear error and commits nothing, and the legitimate
-// node can still join afterwards.
+// node can still join afterwards. The tests build on each other.
 import assert from 'node:assert/strict';
 import { createPrivateKey, createPublicKey } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { formatJoinToken, type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, type FormedStatus } from '#test/e2e/support/formed-cluster.ts';
 import {
   createClaim,
@@ -18,6 +19,7 @@ import {
   openHostileConnection,
   signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import {
   authorityConstraints,
   type DerValue,
@@ -36,15 +38,21 @@ import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
 import { allowEverything, openTransport } from '#test/transport/nodes.ts';
 import { encodePem } from '#tls/build-certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
+import { floodJoinListener } from './join-flood.ts';
+
+/** A busy machine causes no election, so a test may count any election as a failure. */
+const steady = ['--raft.electionMs', String(steadyElectionMs)];
 
 let cluster: FormedCluster;
+let firstNode: RunningCommand;
 let token: JoinToken;
 let tokenLine = '';
 let ca = '';
 
 before(async () => {
   cluster = await FormedCluster.prepare();
-  [tokenLine = ''] = await cluster.init(['n2'], ['--ttl', '60m']);
+  firstNode = await cluster.runFirst(...steady);
+  [tokenLine = ''] = (await cluster.admit(0, ['n2'], ['--ttl', '60m'])).tokens;
   token = parseJoinToken(tokenLine);
   ca = readFileSync(join(cluster.data(0), 'certs', 'peer-ca.crt'), 'utf8');
 });
@@ -56,7 +64,7 @@ const membersAt = async (at: number): Promise<readonly string[]> =>
 /** The term and the leader, which a non-member must not be able to change. */
 const leadership = ({ store }: FormedStatus) => [store.raft.term, store.leader.node_id];
 
-/** Asserts that an attack changes neither leader nor term. The cluster must be steady. */
+/** Asserts that an attack changes neither leader nor term. */
 const assertLeadershipUnchanged = async (attack: () => Promise<void>): Promise<void> => {
   const before = leadership(await cluster.status(0));
   await attack();
@@ -220,8 +228,7 @@ test('hostile signing requests are refused by the signer, with nothing committed
 });
 
 test('after these attacks the legitimate node joins with the same token', async () => {
-  const run = cluster.join(1, tokenLine);
-  await run.waitForOutput(/^n2 is a member/m);
+  await cluster.runVoter(1, tokenLine, ...steady);
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);
 });
 
@@ -235,13 +242,10 @@ test('ID-05 a used token is refused, also after a restart of the node and on ano
     /the token for n2 has been used, at \d{4}-[^ ]+Z from 127\.0\.0\.1:\d+\n {2}If that was not you, remove/,
   );
 
-  // The supervisor restarts the killed node, and the waiting `admit` reconnects.
-  const { processes } = await cluster.status(0);
-  process.kill(processes.node, 'SIGKILL');
-  await eventually('n2 knows a leader', async () => {
-    const status = await cluster.status(1).catch(() => undefined);
-    return status?.store.leader.node_id === 'n1' || status?.store.leader.node_id === 'n2';
-  });
+  // The waiting `admit` reconnects.
+  await firstNode.stop('SIGKILL');
+  await cluster.runNode(0, ...steady).waitForOutput(/"msg":"serving"/);
+  for (const at of [0, 1]) await cluster.query(at, 'SELECT 1');
   await assertUsed(tokenLine);
   await waiting.run.stop();
 
@@ -318,12 +322,11 @@ test('if admit dies before the join, a new token for the same name works', async
 });
 
 test('AMNESIA a member that comes back with another disk is refused, leader and term unchanged', async () => {
-  await cluster.makeSteady([0, 1]);
   const path = join(cluster.data(2), 'data', 'identity.json');
   const identity = readFileSync(path, 'utf8');
   writeFileSync(path, identity.replace(/"store": "[0-9a-f]+"/, `"store": "${'e'.repeat(32)}"`));
   await assertLeadershipUnchanged(async () => {
-    const wipedNode = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
+    const wipedNode = cluster.runNode(2);
     await wipedNode.waitForOutput(
       /n3 has a different store ID than in the cluster record; remove it and join again/,
     );
@@ -355,7 +358,7 @@ test("a stolen CA key does not grant membership: another key under a member's na
   // The attacker knows the store ID, but has no private key of the member.
   rmSync(join(cluster.data(2), 'data', 'key-history.json'));
   await assertLeadershipUnchanged(async () => {
-    const intruder = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
+    const intruder = cluster.runNode(2);
     await intruder.waitForOutput(/the key of n3 is not the one the cluster has on record/);
     await intruder.stop();
   });
@@ -450,4 +453,62 @@ test('a join whose response was lost can be repeated, but only with the same key
   assert.match(await sendJoin(), /the token for n5 has been used/);
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3']);
   await run.stop();
+});
+
+const readMetric = async (at: number, name: string): Promise<number> => {
+  const { text } = await cluster.request(at, '/metrics');
+  const line = text.split('\n').find((candidate) => candidate.startsWith(`${name} `));
+  return Number(line?.split(' ')[1] ?? Number.NaN);
+};
+
+/** The number of election campaigns on both nodes. */
+const countCampaigns = async (): Promise<number> =>
+  (await readMetric(0, 'stockade_raft_campaigns_total')) +
+  (await readMetric(1, 'stockade_raft_campaigns_total'));
+
+/** Floods during writes. Returns the number of writes and the leader's longest silence. */
+const floodDuringWrites = async (): Promise<{
+  readonly writes: number;
+  readonly silenceSeconds: number;
+}> => {
+  let flooding = true;
+  const flood = floodJoinListener(cluster.portBase + 2).then(() => {
+    flooding = false;
+  });
+  let writes = 0;
+  let silenceSeconds = 0;
+  while (flooding) {
+    assert.match(await cluster.execute(0, `INSERT INTO t VALUES (${writes})`), /rows_affected/);
+    writes += 1;
+    silenceSeconds = Math.max(
+      silenceSeconds,
+      ...(
+        await Promise.all(
+          [0, 1].map((at) => readMetric(at, 'stockade_raft_leader_contact_seconds')),
+        )
+      ).filter(Number.isFinite),
+    );
+    await delay(100);
+  }
+  await flood;
+  return { writes, silenceSeconds };
+};
+
+test('a flood of the join listener causes no election, blocks no write, and a node can join afterwards', async (t) => {
+  const { tokens } = await cluster.admit(0, ['n12'], ['--ttl', '60m']);
+  await cluster.execute(0, 'CREATE TABLE t (n INTEGER)');
+  const campaigns = await countCampaigns();
+  const { writes, silenceSeconds } = await floodDuringWrites();
+  t.diagnostic(
+    `${writes} writes; the leader was silent for ${silenceSeconds.toFixed(2)} s at most`,
+  );
+  assert.ok(writes > 0);
+  assert.equal(await countCampaigns(), campaigns);
+  // Retry: the listener may not have noticed yet that the flood has ended.
+  await eventually('the joining node is admitted', () =>
+    cluster
+      .join(3, tokens[0] ?? '')
+      .waitForOutput(/^n12 is a member/m)
+      .catch(() => undefined),
+  );
 });

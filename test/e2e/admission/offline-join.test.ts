@@ -25,11 +25,7 @@ let id = '';
 
 before(async () => {
   cluster = await FormedCluster.prepare();
-  const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
-  const initResult = await stockade(args);
-  assert.equal(initResult.code, 0, initResult.stderr);
-  const run = cluster.start(['run', '--config', join(cluster.data(0), 'node.yaml')]);
-  await run.waitForOutput(/"msg":"serving"/);
+  await cluster.runFirst();
   const state = readFileSync(join(cluster.data(0), 'data', 'identity.json'), 'utf8');
   id = (JSON.parse(state) as { cluster: string }).cluster;
 });

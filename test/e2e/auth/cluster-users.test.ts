@@ -13,9 +13,10 @@ const password = 'a password of the tests';
 const hash = hashPassword(password, 10);
 const basic = (name: string): string => `Basic ${btoa(`${name}:${password}`)}`;
 const entry = (username: string) => ({ username, password: hash, perms: ['query'] });
+const settings = ['--raft.electionMs', '2000'];
 
 let cluster: FormedCluster;
-const nodes: RunningCommand[] = [];
+let nodes: RunningCommand[] = [];
 let revokedHeader = '';
 
 const authPath = (at: number): string => join(cluster.data(at), 'auth.json');
@@ -36,8 +37,7 @@ const readStatus = (at: number, authorization: string): Promise<number> =>
   );
 
 const start = (at: number, ...flags: string[]): void => {
-  const config = ['--config', join(cluster.data(at), 'node.yaml'), '--raft.electionMs', '2000'];
-  nodes[at] = cluster.start(['run', ...config, ...flags]);
+  nodes[at] = cluster.runNode(at, ...settings, ...flags);
 };
 
 const waitUntilReady = (at: number) =>
@@ -56,15 +56,7 @@ const waitForAlarm = (at: number, name: string, isRaised: boolean) =>
 
 before(async () => {
   cluster = await FormedCluster.prepare();
-  const tokens = await cluster.init(['n2', 'n3']);
-  for (const [at, token] of tokens.entries()) cluster.join(at + 1, token);
-  await Promise.all([0, 1, 2].map(waitUntilReady));
-  await eventually('three voters', async () => {
-    const { store } = await cluster.status(0);
-    return store.nodes.filter(({ suffrage }) => /^voter$/i.test(suffrage)).length === 3;
-  });
-  await cluster.stopAll();
-  for (const at of [0, 1, 2]) start(at);
+  nodes = await cluster.runThree(...settings);
   await Promise.all([0, 1, 2].map(waitUntilReady));
 });
 after(() => cluster.remove());

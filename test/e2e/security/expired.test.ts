@@ -32,9 +32,7 @@ let nodes: RunningCommand[] = [];
 
 before(async () => {
   cluster = await FormedCluster.prepare();
-  const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
-  const joins = [cluster.join(1, second), cluster.join(2, third)];
-  for (const run of joins) await run.waitForOutput(/is a member/);
+  nodes = await cluster.runThree();
   await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1), (2), (3)');
   renameSync(join(cluster.data(0), 'authority'), offlineAuthority());
 });
@@ -73,8 +71,9 @@ const reissueCertificates = (notAfter: Date, nodeIndexes: readonly number[] = al
   }
 };
 
-const run = (at: number): RunningCommand =>
-  cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
+const run = (at: number): RunningCommand => cluster.runNode(at);
+
+const logOf = (at: number): string => nodes[at]?.stderr ?? '';
 
 /** A request without certificate verification, because the server's has expired. */
 const requestUnverified = (at: number, path: string, body?: string): Promise<[number, string]> =>
@@ -104,7 +103,7 @@ const requestUnverified = (at: number, path: string, body?: string): Promise<[nu
 
 /** How often node `at` has reloaded a certificate. */
 const countReloads = (at: number, name: string): number =>
-  readFileSync(join(cluster.data(at), 'node.log'), 'utf8')
+  logOf(at)
     .split('\n')
     .filter((line) => line.includes('reloaded the changed certificate files'))
     .filter((line) => line.includes(`"certificate":"${name}"`)).length;
@@ -113,7 +112,7 @@ const countReloads = (at: number, name: string): number =>
  * Installs short-lived certificates and returns their expiry time. Nodes load only valid
  * certificates, so on a slow machine it retries with a longer lifetime.
  */
-const installExpiringCertificates = async (pids: readonly number[]): Promise<Date> => {
+const installExpiringCertificates = async (): Promise<Date> => {
   let lifetimeMs = firstLifetimeMs;
   return eventually('all nodes use short-lived certificates', async () => {
     const reloadCounts = (): readonly number[] =>
@@ -122,7 +121,7 @@ const installExpiringCertificates = async (pids: readonly number[]): Promise<Dat
     lifetimeMs *= 2;
     const expiry = new Date(Math.ceil((Date.now() + lifetimeMs) / 1000) * 1000);
     reissueCertificates(expiry);
-    for (const pid of pids) process.kill(pid, 'SIGHUP');
+    for (const node of nodes) node.kill('SIGHUP');
     while (Date.now() < expiry.getTime()) {
       if (reloadCounts().every((count, at) => count > (before[at] ?? 0))) return expiry;
       await new Promise((resolve) => setTimeout(resolve, 50));
@@ -132,10 +131,7 @@ const installExpiringCertificates = async (pids: readonly number[]): Promise<Dat
 };
 
 test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and with the CA back they recover by themselves', async () => {
-  const pids = await Promise.all(
-    allNodes.map(async (at) => (await cluster.status(at)).processes.node),
-  );
-  const expiry = await installExpiringCertificates(pids);
+  const expiry = await installExpiringCertificates();
   for (const at of allNodes) {
     await eventually('the node reports why it is not ready', async () => {
       const [status, text] = await requestUnverified(at, '/readyz');
@@ -146,9 +142,7 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and with the 
   for (const at of allNodes) {
     for (const name of ['peer', 'https']) {
       const output = new RegExp(`certificate ${name} expired on .*stockade renew`);
-      await eventually('the expiry is logged', () =>
-        Promise.resolve(output.test(readFileSync(join(cluster.data(at), 'node.log'), 'utf8'))),
-      );
+      await eventually('the expiry is logged', () => Promise.resolve(output.test(logOf(at))));
     }
   }
   // Established connections survive for the grace period.
@@ -192,6 +186,8 @@ test('a node that was off until it expired comes back with one command, but only
   // The node stops before its new key is on record.
   await eventually('n3 is renewed', async () => (await renew()).code === 0);
   await nodes[2]?.stop('SIGKILL');
+  // It may have been the leader.
+  await cluster.query(0, 'SELECT 1');
   const ownKey = readFileSync(keyPath, 'utf8');
 
   const historyPath = join(cluster.data(2), 'data', 'key-history.json');

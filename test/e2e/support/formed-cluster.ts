@@ -1,16 +1,13 @@
 // A cluster formed with `init --admit` and `join`, as in production. Node i (from 0) uses the
 // directory `n<i+1>` and three consecutive ports from base + 10 i: HTTPS, peer and join.
-import { appendFileSync, mkdtempSync, readFileSync } from 'node:fs';
+import assert from 'node:assert/strict';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import {
-  eventually,
-  freePortBase,
-  removeDirectory,
-  retryUntilReady,
-  steadyElectionMs,
-} from './cluster.ts';
+import { bcryptCostMin } from '#auth/credentials.ts';
+import { hashPassword } from '#auth/hash-password.ts';
+import { eventually, freePortBase, removeDirectory, retryUntilReady } from './cluster.ts';
 import { RunningCommand } from './running-command.ts';
 
 interface FormedResponse {
@@ -52,6 +49,59 @@ export class FormedCluster {
     const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
     const run = this.start([...args, '--admit', names.join(','), ...extraArgs, ...this.options(0)]);
     return waitForTokens(run, names.length);
+  }
+
+  /** Prepares the first node with `init`, and runs it with these options and fast logins. */
+  async runFirst(...settings: readonly string[]): Promise<RunningCommand> {
+    const init = this.start([
+      'init',
+      '--name',
+      'n1',
+      '--advertise',
+      '127.0.0.1',
+      ...this.options(0),
+    ]);
+    assert.equal(await init.waitForExit(), 0, init.stderr);
+    const path = join(this.data(0), 'auth.json');
+    const [admin] = JSON.parse(readFileSync(path, 'utf8')) as readonly object[];
+    const password = readFileSync(join(this.data(0), 'admin.password'), 'utf8').trim();
+    writeFileSync(
+      path,
+      JSON.stringify([{ ...admin, password: hashPassword(password, bcryptCostMin) }]),
+    );
+    const node = this.runNode(0, ...settings);
+    await node.waitForOutput(/"msg":"serving"/);
+    return node;
+  }
+
+  /** Joins as node `nodeIndex`, runs it with these options, and waits until it is a voter. */
+  async runVoter(
+    nodeIndex: number,
+    token: string,
+    ...settings: readonly string[]
+  ): Promise<RunningCommand> {
+    const joining = this.join(nodeIndex, token, ['--no-start']);
+    assert.equal(await joining.waitForExit(), 0, joining.stderr);
+    const node = this.runNode(nodeIndex, ...settings);
+    await node.waitForOutput(/"msg":"serving"/);
+    await eventually('the node is a voter', async () => {
+      const { nodes } = (await this.status(nodeIndex)).store;
+      return nodes.some(({ id, suffrage }) => id === `n${nodeIndex + 1}` && suffrage === 'voter');
+    });
+    return node;
+  }
+
+  /** Forms three voters that run with these options, and without a supervisor. */
+  async runThree(...settings: readonly string[]): Promise<RunningCommand[]> {
+    const first = await this.runFirst(...settings);
+    const { tokens } = await this.admit(0, ['n2', 'n3']);
+    const others = tokens.map((token, at) => this.runVoter(at + 1, token, ...settings));
+    return [first, ...(await Promise.all(others))];
+  }
+
+  /** Runs a node whose directory exists. */
+  runNode(nodeIndex: number, ...settings: readonly string[]): RunningCommand {
+    return this.start(['run', '--config', join(this.data(nodeIndex), 'node.yaml'), ...settings]);
   }
 
   /** The options of node `nodeIndex`: directory and ports. */
@@ -153,22 +203,6 @@ export class FormedCluster {
 
   async status(nodeIndex: number): Promise<FormedStatus> {
     return JSON.parse((await this.request(nodeIndex, '/status')).text) as FormedStatus;
-  }
-
-  /**
-   * Restarts the nodes with a long election timeout, and waits for a leader. Afterwards a busy
-   * machine causes no election, so a test may count any election as a failure.
-   */
-  async makeSteady(nodeIndexes: readonly number[]): Promise<void> {
-    const pidOf = async (at: number) => (await this.status(at)).processes.node;
-    for (const at of nodeIndexes) {
-      const setting = `raft:\n  electionMs: ${steadyElectionMs}\n`;
-      appendFileSync(join(this.data(at), 'node.yaml'), setting);
-      const pid = await pidOf(at);
-      process.kill(pid, 'SIGKILL');
-      await eventually('the node is back', async () => (await pidOf(at).catch(() => pid)) !== pid);
-    }
-    for (const at of nodeIndexes) await this.query(at, 'SELECT 1');
   }
 
   /** The content hashes, once the given number of nodes have reported. */

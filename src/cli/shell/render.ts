@@ -73,7 +73,10 @@ export const formatRows = (result: RowsResult, format: Format): string => {
         `${pad(columns[at] ?? '', -width)} = ${textOf(value, format)}${rowSeparator}`;
       return escapeForTerminal(rows.map((row) => row.map(line).join('')).join(rowSeparator), true);
     }
-    default:
+    case 'box':
+    case 'column':
+    case 'markdown':
+    case 'table':
       return formatGrid(result, format, mode);
   }
 };

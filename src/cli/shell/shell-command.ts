@@ -63,7 +63,10 @@ export const shellCommand = clientCommand('shell')
       const connection = await connect(client);
       const format = initialFormat(mode, isForPeople);
       const session = new Session({ runCommand, client, connection, isInteractive, format, level });
-      const input = isInteractive ? runTerminal(session) : runInput(session, statements);
-      await input.finally(() => session.close());
+      try {
+        await (isInteractive ? runTerminal(session) : runInput(session, statements));
+      } finally {
+        await session.close();
+      }
     }),
   );

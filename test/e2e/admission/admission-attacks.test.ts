@@ -126,7 +126,7 @@ const forgedMaterial = (): PeerMaterial => {
 test('TLS-06 an impostor whose CA has the same subject fails the pin check and is sent nothing', async () => {
   const { line, received, close } = await startImpostor(forgedMaterial());
   const { code, stderr } = await tryToJoin(line);
-  close();
+  await close();
   assert.equal(code, 78);
   assert.match(stderr, /another cluster: its CA does not match the token/);
   assert.deepEqual(received, []);
@@ -135,7 +135,7 @@ test('TLS-06 an impostor whose CA has the same subject fails the pin check and i
 test('TLS-05 an impostor that presents the real CA without a certificate from it is sent nothing', async () => {
   const { line, received, close } = await startImpostor({ ...forgedMaterial(), ca });
   const { code, stderr } = await tryToJoin(line);
-  close();
+  await close();
   assert.equal(code, 4);
   assert.match(stderr, /the join request did not complete: [A-Z_]+/);
   assert.deepEqual(received, []);

@@ -10,6 +10,7 @@ const messageType = { clientHello: 1, certificate: 11, finished: 20, keyUpdate: 
 const messageHeaderBytes = 4;
 const tls13 = 0x304;
 const setMaxCertList = 51;
+const noCompressedCertificates = 1n << 33n;
 const distributionPointsNid = 103;
 const relativeName = 1;
 
@@ -46,6 +47,7 @@ const loadOpenSsl = () => {
     callback: (type: string, listener: (...values: never[]) => unknown): bigint =>
       koffi.register(listener, koffi.pointer(koffi.proto(type))),
     control: declare('long SSL_CTX_ctrl(void *, int, long, void *)'),
+    setOptions: declare('uint64_t SSL_CTX_set_options(void *, uint64_t)'),
     setVerifier: declare('void SSL_CTX_set_cert_verify_callback(void *, void *, void *)'),
     setKeyListener: declare('void SSL_CTX_set_keylog_callback(void *, void *)'),
     watchContext: declare('void SSL_CTX_set_msg_callback(void *, void *)'),
@@ -137,6 +139,8 @@ export const loadHandshakeChecks = (): ((context: bigint, chainBytes: number) =>
   });
   return (context, chainBytes) => {
     ssl.control(context, setMaxCertList, chainBytes, null);
+    // Some builds of Node.js offer RFC 8879, and a compressed chain would pass `isCostly`.
+    ssl.setOptions(context, noCompressedCertificates);
     ssl.setVerifier(context, onChain, null);
     ssl.watchContext(context, onMessage);
     ssl.setKeyListener(context, onKey);

@@ -119,6 +119,17 @@ test('DOS-15 neither the signatures nor a costly key of an untrusted chain are u
   assert.match(await reasonFor(refused, { ...slow, port }), /certificate verify failed/);
 });
 
+test('DOS-15 a chain cannot pass the checks compressed, where OpenSSL offers that', async (t) => {
+  const { port, server, refused } = await openApi(t);
+  const { cert, key, ca } = testCertificate();
+  const compression = { minVersion: 'TLSv1.3', certificateCompression: ['zlib'] } as const;
+  const tls = httpsServerOptions({ certificate: cert, key, clientCa: ca });
+  server.setSecureContext({ ...tls, ...compression });
+  server.on('secureConnection', () => refused.push('accepted'));
+  const chain = { ...chainShapes['many certificates'](3000), ...compression };
+  assert.match(await reasonFor(refused, { ...presenting(chain), port }), costly);
+});
+
 test('DOS-15 a flood of key updates ends the connection, and a single one does not', async (t) => {
   const { port, server } = await openApi(t);
   const errors: unknown[] = [];

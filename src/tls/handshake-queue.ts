@@ -210,6 +210,8 @@ export class HandshakeQueue {
     this.#timeouts.delete(tcpSocket);
     // After a TLS error, Node would buffer all further input.
     socket.on('error', () => socket.destroy());
+    // OpenSSL would buffer a ClientHello of 128 KiB before it declines to renegotiate.
+    socket.disableRenegotiation();
     this.#options.onSecure(socket, tcpSocket);
     for (const lane of this.#lanes) lane.complete(tcpSocket, socket.authorized);
   }

@@ -174,6 +174,23 @@ test('DOS-17 a connection whose certificate is refused is closed after its answe
   await until('it is closed', () => client.socket.closed);
 });
 
+test('DOS-17 a TLS 1.2 connection is closed when it starts to renegotiate', async (t) => {
+  const { port, server } = await openApi(t);
+  const errors: unknown[] = [];
+  server.on('clientError', (error: NodeJS.ErrnoException) => errors.push(error.code));
+  const socket = connect({
+    host: '127.0.0.1',
+    port,
+    rejectUnauthorized: false,
+    maxVersion: 'TLSv1.2',
+  });
+  socket.on('error', () => undefined).resume();
+  await once(socket, 'secureConnect');
+  socket.renegotiate({}, () => undefined);
+  await until('the server reports it', () => errors.length > 0);
+  assert.equal(errors[0], 'ERR_TLS_RENEGOTIATION_DISABLED');
+});
+
 for (const way of ['all at once', 'without Finished'] as const) {
   test(`DOS-17 only 32 connections hold an untrusted chain (${way})`, async (t) => {
     const { port, refused } = await openApi(t);

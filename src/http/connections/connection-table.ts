@@ -13,6 +13,9 @@ import type { Login } from '#auth/principal.ts';
 /** Distinct credentials remembered for one connection, which a proxy may share among clients. */
 const loginsPerConnectionMax = 256;
 
+/** Unauthenticated connections that may hold much input. */
+const heavyMax = 128;
+
 /** How far an unauthenticated connection has come. */
 type Stage = 'accepted' | 'handshake' | 'established' | 'login';
 
@@ -41,6 +44,8 @@ export class ConnectionTable {
   readonly #unauthenticated = new ConnectionGroups();
   /** By the first user who authenticated. */
   readonly #authenticated = new ConnectionGroups();
+  /** Those of the unauthenticated ones that hold much input, by source. */
+  readonly #heavy = new ConnectionGroups();
   readonly #bySocket = new WeakMap<Socket, Connection>();
   #acceptedTotal = 0;
 
@@ -56,12 +61,7 @@ export class ConnectionTable {
 
   /** Registers a TCP connection, evicting another one if a limit is reached. */
   add(socket: Socket, address: string): Connection {
-    const victim = this.#chooseVictim();
-    if (victim !== undefined) {
-      this.#remove(victim);
-      victim.socket.destroy();
-      this.#onEvicted();
-    }
+    this.#evict(this.#chooseVictim());
     const connection: Connection = { sequence: this.#acceptedTotal, socket, address, logins: [] };
     this.#acceptedTotal += 1;
     this.#unauthenticated.put(connection, groupOf(connection, 'accepted'));
@@ -74,6 +74,13 @@ export class ConnectionTable {
     if (this.#unauthenticated.delete(connection)) {
       this.#unauthenticated.put(connection, groupOf(connection, stage));
     }
+  }
+
+  /** Records that a connection holds much input before its login. This may evict another such. */
+  markHeavy(connection: Connection): void {
+    if (!this.#unauthenticated.has(connection) || this.#heavy.has(connection)) return;
+    if (this.#heavy.size >= heavyMax) this.#evict(first(this.#heavy.largest()));
+    this.#heavy.put(connection, sourceOf(connection.address));
   }
 
   /** Records a completed TLS handshake. */
@@ -95,6 +102,7 @@ export class ConnectionTable {
   recordLogin(connection: Connection, login: Login): boolean {
     if (connection.logins.some((known) => isSameLogin(known, login))) return false;
     connection.logins.push(login);
+    this.#heavy.delete(connection);
     // Anyone can act as the anonymous user, so that earns no protection from eviction.
     if (login.by !== 'nothing' && this.#unauthenticated.delete(connection)) {
       this.#authenticated.put(connection, login.principal.name);
@@ -124,7 +132,15 @@ export class ConnectionTable {
     return [...this.#unauthenticated.members(), ...this.#authenticated.members()];
   }
 
+  #evict(victim: Connection | undefined): void {
+    if (victim === undefined) return;
+    this.#remove(victim);
+    victim.socket.destroy();
+    this.#onEvicted();
+  }
+
   #remove(connection: Connection): void {
+    this.#heavy.delete(connection);
     this.#unauthenticated.delete(connection);
     this.#authenticated.delete(connection);
   }
@@ -164,6 +180,10 @@ class ConnectionGroups {
 
   members(): Iterable<Connection> {
     return this.#keys.keys();
+  }
+
+  has(connection: Connection): boolean {
+    return this.#keys.has(connection);
   }
 
   put(connection: Connection, key: string): void {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type ConnectionOptions, connect, createServer } from 'node:tls';
@@ -119,6 +120,17 @@ test('DOS-15 neither the signatures nor a costly key of an untrusted chain are u
   assert.match(await reasonFor(refused, { ...slow, port }), /certificate verify failed/);
 });
 
+test('DOS-15 a chain cannot pass the checks compressed, where OpenSSL offers that', async (t) => {
+  const { port, server, refused } = await openApi(t);
+  const { cert, key, ca } = testCertificate();
+  const compression = { minVersion: 'TLSv1.3', certificateCompression: ['zlib'] } as const;
+  const tls = httpsServerOptions({ certificate: cert, key, clientCa: ca });
+  server.setSecureContext({ ...tls, ...compression });
+  server.on('secureConnection', () => refused.push('accepted'));
+  const chain = { ...chainShapes['many certificates'](3000), ...compression };
+  assert.match(await reasonFor(refused, { ...presenting(chain), port }), costly);
+});
+
 test('DOS-15 a flood of key updates ends the connection, and a single one does not', async (t) => {
   const { port, server } = await openApi(t);
   const errors: unknown[] = [];
@@ -161,6 +173,46 @@ test('DOS-17 a connection whose certificate is refused is closed after its answe
   const client = new RawClient(t, connect({ ...untrusted, port }));
   assert.equal(await client.status(getRequest('/readyz')), 401);
   await until('it is closed', () => client.socket.closed);
+});
+
+test('DOS-17 a TLS 1.2 connection is closed when it starts to renegotiate', async (t) => {
+  const { port, server } = await openApi(t);
+  const errors: unknown[] = [];
+  server.on('clientError', (error: NodeJS.ErrnoException) => errors.push(error.code));
+  const socket = connect({
+    host: '127.0.0.1',
+    port,
+    rejectUnauthorized: false,
+    maxVersion: 'TLSv1.2',
+  });
+  socket.on('error', () => undefined).resume();
+  await once(socket, 'secureConnect');
+  socket.renegotiate({}, () => undefined);
+  await until('the server reports it', () => errors.length > 0);
+  assert.equal(errors[0], 'ERR_TLS_RENEGOTIATION_DISABLED');
+});
+
+test('DOS-17 only 128 WebSockets hold much input before their login', async (t) => {
+  const { port, server } = await openApi(t);
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const sockets: Duplex[] = [];
+  server.on('upgrade', (_request, socket) => sockets.push(socket));
+  const headers = [
+    'GET / HTTP/1.1',
+    'Host: 127.0.0.1',
+    'Connection: Upgrade',
+    'Upgrade: websocket',
+    'Sec-WebSocket-Version: 13',
+    `Sec-WebSocket-Key: ${Buffer.alloc(16).toString('base64')}`,
+  ].join('\r\n');
+  for (const bytes of [1, ...Array<number>(130).fill(20_000)]) {
+    const client = connect({ ...anonymous, port }).on('error', () => undefined);
+    t.after(() => client.destroy());
+    client.write(`${headers}\r\nCookie: ${'a'.repeat(bytes)}\r\n\r\n`);
+    assert.match(String(await once(client, 'data')), /^HTTP\/1.1 101/);
+  }
+  const closed = sockets.flatMap(({ destroyed }, at) => (destroyed ? [at] : []));
+  assert.deepEqual(closed, [1, 2]);
 });
 
 for (const way of ['all at once', 'without Finished'] as const) {

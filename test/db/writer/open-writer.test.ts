@@ -4,6 +4,7 @@ import { copyFileSync, mkdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
+import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { InvariantError } from '#invariant.ts';
@@ -131,6 +132,8 @@ test('state reports the applied position, also after a restart', (t) => {
       autoLeave: true,
     },
     clusterRecord: clusterRecord.toString('base64'),
+    clusterTimeMs: 0,
+    engineId: ownEngine().id,
     verification: { unverifiedIndex: 0, checkedIndex: 0 },
   };
   assert.deepEqual(writer.state, expected);

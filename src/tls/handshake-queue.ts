@@ -202,6 +202,10 @@ export class HandshakeQueue {
       this.#silent.delete(socket);
       lane.enqueue(socket, first);
     });
+    socket.once('end', () => {
+      if (this.#lanes.some((lane) => lane.has(socket)))
+        this.#refuse(socket, 'the client left while its handshake waited', 'handshake');
+    });
   }
 
   #onSecure(socket: TLSSocket): void {

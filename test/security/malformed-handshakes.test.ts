@@ -111,7 +111,10 @@ const mutantOf = (hello: Buffer, random: Random): Buffer => {
   return bytes;
 };
 
-/** Sends bytes, half-closes, and returns everything received. */
+/**
+ * Sends bytes, and returns everything received. It half-closes once the server has responded or
+ * seems to wait for more: OpenSSL never sees the bytes of a client that leaves before its turn.
+ */
 const exchange = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
   new Promise((resolve) => {
     const socket = connect({ port, host: '127.0.0.1', localAddress: from });
@@ -119,7 +122,8 @@ const exchange = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
     socket.on('data', (chunk: Buffer) => received.push(chunk));
     socket.on('error', () => undefined);
     socket.on('close', () => resolve(Buffer.concat(received)));
-    socket.end(bytes);
+    socket.once('data', () => socket.end()).setTimeout(250, () => socket.end());
+    socket.write(bytes);
   });
 
 /** The types of the complete records in a response. */

@@ -60,7 +60,7 @@ export interface ApiServerOptions extends AppOptions {
   readonly bodyBytesMax: number;
   /** The estimated memory of all parsed requests. No limit unless given. */
   readonly parsedBytesMax?: number;
-  /** See `MemoryBudget`. It applies to results and the state of WebSockets. */
+  /** See `MemoryBudget`. It applies to results, WebSockets and connections without a login. */
   readonly userShare?: number;
   /** Enables authentication by client certificate. */
   readonly certificates?: ClientCertificateOptions;
@@ -185,6 +185,7 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     {
       totalMax: options.connectionsMax ?? connectionsMax,
       unauthenticatedMax: options.connectionsUnauthenticatedMax ?? connectionsUnauthenticatedMax,
+      establishedMax: connectionsUnauthenticatedMax * userShare,
     },
     () => counters.countRefusedConnection('displaced'),
   );

@@ -82,8 +82,6 @@ export const bodyBytesPerSecondMin = 64 * 1024;
 /** The time that a WebSocket has to log in, and to answer a close frame. */
 export const socketLoginMs = 5000;
 export const socketCloseMs = 2000;
-/** Few WebSockets may have sent more than this before their login. */
-export const socketLightBytesMax = 16 * 1024;
 /** Shorter than the idle timeout of load balancers, which is 60 s or more. */
 export const socketPingMs = 30_000;
 /** A WebSocket is not read while its unanswered requests exceed this size. */

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
-import type { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type ConnectionOptions, connect, createServer } from 'node:tls';
@@ -190,29 +189,6 @@ test('DOS-17 a TLS 1.2 connection is closed when it starts to renegotiate', asyn
   socket.renegotiate({}, () => undefined);
   await until('the server reports it', () => errors.length > 0);
   assert.equal(errors[0], 'ERR_TLS_RENEGOTIATION_DISABLED');
-});
-
-test('DOS-17 only 128 WebSockets hold much input before their login', async (t) => {
-  const { port, server } = await openApi(t);
-  t.mock.timers.enable({ apis: ['setInterval'] });
-  const sockets: Duplex[] = [];
-  server.on('upgrade', (_request, socket) => sockets.push(socket));
-  const headers = [
-    'GET / HTTP/1.1',
-    'Host: 127.0.0.1',
-    'Connection: Upgrade',
-    'Upgrade: websocket',
-    'Sec-WebSocket-Version: 13',
-    `Sec-WebSocket-Key: ${Buffer.alloc(16).toString('base64')}`,
-  ].join('\r\n');
-  for (const bytes of [1, ...Array<number>(130).fill(20_000)]) {
-    const client = connect({ ...anonymous, port }).on('error', () => undefined);
-    t.after(() => client.destroy());
-    client.write(`${headers}\r\nCookie: ${'a'.repeat(bytes)}\r\n\r\n`);
-    assert.match(String(await once(client, 'data')), /^HTTP\/1.1 101/);
-  }
-  const closed = sockets.flatMap(({ destroyed }, at) => (destroyed ? [at] : []));
-  assert.deepEqual(closed, [1, 2]);
 });
 
 for (const way of ['all at once', 'without Finished'] as const) {

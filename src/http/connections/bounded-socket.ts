@@ -11,7 +11,6 @@ import {
   responseSliceBytes,
   socketChunkBytesMin,
   socketCloseMs,
-  socketLightBytesMax,
   socketLoginMs,
   socketMessageOverheadBytes,
   socketPendingBytesMax,
@@ -87,8 +86,6 @@ export class BoundedSocket {
     this.#request = request;
     this.#handlers = handlers;
     recordCompletion(request, 101);
-    // The headers of its request stay in memory.
-    this.#countAnonymous(0);
     // ws reports nothing of a message before its end.
     request.socket.prependListener('data', (chunk: Buffer) => this.#onChunk(chunk.length));
     socket.on('message', (data: Buffer, isBinary) => void this.#onMessage(data, isBinary));
@@ -193,15 +190,8 @@ export class BoundedSocket {
   #onChunk(bytes: number): void {
     if (this.#arrivingBytes === 0) this.#arrivingSinceMs = this.#request.server.services.nowMs();
     this.#arrivingBytes += bytes;
-    if (!this.#isAuthenticated) this.#countAnonymous(Math.max(bytes, socketChunkBytesMin));
+    if (!this.#isAuthenticated) this.#anonymousBytes += Math.max(bytes, socketChunkBytesMin);
     this.#account();
-  }
-
-  #countAnonymous(bytes: number): void {
-    const { socket, server, state } = this.#request;
-    this.#anonymousBytes += bytes;
-    if (Math.max(this.#anonymousBytes, socket.bytesRead) > socketLightBytesMax)
-      server.services.connections.markHeavy(state.connection);
   }
 
   #onControlFrame({ length }: Buffer): void {

@@ -13,9 +13,6 @@ import type { Login } from '#auth/principal.ts';
 /** Distinct credentials remembered for one connection, which a proxy may share among clients. */
 const loginsPerConnectionMax = 256;
 
-/** Unauthenticated connections that may hold much input. */
-const heavyMax = 128;
-
 /** How far an unauthenticated connection has come. */
 type Stage = 'accepted' | 'handshake' | 'established' | 'login';
 
@@ -35,6 +32,8 @@ export interface Connection {
 export interface ConnectionLimits {
   readonly totalMax: number;
   readonly unauthenticatedMax: number;
+  /** Of the unauthenticated ones, those past their handshake. Each can hold 200 KiB of input. */
+  readonly establishedMax: number;
 }
 
 export class ConnectionTable {
@@ -44,8 +43,8 @@ export class ConnectionTable {
   readonly #unauthenticated = new ConnectionGroups();
   /** By the first user who authenticated. */
   readonly #authenticated = new ConnectionGroups();
-  /** Those of the unauthenticated ones that hold much input, by source. */
-  readonly #heavy = new ConnectionGroups();
+  /** The unauthenticated ones that have completed their handshake, grouped likewise. */
+  readonly #established = new ConnectionGroups();
   readonly #bySocket = new WeakMap<Socket, Connection>();
   #acceptedTotal = 0;
 
@@ -71,20 +70,15 @@ export class ConnectionTable {
 
   /** Records progress. Has no effect on a connection that is authenticated or closed. */
   setStage(connection: Connection, stage: Stage): void {
-    if (this.#unauthenticated.delete(connection)) {
-      this.#unauthenticated.put(connection, groupOf(connection, stage));
-    }
+    for (const groups of [this.#unauthenticated, this.#established])
+      if (groups.delete(connection)) groups.put(connection, groupOf(connection, stage));
   }
 
-  /** Records that a connection holds much input before its login. This may evict another such. */
-  markHeavy(connection: Connection): void {
-    if (!this.#unauthenticated.has(connection) || this.#heavy.has(connection)) return;
-    if (this.#heavy.size >= heavyMax) this.#evict(first(this.#heavy.largest()));
-    this.#heavy.put(connection, sourceOf(connection.address));
-  }
-
-  /** Records a completed TLS handshake. */
+  /** Records a completed TLS handshake, evicting another connection if a limit is reached. */
   establish(connection: Connection, tlsSocket: Socket): void {
+    if (this.#established.size >= this.#limits.establishedMax)
+      this.#evict(first(this.#established.largest()));
+    this.#established.put(connection, groupOf(connection, 'established'));
     connection.socket = tlsSocket;
     this.#bySocket.set(tlsSocket, connection);
     this.setStage(connection, 'established');
@@ -102,9 +96,9 @@ export class ConnectionTable {
   recordLogin(connection: Connection, login: Login): boolean {
     if (connection.logins.some((known) => isSameLogin(known, login))) return false;
     connection.logins.push(login);
-    this.#heavy.delete(connection);
     // Anyone can act as the anonymous user, so that earns no protection from eviction.
     if (login.by !== 'nothing' && this.#unauthenticated.delete(connection)) {
+      this.#established.delete(connection);
       this.#authenticated.put(connection, login.principal.name);
     }
     return true;
@@ -140,7 +134,7 @@ export class ConnectionTable {
   }
 
   #remove(connection: Connection): void {
-    this.#heavy.delete(connection);
+    this.#established.delete(connection);
     this.#unauthenticated.delete(connection);
     this.#authenticated.delete(connection);
   }
@@ -180,10 +174,6 @@ class ConnectionGroups {
 
   members(): Iterable<Connection> {
     return this.#keys.keys();
-  }
-
-  has(connection: Connection): boolean {
-    return this.#keys.has(connection);
   }
 
   put(connection: Connection, key: string): void {

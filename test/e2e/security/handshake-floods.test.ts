@@ -118,10 +118,11 @@ test('DOS-17 with every unauthenticated connection held open, a node stays withi
     clearInterval(sampler);
     for (const socket of sockets) socket.destroy();
   });
-  // Anyone may keep a connection after a request, and then begin another with large headers.
+  // Anyone may keep a connection after a request, and then begin another with large headers. This
+  // budget allows a quarter of the usual number.
   const anonymous = { ...presenting(undefined), port: portOf(0) };
   const kept: Socket[] = [];
-  while (kept.length < (connectionsUnauthenticatedMax - 576) * scale) {
+  while (kept.length < (connectionsUnauthenticatedMax / 4) * scale) {
     const batch = Array.from({ length: 32 }, () => connect(anonymous).on('error', String));
     for (const socket of batch) socket.write('GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n');
     await Promise.all(batch.map((socket) => once(socket, 'data')));

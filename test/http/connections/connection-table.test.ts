@@ -15,6 +15,7 @@ import {
 } from '../raw-client.ts';
 
 const asAdmin = getRequest('/whoami', credentialsOf('admin'));
+const limits = { totalMax: 1000, unauthenticatedMax: 100, establishedMax: 100 };
 
 for (const [kind, bytes] of [
   ['silent connections', ''],
@@ -75,7 +76,7 @@ test('DOS-50 bodies announced without credentials use none of the memory budget'
 });
 
 test('DOS-05 a flood from one IPv6 /64 evicts only its own connections', () => {
-  const table = new ConnectionTable({ totalMax: 1000, unauthenticatedMax: 100 }, () => {});
+  const table = new ConnectionTable(limits, () => {});
   const user = table.add(new Socket(), '192.0.2.1');
   const flood = Array.from({ length: 500 }, (_, at) => table.add(new Socket(), `2001:db8::${at}`));
   assert.equal(user.socket.destroyed, false);
@@ -83,7 +84,7 @@ test('DOS-05 a flood from one IPv6 /64 evicts only its own connections', () => {
 });
 
 test('DOS-05 under a flood from many addresses the oldest connection is evicted', () => {
-  const table = new ConnectionTable({ totalMax: 1000, unauthenticatedMax: 100 }, () => {});
+  const table = new ConnectionTable(limits, () => {});
   const flood = Array.from({ length: 100 }, (_, at) => table.add(new Socket(), `192.0.2.${at}`));
   const pool = Array.from({ length: 4 }, () => table.add(new Socket(), '198.51.100.1'));
   assert.ok(pool.every(({ socket }) => !socket.destroyed));
@@ -146,4 +147,21 @@ test('DOS-50 unauthenticated requests choose neither the number nor the text of 
   assert.equal(apiServer.audited.length, 1);
   assert.doesNotMatch(JSON.stringify([apiServer.audited, apiServer.denials]), /chosen/);
   assert.deepEqual(apiServer.faults, []);
+});
+
+test('DOS-17 the memory budget limits the connections that can hold input without a login', async (t) => {
+  const apiServer = await openTestApiServer(t, { apiServer: { userShare: 4 / 2048 } });
+  const user = await openTls(t, apiServer);
+  assert.equal(await user.status(asAdmin), 200);
+  const sockets: Socket[] = [];
+  apiServer.apiServer.server.on('secureConnection', (socket) => sockets.push(socket));
+  for (let count = 0; count < 6; count++) {
+    const client = await openTls(t, apiServer);
+    assert.equal(await client.status(getRequest('/readyz')), 200);
+    client.socket.write(`GET / HTTP/1.1\r\nA: ${'a'.repeat(60_000)}`);
+  }
+  const closed = sockets.flatMap(({ destroyed }, at) => (destroyed ? [at] : []));
+  assert.deepEqual(closed, [0, 1]);
+  assert.equal(await user.status(asAdmin), 200);
+  assert.equal(await (await openTls(t, apiServer)).status(asAdmin), 200);
 });

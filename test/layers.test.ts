@@ -145,10 +145,7 @@ const findCycles = (files: readonly SourceFile[]): readonly string[] => {
     const text = unvisited.get(path);
     if (text === undefined) return;
     unvisited.delete(path);
-    for (const { module } of importsOf(text)) {
-      // Two processes that call each other import the types of each other's methods.
-      if (!module.endsWith('-main.ts')) visit(resolveImport(path, module), chain);
-    }
+    for (const { module } of importsOf(text)) visit(resolveImport(path, module), chain);
   };
   for (const { path } of files) visit(path, []);
   return [...cycles];

@@ -66,7 +66,7 @@ const planFor = (
   { file, ...inheritance }: Inheritance,
 ): Plan => {
   const { read = [], write = [], writeFiles = [], clear = [], isServer = false } = rights;
-  for (const path of [...write, ...clear]) createDirectory(path);
+  for (const path of [...write, ...clear, ...(rights.create ?? [])]) createDirectory(path);
   for (const path of writeFiles) tryTo(() => systemFiles.create(path).close());
   const runtime = runtimeGrants(support);
   // The first version of Landlock forbids all renames between directories.

@@ -12,6 +12,8 @@ export type ConfinementMode = (typeof confinementModes)[number];
 export interface Rights {
   /** Files and directories that it reads. Those that are missing at its start stay denied. */
   readonly read?: readonly string[];
+  /** Those of `read` that are created if missing, because their writer may start later. */
+  readonly create?: readonly string[];
   /** Directories in which it reads, writes, creates, renames and removes. Created if missing. */
   readonly write?: readonly string[];
   /** Files that it reads and writes, but cannot remove or replace. Created if missing. */
@@ -97,6 +99,7 @@ export const rightsOf = {
   apiServer: (data: string): Rights => ({
     // Landlock hides the memory, environment and descriptors of processes that it did not start.
     read: [...inside(data, 'db', 'changes'), '/proc', ...systemCas],
+    create: inside(data, 'db', 'changes'),
     write: [readersSpillDirectory(data), ...inside(data, 'uploads', 'backups')],
     isServer: true,
   }),

@@ -126,11 +126,10 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   await using onFailure = new AsyncDisposableStack();
   const discovery = openDiscovery(config, files);
   onFailure.defer(() => deregister(discovery, log));
-  const starting = startRaftNode(options, identity, material, discovery, onFailure);
-  // It loads its code meanwhile. Its rights need the directories that the writer's launch created.
+  // It loads its code while the writer and Raft start.
   const spawned = spawnApiServer(config.node.data);
   onFailure.defer(() => spawned.kill());
-  const node = await starting;
+  const node = await startRaftNode(options, identity, material, discovery, onFailure);
   const { members, peers, state } = node;
   // The API servers start during this check, but listen only after it has passed.
   const selfTest = verifyPeerPort(node, material(), log);

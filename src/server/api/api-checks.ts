@@ -20,7 +20,7 @@ import { count } from '#json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 import { samplesSchema } from '#telemetry/sample-schema.ts';
 import { statisticsSchema } from '#telemetry/statement-schemas.ts';
-import type { ApiService } from './api-main.ts';
+import type { ApiService } from './api-service.ts';
 import type { HostService } from './host-service.ts';
 import type { NodeService } from './node-service.ts';
 

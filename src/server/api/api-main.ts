@@ -6,12 +6,11 @@ import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
-import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
+import { failedReload } from '#auth/auth-file-watcher.ts';
 import { apiServerMemory, readerProcessCount } from '#config/node-memory.ts';
-import { CodedError, toCodedError } from '#errors.ts';
-import { type ApiServer, createApiServer } from '#http/api-server.ts';
+import { CodedError } from '#errors.ts';
+import { createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
-import { invariant } from '#invariant.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
@@ -28,15 +27,13 @@ import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { reportChildOutput } from '#ipc/child-output.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { connectionsMax, consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
-import type { DeniedRecord } from '#protocol/member.ts';
-import { type Expiries, expiryPollMs } from '#server/expiry-alarms.ts';
+import { expiryPollMs } from '#server/expiry-alarms.ts';
 import { logOutput } from '#telemetry/child-log.ts';
-import type { Sample } from '#telemetry/exposition.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
 import { ProcessMetrics, residentSamples } from '#telemetry/process-metrics.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { certificateBlocksIn, knownHosts } from '#tls/certificate.ts';
-import { type CertificateExpiry, httpsExpiries } from '#tls/certificate-expiry.ts';
+import { httpsExpiries } from '#tls/certificate-expiry.ts';
 import { findDenial } from '#tls/deny-list.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
@@ -44,12 +41,12 @@ import { isChainLimit, limitChains } from '#tls/secure-context.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import type { TemporaryFiles } from '#workers/reader/temporary-charges.ts';
 import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
+import { createApiService, type PushedState, type RunningApiServer } from './api-service.ts';
 import type { HostService } from './host-service.ts';
 import { openHttpsFiles } from './https-files.ts';
 import { ApiServerBackend } from './node-client.ts';
-import type { ApiServerStart, ViewPush } from './node-rpc.ts';
+import type { ApiServerStart } from './node-rpc.ts';
 import type { NodeService } from './node-service.ts';
 
 /** Interval for closing connections with expired certificates. */
@@ -64,17 +61,6 @@ const fewCoresMax = 2;
  */
 const connectionsPerCollection = 128;
 
-interface RunningApiServer {
-  readonly apiServer: ApiServer;
-  readonly backend: ApiServerBackend;
-  readonly readers: ReaderPool;
-  readonly samples: () => readonly Sample[];
-  readonly expiries: () => Expiries;
-  readonly releaseMemory: () => void;
-  readonly reload: () => Promise<string>;
-  readonly replaceUsers: (text: string) => UsersReply;
-}
-
 /** Without a free file descriptor, a new connection could not even displace an old one. */
 const connectionLimit = (log: Logger): number => {
   const openFiles = openFilesMax();
@@ -86,7 +72,17 @@ const connectionLimit = (log: Logger): number => {
   return connections;
 };
 
-const openApiServer = async (start: ApiServerStart, log: Logger): Promise<RunningApiServer> => {
+const openApiServer = async (
+  start: ApiServerStart,
+  pushed: PushedState,
+): Promise<RunningApiServer> => {
+  setHeapGrowth(100);
+  collectRegularly();
+  shrinkHeapWhenIdle();
+  const { name: nodeName, log: logging } = start.config.node;
+  // The node reads these lines, and writes them in the configured format.
+  const log = createLogger(logging.level, 'json', { node: nodeName, part: 'api' });
+  reportChildOutput((line) => logOutput(log, line));
   const nowMs = (): number => systemClock.monotonicMs();
   const { config } = start;
   const { http, db, compat } = config;
@@ -118,10 +114,12 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log,
   });
+  // Readers exit when their pipe closes, but one that is busy in SQLite would not notice.
+  process.on('exit', () => readers.close());
   setInterval(() => readers.retryStart(), expiryPollMs).unref();
   const walBytes = withoutLargestCommit(() => readWalBytes(config.node.data, systemEffects.files));
   new WalWatch(walBytes, readers, nowMs).start(() => readers.isInUse);
-  const certificateExpiries = () => [...peerExpiries, ...httpsExpiries(material.current())];
+  const certificateExpiries = () => [...pushed.peerExpiries, ...httpsExpiries(material.current())];
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
@@ -152,7 +150,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
     certificates: {
       identify: (socket) =>
         identifyUser(socket, clusterIdFrom(start.cluster), http.certificateUser),
-      denied: (certificate) => findDenial(denied, certificate) !== undefined,
+      denied: (certificate) => findDenial(pushed.denied, certificate) !== undefined,
       wallMs: () => systemClock.wallMs(),
     },
     certificateExpiries,
@@ -212,7 +210,7 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
   const shrinkHeap = createHeapShrinker();
   return {
     apiServer,
-    backend,
+    setView: (view) => backend.update(view, machineMs()),
     readers,
     samples: () => [
       ...apiServer.samples(),
@@ -249,75 +247,6 @@ const openApiServer = async (start: ApiServerStart, log: Logger): Promise<Runnin
 // The handle is the first message, so a later listener would miss it.
 const listeningHandle = handleFromParent();
 
-let running: RunningApiServer | undefined;
-/** Both are set before `start`, and so before the first request. */
-let peerExpiries: readonly CertificateExpiry[] = [];
-let denied: readonly DeniedRecord[] = [];
-
-const started = (): RunningApiServer => {
-  invariant(running !== undefined, 'the node calls only an API server that has started');
-  return running;
-};
-
-const service = {
-  /** Resolves once the server listens. */
-  start: async (start: ApiServerStart): Promise<void> => {
-    setHeapGrowth(100);
-    collectRegularly();
-    shrinkHeapWhenIdle();
-    const { name, log: logging } = start.config.node;
-    // The node reads these lines, and writes them in the configured format.
-    const log = createLogger(logging.level, 'json', { node: name, part: 'api' });
-    reportChildOutput((line) => logOutput(log, line));
-    running = await openApiServer(start, log).catch((error: unknown) => {
-      throw toCodedError(error);
-    });
-  },
-
-  /** Sent with every batch and every heartbeat. */
-  setView: (view: ViewPush) => started().backend.update(view, machineMs()),
-
-  setDenied: (list: readonly DeniedRecord[]): void => {
-    denied = list;
-    running?.apiServer.sweepCertificates();
-  },
-
-  setPeerExpiries: (expiries: readonly CertificateExpiry[]): void => {
-    peerExpiries = expiries;
-  },
-
-  /** Serves a follower's encoded ForwardRequest, and returns an encoded ForwardReply. */
-  serveForwarded: (request: Uint8Array) => started().apiServer.serveForwarded(request),
-
-  /** Replaces all users atomically with those of this auth file. An invalid one changes nothing. */
-  replaceUsers: (text: string) => started().replaceUsers(text),
-
-  /** Reloads certificates and describes what changed. */
-  reload: () => started().reload(),
-
-  /** The node is killing this process, which may be a reader of another server. */
-  readerExceededBudget: (pid: number) => running?.readers.endForBudget(pid),
-  /** The node's memory is short. */
-  releaseMemory: () => running?.releaseMemory(),
-  chargeTemporaryFiles: (files: TemporaryFiles) => running?.readers.chargeTemporaryFiles(files),
-
-  ping: () => undefined,
-  samples: () => started().samples(),
-  statistics: () => started().apiServer.statistics.list(),
-  resetStatistics: () => started().apiServer.statistics.reset(),
-  expiries: () => started().expiries(),
-  queries: () => started().apiServer.queries(),
-  kill: (id: string) => started().apiServer.kill(id),
-
-  /** Refuses new requests, and resolves when the running ones have finished. */
-  drain: async (graceMs: number): Promise<void> => {
-    await started().apiServer.close(graceMs);
-    started().readers.close();
-  },
-};
-
-export type ApiService = typeof service;
-
 const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
   // The fixed cost of a batch in the node, log and writer equals that of about thirty writes.
@@ -326,7 +255,4 @@ const channel = new Channel(pipeToParent(), {
 });
 const node = channel.remote<NodeService>();
 const host = channel.remote<HostService>();
-channel.serve(service);
-
-// Readers exit when their pipe closes, but one that is busy in SQLite would not notice.
-process.on('exit', () => running?.readers.close());
+channel.serve(createApiService(openApiServer));

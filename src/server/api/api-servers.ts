@@ -20,7 +20,7 @@ import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { CallResponse } from '#transport/transport.ts';
-import type { ApiService } from './api-main.ts';
+import type { ApiService } from './api-service.ts';
 import { createHostService } from './host-service.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';

@@ -1,5 +1,5 @@
 // The settings and state that a node and its API servers exchange. The methods of each side are in
-// node-service.ts and api-main.ts.
+// node-service.ts and api-service.ts.
 
 import type { NodeConfig } from '#config/config.ts';
 import type { LeaderView, NodeView } from '#http/backend.ts';

@@ -1,0 +1,92 @@
+// The methods that an API server serves to its node.
+
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
+import { toCodedError } from '#errors.ts';
+import type { ApiServer } from '#http/api-server.ts';
+import { invariant } from '#invariant.ts';
+import type { DeniedRecord } from '#protocol/member.ts';
+import type { Expiries } from '#server/expiry-alarms.ts';
+import type { Sample } from '#telemetry/exposition.ts';
+import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
+import type { ReaderPool } from '#workers/reader/reader-pool.ts';
+import type { TemporaryFiles } from '#workers/reader/temporary-charges.ts';
+import type { ApiServerStart, ViewPush } from './node-rpc.ts';
+
+export interface RunningApiServer {
+  readonly apiServer: ApiServer;
+  readonly setView: (view: ViewPush) => void;
+  readonly readers: ReaderPool;
+  readonly samples: () => readonly Sample[];
+  readonly expiries: () => Expiries;
+  readonly releaseMemory: () => void;
+  readonly reload: () => Promise<string>;
+  readonly replaceUsers: (text: string) => UsersReply;
+}
+
+/** The node sets both before `start`, and so before the first request. */
+export interface PushedState {
+  peerExpiries: readonly CertificateExpiry[];
+  denied: readonly DeniedRecord[];
+}
+
+export type ApiService = ReturnType<typeof createApiService>;
+
+export const createApiService = (
+  open: (start: ApiServerStart, pushed: PushedState) => Promise<RunningApiServer>,
+) => {
+  const pushed: PushedState = { peerExpiries: [], denied: [] };
+  let running: RunningApiServer | undefined;
+  const started = (): RunningApiServer => {
+    invariant(running !== undefined, 'the node calls only an API server that has started');
+    return running;
+  };
+  return {
+    /** Resolves once the server listens. */
+    start: async (start: ApiServerStart): Promise<void> => {
+      running = await open(start, pushed).catch((error: unknown) => {
+        throw toCodedError(error);
+      });
+    },
+
+    /** Sent with every batch and every heartbeat. */
+    setView: (view: ViewPush) => started().setView(view),
+
+    setDenied: (list: readonly DeniedRecord[]): void => {
+      pushed.denied = list;
+      running?.apiServer.sweepCertificates();
+    },
+
+    setPeerExpiries: (expiries: readonly CertificateExpiry[]): void => {
+      pushed.peerExpiries = expiries;
+    },
+
+    /** Serves a follower's encoded ForwardRequest, and returns an encoded ForwardReply. */
+    serveForwarded: (request: Uint8Array) => started().apiServer.serveForwarded(request),
+
+    /** Replaces all users atomically with those of this auth file. An invalid one changes nothing. */
+    replaceUsers: (text: string) => started().replaceUsers(text),
+
+    /** Reloads certificates and describes what changed. */
+    reload: () => started().reload(),
+
+    /** The node is killing this process, which may be a reader of another server. */
+    readerExceededBudget: (pid: number) => running?.readers.endForBudget(pid),
+    /** The node's memory is short. */
+    releaseMemory: () => running?.releaseMemory(),
+    chargeTemporaryFiles: (files: TemporaryFiles) => running?.readers.chargeTemporaryFiles(files),
+
+    ping: () => undefined,
+    samples: () => started().samples(),
+    statistics: () => started().apiServer.statistics.list(),
+    resetStatistics: () => started().apiServer.statistics.reset(),
+    expiries: () => started().expiries(),
+    queries: () => started().apiServer.queries(),
+    kill: (id: string) => started().apiServer.kill(id),
+
+    /** Refuses new requests, and resolves when the running ones have finished. */
+    drain: async (graceMs: number): Promise<void> => {
+      await started().apiServer.close(graceMs);
+      started().readers.close();
+    },
+  };
+};

@@ -33,9 +33,8 @@ export const readerProcessesMax = 128;
 export const writerFramesInFlightMax = 64;
 export const writerBytesInFlightMax = 8 * mib;
 
-/** Request bodies and results an API server holds at once. */
-export const apiServerInFlightBytesMax = 32 * mib;
-export const resultBytesInFlightMax = 32 * mib;
+/** The largest memory account of an API server. More would not fit V8's heap once it is parsed. */
+export const accountBytesMax = 128 * mib;
 
 /** Loaded SQL text within both limits is one write request; more runs on a copy of the database. */
 export const loadRequestBytesMax = 4 * mib;

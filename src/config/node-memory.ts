@@ -2,7 +2,7 @@
 // enforces it.
 
 import { containerBytes, machineBytes } from '#io/machine-memory.ts';
-import { readerProcessesMax } from '#limits.ts';
+import { accountBytesMax, readerProcessesMax } from '#limits.ts';
 import { configError } from './setting.ts';
 import type { Settings } from './settings.ts';
 
@@ -68,18 +68,10 @@ export const withMemoryBudget = (
 export const apiServerCount = ({ node }: Settings, cores: number): number =>
   Math.max(1, Math.floor(Math.min(8, (cores - 2) / 2, node.memoryBytes / bytesPerApiServer)));
 
-/** From this budget on, the fixed limits of API servers fit. */
-const ampleBytes = 2048 * mib;
-
-/** The limits of one API server that follow from the budget. */
-export const apiServerMemory = (
-  settings: Settings,
-  cores: number,
-): { readonly parsedBytesMax: number; readonly userShare: number } => {
-  const { memoryBytes } = settings.node;
-  if (memoryBytes >= ampleBytes) return { parsedBytesMax: Infinity, userShare: 1 };
-  const bytes = Math.max(memoryBytes, nodeMemoryBytesMin) / apiServerCount(settings, cores);
-  return { parsedBytesMax: Math.floor(bytes / 4), userShare: bytes / ampleBytes };
+/** The memory account of one API server. When all are full, they take a quarter of the budget. */
+export const accountBytesOf = (settings: Settings, cores: number): number => {
+  const bytes = Math.max(settings.node.memoryBytes, nodeMemoryBytesMin) / 16;
+  return Math.min(accountBytesMax, Math.floor(bytes / apiServerCount(settings, cores)));
 };
 
 const fittingReaders = (settings: Settings, cores: number): number => {

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import type { Server, ServerOptions } from 'node:https';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { QueueSettings } from '#config/settings.ts';
-import { connectionsMax, connectionsUnauthenticatedMax, resultBytesInFlightMax } from '#limits.ts';
+import { connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { StatementStatistics } from '#telemetry/statement-statistics.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
@@ -15,13 +15,11 @@ import { type ClientCertificateOptions, ClientCertificates } from './client-cert
 import { ConnectionTable } from './connections/connection-table.ts';
 import { Listener } from './connections/listener.ts';
 import { ApiServerCounters } from './counters.ts';
-import { MemoryBudget } from './memory-budget.ts';
-import { ParsedRequests } from './parsed-requests.ts';
+import { MemoryAccount } from './memory-account.ts';
 import { type AuditOptions, RequestAudit } from './plugins/audit.ts';
 import type { Denial } from './plugins/auth.ts';
 import { RequestBodies } from './plugins/bodies.ts';
 import type { Services } from './plugins/context.ts';
-import { UnsentResponses } from './plugins/responses.ts';
 import { type QueueFailure, WriteQueue } from './queue/write-queue.ts';
 import { RequestAuthorizer } from './service/authorize.ts';
 import { ChangeStreams } from './service/change-streams.ts';
@@ -58,10 +56,8 @@ export interface ApiServerOptions extends AppOptions {
   readonly connectionsMax?: number;
   readonly connectionsUnauthenticatedMax?: number;
   readonly bodyBytesMax: number;
-  /** The estimated memory of all parsed requests. No limit unless given. */
-  readonly parsedBytesMax?: number;
-  /** See `MemoryBudget`. It applies to results, WebSockets and connections without a login. */
-  readonly userShare?: number;
+  /** The size of its `MemoryAccount`. */
+  readonly accountBytes: number;
   /** Enables authentication by client certificate. */
   readonly certificates?: ClientCertificateOptions;
   /** The expiry of this node's certificates, for `/status`, `/readyz` and `/metrics`. */
@@ -82,6 +78,8 @@ export interface ApiServerOptions extends AppOptions {
   readonly onFault: (requestId: string, error: unknown) => void;
 }
 
+const quietBytesMax = 2 * 1024 * 1024;
+
 type RequestOrigin = Pick<Denial, 'requestId' | 'address' | 'user'>;
 
 export interface ApiServer {
@@ -97,7 +95,7 @@ export interface ApiServer {
    * every connection that has a certificate, as needed when the trusted authorities change.
    */
   sweepCertificates(all?: boolean): void;
-  /** See `ParsedRequests.isQuiet`. */
+  /** Whether the requests in progress are too small to make a garbage collection long. */
   isQuiet(): boolean;
   queries(): readonly RunningQuery[];
   /** Cancels a request of this API server, unless it was already proposed or forwarded. */
@@ -134,7 +132,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
   const forwarded = new ForwardedRequests({
     auth,
     data,
-    parsedRequests: services.parsedRequests,
+    memory: services.memory,
     holder: backend.holder,
     peerAddress,
     nowMs,
@@ -152,7 +150,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       running.check();
       return connections.closeRevoked(reload);
     },
-    isQuiet: () => services.parsedRequests.isQuiet,
+    isQuiet: () => services.memory.requestBytes < quietBytesMax,
     sweepCertificates: (all = false) => certificates?.sweep(all),
     queries: () => running.list(),
     kill: (id) => {
@@ -171,21 +169,20 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       await Promise.all([listener.close(graceMs), queue.close(graceMs)]);
       data.close();
       bodies.close();
-      services.unsentResponses.close();
       services.audit.close();
     },
   };
 };
 
 const createServices = (options: ApiServerOptions, data: DataService): Services => {
-  const { backend, nowMs, onFault, userShare = 1 } = options;
-  const parsedRequests = new ParsedRequests(options.parsedBytesMax ?? Infinity);
+  const { backend, nowMs, onFault } = options;
+  const memory = new MemoryAccount(options.accountBytes);
   const counters = new ApiServerCounters(nowMs);
   const connections = new ConnectionTable(
     {
       totalMax: options.connectionsMax ?? connectionsMax,
       unauthenticatedMax: options.connectionsUnauthenticatedMax ?? connectionsUnauthenticatedMax,
-      establishedMax: connectionsUnauthenticatedMax * userShare,
+      establishedMax: memory.anonymousConnectionsMax,
     },
     () => counters.countRefusedConnection('displaced'),
   );
@@ -222,10 +219,7 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     listener,
     connections,
     bodies: new RequestBodies(options.bodyBytesMax, nowMs),
-    parsedRequests,
-    userShare,
-    collectedResults: new MemoryBudget(resultBytesInFlightMax, userShare),
-    unsentResponses: new UnsentResponses(nowMs, userShare),
+    memory,
     audit: new RequestAudit(options.audit, nowMs),
     counters,
     readConsoleFile: options.readConsoleFile,

@@ -112,13 +112,14 @@ export const registerRoutes = (app: FastifyInstance): void => {
   app.register(aboutRoutes);
 };
 
-const createFastify = ({ listener, connections }: Services, idPrefix: string): FastifyInstance => {
+const createFastify = (services: Services, idPrefix: string): FastifyInstance => {
+  const { listener, connections, memory } = services;
   let requests = 0;
   const app: FastifyInstance = fastify({
     // A slow machine must not fail the start.
     pluginTimeout: 0,
     serverFactory: (handler) => {
-      const queue = new RequestQueue(handler, connections);
+      const queue = new RequestQueue(handler, connections, memory);
       return listener.server.on('request', (request, response) => queue.add(request, response));
     },
     genReqId: () => `${idPrefix}-${(++requests).toString(36)}`,

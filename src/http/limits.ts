@@ -86,12 +86,10 @@ export const socketCloseMs = 2000;
 export const socketPingMs = 30_000;
 /** A WebSocket is not read while its unanswered requests exceed this size. */
 export const socketPendingBytesMax = 2 * 1024 * 1024;
-/** What a request, stream or cursor of a WebSocket costs besides its text. */
-export const socketMessageOverheadBytes = 1024;
+/** What a waiting request, or a stream of a WebSocket, costs besides its text. */
+export const requestOverheadBytes = 1024;
 /** A smaller piece of a message still costs about this much memory. */
 export const socketChunkBytesMin = 512;
-/** The streams, cursors and stored texts of all WebSockets of one API server. */
-export const socketStateBytesMax = 64 * 1024 * 1024;
 
 /** The total size of queued writes. */
 export const queueBytesMax = 16 * 1024 * 1024;

@@ -19,6 +19,17 @@ export class RoundRobin<Item> {
     return [...this.#sources.keys()];
   }
 
+  get oldest(): Item | undefined {
+    return this.#sources.keys().next().value;
+  }
+
+  /** The items of the source that has the most, oldest first. */
+  largest(): ReadonlySet<Item> {
+    let largest = new Set<Item>();
+    for (const items of this.#bySource.values()) if (items.size > largest.size) largest = items;
+    return largest;
+  }
+
   has(item: Item): boolean {
     return this.#sources.has(item);
   }

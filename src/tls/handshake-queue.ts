@@ -66,12 +66,7 @@ export class SocketPool extends RoundRobin<Socket> {
 
   /** The socket that `admit` would evict now. */
   get victim(): Socket | undefined {
-    if (this.size < this.#sizeMax) return undefined;
-    let largest: ReadonlySet<Socket> = new Set();
-    for (const sockets of this.bySource.values()) {
-      if (sockets.size > largest.size) largest = sockets;
-    }
-    return largest.values().next().value;
+    return this.size < this.#sizeMax ? undefined : this.largest().values().next().value;
   }
 
   admit(socket: Socket, source = socket.remoteAddress ?? ''): void {

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { type TestContext, test } from 'node:test';
 import { parseConfig } from '#config/config.ts';
-import { apiServerMemory, memoryWarnings, readerProcessCount } from '#config/node-memory.ts';
+import { accountBytesOf, memoryWarnings, readerProcessCount } from '#config/node-memory.ts';
 
 const mib = 2 ** 20;
 const textOf = (path: string): string =>
@@ -51,10 +51,7 @@ test('settings override the limits that follow from the budget, with a warning i
 });
 
 test('the API servers divide the memory for requests', (t) => {
-  assert.deepEqual(apiServerMemory(configIn(t, 1024 * mib), 16), {
-    parsedBytesMax: 128 * mib,
-    userShare: 0.25,
-  });
+  assert.equal(accountBytesOf(configIn(t, 1024 * mib), 16), 32 * mib);
 });
 
 test('the sizing table is true, and the Kubernetes manifest and the systemd unit agree with it', (t) => {
@@ -63,16 +60,13 @@ test('the sizing table is true, and the Kubernetes manifest and the systemd unit
   const rows = [...textOf('docs/guides/deployment.md').matchAll(/^\| (\d+ [MG]iB \|.*) \|$/gm)].map(
     ([, cells = '']) => cells.split(' | '),
   );
-  for (const [budget, work, readers, parsed] of rows) {
+  for (const [budget, work, readers, account] of rows) {
     const config = configIn(t, 0, { 'node.memoryBytes': bytesOf(budget) });
     assert.deepEqual(
       [config.db.readMemoryBytes, config.db.writeMemoryBytes, readerProcessCount(config, 2)],
       [bytesOf(work), bytesOf(work), Number(readers)],
     );
-    assert.deepEqual(apiServerMemory(config, 2), {
-      parsedBytesMax: parsed === 'No limit' ? Infinity : bytesOf(parsed),
-      userShare: Math.min(1, bytesOf(budget) / 2 ** 31),
-    });
+    assert.equal(accountBytesOf(config, 2), bytesOf(account));
   }
   const budgetFor = (use: string) => bytesOf(rows.find((row) => row[4]?.includes(use))?.[0]);
   const manifest = textOf('config/kubernetes/nodes/nodes.yaml');

@@ -3,10 +3,11 @@ import assert from 'node:assert/strict';
 import { text as readText } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
-import { apiServerInFlightBytesMax, headerBytesMax } from '#limits.ts';
+import { headerBytesMax } from '#limits.ts';
 import { eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { metricOf, openTcp } from './raw-client.ts';
 import {
+  accountBytes,
   basic,
   jsonOf,
   openTestApiServer,
@@ -258,7 +259,7 @@ test('BIG-01 an oversized body is refused, whether announced, chunked or sent wi
 
 test('bodies that one user announces but never sends do not block others', async (context) => {
   const apiServer = await openTestApiServer(context, {
-    apiServer: { bodyBytesMax: apiServerInFlightBytesMax / 4 },
+    apiServer: { bodyBytesMax: accountBytes / 4 },
   });
   const write = { user: 'reader-writer', body: '["SELECT 1"]' };
   assert.equal((await apiServer.send('POST', '/db/query', write)).status, 200);
@@ -272,7 +273,7 @@ test('bodies that one user announces but never sends do not block others', async
     const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
     context.after(() => socket.destroy());
     socket.on('data', (chunk: Buffer) => responses.push(chunk.toString()));
-    socket.write(`${head}Content-Length: ${apiServerInFlightBytesMax / 4}\r\n\r\n[`);
+    socket.write(`${head}Content-Length: ${accountBytes / 4}\r\n\r\n[`);
     while (inFlightCount() < count && responses.length === 0) {
       await new Promise((resolve) => setImmediate(resolve));
     }
@@ -377,13 +378,13 @@ test('a disconnect in the middle of a body affects only that connection', async 
 test('a client that disconnects during its password check leaks nothing', async (context) => {
   // The announced body would use the whole memory budget.
   const apiServer = await openTestApiServer(context, {
-    apiServer: { bodyBytesMax: apiServerInFlightBytesMax },
+    apiServer: { bodyBytesMax: accountBytes },
   });
   const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   socket.on('error', () => socket.destroy());
   socket.write(
-    `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Content-Length: ${apiServerInFlightBytesMax}\r\n\r\n`,
+    `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Content-Length: ${accountBytes}\r\n\r\n`,
   );
   while (
     !apiServer.apiServer.samples().some(({ name, value }) => name === inFlight && value === 1)

@@ -25,6 +25,9 @@ import { createAuthority, issueHttps } from '#test/tls/test-pki.ts';
 import { findUndocumented } from './documented.ts';
 import { LocalBackend } from './local-backend.ts';
 
+/** That of a node with 512 MiB. */
+export const accountBytes = 32 * 1024 * 1024;
+
 /** The cluster and the CA of its HTTPS servers and users. */
 export const testCluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 export const testAuthority = createAuthority({ kind: 'client', cluster: testCluster });
@@ -162,6 +165,7 @@ export const openTestApiServer = async (
     awaitsCluster: false,
     proxies: [],
     bodyBytesMax,
+    accountBytes,
     certificateExpiries: () => [],
     allowOrigins: [],
     alwaysUnauthorized: false,

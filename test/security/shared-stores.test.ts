@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MemoryBudget } from '#http/memory-budget.ts';
+import { MemoryAccount } from '#http/memory-account.ts';
 import { defaultOptions } from '#http/service/data-request.ts';
 import { encodeForwardRequest } from '#protocol/forward.ts';
 import { atOnce } from '#protocol/sliced.ts';
@@ -15,13 +15,13 @@ import { openTestApiServer } from '#test/http/test-api-server.ts';
 const mib = 1024 * 1024;
 
 test('DOS-43 users who take all the memory of a budget leave room for the small requests of others', () => {
-  const budget = new MemoryBudget(32 * mib);
+  const account = new MemoryAccount(32 * mib);
   let total = 0;
   for (const user of ['a', 'b', 'c', 'd', 'e', 'f']) {
-    for (; budget.fits(user, mib); total += mib) budget.reserve(user, mib);
+    for (; account.fits(user, 0, mib); total += mib) account.add(user, mib);
   }
   assert.equal(total, 32 * mib);
-  assert.deepEqual([budget.fits('ada', 100_000), budget.fits('a', 100_000)], [true, false]);
+  assert.deepEqual([account.fits('ada', 0, 100_000), account.fits('a', 0, 100_000)], [true, false]);
 });
 
 test('DOS-43 a user who fills the write queue does not keep another out of it', async (context) => {

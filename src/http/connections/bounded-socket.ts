@@ -8,14 +8,15 @@ import {
   bodyBytesPerSecondMin,
   connectionCheckMs,
   pipelinedBytesMax,
+  requestOverheadBytes,
   responseSliceBytes,
   socketChunkBytesMin,
   socketCloseMs,
   socketLoginMs,
-  socketMessageOverheadBytes,
   socketPendingBytesMax,
   socketPingMs,
 } from '#http/limits.ts';
+import { Charge, noMemoryError } from '#http/memory-account.ts';
 import { readingTimeMs, recordCompletion } from '#http/plugins/responses.ts';
 import { nextSlice } from '#http/time-slices.ts';
 import { requestTimeoutMs } from '#limits.ts';
@@ -56,8 +57,8 @@ export const registerWebSockets = async (
 };
 
 export interface SocketHandlers {
-  /** The message counts against the user's memory until this settles. */
-  readonly onMessage: (message: Buffer) => Promise<void>;
+  /** The message's charge ends when this settles. */
+  readonly onMessage: (message: Buffer, charge: Charge) => Promise<void>;
   /** Called every `connectionCheckMs`. */
   readonly onCheck: () => void;
   readonly onClose: () => void;
@@ -73,6 +74,7 @@ export class BoundedSocket {
   /** Of a message that is not complete yet. */
   #arrivingBytes = 0;
   #arrivingSinceMs = 0;
+  readonly #arriving: Charge;
   /** Of the messages that are being served. */
   #pendingCount = 0;
   #pendingBytes = 0;
@@ -85,6 +87,7 @@ export class BoundedSocket {
     this.#socket = socket;
     this.#request = request;
     this.#handlers = handlers;
+    this.#arriving = new Charge(request.server.services.memory, request.state);
     recordCompletion(request, 101);
     // ws reports nothing of a message before its end.
     request.socket.prependListener('data', (chunk: Buffer) => this.#onChunk(chunk.length));
@@ -98,8 +101,7 @@ export class BoundedSocket {
     socket.once('close', () => {
       clearInterval(checks);
       clearInterval(pings);
-      this.#arrivingBytes = 0;
-      this.#account();
+      this.#arriving.end();
       handlers.onClose();
     });
   }
@@ -201,31 +203,41 @@ export class BoundedSocket {
 
   async #onMessage(message: Buffer, isBinary: boolean): Promise<void> {
     if (isBinary) this.close(closeCodes.unsupportedData, 'Only text messages are accepted');
-    const bytes = message.length + socketMessageOverheadBytes;
+    const bytes = message.length + requestOverheadBytes;
     this.#arrivingBytes = 0;
     this.#pendingCount += 1;
     this.#pendingBytes += bytes;
     this.#account();
+    const charge = new Charge(this.#request.server.services.memory, this.#request.state);
     try {
-      if (this.isOpen) await this.#handlers.onMessage(message);
+      if (this.#admits(charge, bytes) && this.isOpen)
+        await this.#handlers.onMessage(message, charge);
     } catch (error) {
       this.fail(error);
     } finally {
+      charge.end();
       this.#pendingCount -= 1;
       this.#pendingBytes -= bytes;
       this.#account();
     }
   }
 
-  /** Charges what the socket holds to its user, and stops reading while that is much. */
+  /** Charges input to the user. If it is too much, closes the socket and returns false. */
+  #admits(charge: Charge, bytes: number): boolean {
+    if (!this.#isAuthenticated) {
+      if (this.#anonymousBytes <= pipelinedBytesMax) return true;
+      this.close(closeCodes.policyViolation, 'Too much was sent before logging in');
+      return false;
+    }
+    const fits = charge.fits(bytes);
+    if (fits) charge.setInTransit(bytes);
+    else this.close(closeCodes.tryAgainLater, noMemoryError().message);
+    return fits;
+  }
+
+  /** Stops reading while the socket holds much. */
   #account(): void {
-    const { bodies } = this.#request.server.services;
-    const fits = this.#isAuthenticated
-      ? bodies.resize(this.#request, this.#arrivingBytes + this.#pendingBytes)
-      : this.#anonymousBytes <= pipelinedBytesMax;
-    if (!fits && this.#isAuthenticated)
-      this.close(closeCodes.tryAgainLater, 'Too many large requests are in progress; try again');
-    else if (!fits) this.close(closeCodes.policyViolation, 'Too much was sent before logging in');
+    const fits = this.#admits(this.#arriving, this.#arrivingBytes);
     // One large request must not keep out the next, which may be what it waits for.
     const isFull = this.#isAuthenticated
       ? this.#pendingCount > 1 && this.#pendingBytes > socketPendingBytesMax

@@ -9,6 +9,7 @@ import type { Socket } from 'node:net';
 import { sourceOf } from '#auth/addresses.ts';
 import { type AuthReload, isLoginRevoked } from '#auth/auth-file.ts';
 import type { Login } from '#auth/principal.ts';
+import { RoundRobin } from '#io/round-robin.ts';
 
 /** Distinct credentials remembered for one connection, which a proxy may share among clients. */
 const loginsPerConnectionMax = 256;
@@ -40,11 +41,11 @@ export class ConnectionTable {
   readonly #limits: ConnectionLimits;
   readonly #onEvicted: () => void;
   /** By source and stage. */
-  readonly #unauthenticated = new ConnectionGroups();
+  readonly #unauthenticated = new RoundRobin<Connection>();
   /** By the first user who authenticated. */
-  readonly #authenticated = new ConnectionGroups();
+  readonly #authenticated = new RoundRobin<Connection>();
   /** The unauthenticated ones that have completed their handshake, grouped likewise. */
-  readonly #established = new ConnectionGroups();
+  readonly #established = new RoundRobin<Connection>();
   readonly #bySocket = new WeakMap<Socket, Connection>();
   #acceptedTotal = 0;
 
@@ -63,7 +64,7 @@ export class ConnectionTable {
     this.#evict(this.#chooseVictim());
     const connection: Connection = { sequence: this.#acceptedTotal, socket, address, logins: [] };
     this.#acceptedTotal += 1;
-    this.#unauthenticated.put(connection, groupOf(connection, 'accepted'));
+    this.#unauthenticated.add(groupOf(connection, 'accepted'), connection);
     socket.once('close', () => this.#remove(connection));
     return connection;
   }
@@ -71,14 +72,14 @@ export class ConnectionTable {
   /** Records progress. Has no effect on a connection that is authenticated or closed. */
   setStage(connection: Connection, stage: Stage): void {
     for (const groups of [this.#unauthenticated, this.#established])
-      if (groups.delete(connection)) groups.put(connection, groupOf(connection, stage));
+      if (groups.delete(connection)) groups.add(groupOf(connection, stage), connection);
   }
 
   /** Records a completed TLS handshake, evicting another connection if a limit is reached. */
   establish(connection: Connection, tlsSocket: Socket): void {
     if (this.#established.size >= this.#limits.establishedMax)
       this.#evict(first(this.#established.largest()));
-    this.#established.put(connection, groupOf(connection, 'established'));
+    this.#established.add(groupOf(connection, 'established'), connection);
     connection.socket = tlsSocket;
     this.#bySocket.set(tlsSocket, connection);
     this.setStage(connection, 'established');
@@ -88,8 +89,9 @@ export class ConnectionTable {
     return this.#bySocket.get(tlsSocket);
   }
 
-  isAuthenticated(tlsSocket: Socket): boolean {
-    return this.find(tlsSocket)?.logins.some(({ by }) => by !== 'nothing') === true;
+  /** The first user who has logged in on a connection. */
+  userOf(tlsSocket: Socket): string | undefined {
+    return this.find(tlsSocket)?.logins.find(({ by }) => by !== 'nothing')?.principal.name;
   }
 
   /** Records accepted credentials. Returns whether they are new on this connection. */
@@ -99,7 +101,7 @@ export class ConnectionTable {
     // Anyone can act as the anonymous user, so that earns no protection from eviction.
     if (login.by !== 'nothing' && this.#unauthenticated.delete(connection)) {
       this.#established.delete(connection);
-      this.#authenticated.put(connection, login.principal.name);
+      this.#authenticated.add(login.principal.name, connection);
     }
     return true;
   }
@@ -123,7 +125,7 @@ export class ConnectionTable {
   }
 
   #all(): Connection[] {
-    return [...this.#unauthenticated.members(), ...this.#authenticated.members()];
+    return [...this.#unauthenticated.items(), ...this.#authenticated.items()];
   }
 
   #evict(victim: Connection | undefined): void {
@@ -149,7 +151,7 @@ export class ConnectionTable {
     }
     // A flood from many addresses has only small groups, and a real client's may be the largest.
     const largest = this.#unauthenticated.largest();
-    return first(largest.size > unauthenticated / 32 ? largest : this.#unauthenticated.members());
+    return largest.size > unauthenticated / 32 ? first(largest) : this.#unauthenticated.oldest;
   }
 }
 
@@ -162,37 +164,3 @@ const isSameLogin = (left: Login, right: Login): boolean =>
   left.by === right.by &&
   left.tokenId === right.tokenId &&
   left.subject === right.subject;
-
-/** Connections partitioned by a key. Iteration is always oldest first. */
-class ConnectionGroups {
-  readonly #keys = new Map<Connection, string>();
-  readonly #groups = new Map<string, Set<Connection>>();
-
-  get size(): number {
-    return this.#keys.size;
-  }
-
-  members(): Iterable<Connection> {
-    return this.#keys.keys();
-  }
-
-  put(connection: Connection, key: string): void {
-    this.#keys.set(connection, key);
-    this.#groups.set(key, (this.#groups.get(key) ?? new Set<Connection>()).add(connection));
-  }
-
-  delete(connection: Connection): boolean {
-    const key = this.#keys.get(connection);
-    if (key === undefined) return false;
-    const group = this.#groups.get(key);
-    group?.delete(connection);
-    if (group?.size === 0) this.#groups.delete(key);
-    return this.#keys.delete(connection);
-  }
-
-  largest(): ReadonlySet<Connection> {
-    let largest = new Set<Connection>();
-    for (const group of this.#groups.values()) if (group.size > largest.size) largest = group;
-    return largest;
-  }
-}

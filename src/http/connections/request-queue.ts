@@ -10,21 +10,32 @@ import {
   chunkBytesMin,
   pipelinedBytesMax,
   pipelinedRequestsMax,
+  requestOverheadBytes,
   smallChunkAllowance,
 } from '#http/limits.ts';
+import { Charge, type MemoryAccount } from '#http/memory-account.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
 import type { ConnectionTable } from './connection-table.ts';
+
+/** The pipelined requests that wait on one connection. */
+interface Pipeline {
+  /** For each, the socket's `bytesRead` when it arrived. */
+  readonly offsets: number[];
+  /** Undefined until the connection has a login. */
+  charge: Charge | undefined;
+}
 
 export class RequestQueue {
   readonly #handle: RequestListener;
   readonly #connections: ConnectionTable;
-  /** For each pipelined request that waits, the socket's `bytesRead` when it arrived. */
-  readonly #pipelined = new WeakMap<Socket, number[]>();
+  readonly #memory: MemoryAccount;
+  readonly #pipelines = new WeakMap<Socket, Pipeline>();
   #batch: ServerResponse[] = [];
 
-  constructor(handle: RequestListener, connections: ConnectionTable) {
+  constructor(handle: RequestListener, connections: ConnectionTable, memory: MemoryAccount) {
     this.#handle = handle;
     this.#connections = connections;
+    this.#memory = memory;
   }
 
   add(request: IncomingMessage, response: ServerResponse): void {
@@ -35,22 +46,32 @@ export class RequestQueue {
   }
 
   #awaitTurn(socket: Socket, response: ServerResponse): void {
-    const offsets = this.#pipelined.get(socket) ?? [];
-    this.#pipelined.set(socket, offsets);
+    const pipeline = this.#pipelines.get(socket) ?? { offsets: [], charge: undefined };
+    this.#pipelines.set(socket, pipeline);
+    pipeline.charge ??= this.#chargeFor(socket);
+    const { offsets, charge } = pipeline;
     offsets.push(socket.bytesRead);
-    const bufferedBytes = socket.bytesRead - (offsets[0] ?? 0);
-    if (
-      offsets.length >= pipelinedRequestsMax ||
-      (bufferedBytes > pipelinedBytesMax && !this.#connections.isAuthenticated(socket))
-    ) {
+    const bytes = waitingBytesOf(offsets);
+    const fits = charge?.fits(bytes) ?? socket.bytesRead - (offsets[0] ?? 0) <= pipelinedBytesMax;
+    if (offsets.length >= pipelinedRequestsMax || !fits) {
       stopParsing(socket);
       socket.destroy();
       return;
     }
+    charge?.setInTransit(bytes);
     response.once('socket', () => {
       offsets.shift();
+      pipeline.charge?.setInTransit(waitingBytesOf(offsets));
       this.#schedule(response);
     });
+  }
+
+  #chargeFor(socket: Socket): Charge | undefined {
+    const user = this.#connections.userOf(socket);
+    if (user === undefined) return undefined;
+    const charge = new Charge(this.#memory, { user });
+    socket.once('close', () => charge.end());
+    return charge;
   }
 
   #schedule(response: ServerResponse): void {
@@ -65,6 +86,9 @@ export class RequestQueue {
     }
   };
 }
+
+const waitingBytesOf = (offsets: readonly number[]): number =>
+  (offsets.at(-1) ?? 0) - (offsets[0] ?? 0) + offsets.length * requestOverheadBytes;
 
 /** Tells llhttp that no message follows the current one. */
 const noFurtherMessages = 2;

@@ -5,7 +5,7 @@ import type { FastifyRequest } from 'fastify';
 import { libsqlFreshnessMs } from '#auth/user-limits.ts';
 import type { ErrorCode } from '#errors.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
-import type { MemoryBudget } from '#http/memory-budget.ts';
+import type { Charge } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import type { Caller } from '#http/service/caller.ts';
 import {
@@ -65,22 +65,25 @@ export type Defaults = 'libsql' | 'cluster';
 
 /** Lives as long as one HTTP request, or one request on a WebSocket. */
 export class DataClient {
+  readonly charge: Charge;
   readonly #request: FastifyRequest;
   readonly #caller: Caller;
-  readonly #budget: MemoryBudget;
   readonly #defaults: Defaults;
   /** For results, and the part of that whose text was sent or dropped. */
   #reservedBytes = 0;
   #spentBytes = 0;
-  /** For what lasts as long as the request. */
-  #heldBytes = 0;
   #turnStartMs = performance.now();
 
-  constructor(request: FastifyRequest, requestId = request.id, defaults: Defaults = 'libsql') {
+  constructor(
+    request: FastifyRequest,
+    defaults: Defaults = 'libsql',
+    requestId = request.id,
+    charge = request.state.charge,
+  ) {
     this.#defaults = defaults;
     this.#request = request;
-    this.#caller = callerOf(request, requestId);
-    this.#budget = request.server.services.collectedResults;
+    this.#caller = callerOf(request, requestId, charge);
+    this.charge = charge;
   }
 
   /** A stored text counts against the size limit of the request each time that it is used. */
@@ -133,23 +136,10 @@ export class DataClient {
     return inSlices(this.#request.state.user, work);
   }
 
-  /** Reserves memory until `end`. False if there is not enough. */
-  hold(bytes: number): boolean {
-    const { user } = this.#request.state;
-    if (!this.#budget.fits(user, bytes, this.#reservedBytes + this.#heldBytes)) return false;
-    this.#budget.reserve(user, bytes);
-    this.#heldBytes += bytes;
-    return true;
-  }
-
   /** Reserves memory for a result until `release`. False if there is not enough. */
   reserve(length: number): boolean {
     if (length < smallResultLength) return true;
-    const { state, server } = this.#request;
-    if (!this.#budget.fits(state.user, length, this.#reservedBytes + this.#heldBytes)) return false;
-    if (!server.services.unsentResponses.fits(state.user, this.#reservedBytes + length))
-      return false;
-    this.#budget.reserve(state.user, length);
+    if (!this.charge.keep(length)) return false;
     this.#reservedBytes += length;
     return true;
   }
@@ -160,14 +150,6 @@ export class DataClient {
    */
   release(bytes: number): void {
     this.#spentBytes += bytes;
-  }
-
-  /** Returns all memory. Call it when the request's generators have finished. */
-  end(): void {
-    this.#budget.release(this.#request.state.user, this.#reservedBytes + this.#heldBytes);
-    this.#reservedBytes = 0;
-    this.#spentBytes = 0;
-    this.#heldBytes = 0;
   }
 
   /** @param hasUserLevel a read outside a transaction, whose level is in the user's rules */
@@ -201,7 +183,7 @@ export class DataClient {
 
   async #replyOf(result: Promise<DataResult>): Promise<CallReply> {
     const releasedBytes = Math.min(this.#spentBytes, this.#reservedBytes);
-    this.#budget.release(this.#request.state.user, releasedBytes);
+    this.charge.release(releasedBytes);
     this.#reservedBytes -= releasedBytes;
     this.#spentBytes = 0;
     try {

@@ -348,7 +348,7 @@ export class Interpreter {
     this.#statementCount += statements.length;
     const newBytes = known === undefined ? (statements.length - 1) * parsedStatementBytes : 0;
     if (this.#statementCount > statementsMax) this.#tooLarge = tooManyStatements;
-    else if (newBytes > 0 && !this.#client.hold(newBytes)) this.#tooLarge = tooManyScripts;
+    else if (newBytes > 0 && !this.#client.charge.keep(newBytes)) this.#tooLarge = tooManyScripts;
     else this.#parsed.set(text, statements);
     return this.#tooLarge ?? statements;
   }

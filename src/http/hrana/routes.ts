@@ -233,8 +233,7 @@ const serve = async (
   { baton, mayBeExpired, defaults }: Opening,
   run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
 ): Promise<void> => {
-  const client = new DataClient(reply.request, reply.request.id, defaults);
-  using _charges = { [Symbol.dispose]: () => client.end() };
+  const client = new DataClient(reply.request, defaults);
   let stream =
     baton === null ? Stream.create(client) : await Stream.resume(client, parseBaton(baton));
   if (mayBeExpired) stream ??= Stream.expired(client, streamExpired);

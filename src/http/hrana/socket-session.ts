@@ -7,13 +7,8 @@ import type { WebSocket } from '@fastify/websocket';
 import type { FastifyContextConfig, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { BoundedSocket, closeCodes } from '#http/connections/bounded-socket.ts';
-import {
-  responseSliceBytes,
-  socketMessageOverheadBytes,
-  socketStateBytesMax,
-} from '#http/limits.ts';
-import { MemoryBudget } from '#http/memory-budget.ts';
-import { noCharge, noMemoryError } from '#http/parsed-requests.ts';
+import { requestOverheadBytes, responseSliceBytes } from '#http/limits.ts';
+import { Charge, noMemoryError } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { HttpError } from '#http/plugins/errors.ts';
 import { parseJsonBody, validated } from '#http/plugins/schemas.ts';
@@ -46,14 +41,9 @@ export const hranaSocketConfig: FastifyContextConfig = {
   hrana: true,
 };
 
-/** Returns the `wsHandler` of a route. */
-export const hranaSocketHandler = () => {
-  let budget: MemoryBudget | undefined;
-  return (socket: WebSocket, request: FastifyRequest): void => {
-    budget ??= new MemoryBudget(socketStateBytesMax, request.server.services.userShare);
-    new SocketSession(socket, request, budget);
-  };
-};
+/** The `wsHandler` of a route. */
+export const hranaSocketHandler = (socket: WebSocket, request: FastifyRequest): void =>
+  void new SocketSession(socket, request);
 
 interface OpenStream {
   readonly stream: Stream;
@@ -70,8 +60,6 @@ interface Cursor {
   readonly source: AsyncGenerator<readonly string[]>;
   /** Taken from `source`, and not fetched yet. */
   readonly entries: string[];
-  /** The size of its request. */
-  readonly bytes: number;
 }
 
 /** A request that has arrived. */
@@ -101,9 +89,6 @@ type RequestOf<Type> = Extract<Request, { readonly type: Type }>;
 /** Clients send `close_stream` right after a lone request, but in a frame of its own. */
 const closeWaitMs = 100;
 
-/** The memory of a step of a batch, beyond its JSON, which may have only 22 bytes. */
-const stepBytes = 320;
-
 /** One character beyond Latin-1 makes all of a string take two bytes each. */
 const storedBytesOf = (text: string): number =>
   128 + text.length * (Buffer.byteLength(text) === text.length ? 1 : 2);
@@ -123,7 +108,8 @@ const tooMuchState = new Failure(
 class SocketSession {
   readonly #socket: BoundedSocket;
   readonly #request: FastifyRequest;
-  readonly #budget: MemoryBudget;
+  /** For streams and stored texts. */
+  readonly #state: Charge;
   readonly #streams = new Map<number, OpenStream>();
   /** The stream of each cursor. */
   readonly #cursors = new Map<number, OpenStream>();
@@ -132,34 +118,33 @@ class SocketSession {
   #dispatched: Promise<void> = Promise.resolve();
   #requestCount = 0;
 
-  constructor(socket: WebSocket, request: FastifyRequest, budget: MemoryBudget) {
+  constructor(socket: WebSocket, request: FastifyRequest) {
     this.#request = request;
-    this.#budget = budget;
+    this.#state = new Charge(request.server.services.memory, request.state);
     this.#socket = new BoundedSocket(socket, request, {
-      onMessage: (message) => this.#receive(message),
+      onMessage: (message, charge) => this.#receive(message, charge),
       onCheck: () => this.#check(),
       onClose: () => this.#onClose(),
     });
   }
 
   /** Messages take effect in order, although a long one takes many turns to parse. */
-  async #receive(text: Buffer): Promise<void> {
+  async #receive(text: Buffer, charge: Charge): Promise<void> {
     const previous = this.#dispatched;
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#dispatched = promise;
     await previous;
-    const { state, server } = this.#request;
     // What precedes the login is small, and must not use up the memory of users.
-    using charge =
-      state.login === undefined
-        ? noCharge
-        : server.services.parsedRequests.chargeText(state.user, text);
-    if (charge === undefined) this.#socket.close(closeCodes.tryAgainLater, noMemoryError().message);
-    const dispatched = await this.#parseAndDispatch(text).finally(resolve);
+    if (this.#request.state.login !== undefined && !(await charge.admit(text.length)))
+      this.#socket.close(closeCodes.tryAgainLater, noMemoryError().message);
+    const dispatched = await this.#parseAndDispatch(text, charge).finally(resolve);
     await dispatched?.answered;
   }
 
-  async #parseAndDispatch(text: Buffer): Promise<{ readonly answered: Promise<void> } | undefined> {
+  async #parseAndDispatch(
+    text: Buffer,
+    charge: Charge,
+  ): Promise<{ readonly answered: Promise<void> } | undefined> {
     if (!this.#socket.isOpen) return undefined;
     const { user, login } = this.#request.state;
     const message = await inSlices(user, refusalOr(this.#parseMessage(text)));
@@ -167,8 +152,11 @@ class SocketSession {
     else if (message.type === 'hello') await this.#logIn(message.jwt || undefined);
     else if (login === undefined) this.#violation('The first message must be hello');
     else {
-      const client = new DataClient(this.#request, `${this.#request.id}-${++this.#requestCount}`);
-      const incoming = { id: message.request_id, client, bytes: text.length };
+      const incoming = {
+        id: message.request_id,
+        client: this.#newClient(charge),
+        bytes: text.length,
+      };
       const request = await inSlices(user, refusalOr(this.#convert(incoming, message.request)));
       if (!this.#socket.isOpen) return undefined;
       const answered =
@@ -178,6 +166,11 @@ class SocketSession {
       return { answered };
     }
     return undefined;
+  }
+
+  #newClient(charge: Charge): DataClient {
+    const id = `${this.#request.id}-${++this.#requestCount}`;
+    return new DataClient(this.#request, 'libsql', id, charge);
   }
 
   *#parseMessage(text: Buffer) {
@@ -191,18 +184,14 @@ class SocketSession {
     switch (json.type) {
       case 'open_cursor': {
         const steps = yield* stepsFrom(json.batch, lookUp);
-        incoming.bytes += steps.length * stepBytes;
         return { type: json.type, streamId: json.stream_id, id: json.cursor_id, steps };
       }
       case 'execute':
       case 'batch':
       case 'sequence':
       case 'describe':
-      case 'get_autocommit': {
-        const request = yield* requestFrom(json, lookUp);
-        if (request.type === 'batch') incoming.bytes += request.steps.length * stepBytes;
-        return { type: 'run', streamId: json.stream_id, request };
-      }
+      case 'get_autocommit':
+        return { type: 'run', streamId: json.stream_id, request: yield* requestFrom(json, lookUp) };
       case 'open_stream':
       case 'close_stream':
         return { type: json.type, streamId: json.stream_id };
@@ -265,7 +254,7 @@ class SocketSession {
   #openStream({ client }: Incoming, id: number): Result {
     if (this.#streams.has(id)) return this.#violation(`The stream id ${id} is in use`);
     if (this.#request.server.services.listener.closing) return shuttingDown;
-    if (!this.#reserve(socketMessageOverheadBytes)) return tooMuchState;
+    if (!this.#state.keep(requestOverheadBytes)) return tooMuchState;
     this.#streams.set(id, {
       stream: Stream.create(client),
       queue: Promise.resolve(),
@@ -283,7 +272,7 @@ class SocketSession {
     open.nextRequest.resolve(true);
     if (open.cursor !== undefined) void this.#closeCursor(open.cursor.id);
     await this.#enqueue(open, async () => {
-      this.#release(socketMessageOverheadBytes);
+      this.#state.release(requestOverheadBytes);
       await open.stream.servedBy(client).close();
     });
   }
@@ -299,14 +288,14 @@ class SocketSession {
 
   #storeSql(id: number, text: string): Result {
     if (this.#storedTexts.has(id)) return this.#violation(`The SQL id ${id} is in use`);
-    if (!this.#reserve(storedBytesOf(text))) return tooMuchState;
+    if (!this.#state.keep(storedBytesOf(text))) return tooMuchState;
     this.#storedTexts.set(id, text);
     return '';
   }
 
   #closeSql(id: number): void {
     const text = this.#storedTexts.get(id);
-    if (text !== undefined) this.#release(storedBytesOf(text));
+    if (text !== undefined) this.#state.release(storedBytesOf(text));
     this.#storedTexts.delete(id);
   }
 
@@ -326,8 +315,8 @@ class SocketSession {
     const open = this.#streams.get(streamId);
     if (open === undefined) return this.#answer(incoming, '', unknownStream);
     if (open.cursor !== undefined) return this.#answer(incoming, '', cursorOpen);
-    if (!this.#reserve(incoming.bytes)) return this.#refuse(incoming, streamId, tooMuchState);
-    const answered = this.#enqueue(open, async (nextRequest) => {
+    if (!client.charge.cover(incoming.bytes)) return this.#refuse(incoming, streamId, tooMuchState);
+    await this.#enqueue(open, async (nextRequest) => {
       const closesNext =
         (await client.inSlices(dependsOnClose(request))) && (await isFollowedByClose(nextRequest));
       const interpreter = new Interpreter(open.stream.servedBy(client), client);
@@ -339,22 +328,19 @@ class SocketSession {
       const pieces = interpreter.respond([request], envelope, () => closesNext);
       await this.#socket.send(pieces, (length) => client.release(length));
     });
-    await answered;
-    client.end();
-    this.#release(incoming.bytes);
   }
 
   async #openCursor(incoming: Incoming, request: RequestOf<'open_cursor'>): Promise<void> {
     const { streamId, id, steps, type } = request;
-    const { client } = incoming;
     if (this.#cursors.has(id)) return void this.#violation(`The cursor id ${id} is in use`);
     const open = this.#streams.get(streamId);
     if (open === undefined) return this.#answer(incoming, '', unknownStream);
     if (open.cursor !== undefined) return this.#answer(incoming, '', cursorOpen);
-    const bytes = incoming.bytes + socketMessageOverheadBytes;
-    if (!this.#reserve(bytes)) return this.#refuse(incoming, streamId, tooMuchState);
+    const { charge } = incoming.client;
+    if (!charge.cover(incoming.bytes)) return this.#refuse(incoming, streamId, tooMuchState);
+    const client = this.#newClient(charge.move());
     const source = new Interpreter(open.stream, client).runCursor(steps);
-    open.cursor = { id, client, source, entries: [], bytes };
+    open.cursor = { id, client, source, entries: [] };
     this.#cursors.set(id, open);
     await this.#enqueue(open, () => {
       open.stream.servedBy(client);
@@ -383,7 +369,7 @@ class SocketSession {
       }
       const text = entries.splice(0, countMax).join(',');
       await this.#answer(incoming, type, `,"entries":[${text}],"done":${done}`);
-      if (done) client.end();
+      if (done) client.charge.release();
       else client.release(text.length);
     });
   }
@@ -391,13 +377,12 @@ class SocketSession {
   async #closeCursor(id: number): Promise<void> {
     const open = this.#cursors.get(id);
     if (open?.cursor === undefined) return;
-    const { source, client, bytes } = open.cursor;
+    const { source, client } = open.cursor;
     this.#cursors.delete(id);
     open.cursor = undefined;
     await this.#enqueue(open, async () => {
       await source.return(undefined);
-      client.end();
-      this.#release(bytes);
+      client.charge.end();
     });
   }
 
@@ -422,17 +407,6 @@ class SocketSession {
   #violation(message: string): Failure {
     this.#socket.close(closeCodes.protocolError, message);
     return new Failure('BAD_REQUEST', message);
-  }
-
-  #reserve(bytes: number): boolean {
-    const { user } = this.#request.state;
-    if (!this.#budget.fits(user, bytes)) return false;
-    this.#budget.reserve(user, bytes);
-    return true;
-  }
-
-  #release(bytes: number): void {
-    this.#budget.release(this.#request.state.user, bytes);
   }
 
   /** Ends the socket with its credential, and at shutdown once that interrupts nothing. */

@@ -153,7 +153,7 @@ export class Stream {
     if (reply.json.length === 0) return undefined;
     const stream = new Stream(client, JSON.parse(reply.json.toString()) as SavedStream);
     // A few bytes of baton can bring a megabyte of stored SQL into memory.
-    if (reply.json.length > smallStateLength && !client.hold(reply.json.length)) {
+    if (reply.json.length > smallStateLength && !client.charge.keep(reply.json.length)) {
       await stream.close();
       throw new CodedError('queue_full', 'Too many large streams are in use; open a new one');
     }

@@ -49,7 +49,11 @@ export const principalOf = ({ state }: FastifyRequest): Principal => {
 };
 
 /** Who sent a request, for the data service. Each message of a WebSocket has its own `id`. */
-export const callerOf = (request: FastifyRequest, id = request.id): Caller => {
+export const callerOf = (
+  request: FastifyRequest,
+  id = request.id,
+  charge = request.state.charge,
+): Caller => {
   const { state, server, socket } = request;
   const { login } = state;
   invariant(login !== undefined, 'handlers must run after authentication');
@@ -60,6 +64,7 @@ export const callerOf = (request: FastifyRequest, id = request.id): Caller => {
     address: state.connection.address,
     requestId: id,
     connection: socket,
+    charge,
     principal: () => currentPrincipal(request, login),
     recordDenial: (code) => {
       if (!isDenialRecorded) server.services.audit.recordDenial(request, code, state.user);

@@ -13,13 +13,13 @@ import {
   unreadBytesPerMs,
   unreadRefillBytesPerMs,
 } from '#http/limits.ts';
-import { MemoryBudget } from '#http/memory-budget.ts';
-import { noCharge, noMemoryError } from '#http/parsed-requests.ts';
-import { type Awaitable, andThen, callBack } from '#io/awaitable.ts';
-import { apiServerInFlightBytesMax, requestTimeoutMs } from '#limits.ts';
+import { type Charge, noMemoryError } from '#http/memory-account.ts';
+import type { Awaitable } from '#io/awaitable.ts';
+import { requestTimeoutMs } from '#limits.ts';
 import { rejectSlowRequest } from './errors.ts';
 
 const empty = Buffer.alloc(0);
+const plainJson = 'application/json';
 const mediaType = /^[\w.+-]+\/[\w.+-]+\s*(?:;|$)/;
 
 /** Whether the body of a request with this method is ignored. */
@@ -32,19 +32,25 @@ export const bodyOf = ({ body }: FastifyRequest): Buffer => (Buffer.isBuffer(bod
 /** fastify would refuse a value such as "" or "json" before calling any parser. */
 export const dropInvalidContentType = ({ headers }: FastifyRequest): void => {
   const type = headers['content-type'];
-  if (type !== undefined && !mediaType.test(type)) headers['content-type'] = undefined;
+  if (type === undefined || type === plainJson) return;
+  if (!mediaType.test(type)) headers['content-type'] = undefined;
 };
 
 export const registerBodyParser = (app: FastifyInstance): void => {
   app.removeAllContentTypeParsers();
-  const parser: FastifyContentTypeParser = (request, _payload, done) =>
-    callBack(
-      () => app.services.bodies.read(request),
-      (error, body) => done(error ?? null, body),
-    );
+  const parser: FastifyContentTypeParser = (request, _payload, done) => {
+    let body: Awaitable<Buffer | undefined>;
+    try {
+      body = app.services.bodies.read(request);
+    } catch (error) {
+      return done(error as Error);
+    }
+    // fastify waits for a promise that is returned.
+    return body instanceof Promise ? body : done(null, body);
+  };
   app.addContentTypeParser('*', parser);
   // fastify caches the lookup only for types that are registered by name.
-  app.addContentTypeParser('application/json', parser);
+  app.addContentTypeParser(plainJson, parser);
 };
 
 interface Upload {
@@ -54,11 +60,10 @@ interface Upload {
   readonly startBytes: number;
 }
 
-/** The bodies that one API server is receiving or holding. */
+/** The bodies that one API server is receiving. */
 export class RequestBodies {
   readonly bytesMax: number;
   readonly #nowMs: () => number;
-  readonly #budget = new MemoryBudget(apiServerInFlightBytesMax);
   readonly #uploads = new Map<IncomingMessage, Upload>();
   readonly #timer: NodeJS.Timeout;
 
@@ -92,45 +97,20 @@ export class RequestBodies {
       ? raw.readableLength
       : Number(headers['content-length'] ?? 0);
     if (expectedBytes > this.bytesMax && !streamed) throw tooLargeError(this.bytesMax);
-    const refusal = this.#reserve(request, Math.min(expectedBytes, this.bytesMax));
-    if (refusal !== undefined) throw refusal;
-    if (!raw.complete) {
-      const startBytes = raw.socket.bytesRead;
-      this.#uploads.set(raw, { user: state.user, startedMs: this.#nowMs(), startBytes });
+    if (streamed) {
+      if (!state.charge.cover(Math.min(expectedBytes, this.bytesMax))) throw noMemoryError();
+      this.#watch(request);
+      return undefined;
     }
-    if (streamed) return undefined;
-    // A chunked body announces no length, so its reservation grows as it arrives.
-    const admit = (bytes: number): CodedError | undefined =>
-      bytes > this.bytesMax ? tooLargeError(this.bytesMax) : this.#reserve(request, bytes);
+    const admitted = state.charge.admit(expectedBytes);
     // Usually the body has arrived with its headers.
-    const received = raw.complete
-      ? ((raw.read(expectedBytes) as Buffer | null) ?? empty)
-      : collectBody(raw, admit);
-    return andThen(received, (body) => {
-      checkCharset(request, body);
-      const charge = request.server.services.parsedRequests.chargeText(state.user, body);
-      if (charge === undefined) throw noMemoryError();
-      state.parsedCharge = charge;
-      return body;
-    });
+    if (admitted !== true || !raw.complete) return this.#receive(request, admitted);
+    return checkCharset(request, (raw.read(expectedBytes) as Buffer | null) ?? empty);
   }
 
-  /** Stops timing a request's upload and returns its reservation. */
-  release({ raw, state }: FastifyRequest): void {
-    this.#uploads.delete(raw);
-    this.#budget.release(state.user, state.reservedBytes);
-    state.reservedBytes = 0;
-    state.parsedCharge[Symbol.dispose]();
-    state.parsedCharge = noCharge;
-  }
-
-  /** Sets the reservation of a WebSocket to what it holds now. False if that does not fit. */
-  resize(request: FastifyRequest, totalBytes: number): boolean {
-    const { state } = request;
-    if (totalBytes > state.reservedBytes) return this.#reserve(request, totalBytes) === undefined;
-    this.#budget.release(state.user, state.reservedBytes - totalBytes);
-    state.reservedBytes = totalBytes;
-    return true;
+  /** Stops timing a request's upload. */
+  release({ raw }: FastifyRequest): void {
+    if (this.#uploads.size > 0) this.#uploads.delete(raw);
   }
 
   /** Aborts the uploads of users whose permissions have changed since they were authorized. */
@@ -144,16 +124,15 @@ export class RequestBodies {
     clearInterval(this.#timer);
   }
 
-  /** Grows a request's reservation to `totalBytes`, or returns why it cannot. */
-  #reserve({ state }: FastifyRequest, totalBytes: number): CodedError | undefined {
-    const bytes = totalBytes - state.reservedBytes;
-    if (bytes <= 0) return undefined;
-    if (!this.#budget.fits(state.user, bytes)) {
-      return new CodedError('queue_full', 'Too many request bodies are in progress; try again');
-    }
-    this.#budget.reserve(state.user, bytes);
-    state.reservedBytes = totalBytes;
-    return undefined;
+  async #receive(request: FastifyRequest, admitted: Awaitable<boolean>): Promise<Buffer> {
+    this.#watch(request);
+    if (!(await admitted)) throw noMemoryError();
+    const body = await collectBody(request.raw, request.state.charge, this.bytesMax);
+    return checkCharset(request, body);
+  }
+
+  #watch({ raw, state: { user } }: FastifyRequest): void {
+    this.#uploads.set(raw, { user, startedMs: this.#nowMs(), startBytes: raw.socket.bytesRead });
   }
 
   #closeSlowUploads(now: number): void {
@@ -168,7 +147,8 @@ export class RequestBodies {
 /** The connection outlives an error, so that the response can be sent. */
 const collectBody = async (
   message: IncomingMessage,
-  admit: (totalBytes: number) => CodedError | undefined,
+  charge: Charge,
+  bytesMax: number,
 ): Promise<Buffer> => {
   const chunks: Buffer[] = [];
   let bytes = 0;
@@ -178,8 +158,9 @@ const collectBody = async (
     }) as AsyncIterable<Buffer>) {
       chunks.push(chunk);
       bytes += chunk.length;
-      const refusal = admit(bytes);
-      if (refusal !== undefined) throw refusal;
+      if (bytes > bytesMax) throw tooLargeError(bytesMax);
+      // A chunked body announces no length, so its charge grows as it arrives.
+      if (!(await charge.admit(bytes))) throw noMemoryError();
     }
   } catch (error) {
     throw error instanceof CodedError ? error : truncatedError();
@@ -197,10 +178,11 @@ const truncatedError = (): CodedError =>
   new CodedError('bad_request', 'The connection closed before the body was complete');
 
 /** Reading another charset as UTF-8 would corrupt text. Java labels plain ASCII as ISO-8859-1. */
-const checkCharset = ({ headers }: FastifyRequest, body: Buffer): void => {
+const checkCharset = ({ headers }: FastifyRequest, body: Buffer): Buffer => {
+  if (headers['content-type'] === plainJson) return body;
   const charset = /;\s*charset="?([^\s";]+)/i.exec(headers['content-type'] ?? '')?.[1];
-  if (charset === undefined || /^(?:utf-?8|us-ascii)$/i.test(charset)) return;
-  if (/^(?:iso-8859-|windows-125)/i.test(charset) && isAscii(body)) return;
+  if (charset === undefined || /^(?:utf-?8|us-ascii)$/i.test(charset)) return body;
+  if (/^(?:iso-8859-|windows-125)/i.test(charset) && isAscii(body)) return body;
   throw new CodedError('unsupported_media_type', 'The body must be encoded in UTF-8');
 };
 

@@ -9,9 +9,8 @@ import type { ClientCertificates } from '#http/client-certificates.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
 import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
-import type { MemoryBudget } from '#http/memory-budget.ts';
+import { Charge, type MemoryAccount, noCharge } from '#http/memory-account.ts';
 import type { Content } from '#http/openapi/schemas.ts';
-import { noCharge, type ParsedRequests } from '#http/parsed-requests.ts';
 import { parametersFrom, type QueryParameters } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
@@ -20,7 +19,6 @@ import { invariant } from '#invariant.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { RequestAudit } from './audit.ts';
 import type { RequestBodies } from './bodies.ts';
-import type { UnsentResponses } from './responses.ts';
 
 declare module 'fastify' {
   interface FastifyInstance {
@@ -68,12 +66,7 @@ export interface Services {
   readonly listener: Listener;
   readonly connections: ConnectionTable;
   readonly bodies: RequestBodies;
-  readonly parsedRequests: ParsedRequests;
-  /** See `MemoryBudget`. */
-  readonly userShare: number;
-  /** The results that libSQL's requests have collected so far. */
-  readonly collectedResults: MemoryBudget;
-  readonly unsentResponses: UnsentResponses;
+  readonly memory: MemoryAccount;
   readonly audit: RequestAudit;
   readonly counters: ApiServerCounters;
   /** Reads a built file of the web console, such as `index.html`. */
@@ -116,10 +109,8 @@ export interface RequestState {
   audited: 'nothing' | 'denial' | 'administration';
   /** The member that an administrative request acts on, for the audit log. */
   subject: string;
-  /** Bytes charged to the memory budget for request bodies. */
-  reservedBytes: number;
-  /** What the body is charged in `parsedRequests`. */
-  parsedCharge: Disposable;
+  /** It ends with the response. */
+  charge: Charge;
   errorCode: ErrorCode | undefined;
   responded: boolean;
 }
@@ -128,13 +119,13 @@ const noParameters = parametersFrom({});
 
 /** Also counts the request as in flight. */
 export const createState = (request: FastifyRequest): RequestState => {
-  const { connections, counters, nowMs } = request.server.services;
+  const { connections, counters, memory, nowMs } = request.server.services;
   const connection = connections.find(request.socket);
   invariant(connection !== undefined, 'the listener must register every TLS connection');
   const { url: route, config, schema } = request.routeOptions;
   const queryStart = request.url.indexOf('?');
   counters.countRequest();
-  return {
+  const state: RequestState = {
     connection,
     route,
     config: (request.ws && config.webSocket) || config,
@@ -146,9 +137,10 @@ export const createState = (request: FastifyRequest): RequestState => {
     user: '',
     audited: 'nothing',
     subject: '',
-    reservedBytes: 0,
-    parsedCharge: noCharge,
+    charge: noCharge,
     errorCode: undefined,
     responded: false,
   };
+  state.charge = new Charge(memory, state);
+  return state;
 };

@@ -7,25 +7,22 @@ import { CodedError } from '#errors.ts';
 import type { ByteSource } from '#http/backend.ts';
 import { jsonType, prettyJson } from '#http/go-json.ts';
 import {
-  connectionCheckMs,
   largeResponseBytes,
   responseBytesPerSecondMin,
   responseGraceMs,
   responseSliceBytes,
 } from '#http/limits.ts';
-import { MemoryBudget } from '#http/memory-budget.ts';
-import { resultBytesInFlightMax } from '#limits.ts';
+import { Charge } from '#http/memory-account.ts';
 import { BodyDiscarder, isBodyless } from './bodies.ts';
 
 export const registerResponseHooks = (app: FastifyInstance): void => {
-  const { unsentResponses, nowMs } = app.services;
-  const discarder = new BodyDiscarder(nowMs);
+  const discarder = new BodyDiscarder(app.services.nowMs);
   const prepareBody = (reply: FastifyReply, payload: unknown): unknown => {
     const { raw, method, state } = reply.request;
     const body = typeof payload === 'string' ? encodeText(reply, payload) : payload;
     const bytes = Buffer.isBuffer(body) ? body.length : 0;
     // The response to a change is never withheld: the client would send the change again.
-    if (state.config.mutates !== true && !unsentResponses.fits(state.user, bytes)) {
+    if (state.config.mutates !== true && !fitsResponse(reply.request, bytes)) {
       throw new CodedError('queue_full', 'Too many large responses are still unread; try again');
     }
     addCommonHeaders(reply);
@@ -33,7 +30,8 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
     const hasUnwantedBody = !raw.complete && (reply.statusCode >= 400 || isBodyless(method));
     if (hasUnwantedBody || leavesErrorUnread(reply)) reply.header('connection', 'close');
     if (!Buffer.isBuffer(body) || reply.raw.destroyed) return body;
-    unsentResponses.track(reply.raw, state.user, bytes);
+    if (bytes >= largeResponseBytes)
+      watchUnsent(reply.raw, new Charge(app.services.memory, state), bytes);
     if (!hasUnwantedBody && bytes <= responseSliceBytes) return body;
     reply.header('content-length', bytes);
     if (!hasUnwantedBody) return Readable.from(slicesOf(body));
@@ -89,6 +87,7 @@ export const recordCompletion = (request: FastifyRequest, statusCode: number): v
   request.state.responded = true;
   const { bodies, counters, audit } = request.server.services;
   bodies.release(request);
+  request.state.charge.end();
   counters.countResponse(request.state, statusCode);
   audit.recordOutcome(request, statusCode);
 };
@@ -103,7 +102,7 @@ export const readingTimeMs = (bytes: number): number =>
  */
 export const sendStream = async (reply: FastifyReply, source: ByteSource): Promise<void> => {
   const { raw } = reply;
-  const { user } = reply.request.state;
+  const { charge } = reply.request.state;
   addCommonHeaders(reply);
   if (source.bytes !== undefined) reply.header('content-length', source.bytes);
   reply.hijack();
@@ -114,11 +113,12 @@ export const sendStream = async (reply: FastifyReply, source: ByteSource): Promi
       if (value !== undefined) raw.setHeader(name, value);
     }
     for await (const chunk of source.chunks) {
-      using _charge = reply.server.services.unsentResponses.charge(user, chunk.length);
+      charge.setInTransit(chunk.length);
       for (const slice of slicesOf(chunk)) {
         if (raw.destroyed) return;
         if (!raw.write(slice)) await waitForDrain(raw, readingTimeMs(slice.length));
       }
+      charge.setInTransit(0);
     }
     if (!raw.destroyed) raw.end();
   } catch (error) {
@@ -142,45 +142,16 @@ const waitForDrain = (response: ServerResponse, timeoutMs: number): Promise<void
     response.on('drain', finish).on('close', finish);
   });
 
-/** Bounds the memory of large responses not yet read, and disconnects clients that are too slow. */
-export class UnsentResponses {
-  readonly #nowMs: () => number;
-  readonly #deadlines = new Map<ServerResponse, number>();
-  readonly #budget: MemoryBudget;
-  readonly #timer = setInterval(() => this.#closeOverdue(), connectionCheckMs).unref();
+/** Whether there is memory for a response, or a chunk of one, until the client has read it. */
+export const fitsResponse = ({ state }: FastifyRequest, bytes: number): boolean =>
+  bytes < largeResponseBytes || state.charge.fits(bytes);
 
-  constructor(nowMs: () => number, userShare = 1) {
-    this.#budget = new MemoryBudget(resultBytesInFlightMax, userShare);
-    this.#nowMs = nowMs;
-  }
-
-  fits(user: string, bytes: number): boolean {
-    return bytes < largeResponseBytes || this.#budget.fits(user, bytes);
-  }
-
-  /** Charges `bytes` to `user` until the result is disposed. */
-  charge(user: string, bytes: number): Disposable {
-    this.#budget.reserve(user, bytes);
-    return { [Symbol.dispose]: () => this.#budget.release(user, bytes) };
-  }
-
-  /** Charges a response to `user` until it has been sent or its connection has closed. */
-  track(response: ServerResponse, user: string, bytes: number): void {
-    if (bytes < largeResponseBytes) return;
-    const charge = this.charge(user, bytes);
-    this.#deadlines.set(response, this.#nowMs() + readingTimeMs(bytes));
-    response.once('close', () => {
-      charge[Symbol.dispose]();
-      this.#deadlines.delete(response);
-    });
-  }
-
-  close(): void {
-    clearInterval(this.#timer);
-  }
-
-  #closeOverdue(): void {
-    const now = this.#nowMs();
-    for (const [response, deadline] of this.#deadlines) if (deadline <= now) response.destroy();
-  }
-}
+/** Charges a response until it has been sent, and disconnects a client that is too slow. */
+export const watchUnsent = (raw: ServerResponse, charge: Charge, bytes: number): void => {
+  charge.setInTransit(bytes);
+  const timer = setTimeout(() => raw.destroy(), readingTimeMs(bytes)).unref();
+  raw.once('close', () => {
+    clearTimeout(timer);
+    charge.end();
+  });
+};

@@ -75,7 +75,7 @@ export const consoleRoutes: FastifyPluginAsyncTypebox = async (app) => {
       response: { 302: link },
     },
     handler: async (_request, reply) => redirectToConsole(reply, 302, 'Found'),
-    wsHandler: hranaSocketHandler(),
+    wsHandler: hranaSocketHandler,
   });
 
   app.route({

@@ -20,7 +20,7 @@ import {
 import { callerOf } from '#http/plugins/auth.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
 import { HttpError } from '#http/plugins/errors.ts';
-import { sendStream } from '#http/plugins/responses.ts';
+import { fitsResponse, sendStream } from '#http/plugins/responses.ts';
 import type { QueryParameters } from '#http/query-parameters.ts';
 import {
   type DataRequest,
@@ -40,8 +40,8 @@ const emptyRequest: Sql = { texts: [], statements: [] };
 type Parsed = Sql | BodyFault;
 
 export const parseJsonBody = (request: FastifyRequest): Parsed | Promise<Parsed> => {
-  const { bodies, parsedRequests } = request.server.services;
-  const parsing = statementsFromJson(bodyOf(request), bodies.bytesMax, parsedRequests.valuesMax);
+  const { bodies, memory } = request.server.services;
+  const parsing = statementsFromJson(bodyOf(request), bodies.bytesMax, memory.valuesMax);
   return inSlices(request.state.user, parsing);
 };
 
@@ -137,11 +137,10 @@ export const sendResults = (
   reply: FastifyReply,
   { json, error, raftIndex }: Pick<DataResult, 'json' | 'error' | 'raftIndex'>,
 ): FastifyReply => {
-  const { parameters, user } = reply.request.state;
+  const { parameters } = reply.request.state;
   const tail = tailOf(reply.request, error, raftIndex);
   const body = Buffer.concat(renderResultsBody(json, tail, parameters.pretty));
-  if (reply.server.services.unsentResponses.fits(user, body.length))
-    return reply.type(jsonType).send(body);
+  if (fitsResponse(reply.request, body.length)) return reply.type(jsonType).send(body);
   return sendError(
     reply,
     errorResponse('result_too_large', unreadMessage, raftIndex > 0 ? 'yes' : 'no'),
@@ -165,10 +164,10 @@ const tailOf = (request: FastifyRequest, error: string, raftIndex: number): Body
  */
 const streamResults = (reply: FastifyReply, first: DataResult): Promise<FastifyReply> => {
   const { request } = reply;
-  const { parameters, user } = request.state;
+  const { parameters } = request.state;
   const { raftIndex, rest } = first;
   const requireMemory = (chunk: DataResult): DataResult => {
-    if (reply.server.services.unsentResponses.fits(user, chunk.json.length)) return chunk;
+    if (fitsResponse(reply.request, chunk.json.length)) return chunk;
     chunk.rest?.close();
     throw new CodedError('result_too_large', unreadMessage);
   };

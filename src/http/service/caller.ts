@@ -2,6 +2,7 @@
 // step, so that work ends with the credential, the address rule or the permission that allowed it.
 import type { Permission, Principal } from '#auth/principal.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
+import type { Charge } from '#http/memory-account.ts';
 
 /** The client's connection. A socket satisfies this interface. */
 export interface ClientConnection {
@@ -24,6 +25,8 @@ export interface Caller {
   readonly recordDenial: (code: ErrorCode) => void;
   /** Absent if the work does not depend on the client waiting for it. */
   readonly connection?: ClientConnection;
+  /** Absent if the memory of the work is bounded otherwise, as that of the write queue is. */
+  readonly charge?: Charge;
   /** Another node authenticated the user, and retries the request if that is safe. */
   readonly isForwarded?: boolean;
   /** Set when a step is killed, so that no further step runs. */

@@ -9,7 +9,7 @@ import type { Auth } from '#auth/auth.ts';
 import { CodedError, isErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
-import { noCharge, noMemoryError, type ParsedRequests } from '#http/parsed-requests.ts';
+import { Charge, type MemoryAccount, noMemoryError } from '#http/memory-account.ts';
 import { inSlices } from '#http/time-slices.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { payloadBytesMax, resultIdleMs } from '#limits.ts';
@@ -24,6 +24,7 @@ import {
   newHeldId,
 } from '#protocol/forward.ts';
 import { protoPieceBytes } from '#protocol/protobuf.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import type { Caller } from './caller.ts';
 import {
   accepted,
@@ -126,7 +127,7 @@ export interface ForwardedOptions {
   readonly data: {
     run(caller: Caller, request: DataRequest, options: RequestOptions): Promise<DataResult>;
   };
-  readonly parsedRequests: ParsedRequests;
+  readonly memory: MemoryAccount;
   readonly holder: Holder;
   /** host:port of this node's peer port. */
   readonly peerAddress: string;
@@ -150,19 +151,25 @@ export class ForwardedRequests {
 
   /** Serves an encoded ForwardRequest, and returns an encoded ForwardReply. Never rejects. */
   async serve(bytes: Uint8Array): Promise<Uint8Array> {
-    const { data, holder, peerAddress: servedBy, nowMs } = this.#options;
+    const { data, memory, holder, peerAddress: servedBy, nowMs } = this.#options;
     const startedMs = nowMs();
     let requestId = '';
+    let charge: Charge | undefined;
     try {
-      const decoded = this.#decode(bytes);
+      let message: ForwardRequest;
       // A short request is admitted at once, so that a cancellation right behind it finds it.
-      const message = decoded instanceof Promise ? await decoded : decoded;
+      if (bytes.length <= protoPieceBytes) message = atOnce(decodeForwardRequest(bytes));
+      else {
+        const header = decodeForwardHeader(bytes) ?? { user: '', requestId };
+        charge = new Charge(memory, header);
+        message = await this.#decodeLong(bytes, header, charge);
+      }
+      charge ??= new Charge(memory, message);
       requestId = message.requestId;
       const request = requestOf(message);
-      using _charge = this.#charge(message, bytes.length);
       const { json, error, raftIndex, warning, rest } = await (request === undefined
         ? this.#continue(message)
-        : data.run(this.#callerOf(message), request, optionsOf(message)));
+        : data.run(this.#callerOf(message, charge), request, optionsOf(message)));
       if (json.length > payloadBytesMax) {
         rest?.close();
         const applied = message.kind !== 'query' && raftIndex > 0 ? 'yes' : 'no';
@@ -194,6 +201,8 @@ export class ForwardedRequests {
         status: response.status,
         microseconds: 0,
       });
+    } finally {
+      charge?.end();
     }
   }
 
@@ -204,39 +213,26 @@ export class ForwardedRequests {
     return matches.length > 0;
   }
 
-  /** A short request is decoded at once, and takes no turn of its user. */
-  #decode(bytes: Uint8Array): ForwardRequest | Promise<ForwardRequest> {
-    const header = bytes.length > protoPieceBytes ? decodeForwardHeader(bytes) : undefined;
-    const decoded = inSlices(header?.user ?? '', decodeForwardRequest(bytes));
-    return decoded instanceof Promise
-      ? this.#unlessCancelled(header?.requestId ?? '', decoded)
-      : decoded;
-  }
-
-  async #unlessCancelled(
-    requestId: string,
-    decoded: Promise<ForwardRequest>,
+  /** @throws CodedError `queue_full`, `killed` */
+  async #decodeLong(
+    bytes: Uint8Array,
+    { user, requestId }: Pick<ForwardRequest, 'user' | 'requestId'>,
+    charge: Charge,
   ): Promise<ForwardRequest> {
     const decoding = { requestId, isCancelled: false };
     this.#decoding.add(decoding);
-    const message = await decoded.finally(() => this.#decoding.delete(decoding));
-    if (decoding.isCancelled) throw new CodedError('killed', 'The request was cancelled');
-    return message;
+    try {
+      if (!(await charge.admit(bytes.length))) throw noMemoryError();
+      const message = await inSlices(user, decodeForwardRequest(bytes));
+      if (decoding.isCancelled) throw new CodedError('killed', 'The request was cancelled');
+      return message;
+    } finally {
+      this.#decoding.delete(decoding);
+    }
   }
 
-  /** Short requests, such as a rollback, are never refused. @throws CodedError `queue_full` */
-  #charge({ user, statements }: ForwardRequest, wireBytes: number): Disposable {
-    if (wireBytes <= protoPieceBytes) return noCharge;
-    const values = statements.reduce(
-      (sum, { positional, named }) => sum + 1 + positional.length + named.length,
-      0,
-    );
-    const charge = this.#options.parsedRequests.charge(user, wireBytes, values);
-    if (charge === undefined) throw noMemoryError();
-    return charge;
-  }
-
-  #callerOf({ user, tokenId, requestId, clientAddress: address }: ForwardRequest): Caller {
+  #callerOf(message: ForwardRequest, charge: Charge): Caller {
+    const { user, tokenId, requestId, clientAddress: address } = message;
     return {
       user,
       tokenId,
@@ -245,6 +241,7 @@ export class ForwardedRequests {
       principal: () => this.#options.auth.currentPrincipal(user, tokenId, address),
       // The forwarding node records it, together with the credential.
       recordDenial: () => undefined,
+      charge,
       isForwarded: true,
     };
   }

@@ -5,9 +5,9 @@ import { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend, RunningQuery } from '#http/backend.ts';
 import { accessCheckMs, listedRequestsMax } from '#http/limits.ts';
-import { MemoryBudget } from '#http/memory-budget.ts';
+import { noMemoryError } from '#http/memory-account.ts';
 import { Slab } from '#io/slab.ts';
-import { apiServerInFlightBytesMax, payloadBytesMax, resultIdleMs } from '#limits.ts';
+import { payloadBytesMax, resultIdleMs } from '#limits.ts';
 import type { JobSignal } from '#protocol/backend.ts';
 import { type Holder, holderOf } from '#protocol/forward.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
@@ -179,7 +179,6 @@ export interface RunningRequestsOptions {
 export class RunningRequests {
   readonly #options: RunningRequestsOptions;
   readonly #running = new Slab<RunningRequest>();
-  readonly #sqlBudget = new MemoryBudget(apiServerInFlightBytesMax);
   /** Runs while there are requests. */
   #timer: NodeJS.Timeout | undefined;
   /** Counts of slow and of killed requests. */
@@ -194,12 +193,11 @@ export class RunningRequests {
   admit(caller: Caller, request: DataRequest, options: RequestOptions): RunningRequest {
     const running = new RunningRequest(caller, request, options, this.#options.nowMs);
     running.checkAccess();
-    const size = 'texts' in request ? this.#reserveSql(caller, request) : 0;
+    if ('texts' in request) this.#checkSize(caller, request);
     const slot = this.#running.put(running);
     this.#timer ??= setInterval(() => this.check(), accessCheckMs).unref();
     running.onEnd(() => {
       this.#running.take(slot);
-      this.#sqlBudget.release(caller.user, size);
       this.#logIfSlow(running);
     });
     return running;
@@ -258,16 +256,13 @@ export class RunningRequests {
   }
 
   /** A text counts each time that it is used, because it may be authorized and run each time. */
-  #reserveSql({ user }: Caller, { texts, statements }: SqlRequest): number {
+  #checkSize({ charge }: Caller, { texts, statements }: SqlRequest): void {
     const size = statements.reduce((sum, { text }) => sum + (texts[text]?.length ?? 0), 0);
     if (size > payloadBytesMax) {
       const message = `The statements have more than ${payloadBytesMax} characters of SQL; split them`;
       throw new CodedError('body_too_large', message);
     }
-    if (!this.#sqlBudget.fits(user, size))
-      throw new CodedError('queue_full', 'Too many large requests are in progress; try again');
-    this.#sqlBudget.reserve(user, size);
-    return size;
+    if (charge?.cover(size) === false) throw noMemoryError();
   }
 
   #logIfSlow(running: RunningRequest): void {

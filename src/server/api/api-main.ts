@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload } from '#auth/auth-file-watcher.ts';
-import { apiServerMemory, readerProcessCount } from '#config/node-memory.ts';
+import { accountBytesOf, readerProcessCount } from '#config/node-memory.ts';
 import { CodedError } from '#errors.ts';
 import { createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
@@ -146,7 +146,7 @@ const openApiServer = async (
     reads: { rowsMax: db.maxRows, bytesMax: db.maxBytes, deadlineMs: db.statementDeadlineMs },
     transactions: { idleMs: db.transactionIdleMs, totalMs: db.transactionTotalMs },
     bodyBytesMax: http.limits.bodyBytes,
-    ...apiServerMemory(config, availableParallelism()),
+    accountBytes: accountBytesOf(config, availableParallelism()),
     certificates: {
       identify: (socket) =>
         identifyUser(socket, clusterIdFrom(start.cluster), http.certificateUser),

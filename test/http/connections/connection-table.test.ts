@@ -150,7 +150,7 @@ test('DOS-50 unauthenticated requests choose neither the number nor the text of 
 });
 
 test('DOS-17 the memory budget limits the connections that can hold input without a login', async (t) => {
-  const apiServer = await openTestApiServer(t, { apiServer: { userShare: 4 / 2048 } });
+  const apiServer = await openTestApiServer(t, { apiServer: { accountBytes: 4 * 64 * 1024 } });
   const user = await openTls(t, apiServer);
   assert.equal(await user.status(asAdmin), 200);
   const sockets: Socket[] = [];

@@ -1,5 +1,7 @@
 // Pipelined requests over TLS.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { pipelinedRequestsMax } from '#http/limits.ts';
@@ -100,4 +102,32 @@ test('DOS-08 requests up to the pipelining limit are served in order, and a floo
   const { socket, closed } = await openTls(t, apiServer);
   socket.end(numbers.map((number) => queryRequest(`SELECT ${number}`)).join(''));
   assert.deepEqual((await closed).match(/(?<=\[\[)\d+/g), numbers);
+});
+
+test('DOS-18 pipelined requests count against their user until their connection closes', async (t) => {
+  const apiServer = await openTestApiServer(t, {
+    captures: true,
+    apiServer: { accountBytes: 2 ** 21 },
+  });
+  const waiting = getRequest('/readyz', `X: ${'x'.repeat(63_000)}\r\n`).repeat(20);
+  const parsed = new Map<Socket, number>();
+  apiServer.apiServer.server.on('request', ({ socket }) =>
+    parsed.set(socket, (parsed.get(socket) ?? 0) + 1),
+  );
+  /** Returns the server's socket, once it has parsed all requests or is closed. */
+  const pipeline = async (): Promise<Socket> => {
+    const client = await openTls(t, apiServer);
+    assert.equal(await client.status(`${headOf('GET /db/changes')}\r\n`), 200);
+    const socket = [...parsed.keys()].at(-1) ?? assert.fail();
+    client.socket.write(waiting);
+    await eventually(
+      'they have arrived',
+      async () => socket.destroyed || parsed.get(socket) === 21,
+    );
+    return socket;
+  };
+  const [first, second] = [await pipeline(), await pipeline()];
+  assert.deepEqual([first.destroyed, second.destroyed], [false, true]);
+  await once(first.destroy(), 'close');
+  assert.equal((await pipeline()).destroyed, false);
 });

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
-import { UnsentResponses } from '#http/plugins/responses.ts';
+import { noCharge } from '#http/memory-account.ts';
+import { watchUnsent } from '#http/plugins/responses.ts';
 import { headersTimeoutMs } from '#limits.ts';
 import {
   basic,
@@ -68,9 +69,7 @@ test("DOS-09 one user's unread results leave memory for other users", async (con
 });
 
 test('DOS-09 a client below the minimum rate is disconnected, a fast one is not', (context) => {
-  context.mock.timers.enable({ apis: ['setInterval'] });
-  let nowMs = 0;
-  const unsentResponses = new UnsentResponses(() => nowMs);
+  context.mock.timers.enable({ apis: ['setTimeout'] });
   const destroyed: string[] = [];
   const response = (name: string) => {
     const closed: (() => void)[] = [];
@@ -84,14 +83,12 @@ test('DOS-09 a client below the minimum rate is disconnected, a fast one is not'
   };
   const slow = response('slow');
   const quick = response('quick');
-  unsentResponses.track(slow as never, 'ada', 320 * 1024);
-  unsentResponses.track(quick as never, 'ada', 320 * 1024);
+  watchUnsent(slow as never, noCharge, 320 * 1024);
+  watchUnsent(quick as never, noCharge, 320 * 1024);
   quick.close();
-  nowMs = 19_999;
-  context.mock.timers.tick(1000);
+  context.mock.timers.tick(19_999);
   assert.deepEqual(destroyed, []);
-  nowMs = 20_000;
-  context.mock.timers.tick(1000);
+  context.mock.timers.tick(1);
   assert.deepEqual(destroyed, ['slow']);
 });
 

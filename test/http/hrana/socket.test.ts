@@ -315,12 +315,12 @@ test("WS-06 unfinished messages and stored texts are bounded per user, and don't
   await eventually('the server has closed them', async () => (await connectionCount()) === 1);
 
   const store = (client: SocketClient, id: number) =>
-    codes(client.send(0, { type: 'store_sql', sql_id: id, sql: ' '.repeat(6_000_000) }));
+    codes(client.send(0, { type: 'store_sql', sql_id: id, sql: ' '.repeat(3_000_000) }));
   const client = await logIn(bob);
   const closed = once(lastSocket(), 'close');
   let stored = 0;
   while (stored < 20 && (await store(client, stored)) === 'ok') stored += 1;
-  assert.equal(stored, 9);
+  assert.equal(stored, 6);
   assert.equal(await codes(db.send(1, openStream, ids)), 'ok ok');
   client.socket.terminate();
   await closed;

@@ -1,7 +1,6 @@
 // The data routes over real HTTPS and SQLite.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { apiServerInFlightBytesMax } from '#limits.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 const json = { 'Content-Type': 'application/json' };
@@ -120,7 +119,7 @@ test('linearizable_timeout limits the wait for apply, not the leadership check',
 test('a chunked body reserves only its actual size', async (context) => {
   const { send, backend, apiServer } = await openTestApiServer(context, {
     // Keep the requests waiting until there is a leader.
-    apiServer: { bodyBytesMax: apiServerInFlightBytesMax / 4, nowMs: () => 0 },
+    apiServer: { nowMs: () => 0 },
   });
   const options = {
     user: 'admin',

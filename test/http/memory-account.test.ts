@@ -1,7 +1,7 @@
 // What an API server admits when its node has little memory.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MemoryBudget } from '#http/memory-budget.ts';
+import { Charge, MemoryAccount } from '#http/memory-account.ts';
 import { decodeForwardHeader } from '#protocol/forward.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';
@@ -10,10 +10,11 @@ import { openServerPair } from './service/server-pair.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 const mib = 2 ** 20;
-const parsedBytesMax = 1.25 * mib;
-/** 40 kB, with values that exceed the budget. */
+const accountBytes = mib;
 const values = Array.from({ length: 10_000 }, () => 1);
-const large = JSON.stringify([[`SELECT 7 IN (${values.map(() => '?').join()})`, ...values]]);
+/** Two such requests exceed the account. */
+const sql = `SELECT 7 IN (${values.map(() => '?').join()})`.padEnd(200_000);
+const large = JSON.stringify([[sql, ...values]]);
 const small = '["SELECT 1"]';
 
 test("a user's second large request is refused, while small ones are served", async (context) => {
@@ -21,7 +22,7 @@ test("a user's second large request is refused, while small ones are served", as
   const { send, backend, apiServer, port, certificate } = await openTestApiServer(context, {
     authFile: JSON.stringify([ada.entry, bob.entry]),
     // Keep the requests waiting until there is a leader.
-    apiServer: { parsedBytesMax, nowMs: () => 0 },
+    apiServer: { accountBytes, nowMs: () => 0 },
   });
   const query = ({ bearer }: typeof ada, body: string, level = 'none') =>
     send('POST', `/db/query?level=${level}`, {
@@ -38,7 +39,7 @@ test("a user's second large request is refused, while small ones are served", as
   const client = new SocketClient(port, { ca: certificate.ca });
   context.after(() => client.socket.terminate());
   assert.equal(await client.hello(ada.bearer.slice('Bearer '.length)), 'ok');
-  const [result] = await client.send(0, { ...openStream, values });
+  const [result] = await client.send(0, { ...openStream, sql });
   assert.match(result?.error?.message ?? '', /^1013 .*node\.memoryBytes/);
 
   backend.viewOverrides = {};
@@ -47,13 +48,13 @@ test("a user's second large request is refused, while small ones are served", as
 });
 
 test('MEM-01 a request with more parameters than fit is refused, with the setting', async (context) => {
-  const { send } = await openTestApiServer(context, { apiServer: { parsedBytesMax: mib } });
+  const { send } = await openTestApiServer(context, { apiServer: { accountBytes: mib / 4 } });
   const { text } = await send('POST', '/db/query', { user: 'admin', body: large });
   assert.match(text, /more than 8192 parameters; split the request, or raise node\.memoryBytes/);
 });
 
 test('the leader charges forwarded requests', async (context) => {
-  const { leader, follower } = await openServerPair(context, { apiServer: { parsedBytesMax } });
+  const { leader, follower } = await openServerPair(context, { apiServer: { accountBytes } });
   const query = () => follower.send('POST', '/db/query', { user: 'admin', body: large });
   const { read } = leader.backend;
   const { promise: mayRead, resolve } = Promise.withResolvers<void>();
@@ -77,12 +78,37 @@ test('a forwarded request can be cancelled while it is decoded', async (context)
   assert.match(text, /"code":"killed"/);
 });
 
-test('a user beyond its share gets no further large reservation', () => {
-  const budget = new MemoryBudget(32 * mib, 1 / 4);
-  assert.ok(budget.fits('ada', 30 * mib));
-  budget.reserve('ada', 10 * mib);
-  assert.ok(!budget.fits('ada', mib));
-  assert.ok(budget.fits('ada', mib, 10 * mib), 'the same request may grow');
-  assert.ok(budget.fits('ada', 1024));
-  assert.ok(budget.fits('bob', 10 * mib));
+test('a request that does not fit waits for one that ends', async () => {
+  const account = new MemoryAccount(32 * mib);
+  const [first, second] = [1, 2].map(() => new Charge(account, { user: 'ada' }));
+  assert.equal(first?.admit(8 * mib), true);
+  const admitted = second?.admit(8 * mib);
+  assert.ok(admitted instanceof Promise);
+  first?.end();
+  assert.equal(await admitted, true);
+});
+
+test('a request is charged once, for its largest stage, and nothing stays after its end', () => {
+  const account = new MemoryAccount(32 * mib);
+  const assertFree = (bytes: number) =>
+    assert.deepEqual(
+      [account.fits('bob', 0, bytes), account.fits('bob', 0, bytes + 1)],
+      [true, false],
+    );
+  const charge = new Charge(account, { user: 'ada' });
+  assert.ok(charge.admit(8 * mib) === true && charge.cover(8 * mib) && charge.keep(30 * mib));
+  charge.setInTransit(mib);
+  assertFree(2 * mib);
+  charge.release();
+  assertFree(8 * mib);
+  charge.end();
+  charge.keep(31 * mib);
+  assertFree(32 * mib);
+  assert.equal(account.requestBytes, 0);
+});
+
+test('a user who holds all that it can still gets small requests', () => {
+  const account = new MemoryAccount(32 * mib);
+  account.add('ada', 28 * mib);
+  assert.deepEqual([account.fits('ada', 0, mib), account.fits('ada', 0, 1024)], [false, true]);
 });

@@ -103,3 +103,9 @@ export const messageOf = (error: unknown): string =>
 /** Returns a CodedError as it is, and gives any other error this code. */
 export const toCodedError = (error: unknown, code: ErrorCode = 'internal'): CodedError =>
   error instanceof CodedError ? error : new CodedError(code, messageOf(error), { cause: error });
+
+/** What failed, and what to do, as an alarm says it. */
+export const describeFailure = (error: unknown): string => {
+  const { message, details } = toCodedError(error);
+  return `${message.replace(/\.$/, '')}. ${details.hint ?? ''}`.trim();
+};

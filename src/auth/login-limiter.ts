@@ -6,6 +6,7 @@
 // The limiter never sees a password, and does not know which users exist. Whether an attempt runs,
 // waits or is refused therefore says nothing about either.
 import { LRUCache } from 'lru-cache';
+import { backoffMs } from '#io/timers.ts';
 
 const failuresBeforePause = 5;
 const pauseMsFirst = 1000;
@@ -138,10 +139,8 @@ export class LoginLimiter {
   #pauseMs(attempt: Attempt): number {
     const failures = this.#failuresOf(attempt);
     if (failures === undefined || failures.count < failuresBeforePause) return 0;
-    const pauseMs = Math.min(
-      pauseMsMax,
-      pauseMsFirst * 2 ** (failures.count - failuresBeforePause),
-    );
+    const backoff = { firstMs: pauseMsFirst, maxMs: pauseMsMax };
+    const pauseMs = backoffMs(backoff, failures.count - failuresBeforePause + 1);
     return Math.max(0, failures.lastMs + pauseMs - this.#nowMs());
   }
 

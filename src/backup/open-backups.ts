@@ -12,7 +12,8 @@ import { ScheduledBackups } from './scheduled/scheduled-backups.ts';
 import { readStoreSettings } from './store/open-store.ts';
 import { StoreWatch } from './watch/store-watch.ts';
 
-export interface BackupsOptions extends Omit<ArchiverOptions, 'cluster' | 'store' | 'clock'> {
+export interface BackupsOptions
+  extends Omit<ArchiverOptions, 'identity' | 'store' | keyof NodeEffects> {
   readonly raft: ArchiverOptions['raft'] & Pick<Raft, 'termAt'>;
   readonly config: NodeConfig;
   readonly identity: Pick<DirectoryIdentity, 'cluster' | 'name'>;
@@ -26,18 +27,17 @@ export interface BackupsOptions extends Omit<ArchiverOptions, 'cluster' | 'store
 export const openBackups = ({ config, identity, origin, effects, ...node }: BackupsOptions) => {
   const { store: path, interval, compress, vacuum, readBack, keep, keepFor } = config.backup.auto;
   if (path === undefined || interval === undefined) return undefined;
-  const { files, clock } = effects;
   // A follower learns its origin from the log, before it can lead.
   const archiveIdentity = (): ArchiveIdentity => {
     const { cluster = identity.cluster, predecessor } = origin() ?? {};
     const keepsRecord = config.backup.auto.rebuild || origin() !== undefined;
     return { cluster, record: keepsRecord ? { predecessor } : undefined };
   };
-  const cluster = (): string => archiveIdentity().cluster;
-  const store = () => readStoreSettings(path, files);
+  const store = () => readStoreSettings(path, effects.files);
   // An invalid store file stops the start.
   store();
-  const archiver = new Archiver({ ...node, cluster, store, clock });
+  const context = { ...node, ...effects, identity: archiveIdentity, store };
+  const archiver = new Archiver(context);
   const task = {
     directory: config.node.data,
     node: identity.name,
@@ -47,44 +47,13 @@ export const openBackups = ({ config, identity, origin, effects, ...node }: Back
     keep: { count: keep, periodMs: keepFor },
     intervalMs: interval,
   };
-  const { raft, feed, mayRun, alarms, log } = node;
-  const watch = new StoreWatch({
-    archiver,
-    identity: archiveIdentity,
-    keepForMs: keepFor,
-    mayRun,
-    alarms,
-    clock,
-  });
-  const scheduled = new ScheduledBackups({
-    store,
-    task,
-    identity: archiveIdentity,
-    archiver,
-    watch,
-    raft,
-    feed,
-    mayRun,
-    alarms,
-    clock,
-    log,
-  });
-  const { drillInterval } = config.backup.auto;
+  const watch = new StoreWatch({ ...context, archiver, keepForMs: keepFor });
+  const scheduled = new ScheduledBackups({ ...context, task, archiver, watch });
+  const { drillInterval: intervalMs } = config.backup.auto;
   const drills =
-    drillInterval === undefined
+    intervalMs === undefined
       ? undefined
-      : new Drills({
-          cluster,
-          dataDirectory: config.node.data,
-          intervalMs: drillInterval,
-          store,
-          archiver,
-          watch,
-          mayRun,
-          alarms,
-          effects,
-          log,
-        });
+      : new Drills({ ...context, dataDirectory: config.node.data, intervalMs, archiver, watch });
   return {
     archiver,
     watch,
@@ -95,11 +64,5 @@ export const openBackups = ({ config, identity, origin, effects, ...node }: Back
     }),
     /** For `/metrics`. */
     samples: () => [scheduled, archiver, watch, drills].flatMap((part) => part?.samples() ?? []),
-    stop: (): void => {
-      drills?.stop();
-      watch.stop();
-      scheduled.stop();
-      archiver.stop();
-    },
   };
 };

@@ -3,6 +3,7 @@
 
 import type { WebhookSettings } from '#config/settings.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
+import { backoffMs } from '#io/timers.ts';
 import type { ChangesPage, ReadEntry, ReadEvent } from '#protocol/changes.ts';
 import { readAheadBytesMax } from './limits.ts';
 
@@ -119,9 +120,9 @@ export class Sender {
 
   #backoffMs(consecutiveFailures: number): number {
     const { settings } = this.#options;
-    const doublings =
-      settings.transmitRetryPolicy === 'exponential' ? Math.min(consecutiveFailures - 1, 30) : 0;
-    return Math.min(settings.transmitMinBackoffMs * 2 ** doublings, settings.transmitMaxBackoffMs);
+    const retry = { firstMs: settings.transmitMinBackoffMs, maxMs: settings.transmitMaxBackoffMs };
+    const isExponential = settings.transmitRetryPolicy === 'exponential';
+    return backoffMs(retry, isExponential ? consecutiveFailures : 1);
   }
 
   #encodeBody(entries: readonly ReadEntry[]): Buffer {

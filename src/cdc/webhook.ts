@@ -6,14 +6,13 @@ import type { Members } from '#cluster/membership/members.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { extraCaEnvironment } from '#config/process-environment.ts';
 import type { WebhookSettings } from '#config/settings.ts';
-import { messageOf } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
-import type { Clock } from '#io/clock.ts';
-import { type Job, startJob } from '#ipc/job.ts';
+import { startJob } from '#ipc/job.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
+import type { LeaderTask, LeaderTasks } from '#replication/leader-tasks.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
-import type { Sample } from '#telemetry/exposition.ts';
+import { type Sample, samplesOf } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { failuresBeforeAlarm, restartDelayMs, senderGraceMs } from './limits.ts';
@@ -34,18 +33,16 @@ export interface WebhookOptions {
   /** Its writer stores the high-water mark. */
   readonly supervisor: Pick<WriterSupervisor, 'noteHighWater'>;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
-  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly tasks: LeaderTasks;
   readonly log: Logger;
 }
 
-/** A lost broadcast is harmless, because the next tick repeats it. */
+/** A lost broadcast is harmless, because the next one repeats it. */
 const broadcastTimeoutMs = 1000;
 
 export class Webhook {
   readonly #options: WebhookOptions;
-  readonly #timer: NodeJS.Timeout | undefined;
-  #sender: Job<SenderService> | undefined;
-  #restartMs = 0;
+  readonly #sender: LeaderTask | undefined;
   #highWater = 0;
   #state: SenderState | undefined;
   /** The totals of previous sender processes. */
@@ -53,13 +50,28 @@ export class Webhook {
 
   constructor(options: WebhookOptions) {
     this.#options = options;
-    const { raft, calls, feed } = options;
+    const { raft, calls, feed, webhook, mayRun, tasks } = options;
     calls.serve(peerCalls.changesSent, (index, from) => {
       const isFromLeader = String(raft.softState.leader) === from;
       if (isFromLeader && index <= feed.appliedIndex) this.#advanceMark(index);
     });
-    if (options.webhook === undefined) return;
-    this.#timer = setInterval(() => this.#tick(), options.webhook.highWatermarkIntervalMs);
+    if (webhook === undefined) return;
+    this.#sender = tasks.add({
+      mayRun,
+      run: (signal) => this.#runSender(webhook, signal),
+      retry: { firstMs: restartDelayMs },
+      failure: 'changes are not posted',
+      alarms: ['cdc_failed'],
+    });
+    tasks.add({
+      mayRun,
+      isReady: () => this.#highWater > 0,
+      run: () => {
+        this.#broadcastMark();
+        return webhook.highWatermarkIntervalMs;
+      },
+      failure: 'the high-water mark was not sent',
+    });
   }
 
   /** The section of `/status`, without secrets; undefined if no webhook is configured. */
@@ -69,7 +81,7 @@ export class Webhook {
     const { origin } = new URL(webhook.endpoint);
     return {
       endpoint: origin,
-      sending: this.#sender !== undefined,
+      sending: this.#sender?.isRunning,
       high_water_mark: this.#highWater,
       ...this.#totals(),
       problem: this.#state?.problem ?? '',
@@ -80,21 +92,14 @@ export class Webhook {
   samples(): readonly Sample[] {
     if (this.#options.webhook === undefined) return [];
     const { requests, events, failures } = this.#totals();
-    const isSending = this.#sender !== undefined;
     const lagEntries = Math.max(0, this.#options.feed.appliedIndex - this.#highWater);
-    const values = {
+    return samplesOf({
       stockade_cdc_high_water_index: this.#highWater,
-      ...(isSending ? { stockade_cdc_lag_entries: lagEntries } : {}),
+      stockade_cdc_lag_entries: this.#sender?.isRunning ? lagEntries : undefined,
       stockade_cdc_requests_total: requests,
       stockade_cdc_events_total: events,
       stockade_cdc_failures_total: failures,
-    };
-    return Object.entries(values).map(([name, value]) => ({ name, labels: {}, value }));
-  }
-
-  stop(): void {
-    clearInterval(this.#timer);
-    this.#stopSender();
+    });
   }
 
   #totals(): { readonly requests: number; readonly events: number; readonly failures: number } {
@@ -104,16 +109,6 @@ export class Webhook {
       events: this.#previousTotals.events + events,
       failures: this.#previousTotals.failures + (this.#state?.failures ?? 0),
     };
-  }
-
-  #tick(): void {
-    if (!this.#options.mayRun()) {
-      this.#stopSender();
-      return;
-    }
-    if (this.#sender === undefined && this.#options.clock.monotonicMs() >= this.#restartMs)
-      this.#startSender();
-    if (this.#highWater > 0) this.#broadcastMark();
   }
 
   #broadcastMark(): void {
@@ -130,33 +125,21 @@ export class Webhook {
     this.#options.supervisor.noteHighWater(index);
   }
 
-  #startSender(): void {
-    const { directory, self, webhook, log } = this.#options;
-    if (webhook === undefined) return;
-    const restartLater = (): void => {
-      this.#restartMs = this.#options.clock.monotonicMs() + restartDelayMs;
-      this.#detachSender();
-    };
-    const sender = startJob<SenderService>(
+  /** Lasts as long as the process. */
+  async #runSender(webhook: WebhookSettings, signal: AbortSignal): Promise<number> {
+    const { directory, self, log } = this.#options;
+    using sender = startJob<SenderService>(
       new URL('./sender-main.ts', import.meta.url),
       'stockade-cdc',
-      {
-        environment: extraCaEnvironment(),
-        cleanUpMs: senderGraceMs,
-        onLost: () => {
-          log.error('the webhook sender exited; restarting it');
-          restartLater();
-        },
-      },
+      { environment: extraCaEnvironment(), cleanUpMs: senderGraceMs, signal },
     );
-    this.#sender = sender;
     sender.channel.serve<SenderEvents>({ stateChanged: (state) => this.#onState(state) });
-    sender.calls.start({ directory, node: self, webhook }).catch((error: unknown) => {
-      if (this.#sender !== sender) return;
-      this.#options.alarms.raise('cdc_failed', `changes are not posted: ${messageOf(error)}`);
-      restartLater();
-      sender.release();
-    });
+    await sender.calls.start({ directory, node: self, webhook });
+    await sender.exited;
+    if (!signal.aborted) log.error('the webhook sender exited; restarting it');
+    Object.assign(this.#previousTotals, this.#totals());
+    this.#state = undefined;
+    return restartDelayMs;
   }
 
   #onState(state: SenderState): void {
@@ -178,21 +161,5 @@ export class Webhook {
         `changes cannot be posted: ${state.problem}; see docs/guides/change-capture.md`,
       );
     }
-  }
-
-  /** Drops the current sender and keeps its counters. */
-  #detachSender(): void {
-    const totals = this.#totals();
-    Object.assign(this.#previousTotals, totals);
-    this.#state = undefined;
-    this.#sender = undefined;
-  }
-
-  #stopSender(): void {
-    const sender = this.#sender;
-    if (sender === undefined) return;
-    this.#detachSender();
-    this.#options.alarms.clear('cdc_failed');
-    sender.release();
   }
 }

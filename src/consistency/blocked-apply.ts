@@ -8,6 +8,7 @@
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import type { BlockedEntry } from '#db/writer/writer.ts';
+import { backoffMs } from '#io/timers.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { NodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -28,8 +29,7 @@ export interface BlockedApplyOptions {
  * Each snapshot copies the whole database, and clients may keep sending statements that block this
  * node again. The pause between requests therefore doubles, until the leader changes.
  */
-const pauseMsMin = 500;
-const pauseMsMax = 5 * 60_000;
+const pause = { firstMs: 500, maxMs: 5 * 60_000 };
 
 const advice = 'if every node has this alarm, see "An entry is blocked" in docs/guides/recovery.md';
 
@@ -37,7 +37,7 @@ const advice = 'if every node has this alarm, see "An entry is blocked" in docs/
 export class BlockedApply {
   readonly #options: BlockedApplyOptions;
   #lastRequest:
-    | { readonly term: number; readonly atMs: number; readonly pauseMs: number }
+    | { readonly term: number; readonly atMs: number; readonly count: number }
     | undefined;
 
   constructor(options: BlockedApplyOptions) {
@@ -65,10 +65,9 @@ export class BlockedApply {
   #maybeRequestSnapshot(leader: NodeId, term: number, index: number): void {
     const atMs = this.#options.monotonicMs();
     const last = this.#lastRequest?.term === term ? this.#lastRequest : undefined;
-    if (last !== undefined && atMs - last.atMs < last.pauseMs) return;
-    const isRepeat = last !== undefined && atMs - last.atMs < 2 * pauseMsMax;
-    const pauseMs = isRepeat ? Math.min(2 * last.pauseMs, pauseMsMax) : pauseMsMin;
-    this.#lastRequest = { term, atMs, pauseMs };
+    if (last !== undefined && atMs - last.atMs < backoffMs(pause, last.count)) return;
+    const isRepeat = last !== undefined && atMs - last.atMs < 2 * pause.maxMs;
+    this.#lastRequest = { term, atMs, count: isRepeat ? last.count + 1 : 1 };
     this.#options.requestSnapshot(leader, index);
   }
 }

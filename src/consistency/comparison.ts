@@ -12,8 +12,7 @@ interface FollowerState {
   readonly marks: OutcomeMarks;
   appliedIndex: number;
   quarantined: boolean;
-  /** Undefined if it runs 1.0. */
-  verified: boolean | undefined;
+  verified: boolean;
 }
 
 /** One node as `/consistency` shows it. */
@@ -67,14 +66,9 @@ export class Comparison {
     return this.#followers.get(name)?.quarantined ?? false;
   }
 
-  /** What a follower has reported; see verifier.ts. Undefined if nothing, or if it runs 1.0. */
+  /** What a follower has reported; see verifier.ts. Undefined if nothing. */
   verifiedOf(name: string): boolean | undefined {
     return this.#followers.get(name)?.verified;
-  }
-
-  /** Whether a follower has reported, but not whether it is verified. */
-  isLegacy(name: string): boolean {
-    return this.#followers.has(name) && this.verifiedOf(name) === undefined;
   }
 
   /** Finds the replicas that differ, ignoring those already in quarantine. */

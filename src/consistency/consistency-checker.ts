@@ -50,10 +50,6 @@ export interface ConsistencyCheckerOptions {
   readonly calls: PeerCalls;
   readonly leadership: Leadership;
   readonly supervisor: Pick<WriterSupervisor, 'current'>;
-  /** See `VerifierOptions`. */
-  readonly digestedIndex: number;
-  /** Whether a member has another SQLite build than this node. */
-  readonly hasMixedEngines: () => boolean;
   /** The storage fault that prevents applying entries, or empty. */
   readonly diskError: () => string;
   readonly alarms: Alarms;
@@ -141,11 +137,9 @@ export class ConsistencyChecker {
       leadership,
       comparison,
       hasher,
-      quarantine,
       alarms,
-      digestedIndex: options.digestedIndex,
       check: () => this.report(true, hashMsMax),
-      store: (change) => options.supervisor.current?.notify.noteVerification(change),
+      store: (index) => options.supervisor.current?.notify.noteVerified(index),
       monotonicMs: () => clock.monotonicMs(),
     });
     this.#blockedApply = new BlockedApply({
@@ -259,7 +253,7 @@ export class ConsistencyChecker {
     this.#history.tick();
     this.#blockedApply.tick(feed.blocked);
     const mayCheck = this.canServe && !this.hasDiverged && feed.lagEntries <= checkLagEntriesMax;
-    this.#verifier.tick(mayCheck, role === 'leader' && this.#hasUncheckedLegacyMembers);
+    this.#verifier.tick(mayCheck);
     if (role === 'leader') {
       this.#tickAsLeader();
       return;
@@ -290,37 +284,18 @@ export class ConsistencyChecker {
     }
   }
 
-  /**
-   * 1.0 ignores the digest of an entry's rows, and does not know that it is unverified. To an
-   * unverified leader it is still the reference, because it executed the writes in question.
-   */
   #isUnverified(name: string): boolean {
-    const { self, hasMixedEngines } = this.#options;
-    if (name === self) return !this.#verifier.isVerified;
-    if (this.#comparison.isLegacy(name)) return this.#verifier.isVerified && hasMixedEngines();
+    if (name === this.#options.self) return !this.#verifier.isVerified;
     return this.#comparison.verifiedOf(name) === false;
   }
 
-  /** Whether a member that runs 1.0 has replayed writes of another build since the last check. */
-  get #hasUncheckedLegacyMembers(): boolean {
-    const comparison = this.#comparison;
-    const checkedIndex = this.#contentCheck.report?.index ?? 0;
-    return this.#options.members.all.some(
-      ({ name }) =>
-        comparison.isLegacy(name) &&
-        this.#isUnverified(name) &&
-        !comparison.isQuarantined(name) &&
-        comparison.appliedIndexOf(name) > checkedIndex,
-    );
-  }
-
-  #onOpened({ appliedIndex: index, outcomeChain: chain, verification }: OpenWriter): void {
+  #onOpened({ appliedIndex: index, outcomeChain: chain, unverifiedIndex }: OpenWriter): void {
     if (this.quarantine.mark !== undefined)
       this.#repairedThroughIndex = Math.max(index, this.outcomes.index);
     this.#comparison.own.clear();
     this.#comparison.own.add({ index, chain });
     this.quarantine.onWriterStarted();
-    this.#verifier.onOpened(verification);
+    this.#verifier.onOpened(unverifiedIndex);
     // A prepared check cannot finish if its entry is in the snapshot or already applied.
     this.#hasher.close();
   }

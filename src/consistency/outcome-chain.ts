@@ -90,8 +90,8 @@ export interface OutcomeNote {
   readonly appliedIndex: number;
   readonly marks: readonly ChainMark[];
   readonly quarantined: boolean;
-  /** False if it has replayed writes of another SQLite build unchecked. Absent from 1.0. */
-  readonly verified?: boolean;
+  /** False if it has replayed writes of another SQLite build unchecked. */
+  readonly verified: boolean;
 }
 
 export const encodeNote = (note: OutcomeNote): Buffer =>
@@ -120,7 +120,7 @@ export const decodeNote = (bytes: Uint8Array): OutcomeNote | undefined => {
         chain: bufferOf(chain).toString('hex'),
       })),
       quarantined,
-      ...(verified !== undefined && { verified }),
+      verified: verified !== false,
     };
   } catch (error) {
     if (error instanceof CodedError) return undefined;

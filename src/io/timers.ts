@@ -1,4 +1,4 @@
-// Injectable timers, and timeouts.
+// Injectable timers, timeouts and backoff.
 
 /** Schedules callbacks. They never run synchronously. */
 export interface Timers {
@@ -88,18 +88,27 @@ export class AdaptiveTimer {
   }
 }
 
-const pollIntervalMs = 20;
+/** A delay that doubles with each consecutive failure. Without `maxMs` it stays the same. */
+export interface Backoff {
+  readonly firstMs: number;
+  readonly maxMs?: number;
+}
+
+/** The delay after this many consecutive failures; 0 after none. */
+export const backoffMs = ({ firstMs, maxMs = firstMs }: Backoff, failures: number): number =>
+  failures < 1 ? 0 : Math.min(firstMs * 2 ** (failures - 1), maxMs);
 
 /** Resolves to true as soon as `condition` holds, or to false after `timeoutMs`. */
 export const pollUntil = async (
   condition: () => boolean | Promise<boolean>,
   timeoutMs: number,
   clock: { monotonicMs(): number },
+  intervalMs = 20,
 ): Promise<boolean> => {
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   while (!(await condition())) {
     if (clock.monotonicMs() > deadlineMs) return false;
-    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+    await new Promise((resolve) => setTimeout(resolve, intervalMs));
   }
   return true;
 };

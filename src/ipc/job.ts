@@ -22,7 +22,7 @@ export const toJobError = (error: unknown): CodedError => {
 };
 
 /** The parent's handle on a job. */
-export interface Job<Service> {
+export interface Job<Service> extends Disposable {
   readonly pid: number;
   /** They reject with the job's CodedError, or with its `lostCode` if it has exited. */
   readonly calls: Remote<Service>;
@@ -30,7 +30,7 @@ export interface Job<Service> {
   readonly channel: Channel;
   /** Resolves when the process has exited. */
   readonly exited: Child['exited'];
-  /** Tells the job to clean up and exit. May be called more than once. */
+  /** Tells the job to clean up and exit. May be called more than once. Disposal calls it. */
   readonly release: () => void;
   /** SIGKILL. */
   readonly kill: () => void;
@@ -46,6 +46,8 @@ interface JobOptions {
   readonly environment?: Readonly<Record<string, string>>;
   /** How long a released job has to remove its files before it is killed. */
   readonly cleanUpMs?: number;
+  /** Releases the job when it aborts. */
+  readonly signal?: AbortSignal;
   /** A terminal's Ctrl-C stops the job too, even inside SQLite. */
   readonly inGroup?: boolean;
   /**
@@ -67,6 +69,7 @@ export const startJob = <Service>(
   options: JobOptions & Distrust<NoInfer<Service>> = {},
 ): Job<Service> => {
   const { rights, checks, environment = {}, cleanUpMs = 60_000, inGroup = false, onLost } = options;
+  options.signal?.throwIfAborted();
   const child = spawnChild({
     file: fileURLToPath(program),
     execArguments: ['--max-semi-space-size=2'],
@@ -83,6 +86,7 @@ export const startJob = <Service>(
   const release = (): void => {
     if (isReleased) return;
     isReleased = true;
+    options.signal?.removeEventListener('abort', release);
     const timer = setTimeout(kill, cleanUpMs);
     void child.exited.then(() => clearTimeout(timer));
     channel.close();
@@ -107,7 +111,17 @@ export const startJob = <Service>(
       : connectChild(child, checks, { ...events, name: `the process ${title}`, onInvalid });
   // Whole databases pass through here, as backups and snapshots.
   child.stream.on('data', createChunkCollector());
-  return { pid: child.pid, calls: channel.remote(), channel, exited: child.exited, release, kill };
+  options.signal?.addEventListener('abort', release);
+  const { pid, exited } = child;
+  return {
+    pid,
+    calls: channel.remote(),
+    channel,
+    exited,
+    release,
+    kill,
+    [Symbol.dispose]: release,
+  };
 };
 
 /** In the job's process: serves the parent. When the channel closes, runs `cleanUp` and exits. */

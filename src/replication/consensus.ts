@@ -148,7 +148,7 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
 const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =>
   membersOf(membership).length > 1 || configurationEntries.length > 0;
 
-/** Other initial members may run an older release, and have to announce their format first. */
+/** Other initial members may run 1.0, so the switch waits until they have connected. */
 const firstRecord = (initial: InitialRecord): ClusterRecord => ({
   ...noClusterRecord,
   ...initial,

@@ -3,6 +3,8 @@
 // Writer time above `freeMs` for one request is that user's debt. While other users are writing, a
 // user waits three times the debt, and so takes at most a quarter of the writer with slow writes.
 // SQL that was killed is refused for a while without being run, which stops retry storms.
+
+import { backoffMs } from '#io/timers.ts';
 import {
   type Respond,
   refused,
@@ -26,8 +28,7 @@ const userBytesReserved = 1024 * 1024;
 const batchRequestsMax = 512;
 const batchBytesMax = 1024 * 1024;
 
-const blockMsMin = 10_000;
-const blockMsMax = 600_000;
+const blockLength = { firstMs: 10_000, maxMs: 600_000 };
 const blocksPerUserMax = 64;
 
 /** A request that has not been proposed yet. */
@@ -50,7 +51,7 @@ export const extendDeadline = (write: QueuedWrite, ms: number): void => {
 
 interface Block {
   readonly untilMs: number;
-  readonly lengthMs: number;
+  readonly count: number;
   readonly reason: string;
 }
 
@@ -170,9 +171,9 @@ export class FairQueue {
   block(request: WriteRequest, reason: string, nowMs: number): void {
     const { blocks } = this.#user(request.user);
     const key = this.#keyOf(request);
-    const lengthMs = Math.min(2 * (blocks.get(key)?.lengthMs ?? blockMsMin / 2), blockMsMax);
+    const count = (blocks.get(key)?.count ?? 0) + 1;
     blocks.delete(key);
-    blocks.set(key, { untilMs: nowMs + lengthMs, lengthMs, reason });
+    blocks.set(key, { untilMs: nowMs + backoffMs(blockLength, count), count, reason });
     const [oldest = ''] = blocks.keys();
     if (blocks.size > blocksPerUserMax) blocks.delete(oldest);
   }
@@ -184,7 +185,7 @@ export class FairQueue {
     let hasActiveBlock = false;
     for (const [key, { untilMs }] of blocks) {
       hasActiveBlock ||= untilMs > nowMs;
-      if (nowMs > untilMs + blockMsMax) blocks.delete(key);
+      if (nowMs > untilMs + blockLength.maxMs) blocks.delete(key);
     }
     const block = hasActiveBlock ? blocks.get(this.#keyOf(request)) : undefined;
     if (block === undefined || block.untilMs <= nowMs) return undefined;

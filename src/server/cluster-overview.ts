@@ -52,7 +52,7 @@ const describeOwn = async (node: RaftNode, apiServers: RequestHosts): Promise<Me
 export const serveOverview = (node: RaftNode, apiServers: RequestHosts): void =>
   node.peers.calls.serve(peerCalls.overview, () => describeOwn(node, apiServers));
 
-/** Uses the probe, which version 1.0 answers too, and which a read replica may send. */
+/** Uses the probe, which a read replica may send. */
 const measureLag = async (node: RaftNode): Promise<ClusterOverview['members']> => {
   const probed = await node.peers.probe(true, timeoutMs);
   const newestIndex = Math.max(

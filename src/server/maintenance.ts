@@ -10,6 +10,7 @@ import {
 } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
+import type { LeaderTasks } from '#replication/leader-tasks.ts';
 import type { SubmittedWrite, WritePath } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -20,7 +21,6 @@ const mib = 1024 * 1024;
 
 /** Larger databases are skipped: maintenance blocks all nodes for about a second per 100 MB. */
 export const maintenanceBytesMax = 256 * mib;
-export const maintenancePollMs = 1000;
 /** Delay before a failed attempt is retried. */
 export const retryMs = 60_000;
 
@@ -30,8 +30,10 @@ export type MaintenanceIntervals = Readonly<Record<MaintenanceKind, number | und
 export interface MaintenanceOptions {
   readonly intervals: MaintenanceIntervals;
   readonly log: Pick<Logger, 'info' | 'warn'>;
-  /** Whether this node is the leader and no copy of the database is being made or sent. */
-  readonly mayRun: () => boolean;
+  readonly tasks: LeaderTasks;
+  readonly isLeader: () => boolean;
+  /** Whether the node accepts writes, and no copy of the database is being made or sent. */
+  readonly isReady: () => boolean;
   /** Size of the database file, less its free pages if disk space is low. */
   readonly databaseBytes: () => number;
   /** The writer's metrics include the time of the last run. */
@@ -55,12 +57,17 @@ export class Maintenance {
   readonly #options: MaintenanceOptions;
   readonly #lastSeconds = new Map<MaintenanceKind, number>();
   readonly #schedules = new Map<MaintenanceKind, Schedule>();
-  #isBusy = false;
-  #notBeforeMs = 0;
   #hasWarned = false;
 
   constructor(options: MaintenanceOptions) {
     this.#options = options;
+    options.tasks.add({
+      mayRun: options.isLeader,
+      isReady: options.isReady,
+      run: () => this.#runIfDue(),
+      retry: { firstMs: retryMs },
+      failure: 'maintenance failed',
+    });
   }
 
   /** The duration of the last run of each kind, from proposal to local apply. */
@@ -72,31 +79,21 @@ export class Maintenance {
     }));
   }
 
-  /** Runs the maintenance that is due, if any. Call it every `maintenancePollMs`. */
-  async poll(): Promise<void> {
-    const { intervals, mayRun, supervisor, databaseBytes, clock, log } = this.#options;
-    if (maintenanceKinds.every((kind) => intervals[kind] === undefined)) return;
-    if (this.#isBusy || clock.monotonicMs() < this.#notBeforeMs || !mayRun()) return;
-    this.#isBusy = true;
-    try {
-      const writerSamples = await supervisor.samples();
-      const kind = maintenanceKinds.find((candidate) => this.#isDue(candidate, writerSamples));
-      if (kind === undefined || !mayRun()) return;
-      const bytes = databaseBytes();
-      if (bytes > maintenanceBytesMax) {
-        if (!this.#hasWarned)
-          log.warn({ bytes, kind }, 'the database is too large for maintenance');
-        this.#hasWarned = true;
-        return;
-      }
-      await this.#run(kind, vacuumsSkippedIn(writerSamples));
-    } catch (error) {
-      // For example, the writer is being replaced.
-      this.#notBeforeMs = clock.monotonicMs() + retryMs;
-      log.warn({ err: error }, 'maintenance could not start; trying again later');
-    } finally {
-      this.#isBusy = false;
+  /** Returns the delay until the schedule is read again. */
+  async #runIfDue(): Promise<number> {
+    const { isLeader, isReady, supervisor, databaseBytes, log } = this.#options;
+    const writerSamples = await supervisor.samples();
+    const delays = maintenanceKinds.map((kind) => this.#timeUntilDueMs(kind, writerSamples));
+    const kind = maintenanceKinds[delays.indexOf(0)];
+    if (kind === undefined || !isLeader() || !isReady()) return Math.min(...delays);
+    const bytes = databaseBytes();
+    if (bytes > maintenanceBytesMax) {
+      if (!this.#hasWarned) log.warn({ bytes, kind }, 'the database is too large for maintenance');
+      this.#hasWarned = true;
+      return Math.min(retryMs, this.#options.intervals[kind] ?? retryMs);
     }
+    await this.#run(kind, vacuumsSkippedIn(writerSamples));
+    return 0;
   }
 
   async #run(kind: MaintenanceKind, skippedBefore: number): Promise<void> {
@@ -113,25 +110,21 @@ export class Maintenance {
     const reply = await writes.submit(proposal);
     const tookMs = Math.round(clock.monotonicMs() - startMs);
     const problem = errorMessageOf(reply);
-    if (problem === undefined) {
-      this.#lastSeconds.set(kind, tookMs / 1000);
-      // The writer's metrics are briefly stale while it is being replaced.
-      const schedule = this.#schedules.get(kind);
-      if (schedule) schedule.dueMs = clock.monotonicMs() + (this.#options.intervals[kind] ?? 0);
-      // The outcome is the same on all nodes. Only the writer's metrics show a local skip.
-      const skipped = await supervisor.samples().then(vacuumsSkippedIn, () => 0);
-      if (skipped > skippedBefore) log.warn({ kind }, noSpaceMessage);
-      else log.info({ kind, tookMs }, 'maintenance is done');
-      return;
-    }
-    this.#notBeforeMs = clock.monotonicMs() + retryMs;
-    log.warn({ kind, reason: problem }, 'maintenance failed; trying again later');
+    if (problem !== undefined) throw new Error(`${kind}: ${problem}`);
+    this.#lastSeconds.set(kind, tookMs / 1000);
+    // The writer's metrics are briefly stale while it is being replaced.
+    const schedule = this.#schedules.get(kind);
+    if (schedule) schedule.dueMs = clock.monotonicMs() + (this.#options.intervals[kind] ?? 0);
+    // The outcome is the same on all nodes. Only the writer's metrics show a local skip.
+    const skipped = await supervisor.samples().then(vacuumsSkippedIn, () => 0);
+    if (skipped > skippedBefore) log.warn({ kind }, noSpaceMessage);
+    else log.info({ kind, tookMs }, 'maintenance is done');
   }
 
-  #isDue(kind: MaintenanceKind, samples: readonly Sample[]): boolean {
+  #timeUntilDueMs(kind: MaintenanceKind, samples: readonly Sample[]): number {
     const { intervals, clock } = this.#options;
     const intervalMs = intervals[kind];
-    if (intervalMs === undefined) return false;
+    if (intervalMs === undefined) return Infinity;
     const last = samples.find(
       ({ name, labels }) => name === lastMaintenanceMetric && labels['kind'] === kind,
     );
@@ -145,7 +138,7 @@ export class Maintenance {
       );
     }
     this.#schedules.set(kind, { lastMs, dueMs });
-    return clock.monotonicMs() >= dueMs;
+    return Math.max(0, dueMs - clock.monotonicMs());
   }
 }
 

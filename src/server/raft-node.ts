@@ -10,10 +10,7 @@ import { FormatSwitch } from '#cluster/membership/format-switch.ts';
 import { Leadership } from '#cluster/membership/leadership.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
-import {
-  MembershipMaintenance,
-  membershipPollMs,
-} from '#cluster/membership/membership-maintenance.ts';
+import { MembershipMaintenance } from '#cluster/membership/membership-maintenance.ts';
 import { RecordChanges } from '#cluster/membership/record-changes.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { healthPollIntervalMs, PeerHealth } from '#cluster/peers/peer-health.ts';
@@ -21,7 +18,6 @@ import { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import { tickMs as checkerTickMs } from '#consistency/limits.ts';
-import { lastDigestedIndex } from '#consistency/verifier.ts';
 import { type DirectoryIdentity, seedsFileName } from '#data-directory/identity-file.ts';
 import { lastNeutralizedIndex, readMemberList } from '#data-directory/node-files.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
@@ -33,6 +29,7 @@ import type { MemberRecord } from '#protocol/member.ts';
 import { logIndex } from '#raft/types.ts';
 import { type LogEvents, openConsensus } from '#replication/consensus.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
+import { LeaderTasks } from '#replication/leader-tasks.ts';
 import { LogCompactor } from '#replication/log-compactor.ts';
 import { RaftClock } from '#replication/raft-clock.ts';
 import { RaftDriver } from '#replication/raft-driver.ts';
@@ -52,7 +49,7 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import { Transactions } from '#transactions/transactions.ts';
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
-import { Maintenance, maintenancePollMs } from './maintenance.ts';
+import { Maintenance } from './maintenance.ts';
 import { NodeState } from './node-state.ts';
 
 export interface RaftNodeOptions {
@@ -91,6 +88,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   const monotonicMs = (): number => clock.monotonicMs();
   const databaseBytes = (): number => databaseSizes(directory, files).databaseBytes;
   const alarms = new Alarms(log, () => clock.wallMs());
+  const tasks = new LeaderTasks({ alarms, clock, log });
   await using opened = new AsyncDisposableStack();
 
   // The log and the Raft core.
@@ -113,7 +111,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   opened.defer(() => raftLog.close());
   // Safe: no snapshot is being created or received yet.
   await supervisor.removeLeftovers(true);
-  const digestedIndex = await lastDigestedIndex(raftLog, consensus.database.appliedIndex);
 
   // The peers, and the driver that connects Raft to them and to the log.
   const members = new Members(self, consensus.records, () => raft.softState.term);
@@ -127,7 +124,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     appliedIndex: (): number => feed.appliedIndex,
     raft,
     members,
-    configurations,
     alarms,
     effects,
     log,
@@ -198,7 +194,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     clock,
     log,
   });
-  const membershipMaintenance = new MembershipMaintenance({
+  new MembershipMaintenance({
     self,
     config,
     raft,
@@ -206,6 +202,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     records,
     membership,
     peers,
+    tasks,
     clock,
     log,
   });
@@ -215,23 +212,13 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     members,
     records,
     configurations,
-    formats: peers.formats,
+    tasks,
     transport,
     feed,
     supervisor,
     log,
   });
-  const addressRefresh = new AddressRefresh({
-    config,
-    identity,
-    material,
-    members,
-    peers,
-    discovery,
-    random,
-    log,
-  });
-  opened.defer(() => addressRefresh.close());
+  new AddressRefresh({ config, identity, material, members, peers, discovery, random, tasks });
 
   // The health of the disk, the peers and the data.
   const usedBytes = () => supervisor.current?.calls.usedBytes();
@@ -274,8 +261,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     calls,
     leadership,
     supervisor,
-    digestedIndex,
-    hasMixedEngines,
     diskError: () => supervisor.diskError || (disk.isStalled ? 'its disk does not respond' : ''),
     alarms,
     effects,
@@ -298,11 +283,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     feed,
     rounds,
     calls,
+    tasks,
     alarms,
     effects,
     log,
   });
-  opened.defer(() => backups?.stop());
   const rebuild: Rebuild = new Rebuild({
     config,
     source: plan?.source,
@@ -382,10 +367,10 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   // The leader's background work.
   const maintenance = new Maintenance({
     intervals: { vacuum: config.db.autoVacuum, optimize: config.db.autoOptimize },
-    mayRun: () =>
-      leadership.isLeader &&
-      state.writeRefusal(disk.reusableBytes > 0) === undefined &&
-      sender.heldIndex === undefined,
+    tasks,
+    isLeader: () => leadership.isLeader,
+    isReady: () =>
+      state.writeRefusal(disk.reusableBytes > 0) === undefined && sender.heldIndex === undefined,
     databaseBytes: () => databaseBytes() - disk.reusableBytes,
     supervisor,
     writes,
@@ -405,11 +390,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
         feed,
         supervisor,
         alarms,
-        clock,
+        tasks,
         log,
       })
     : undefined;
-  opened.defer(() => webhook?.stop());
+  opened.use(tasks);
 
   const viewRefreshMs = Math.min(viewRefreshMsMax, config.raft.heartbeatMs / 2);
 
@@ -421,16 +406,12 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   const shouldTick = (): boolean => removal.shouldTick(leadership.isLeader);
   const raftClock = opened.use(new RaftClock({ raft, driver, shouldTick, electionMs, clock }));
   raftClock.on('beat', () => state.publishIfOlderThan(viewRefreshMs));
+  raftClock.on('beat', () => tasks.tick());
   // Readiness and quarantine change with alarms, and must not seem to lag behind them.
   alarms.on('change', () => queueMicrotask(() => state.publish()));
   const every = (ms: number, work: () => unknown): void => void opened.use(setInterval(work, ms));
-  every(membershipPollMs, () => {
-    void membershipMaintenance.poll();
-    formatSwitch.poll();
-  });
   every(healthPollIntervalMs, () => peerHealth.poll());
   every(checkerTickMs, () => checker.tick());
-  every(maintenancePollMs, () => maintenance.poll());
   every(peersIntervalMs, () => peers.update());
   // A single voter need not wait for an election timeout.
   if (raft.membership.voters.join() === self) raft.campaign();

@@ -7,6 +7,7 @@ import { type SnapshotOffer, snapshotVersions } from '#db/snapshot/snapshot-file
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { messageOf } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+import { backoffMs } from '#io/timers.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Raft } from '#raft/raft.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
@@ -25,11 +26,9 @@ const outgoingSnapshotsMax = 2;
 const createTimeoutMs = 30 * 60_000;
 
 /** Exponential backoff after a failed transfer, because each attempt copies the database. */
-const retryFirstMs = 1000;
-const retryMaxMs = 60_000;
+const retry = { firstMs: 1000, maxMs: 60_000 };
 
-/** The third consecutive failure raises an alarm. */
-const alarmFromPauseMs = 4 * retryFirstMs;
+const failuresBeforeAlarm = 3;
 /** The alarm clears this long after the last failure, as the follower may be gone. */
 const alarmDurationMs = 10 * 60_000;
 
@@ -69,7 +68,7 @@ export class SnapshotSender {
   /** Queued followers in arrival order, with the applied index at their request. */
   readonly #waiting = new Map<NodeName, number>();
   readonly #running = new Map<NodeName, Transfer>();
-  readonly #retries = new Map<NodeName, { pauseMs: number; timer: NodeJS.Timeout | undefined }>();
+  readonly #retries = new Map<NodeName, { failures: number; timer: NodeJS.Timeout | undefined }>();
   #source: SnapshotSource | undefined;
   #requestedIndex = 0;
   /** Resolves when the previous snapshot process has exited. */
@@ -216,15 +215,16 @@ export class SnapshotSender {
   }
 
   #retryLater(to: NodeName, reason: string): void {
-    const pauseMs = Math.min((this.#retries.get(to)?.pauseMs ?? 0) * 2 || retryFirstMs, retryMaxMs);
+    const failures = (this.#retries.get(to)?.failures ?? 0) + 1;
+    const pauseMs = backoffMs(retry, failures);
     this.#options.log.warn({ to, reason, pauseMs }, 'sending a snapshot failed; retrying');
     const timer = setTimeout(() => {
-      this.#retries.set(to, { pauseMs, timer: undefined });
+      this.#retries.set(to, { failures, timer: undefined });
       this.#report(to, false);
       if (this.#options.raft.softState.role !== 'leader') this.#clearAlarm();
     }, pauseMs);
-    this.#retries.set(to, { pauseMs, timer });
-    if (pauseMs < alarmFromPauseMs) return;
+    this.#retries.set(to, { failures, timer });
+    if (failures < failuresBeforeAlarm) return;
     const advice = 'see "A follower gets no snapshot" in docs/guides/recovery.md';
     this.#options.alarms.raise('snapshot_failed', `${to} cannot catch up: ${reason}; ${advice}`);
     clearTimeout(this.#alarm?.timer);

@@ -7,6 +7,12 @@ export interface Sample {
   readonly value: number;
 }
 
+/** Samples without labels, by name. Those without a value are left out. */
+export const samplesOf = (values: Readonly<Record<string, number | undefined>>): Sample[] =>
+  Object.entries(values).flatMap(([name, value]) =>
+    value === undefined ? [] : { name, labels: {}, value },
+  );
+
 /** The type and help text of a metric. */
 export interface Family {
   readonly type: 'counter' | 'gauge' | 'histogram';

@@ -2,6 +2,7 @@
 
 import type { TLSSocket } from 'node:tls';
 import type { NodeName } from '#identity/names.ts';
+import { backoffMs } from '#io/timers.ts';
 import { handshakeGraceMs } from '#limits.ts';
 import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyPeer } from '#tls/peer-identity.ts';
@@ -165,10 +166,8 @@ export class RedialBackoff {
    * @param random from 0 to 1
    */
   next(random: number): number {
-    const failures = this.#failures;
+    const delayMs = backoffMs({ firstMs: redialFirstMs, maxMs: redialMaxMs }, this.#failures);
     this.#failures += 1;
-    if (failures === 0) return 0;
-    const delayMs = Math.min(redialFirstMs * 2 ** (failures - 1), redialMaxMs);
     return delayMs * (0.5 + random / 2);
   }
 }

@@ -123,6 +123,11 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
   if (context.dialedFor !== undefined && hello.connection !== context.dialedFor) {
     return refused('other_connection_kind');
   }
+  if ((hello.dataFormat ?? dataFormat) < dataFormat) {
+    return refused(
+      `${hello.name} runs Stockade 1.0, which can share a cluster only with 1.1; upgrade ${hello.name}`,
+    );
+  }
   const history = Buffer.from(hello.keyHistory ?? []);
   // Verified on demand: normally the key itself is on record.
   let formerPins: readonly string[] | undefined;
@@ -139,7 +144,6 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
     storeId: hello.storeId,
     engine: hello.engine,
     address: hello.address,
-    dataFormat: hello.dataFormat ?? 0,
   };
   const admission = context.admit(peer);
   if (admission.kind === 'refused') return refused(admission.reason);

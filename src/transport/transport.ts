@@ -28,8 +28,6 @@ export interface PeerIdentity {
   readonly engine: string;
   /** The advertised host:port. Unverified, and may be empty. */
   readonly address: string;
-  /** The newest data format that it supports. 0 or absent if it announced none. */
-  readonly dataFormat?: number;
 }
 
 /** Whether a peer with a valid certificate may stay connected. */

@@ -9,6 +9,7 @@ import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
 import { logIndex, term } from '#raft/types.ts';
+import { LeaderTasks } from '#replication/leader-tasks.ts';
 import { type AlarmName, Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
@@ -54,6 +55,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     // The events announce loads, and there are none.
     on: () => undefined as never,
   };
+  const tasks = new LeaderTasks({ alarms, clock, log });
   const backups = openBackups({
     config,
     identity: { cluster: clusterIdFrom(cluster), name: nodeNameFrom('n1') },
@@ -74,12 +76,17 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     feed,
     rounds: { request: async () => ({ kind: 'index', index: logIndex(database.index) }) },
     calls: { serve: () => undefined, tryCall: async () => undefined },
+    tasks,
     alarms,
     effects: { ...systemEffects, clock },
     log,
   });
   invariant(backups !== undefined, 'backups are configured');
-  t.after(backups.stop);
+  const beats = setInterval(() => tasks.tick(), 100);
+  t.after(() => {
+    clearInterval(beats);
+    tasks[Symbol.dispose]();
+  });
 
   /** Waits for a condition. For each real second, a simulated minute passes if no process works. */
   const until = async (description: string, condition: () => boolean): Promise<void> => {

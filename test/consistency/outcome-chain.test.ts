@@ -59,9 +59,10 @@ test('a note round-trips; another version, a short chain or garbage is rejected'
       { index: 512, chain: chain(6) },
     ],
     quarantined: true,
+    verified: false,
   };
   assert.deepEqual(decodeNote(encodeNote(note)), note);
-  const emptyNote = { appliedIndex: 0, marks: [], quarantined: false };
+  const emptyNote = { appliedIndex: 0, marks: [], quarantined: false, verified: true };
   assert.deepEqual(decodeNote(encodeNote(emptyNote)), emptyNote);
   const newerVersion = encodeNote(emptyNote);
   newerVersion[1] = 2;

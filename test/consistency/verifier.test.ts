@@ -1,26 +1,21 @@
-// What an unverified replica makes of the leader's reports, including those of 1.0.
+// What an unverified replica makes of the leader's reports.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Comparison } from '#consistency/comparison.ts';
 import { Verifier, type VerifierOptions } from '#consistency/verifier.ts';
-import type { VerificationChange } from '#db/storage/verification.ts';
 import { nodeId, term } from '#raft/types.ts';
 
 type Nodes = readonly {
   readonly id: string;
   readonly digest: string;
-  readonly verified?: boolean;
+  readonly verified: boolean;
 }[];
 
 /** Node `b`, whose content at entry 9 is `x`. It has replayed entry 5 without a digest. */
-const replicaIn = (
-  leader: string,
-  nodes: Nodes,
-  { unverifiedIndex = 5, digestedIndex = 0 } = {},
-) => {
-  const seen = { checks: 0, alarm: '', quarantined: false, transfers: 0 };
-  const stored: VerificationChange[] = [];
+const replicaIn = (leader: string, nodes: Nodes, { unverifiedIndex = 5 } = {}) => {
+  const seen = { checks: 0, alarm: '', transfers: 0 };
+  const stored: number[] = [];
   const comparison = new Comparison();
   const softState = {
     role: leader === 'b' ? 'leader' : 'follower',
@@ -38,11 +33,6 @@ const replicaIn = (
     },
     comparison,
     hasher: { lastContent: { appliedIndex: 9, digest: 'x' } },
-    quarantine: {
-      begin: () => {
-        seen.quarantined = true;
-      },
-    },
     alarms: {
       raise: (_name, text) => {
         seen.alarm = text;
@@ -51,18 +41,17 @@ const replicaIn = (
         seen.alarm = '';
       },
     },
-    digestedIndex,
     check: async () => {
       seen.checks += 1;
       return JSON.stringify({ leader, content: { index: 9, nodes } });
     },
-    store: (change) => stored.push(change),
+    store: (index) => stored.push(index),
     monotonicMs: () => 0,
   });
-  verifier.onOpened({ unverifiedIndex, checkedIndex: 3 });
+  verifier.onOpened(unverifiedIndex);
   const tick = async (ticks = 2): Promise<void> => {
     for (let count = 0; count < ticks; count++) {
-      verifier.tick(true, false);
+      verifier.tick(true);
       await nextTurn();
     }
   };
@@ -71,25 +60,12 @@ const replicaIn = (
 
 const node = (id: string, digest: string, verified: boolean) => ({ id, digest, verified });
 
-const cases: readonly (readonly [
-  string,
-  Nodes,
-  { verified: boolean; alarm?: RegExp; quarantined?: true },
-])[] = [
+const cases: readonly (readonly [string, Nodes, { verified: boolean; alarm?: RegExp }])[] = [
   ['it matches a verified node', [node('a', 'y', false), node('c', 'x', true)], { verified: true }],
   [
     'it matches only an unverified node',
     [node('a', 'y', true), node('c', 'x', false)],
     { verified: false },
-  ],
-  ['it matches a leader with 1.0', [{ id: 'a', digest: 'x' }], { verified: true }],
-  [
-    'it differs from a leader with 1.0',
-    [
-      { id: 'a', digest: 'y' },
-      { id: 'c', digest: 'x' },
-    ],
-    { verified: false, quarantined: true },
   ],
   [
     'the verified node is down',
@@ -108,15 +84,12 @@ const cases: readonly (readonly [
   ],
 ];
 
-for (const [name, nodes, { verified, alarm = /^$/, quarantined = false }] of cases) {
+for (const [name, nodes, { verified, alarm = /^$/ }] of cases) {
   test(`an unverified follower asks for one check: ${name}`, async () => {
     const { verifier, seen, stored, tick } = replicaIn('a', nodes);
     await tick();
-    assert.deepEqual(
-      [seen.checks, verifier.isVerified, seen.quarantined],
-      [1, verified, quarantined],
-    );
-    assert.deepEqual(stored, verified ? [{ verifiedIndex: 9 }] : []);
+    assert.deepEqual([seen.checks, verifier.isVerified], [1, verified]);
+    assert.deepEqual(stored, verified ? [9] : []);
     assert.match(seen.alarm, alarm);
   });
 }
@@ -127,18 +100,10 @@ test('a match says nothing about later entries', async () => {
   assert.equal(verifier.isVerified, false);
 });
 
-test('a database is unverified if 1.0 has ignored a digest, and otherwise is not checked', async () => {
-  for (const [digestedIndex, checks] of [
-    [3, 0],
-    [4, 1],
-  ] as const) {
-    const { seen, stored, tick } = replicaIn('a', [node('a', 'y', true)], {
-      unverifiedIndex: 0,
-      digestedIndex,
-    });
-    await tick();
-    assert.deepEqual([seen.checks, stored.length], [checks, checks]);
-  }
+test('a verified database is not checked', async () => {
+  const { seen, stored, tick } = replicaIn('a', [node('a', 'y', true)], { unverifiedIndex: 0 });
+  await tick();
+  assert.deepEqual([seen.checks, stored], [0, []]);
 });
 
 test('an unverified leader defers writes, for a while, if a verified voter could lead', async () => {

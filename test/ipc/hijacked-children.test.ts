@@ -18,7 +18,6 @@ import type { AuditEvent } from '#audit/audit-event.ts';
 import { Webhook, type WebhookOptions } from '#cdc/webhook.ts';
 import { useConfinement } from '#confinement/support.ts';
 import { messageOf } from '#errors.ts';
-import { systemClock } from '#io/clock.ts';
 import { systemCall } from '#io/system-call.ts';
 import type { Channel } from '#ipc/channel.ts';
 import { reportChildOutput } from '#ipc/child-output.ts';
@@ -30,6 +29,7 @@ import { configWith } from '#test/config/support.ts';
 import { bytesOf, cluster, filledWriter, snapshotOf } from '#test/db/snapshot/support.ts';
 import { captureSettings, execute, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
+import { createTasks } from '#test/replication/tasks.ts';
 import { IdleStreams } from '#transactions/idle-streams.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { hijack } from './hijack.ts';
@@ -161,20 +161,21 @@ test('IPC-06 a high-water mark beyond the log is not adopted, and raises an alar
   writer.maintain();
   const endpoint = 'https://127.0.0.1:9/';
   const { cdc } = configWith({ 'cdc.enabled': 'true', 'cdc.endpoint': endpoint });
-  const alarms = new Alarms(silent, Date.now);
+  const { tasks, alarms, tick } = createTasks();
   const webhook = new Webhook({
     directory,
     self: 'n1',
-    webhook: { ...cdc, endpoint, highWatermarkIntervalMs: 10 },
+    webhook: { ...cdc, endpoint },
     mayRun: () => true,
     raft: { lastIndex: 1 },
     members: { all: [] },
     calls: { serve: () => undefined },
     alarms,
-    clock: systemClock,
+    tasks,
     log: silent,
   } as unknown as WebhookOptions);
-  t.after(() => webhook.stop());
+  t.after(() => tasks[Symbol.dispose]());
+  await tick();
   const { message } = await eventually('an alarm is raised', async () => alarms.active[0]);
   assert.match(message, /beyond the log/);
   assert.equal(webhook.status()?.['high_water_mark'], 0);

@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { Maintenance, maintenanceBytesMax, retryMs } from '#server/maintenance.ts';
 import type { Sample } from '#telemetry/exposition.ts';
+import { createTasks } from '#test/replication/tasks.ts';
 import { maintenanceSamples } from '#workers/writer/writer-metrics.ts';
 
 const dayMs = 86_400_000;
@@ -29,10 +30,13 @@ const createLeader = (kind: MaintenanceKind = 'vacuum') => {
   const samples = (): Promise<readonly Sample[]> =>
     Promise.resolve(maintenanceSamples({ lastMs: state.lastMs, vacuumsSkipped: state.skipped }));
   const emit = (...parts: unknown[]): void => void state.output.push(parts.at(-1));
-  const maintenance = new Maintenance({
+  const { tasks, tick } = createTasks(state);
+  new Maintenance({
     intervals: { vacuum: undefined, optimize: undefined, [kind]: dayMs },
     log: { info: emit, warn: emit },
-    mayRun: () => state.isLeader,
+    tasks,
+    isLeader: () => state.isLeader,
+    isReady: () => true,
     supervisor: { samples },
     databaseBytes: () => state.bytes,
     writes: {
@@ -44,7 +48,7 @@ const createLeader = (kind: MaintenanceKind = 'vacuum') => {
     },
     clock: { wallMs: () => state.nowMs + state.clockErrorMs, monotonicMs: () => state.nowMs },
   });
-  return { state, poll: () => maintenance.poll() };
+  return { state, poll: tick };
 };
 
 test("maintenance is proposed once, even while the writer's metrics are stale", async () => {
@@ -52,11 +56,9 @@ test("maintenance is proposed once, even while the writer's metrics are stale", 
   await poll();
   await poll();
   assert.equal(state.proposals, 1);
-  state.nowMs += dayMs - 1;
-  await poll();
+  await poll(dayMs - 200);
   assert.equal(state.proposals, 1);
-  state.nowMs += 1;
-  await poll();
+  await poll(100);
   assert.equal(state.proposals, 2);
 });
 
@@ -81,7 +83,7 @@ test('maintenance is skipped for an oversized database and delayed after a failu
   assert.equal(state.proposals, 0);
   state.bytes = maintenanceBytesMax;
   state.error = 'no such thing';
-  await poll();
+  await poll(retryMs);
   await poll();
   assert.equal(state.proposals, 1);
   state.nowMs += retryMs;

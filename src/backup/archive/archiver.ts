@@ -4,7 +4,7 @@
 // Followers ask the leader for its status, and keep the entries that they would have to store.
 import { EventEmitter } from 'node:events';
 import { isDeepStrictEqual } from 'node:util';
-import { describeFailure } from '#backup/describe-failure.ts';
+import type { BackupContext } from '#backup/backup-context.ts';
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import { backupsBeyond, type Range } from '#backup/store/catalog.ts';
 import { type Segment, shortClusterId } from '#backup/store/object-names.ts';
@@ -19,7 +19,6 @@ import {
 import { processEnvironment } from '#config/process-environment.ts';
 import { epochOf } from '#data-directory/epoch.ts';
 import { CodedError, toCodedError } from '#errors.ts';
-import type { Clock } from '#io/clock.ts';
 import { formatTime } from '#io/time-text.ts';
 import { pollUntil } from '#io/timers.ts';
 import { type Job, startJob } from '#ipc/job.ts';
@@ -27,18 +26,15 @@ import type { DurableLog } from '#log/durable-log.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, logIndex } from '#raft/types.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
+import type { LeaderTask } from '#replication/leader-tasks.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import type { ArchiveService } from './archive-main.ts';
 import { archivedDigest } from './segments.ts';
 
-const tickMs = 100;
 /** The time between uploads, and between a follower's requests for the status. */
 const intervalMs = 1000;
-/** The delay after a failure doubles from `intervalMs` up to this. */
-const retryMsMax = 15_000;
+const retry = { firstMs: intervalMs, maxMs: 15_000 };
 /** A store that is slow, or does not respond, raises the alarm at this lag. */
 const lagMsMax = 60_000;
 /** How long a stopping leader waits for its last entries to be stored. */
@@ -52,18 +48,9 @@ const rangesAgeMsMax = 180_000;
 const waitingBarriersMax = 50_000;
 const scanBytesMax = 64 * 1024;
 
-export interface ArchiverOptions {
-  /** The ID in the names of the objects. It is known while `mayRun`. */
-  readonly cluster: () => string;
-  /**
-   * Called for each upload, so that new credentials or recipients need no restart.
-   * @throws CodedError `config_invalid`
-   */
-  readonly store: () => StoreSettings;
+export interface ArchiverOptions extends BackupContext {
   /** The last entry that `stockade recover` replaced in this node's log, or 0. */
   readonly neutralizedIndex: number;
-  /** Whether this node is the leader and its data can be trusted. */
-  readonly mayRun: () => boolean;
   /** Whether the log may grow for the sake of the archive. */
   readonly hasDiskSpace: () => boolean;
   readonly raft: Pick<Raft, 'cachedEntries' | 'softState' | 'commitIndex'>;
@@ -71,9 +58,6 @@ export interface ArchiverOptions {
   readonly feed: Pick<ApplyFeed, 'settledIndex'>;
   readonly rounds: Pick<ReadRounds, 'request'>;
   readonly calls: Pick<PeerCalls, 'serve' | 'tryCall'>;
-  readonly alarms: Alarms;
-  readonly clock: Pick<Clock, 'monotonicMs'>;
-  readonly log: Logger;
 }
 
 /** A leader's connection to the store. It ends with the first failure. */
@@ -109,7 +93,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
   /** The leader's watch and drills write them. Followers copy them, for the next leader. */
   findings: StoreFindings = { damage: [] };
   readonly #options: ArchiverOptions;
-  readonly #timer: NodeJS.Timeout;
+  readonly #task: LeaderTask;
   #session: Session | undefined;
   /** The last segment that this node has seen as the leader. */
   #last: Segment | undefined;
@@ -123,17 +107,37 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
   #skippedIndex = 0;
   /** The last entry in a backup. Barriers up to it cannot wait, or its range would be split. */
   #backupIndex = 0;
-  /** Monotonic times: of the next step, and since which an entry has been waiting. */
-  #nextStepMs = 0;
+  /** The monotonic time since which an entry has been waiting. */
   #behindSinceMs: number | undefined;
-  #isBusy = false;
-  #consecutiveFailures = 0;
   #gaps = 0;
 
   constructor(options: ArchiverOptions) {
     super();
     this.#options = options;
-    this.#timer = setInterval(() => this.#tick(), tickMs);
+    const { tasks, mayRun } = options;
+    tasks.add({
+      mayRun: () => !mayRun(),
+      run: (signal) => this.#follow(signal),
+      failure: "the leader's status of the archive is unknown",
+    });
+    tasks.add({
+      mayRun,
+      isReady: () => this.#isBehind,
+      run: () => this.#watchLag(),
+      failure: 'the lag of the archive is unknown',
+    });
+    this.#task = tasks.add({
+      mayRun,
+      isReady: () => this.#session === undefined || this.#isBehind,
+      run: () => this.#lead(),
+      retry,
+      failure: 'new writes are not archived',
+      alarms: ['archive_failed'],
+      onYield: () => {
+        this.#endSession();
+        this.#behindSinceMs = undefined;
+      },
+    });
     options.calls.serve(peerCalls.archiveStatus, () => ({
       ...this.status(),
       findings: this.findings,
@@ -186,8 +190,9 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     const { feed, clock } = this.#options;
     const index = feed.settledIndex;
     const isDone = (): boolean => {
-      this.#nextStepMs = 0;
-      return this.#session === undefined || this.#doneIndex >= index;
+      if (this.#session === undefined || this.#doneIndex >= index) return true;
+      this.#task.runNow();
+      return false;
     };
     await pollUntil(isDone, flushMsMax, clock);
   }
@@ -226,9 +231,8 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     return { ...result, forged, isAhead: this.#backupIndex > last.lastIndex };
   }
 
-  stop(): void {
-    clearInterval(this.#timer);
-    this.#endSession();
+  get #isBehind(): boolean {
+    return this.#options.feed.settledIndex > this.#doneIndex;
   }
 
   get #archivedIndex(): number {
@@ -271,46 +275,33 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     });
   }
 
-  #tick(): void {
-    const { mayRun, feed, alarms, clock } = this.#options;
-    const nowMs = clock.monotonicMs();
-    const isLeading = mayRun();
-    if (!isLeading) {
-      // The new leader takes over the archive and the alarm.
-      this.#endSession();
-      this.#behindSinceMs = undefined;
-      this.#consecutiveFailures = 0;
-      alarms.clear('archive_failed');
-    } else if (feed.settledIndex > this.#doneIndex) {
-      this.#behindSinceMs ??= nowMs;
-      if (nowMs - this.#behindSinceMs > lagMsMax && this.#consecutiveFailures === 0) {
-        alarms.raise('archive_failed', 'the archive is over a minute behind. Check the store.');
-      }
-    } else if (this.#session !== undefined) return;
-    if (this.#isBusy || nowMs < this.#nextStepMs) return;
-    this.#isBusy = true;
-    this.#nextStepMs = nowMs + intervalMs;
-    void (isLeading ? this.#lead() : this.#follow()).finally(() => {
-      this.#isBusy = false;
-    });
+  /** A task of its own, because an upload may hang. */
+  #watchLag(): number {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#behindSinceMs ??= nowMs;
+    if (nowMs - this.#behindSinceMs > lagMsMax && this.#task.consecutiveFailures === 0) {
+      this.#task.report('the archive is over a minute behind. Check the store.');
+    }
+    return 0;
   }
 
-  async #follow(): Promise<void> {
+  async #follow(signal: AbortSignal): Promise<number> {
     const { calls, raft, clock } = this.#options;
     const { leader } = raft.softState;
     const reply = await calls.tryCall(leader, peerCalls.archiveStatus, null, 5 * intervalMs);
     // A leader that has not reached the store yet knows less than this node may.
-    if (reply === undefined || reply.timeline === 0) return;
-    const { findings = this.findings, ...status } = reply;
+    if (reply === undefined || reply.timeline === 0 || signal.aborted) return intervalMs;
+    const { findings, ...status } = reply;
     // A leader that has just restarted knows of no drill.
     this.findings = { ...this.findings, ...findings };
     this.#leaderStatus = status;
     this.#leaderStatusMs = clock.monotonicMs();
     this.#last = undefined;
     this.#seen = undefined;
+    return intervalMs;
   }
 
-  async #lead(): Promise<void> {
+  async #lead(): Promise<number> {
     const { store, feed, alarms, clock } = this.#options;
     let settings: StoreSettings | undefined;
     try {
@@ -322,18 +313,14 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
         if (await this.#skipBarriers(session, session.last)) continue;
         await this.#append(session, session.last.timeline, session.last.lastIndex + 1);
       }
-      this.#behindSinceMs = feed.settledIndex > this.#doneIndex ? startMs : undefined;
-      this.#consecutiveFailures = 0;
+      this.#behindSinceMs = this.#isBehind ? startMs : undefined;
       alarms.clear('archive_failed');
     } catch (thrown) {
       const wasCancelled = settings !== undefined && this.#session === undefined;
       this.#endSession();
-      if (wasCancelled || toCodedError(thrown).code === 'not_leader') return;
-      const delayMs = Math.min(intervalMs * 2 ** this.#consecutiveFailures, retryMsMax);
-      this.#consecutiveFailures += 1;
-      this.#nextStepMs = clock.monotonicMs() + delayMs;
-      alarms.raise('archive_failed', `new writes are not archived: ${describeFailure(thrown)}`);
+      if (!wasCancelled && toCodedError(thrown).code !== 'not_leader') throw thrown;
     }
+    return this.#task.startMs + intervalMs - clock.monotonicMs();
   }
 
   /** Passes over the next entries if they come from strong reads, and returns whether they do. */
@@ -355,7 +342,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
   }
 
   async #startSession(settings: StoreSettings): Promise<Session> {
-    const { cluster, rounds, feed, clock, log } = this.#options;
+    const { identity, rounds, feed, clock, log } = this.#options;
     const job = startJob<ArchiveService>(
       new URL('./archive-main.ts', import.meta.url),
       'stockade-archive',
@@ -364,10 +351,12 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     const session: Session = { job, settings };
     this.#session = session;
     this.#useLocation(describeStore(settings));
-    const opened = job.calls.open({ settings, cluster: cluster() }).catch((error: unknown) => {
-      this.#seen = undefined;
-      throw error;
-    });
+    const opened = job.calls
+      .open({ settings, cluster: identity().cluster })
+      .catch((error: unknown) => {
+        this.#seen = undefined;
+        throw error;
+      });
     const { timeline, startIndex, lastSegment } = await opened;
     // A deposed leader would mistake the entries of its successor for another history.
     const confirmed = await rounds.request();
@@ -420,7 +409,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
         hint: 'The archive starts again from a new backup.',
       });
     }
-    const cluster = shortClusterId(this.#options.cluster());
+    const cluster = shortClusterId(this.#options.identity().cluster);
     session.last = await session.job.calls.append({ timeline: { cluster, timeline }, entries });
     this.#last = session.last;
   }

@@ -3,7 +3,6 @@
 
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
-import { describeFailure } from '#backup/describe-failure.ts';
 import type { ReplayOptions } from '#backup/restore/replay.ts';
 import { replayStage, type Stage, stagesOf, verifyStages } from '#backup/restore/verify.ts';
 import { writeObject } from '#backup/store/backup-store.ts';
@@ -15,7 +14,7 @@ import {
   type Segment,
   shortClusterId,
 } from '#backup/store/object-names.ts';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, describeFailure, type ErrorCode } from '#errors.ts';
 import { toJobError } from '#ipc/job.ts';
 
 /** This many consecutive drills check every object. */

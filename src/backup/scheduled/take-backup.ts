@@ -1,7 +1,6 @@
 // Takes one scheduled backup, if it is due or the archive needs it: copies, compresses, encrypts,
 // uploads and verifies it, and writes the manifest. Then removes what has expired.
 
-import { describeFailure } from '#backup/describe-failure.ts';
 import { encrypt } from '#backup/encryption.ts';
 import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
 import { type ArchiveIdentity, updateRecords } from '#backup/lineage/records.ts';
@@ -29,7 +28,7 @@ import {
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
 import { generationsDirectory } from '#db/storage/database-files.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, describeFailure } from '#errors.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { openUnlinked } from '#io/large-file.ts';

@@ -2,16 +2,13 @@
 // ranges were seen, and asks for a new backup if the newest state is at risk.
 import { EventEmitter } from 'node:events';
 import type { Archiver, SessionInspection } from '#backup/archive/archiver.ts';
-import { describeFailure } from '#backup/describe-failure.ts';
-import type { ArchiveIdentity } from '#backup/lineage/records.ts';
+import type { BackupContext } from '#backup/backup-context.ts';
 import type { Damage } from '#backup/store/damage.ts';
 import type { Backup } from '#backup/store/object-names.ts';
-import type { Clock } from '#io/clock.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
+import type { LeaderTask } from '#replication/leader-tasks.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Inspection } from './inspect-store.ts';
 
-const tickMs = 250;
 /** From the end of one inspection to the next. */
 const intervalMs = 60_000;
 const retryMs = 15_000;
@@ -20,15 +17,10 @@ const catchUpMs = 2000;
 /** An inspection that takes longer raises the alarm. */
 const inspectionMsMax = 120_000;
 
-export interface StoreWatchOptions {
+export interface StoreWatchOptions extends BackupContext {
   readonly archiver: Archiver;
-  readonly identity: () => ArchiveIdentity;
   /** The period of retention. Undefined: forever. */
   readonly keepForMs: number | undefined;
-  /** Whether this node is the leader and its data can be trusted. */
-  readonly mayRun: () => boolean;
-  readonly alarms: Alarms;
-  readonly clock: Clock;
 }
 
 /** Emits `repair` with the name of the newest backup, if another is needed although none is due. */
@@ -36,11 +28,7 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
   /** Whether the last inspection saw a backup of this cluster, and its record. */
   isRecorded = false;
   readonly #options: StoreWatchOptions;
-  readonly #timer: NodeJS.Timeout;
-  /** Monotonic times: of the next inspection, and of the start of the running one. */
-  #nextMs = 0;
-  #startMs: number | undefined;
-  #isWanted = false;
+  readonly #task: LeaderTask;
   /** The backups of the last listing. */
   #backups: readonly Backup[] = [];
   /** What a drill has found since the last inspection. */
@@ -49,7 +37,15 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
   constructor(options: StoreWatchOptions) {
     super();
     this.#options = options;
-    this.#timer = setInterval(() => this.#tick(), tickMs);
+    this.#task = options.tasks.add({
+      mayRun: options.mayRun,
+      isReady: () => options.archiver.timeline !== undefined,
+      run: () => this.#inspect(),
+      timeoutMs: inspectionMsMax,
+      retry: { firstMs: retryMs },
+      failure: 'the backup store cannot be checked',
+      alarms: ['store_failed', 'backup_damaged', 'archive_forked'],
+    });
     options.archiver.on('started', () => this.inspectSoon());
     options.archiver.on('moved', () => {
       this.#backups = [];
@@ -71,8 +67,7 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
 
   /** Call it when the store has changed. */
   inspectSoon(): void {
-    this.#isWanted = true;
-    this.#tick();
+    this.#task.runNow();
   }
 
   /** Replaces the list of corrupt objects. */
@@ -86,53 +81,23 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
     this.emit('repair', this.#backups.at(-1)?.name ?? '');
   }
 
-  stop(): void {
-    clearInterval(this.#timer);
-  }
-
-  #tick(): void {
-    const { archiver, mayRun, alarms, clock } = this.#options;
-    const nowMs = clock.monotonicMs();
-    if (!mayRun()) {
-      // The new leader takes over the alarms.
-      alarms.clear('store_failed');
-      alarms.clear('backup_damaged');
-      alarms.clear('archive_forked');
-    } else if (this.#startMs !== undefined) {
-      if (nowMs - this.#startMs < inspectionMsMax) return;
-      alarms.raise('store_failed', 'the backup store was not listed in two minutes. Check it.');
-    } else if (archiver.timeline !== undefined && (this.#isWanted || nowMs >= this.#nextMs)) {
-      this.#isWanted = false;
-      this.#startMs = nowMs;
-      void this.#inspect().then((delayMs) => {
-        this.#startMs = undefined;
-        this.#nextMs = clock.monotonicMs() + delayMs;
-      });
-    }
-  }
-
   /** Returns the delay until the next inspection. */
   async #inspect(): Promise<number> {
     const { archiver, keepForMs, alarms, clock } = this.#options;
     const corrupt = this.#corrupt;
     const keptFromMs = keepForMs === undefined ? 0 : clock.wallMs() - keepForMs;
-    try {
-      const damage = this.#knownDamage();
-      const { record } = this.#options.identity();
-      const result = await archiver.inspect({ backups: this.#backups, damage, keptFromMs, record });
-      if (result === undefined) return retryMs;
-      if (this.#corrupt === corrupt) this.#corrupt = undefined;
-      this.#report(result);
-      this.isRecorded = result.isRecorded;
-      if (result.fork === '') alarms.clear('archive_forked');
-      else alarms.raise('archive_forked', result.fork);
-      if (result.removeError === '') alarms.clear('store_failed');
-      else alarms.raise('store_failed', `merged segments are not deleted: ${result.removeError}`);
-      return result.isAhead ? catchUpMs : intervalMs;
-    } catch (error) {
-      alarms.raise('store_failed', `the backup store cannot be checked: ${describeFailure(error)}`);
-      return retryMs;
-    }
+    const damage = this.#knownDamage();
+    const { record } = this.#options.identity();
+    const result = await archiver.inspect({ backups: this.#backups, damage, keptFromMs, record });
+    if (result === undefined) return retryMs;
+    if (this.#corrupt === corrupt) this.#corrupt = undefined;
+    this.#report(result);
+    this.isRecorded = result.isRecorded;
+    if (result.fork === '') alarms.clear('archive_forked');
+    else alarms.raise('archive_forked', result.fork);
+    if (result.removeError === '') alarms.clear('store_failed');
+    else alarms.raise('store_failed', `merged segments are not deleted: ${result.removeError}`);
+    return result.isAhead ? catchUpMs : intervalMs;
   }
 
   #knownDamage(): Inspection['damage'] {

@@ -4,12 +4,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { extraCaEnvironment, proxyEnvironment } from '#config/process-environment.ts';
+import { backoffMs } from '#io/timers.ts';
 import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/child.ts';
 
 const program = fileURLToPath(new URL('../main.ts', import.meta.url));
 
-const backoffMsMin = 200;
-const backoffMsMax = 5000;
+const retry = { firstMs: 200, maxMs: 5000 };
 /** A node that has run this long is restarted without delay. */
 const healthyMs = 10_000;
 
@@ -22,7 +22,7 @@ export interface NodeFiles {
 
 export interface SupervisorEvents {
   readonly onStarted: (node: NodeFiles, pid: number) => void;
-  readonly onExited: (node: NodeFiles, reason: string, restartsInMs: number | undefined) => void;
+  readonly onExited: (node: NodeFiles, reason: string, restarts: boolean) => void;
 }
 
 export interface SupervisedNode<Layout extends NodeFiles> {
@@ -48,7 +48,7 @@ export const superviseNode = <Layout extends NodeFiles>(
   let stopping = false;
   let exitReason: string | undefined;
   let earlyExits = 0;
-  let backoffMs = backoffMsMin;
+  let failures = 0;
   let timer: NodeJS.Timeout | undefined;
   const log = openLog(layout.log);
 
@@ -81,7 +81,7 @@ export const superviseNode = <Layout extends NodeFiles>(
     child = newChild;
     newChild.once('error', (error) => {
       exitReason = error.message;
-      events.onExited(layout, error.message, undefined);
+      events.onExited(layout, error.message, false);
     });
     newChild.once('exit', (code, signal) => {
       child = undefined;
@@ -89,14 +89,14 @@ export const superviseNode = <Layout extends NodeFiles>(
       const reason = signal === null ? `exit code ${code ?? 0}` : signal;
       if (!restart) {
         exitReason = reason;
-        events.onExited(layout, reason, undefined);
+        events.onExited(layout, reason, false);
         return;
       }
-      if (performance.now() - startMs > healthyMs) backoffMs = 0;
-      else earlyExits += 1;
-      events.onExited(layout, reason, backoffMs);
-      timer = setTimeout(start, backoffMs);
-      backoffMs = Math.min(Math.max(backoffMsMin, backoffMs * 2), backoffMsMax);
+      const isEarly = performance.now() - startMs <= healthyMs;
+      if (isEarly) earlyExits += 1;
+      failures = isEarly ? failures + 1 : 0;
+      events.onExited(layout, reason, true);
+      timer = setTimeout(start, backoffMs(retry, failures));
     });
     if (newChild.pid !== undefined) events.onStarted(layout, newChild.pid);
   };

@@ -145,8 +145,8 @@ const startNodes = (
       onStarted: () => {
         if (systemFiles.status(layout.clusterFile) !== undefined) writeClusterFile(layout, nodes);
       },
-      onExited: ({ name, log }, reason, restartsInMs) => {
-        const next = restartsInMs === undefined ? 'not restarting it' : 'restarting it';
+      onExited: ({ name, log }, reason, restarts) => {
+        const next = restarts ? 'restarting it' : 'not restarting it';
         process.stderr.write(
           `stockade: node ${name} exited (${reason}); ${next}; its log: ${log}\n`,
         );

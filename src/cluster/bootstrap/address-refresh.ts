@@ -7,10 +7,9 @@ import { peerPermissions } from '#cluster/peers/peer-permissions.ts';
 import type { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { messageOf } from '#errors.ts';
 import { type ClusterId, storeIdFrom } from '#identity/names.ts';
 import type { Random } from '#io/random.ts';
-import type { Logger } from '#telemetry/logger.ts';
+import type { LeaderTasks } from '#replication/leader-tasks.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { type Introduction, ownInitialMember } from './introduction.ts';
@@ -25,7 +24,7 @@ export interface AddressRefreshContext {
   readonly config: NodeConfig;
   readonly identity: DirectoryIdentity;
   readonly random: Random;
-  readonly log: Pick<Logger, 'info' | 'warn'>;
+  readonly tasks: LeaderTasks;
   readonly material: () => PeerMaterial;
   readonly members: Members;
   readonly discovery: Discovery;
@@ -35,24 +34,21 @@ export interface AddressRefreshContext {
 export class AddressRefresh {
   readonly #context: AddressRefreshContext;
   readonly #runId: string;
-  #timer: NodeJS.Timeout;
-  #closed = false;
-  #lastFailure = '';
 
   constructor(context: AddressRefreshContext) {
     this.#context = context;
     this.#runId = Buffer.from(context.random.bytes(16)).toString('hex');
-    this.#timer = setTimeout(() => void this.#poll(), firstPollMs);
+    context.tasks.add({
+      run: () => this.#poll(),
+      firstDelayMs: firstPollMs,
+      retry: { firstMs: pollIntervalMs },
+      failure: 'discovery failed',
+    });
     context.peers.on('introduction', (socket, authenticated) => {
       respondToIntroduction(socket, authenticated, (contact) =>
         this.#introduction(this.#checkMember(contact, authenticated)),
       );
     });
-  }
-
-  close(): void {
-    this.#closed = true;
-    clearTimeout(this.#timer);
   }
 
   /** Returns why the node is not a member. For a member, records its address and returns ''. */
@@ -91,24 +87,17 @@ export class AddressRefresh {
     };
   }
 
-  async #poll(): Promise<void> {
-    const { discovery, identity, material, log } = this.#context;
-    try {
-      if (this.#hasMissingMember()) {
-        this.#context.peers.introductions.refresh();
-        const cluster: ClusterId = identity.cluster;
-        const round = await contactAll(discovery, this.#introduction(''), { cluster, material });
-        for (const contact of round.contacts) {
-          if (contact.introduction.run !== this.#runId) this.#checkMember(contact, contact);
-        }
-      } else await discovery.targets();
-      this.#lastFailure = '';
-    } catch (error) {
-      const failure = messageOf(error);
-      if (failure !== this.#lastFailure) log.warn({ failure }, 'discovery failed');
-      this.#lastFailure = failure;
-    }
-    if (!this.#closed) this.#timer = setTimeout(() => void this.#poll(), pollIntervalMs);
+  async #poll(): Promise<number> {
+    const { discovery, identity, material } = this.#context;
+    if (this.#hasMissingMember()) {
+      this.#context.peers.introductions.refresh();
+      const cluster: ClusterId = identity.cluster;
+      const round = await contactAll(discovery, this.#introduction(''), { cluster, material });
+      for (const contact of round.contacts) {
+        if (contact.introduction.run !== this.#runId) this.#checkMember(contact, contact);
+      }
+    } else await discovery.targets();
+    return pollIntervalMs;
   }
 
   #hasMissingMember(): boolean {

@@ -6,6 +6,7 @@ import type { Peers } from '#cluster/peers/peers.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Clock } from '#io/clock.ts';
 import type { Raft } from '#raft/raft.ts';
+import type { LeaderTasks } from '#replication/leader-tasks.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Members } from './members.ts';
 import type { MembershipChanges } from './membership-changes.ts';
@@ -13,7 +14,7 @@ import { areValidAddresses, asVoter, withAddresses } from './membership-records.
 import type { RecordChanges } from './record-changes.ts';
 import { promotionProblem, reapProblem } from './safety-checks.ts';
 
-export const membershipPollMs = 200;
+const intervalMs = 150;
 /** The delay before retrying after a failed change. */
 const retryDelayMs = 5000;
 /** The timeout for fetching a member's addresses. */
@@ -27,46 +28,38 @@ export interface MembershipMaintenanceOptions {
   readonly records: RecordChanges;
   readonly membership: MembershipChanges;
   readonly peers: Pick<Peers, 'transport' | 'describe'>;
+  readonly tasks: LeaderTasks;
   readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
 }
 
 export class MembershipMaintenance {
   readonly #options: MembershipMaintenanceOptions;
-  #polling = false;
   /** Downtime counts from here, since a new leader may have had no contact with a member. */
   #leadingSinceMs: number | undefined;
-  #retryAtMs = 0;
   /** Unreachable voters whose refused removal has been logged. */
   readonly #loggedUnsafeRemovals = new Set<string>();
   /** Members whose addresses were fetched since they connected. */
   readonly #addressesFetched = new Set<string>();
 
   constructor(options: MembershipMaintenanceOptions) {
+    const { tasks, raft, records, clock } = options;
     this.#options = options;
-  }
-
-  /** Call it every `membershipPollMs`. */
-  async poll(): Promise<void> {
-    const { raft, records, clock, log } = this.#options;
-    if (raft.softState.role !== 'leader') {
-      this.#leadingSinceMs = undefined;
-      this.#addressesFetched.clear();
-      return;
-    }
-    this.#leadingSinceMs ??= clock.monotonicMs();
-    if (this.#polling || records.busy || clock.monotonicMs() < this.#retryAtMs) return;
-    this.#polling = true;
-    try {
-      if (await this.#promote()) return;
-      if (await this.#reap()) return;
-      await this.#recordAddresses();
-    } catch (error) {
-      this.#retryAtMs = clock.monotonicMs() + retryDelayMs;
-      log.warn({ err: error }, 'automatic membership change failed; will retry');
-    } finally {
-      this.#polling = false;
-    }
+    tasks.add({
+      mayRun: () => raft.softState.role === 'leader',
+      isReady: () => !records.busy,
+      run: async () => {
+        this.#leadingSinceMs ??= clock.monotonicMs();
+        if (!(await this.#promote()) && !(await this.#reap())) await this.#recordAddresses();
+        return intervalMs;
+      },
+      retry: { firstMs: retryDelayMs },
+      failure: 'an automatic membership change failed',
+      onYield: () => {
+        this.#leadingSinceMs = undefined;
+        this.#addressesFetched.clear();
+      },
+    });
   }
 
   async #promote(): Promise<boolean> {

@@ -87,7 +87,7 @@ const archiveStatus = Type.Object({
 
 export type ArchiveStatus = Type.Static<typeof archiveStatus>;
 
-/** What leaders have learnt about the backup store. Version 1.0 sends none. */
+/** What leaders have learnt about the backup store. */
 const storeFindings = Type.Object({
   damage: list(
     Type.Object({
@@ -142,12 +142,12 @@ export const peerCalls = {
   ),
   /** The digest of the users that the peer enforces. */
   usersDigest: define(20, none, digest),
-  /** The peer's share of the statement statistics. Version 1.0 has neither call. */
+  /** The peer's share of the statement statistics. */
   statistics: define(45, none, peerStatisticsSchema),
   resetStatistics: define(46, none, none),
-  /** From a voter: the peer's alarms, backups and running requests. Version 1.0 lacks it. */
+  /** From a voter: the peer's alarms, backups and running requests. */
   overview: define(47, none, overviewSchema),
-  /** From a voter: cancel the request with this ID, and say what was found. 1.0 lacks it. */
+  /** From a voter: cancel the request with this ID, and say what was found. */
   kill: define(48, text(256), Type.Enum(['killed', 'unknown', 'proposed', 'forwarded'])),
   /** From the leader: the webhook has received the changes up to this index. */
   changesSent: define(14, count(), none),
@@ -155,7 +155,7 @@ export const peerCalls = {
   archiveStatus: define(
     30,
     none,
-    Type.Object({ ...archiveStatus.properties, findings: Type.Optional(storeFindings) }),
+    Type.Object({ ...archiveStatus.properties, findings: storeFindings }),
   ),
 
   /** To the leader. Returns its commit index after the change, as do the next two. */
@@ -172,7 +172,7 @@ export const peerCalls = {
   prepareCheck: define(5, checkId, Type.Boolean()),
   /**
    * From the leader: return the hash when it is ready, or the reason why there is none. That of an
-   * unverified node has its own field, so that 1.0 does not count it as a vote.
+   * unverified node has its own field, because it is no vote.
    */
   collectCheck: define(
     6,

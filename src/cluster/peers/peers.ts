@@ -13,7 +13,6 @@ import type { ClusterNode } from '#protocol/backend.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
-import type { ConfigurationStore } from '#replication/configuration-store.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
@@ -28,7 +27,6 @@ import { version } from '#version.ts';
 import { Introductions } from './introductions.ts';
 import { OwnKey } from './own-key.ts';
 import { PeerCalls, peerCalls } from './peer-calls.ts';
-import { PeerFormats } from './peer-formats.ts';
 import { PeerGate } from './peer-gate.ts';
 import { EngineFingerprints } from './sqlite-versions.ts';
 
@@ -42,7 +40,6 @@ export interface PeersOptions {
   readonly engine: string;
   readonly raft: Raft;
   readonly members: Members;
-  readonly configurations: Pick<ConfigurationStore, 'isSwitched'>;
   readonly alarms: Alarms;
   readonly effects: NodeEffects;
   readonly log: Logger;
@@ -63,7 +60,6 @@ export class Peers extends EventEmitter<PeerEvents> {
   readonly gate: PeerGate;
   readonly introductions: Introductions;
   readonly engines: EngineFingerprints;
-  readonly formats: PeerFormats;
   readonly ownKey: OwnKey;
   /** The connections of this node's own TLS self-test, which are not counted as refusals. */
   readonly probes = new ProbeTracker();
@@ -83,7 +79,6 @@ export class Peers extends EventEmitter<PeerEvents> {
     this.#warnings = new ThrottledLog(log, () => clock.monotonicMs());
     this.#description = { version, apiUrl: `https://${formatAddress(config.http.advertise)}` };
     this.engines = new EngineFingerprints(engine);
-    this.formats = new PeerFormats(() => options.configurations.isSwitched);
     this.ownKey = new OwnKey(self, config.node.data, material(), effects);
     this.gate = new PeerGate({
       self,
@@ -108,7 +103,7 @@ export class Peers extends EventEmitter<PeerEvents> {
       material,
       keyHistory: () => this.ownKey.history,
       denied: (authenticated) => members.denial(authenticated),
-      admit: (peer) => this.formats.admit(peer, this.gate.admit(peer)),
+      admit: (peer) => this.gate.admit(peer),
       policy: this.gate,
       onIntroduction: (socket, authenticated) => this.emit('introduction', socket, authenticated),
       onMessages: (_from, messages) => {

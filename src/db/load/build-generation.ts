@@ -4,7 +4,7 @@
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { buildGeneration } from '#db/storage/generations.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
-import { readVerification, updateVerification } from '#db/storage/verification.ts';
+import { readUnverifiedIndex, updateUnverifiedIndex } from '#db/storage/verification.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { withPeriodicSync } from '#io/large-file.ts';
@@ -73,8 +73,8 @@ const addInternalTables = (path: string, { engine, position, step }: BuildOption
   const store = new PositionStore(target);
   store.write(position);
   // Every replica has the same file now, whatever it had before.
-  if (readVerification(store).unverifiedIndex > 0)
-    updateVerification(store, { verifiedIndex: position.index });
+  if (readUnverifiedIndex(store) > 0)
+    updateUnverifiedIndex(store, { verifiedIndex: position.index });
   new LoadStore(target, store).clear(step);
   target.execute('COMMIT');
 };

@@ -308,7 +308,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
         clusterTimeMs,
         engineId: ownEngine().id,
         outcomeChain: chain,
-        verification: current.machine.verification,
+        unverifiedIndex: current.machine.unverifiedIndex,
         ...storedConfiguration(current.store),
       };
     },
@@ -335,8 +335,8 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       lastMs: readMaintenanceTimes(current.store),
       vacuumsSkipped: vacuumsSkipped + current.machine.vacuumsSkipped,
     }),
-    noteVerification: (change) => {
-      current.machine.noteVerification(change);
+    noteVerified: (index) => {
+      current.machine.noteVerified(index);
       if (!current.leader.isIdle) return;
       current.machine.commitNoOp();
       current.capture?.follow();

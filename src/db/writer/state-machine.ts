@@ -25,9 +25,8 @@ import {
   type PositionStore,
 } from '#db/storage/position.ts';
 import {
-  readVerification,
-  updateVerification,
-  type Verification,
+  readUnverifiedIndex,
+  updateUnverifiedIndex,
   type VerificationChange,
 } from '#db/storage/verification.ts';
 import { CodedError } from '#errors.ts';
@@ -113,8 +112,8 @@ export class StateMachine {
   /** Once it is set, `apply` ignores its entries. */
   blocked: BlockedEntry | undefined;
   /** As committed. */
-  verification: Verification;
-  /** What the next commit adds to `verification`. */
+  unverifiedIndex: number;
+  /** What the next commit adds to `unverifiedIndex`. */
   #verificationChange: VerificationChange | undefined;
   #committed: Position;
   /** The position within the open transaction. */
@@ -137,7 +136,7 @@ export class StateMachine {
     this.runner = new StatementRunner({ engine, transactions, functions, limits, nowMs });
     this.idempotency = new IdempotencyStore(engine);
     this.loads = new LoadStore(engine, store);
-    this.verification = readVerification(store);
+    this.unverifiedIndex = readUnverifiedIndex(store);
     this.#committed = store.read();
     this.#open = this.#committed;
   }
@@ -188,7 +187,7 @@ export class StateMachine {
       replaced: this.#isReplaced,
       mismatches: this.#mismatches.splice(0),
       ...(this.blocked && { blocked: this.blocked }),
-      unverifiedIndex: this.verification.unverifiedIndex,
+      unverifiedIndex: this.unverifiedIndex,
       otherEngines,
     };
   }
@@ -334,9 +333,9 @@ export class StateMachine {
     });
   }
 
-  /** Changes `verification` with the next commit. */
-  noteVerification(change: VerificationChange): void {
-    this.#verificationChange = { ...this.#verificationChange, ...change };
+  /** Changes `unverifiedIndex` with the next commit. */
+  noteVerified(verifiedIndex: number): void {
+    this.#verificationChange = { verifiedIndex };
   }
 
   #applyMissing(entries: readonly CommittedEntry[], oneByOne: boolean): void {
@@ -557,11 +556,11 @@ export class StateMachine {
 
   #commit(): void {
     if (this.transactions.open) {
-      const verification = this.#storeVerification();
+      const unverifiedIndex = this.#storeVerification();
       this.options.store.write(this.#open);
       if (!this.transactions.commit()) this.#mismatches.push(this.#open.index);
       this.#committed = this.#open;
-      this.verification = verification;
+      this.unverifiedIndex = unverifiedIndex;
       this.#verificationChange = undefined;
     }
     this.#openEntries = [];
@@ -569,19 +568,18 @@ export class StateMachine {
   }
 
   /** Takes account of the open entries. Writes nothing while engines are equal. */
-  #storeVerification(): Verification {
+  #storeVerification(): number {
     const { store, engineId } = this.options;
     let change = this.#verificationChange;
     for (const open of this.#openEntries) {
       if (!('proposal' in open)) continue;
-      const { engine = engineId, digestsRows, execution, command } = open.proposal;
-      if (digestsRows) change = { ...change, checkedIndex: open.entry.index };
+      const { engine = engineId, execution, command } = open.proposal;
       if (haveSameBuild(engine, engineId) || !isSql(command)) continue;
       this.#otherEngines.add(engine);
       if (execution?.rowsDigest === undefined)
         change = { ...change, unverifiedIndex: open.entry.index };
     }
-    return change === undefined ? this.verification : updateVerification(store, change);
+    return change === undefined ? this.unverifiedIndex : updateUnverifiedIndex(store, change);
   }
 
   #positionAfter(

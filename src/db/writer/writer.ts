@@ -6,7 +6,6 @@
 
 import type { CaptureMetrics } from '#db/changes/open-capture.ts';
 import type { OutcomeMark } from '#db/storage/outcome-chain.ts';
-import type { Verification, VerificationChange } from '#db/storage/verification.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Findings, TransactionCommit, TransactionStart } from '#protocol/entry-data.ts';
 import type { Outcome } from '#protocol/outcome.ts';
@@ -43,7 +42,7 @@ export interface AppliedBatch {
   readonly mismatches: readonly number[];
   /** The entry after `appliedIndex`, if it is blocked. This writer then applies nothing more. */
   readonly blocked?: BlockedEntry | undefined;
-  /** See `Verification`. */
+  /** See db/storage/verification.ts. */
   readonly unverifiedIndex: number;
   /** The IDs of the engines with another SQLite build whose writes the batch has replayed. */
   readonly otherEngines: readonly string[];
@@ -176,7 +175,7 @@ export interface WriterState {
   readonly membership: Membership;
   /** The encoded cluster record of the last configuration entry, base64; empty before the first. */
   readonly clusterRecord: string;
-  readonly verification: Verification;
+  readonly unverifiedIndex: number;
 }
 
 /** The result of `reap`. */
@@ -229,8 +228,8 @@ export interface Writer {
   /** Bytes of the free pages, which are filled before the file grows. */
   reusableBytes(): number;
   maintained(): MaintenanceStatus;
-  /** Stores the change now, or with the next commit if a transaction is open. @throws as `apply` */
-  noteVerification(change: VerificationChange): void;
+  /** The content after this entry is right. An open transaction stores that. @throws as `apply` */
+  noteVerified(index: number): void;
   /**
    * Erases the members and users from the database and its WAL. If a transaction or a reader is in
    * the way, `maintain` continues. Returns whether that is done, and no earlier generation is left.

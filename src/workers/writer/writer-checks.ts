@@ -103,7 +103,7 @@ const openWriter = fields({
   engineId,
   outcomeChain: hexDigits(2 * chainBytes),
   generation: Type.String({ pattern: '^[0-9a-z]{1,40}$' }),
-  verification: fields({ unverifiedIndex: count(), checkedIndex: count() }),
+  unverifiedIndex: count(),
   membership: fields({
     voters: texts,
     votersOutgoing: texts,
@@ -142,7 +142,7 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     beginHeld: ignored,
     stepHeld: shapeOf(stepResult),
     finishHeld: shapeOf(kinds([fields(executed), fields(refused)])),
-    noteVerification: ignored,
+    noteVerified: ignored,
     eraseConfiguration: shapeOf(flag),
     noteHighWater: ignored,
     durableIndex: shapeOf(count()),

@@ -5,7 +5,6 @@ import { inspect } from 'node:util';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { generationsDirectory, readCurrent } from '#db/storage/database-files.ts';
-import type { VerificationChange } from '#db/storage/verification.ts';
 import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type {
@@ -111,7 +110,7 @@ const service = {
     return result.kind === 'executed' ? withoutData(result) : result;
   },
 
-  noteVerification: (change: VerificationChange) => database().noteVerification(change),
+  noteVerified: (index: number) => database().noteVerified(index),
   eraseConfiguration: () => database().eraseConfiguration(),
   noteHighWater: (index: number) => database().noteHighWater(index),
   durableIndex: () => database().durableIndex(),

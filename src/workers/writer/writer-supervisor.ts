@@ -9,6 +9,7 @@ import type { ReapResult } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { processCpuMs, residentBytesOf } from '#io/proc.ts';
+import { backoffMs } from '#io/timers.ts';
 import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -16,8 +17,7 @@ import type { WriterUsage } from './watchdog.ts';
 import type { OpenWriter, WriterStart } from './writer-main.ts';
 import { spawnWriter, WriterProcess } from './writer-process.ts';
 
-const pauseMsMin = 50;
-const pauseMsMax = 5000;
+const pause = { firstMs: 50, maxMs: 5000 };
 /** A writer that is busy for longer is represented by its previous metrics. */
 const samplesWaitMs = 250;
 /** Running for this long resets the backoff. */
@@ -70,7 +70,7 @@ export class WriterSupervisor {
   #starting: Promise<WriterProcess | undefined> = Promise.resolve(undefined);
   /** Resolves when the previous writer has exited. */
   #previousExit: Promise<void> = Promise.resolve();
-  #pauseMs = pauseMsMin;
+  #attempt = 1;
   #timer: NodeJS.Timeout | undefined;
   #stopped = false;
   /** The generation that the last writer opened. */
@@ -290,9 +290,9 @@ export class WriterSupervisor {
       }
       // The kernel kills a writer without a report if its request takes too much memory.
       const mayBlameRequest = wasInRequest && !diskErrorCodes.has(failure?.code ?? '');
-      if (mayBlameRequest || performance.now() - startMs > healthyMs) this.#pauseMs = pauseMsMin;
+      if (mayBlameRequest || performance.now() - startMs > healthyMs) this.#attempt = 1;
       this.#log.error(
-        { reason: failure?.message ?? '', pauseMs: this.#pauseMs },
+        { reason: failure?.message ?? '', pauseMs: backoffMs(pause, this.#attempt) },
         'the writer exited; restarting it',
       );
       this.#events?.onLost({ killed: false, failure });
@@ -332,10 +332,13 @@ export class WriterSupervisor {
       this.#events?.onFatal(reason);
       return;
     }
-    this.#timer = setTimeout(() => {
-      this.#starting = this.#restart();
-    }, this.#pauseMs);
-    this.#pauseMs = Math.min(this.#pauseMs * 2, pauseMsMax);
+    this.#timer = setTimeout(
+      () => {
+        this.#starting = this.#restart();
+      },
+      backoffMs(pause, this.#attempt),
+    );
+    this.#attempt += 1;
   }
 
   /** Returns undefined if the writer failed to start. */

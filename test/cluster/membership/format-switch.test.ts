@@ -1,22 +1,17 @@
-// When the leader switches the data format, and which peers a node admits afterwards.
+// When the leader switches the data format.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FormatSwitch } from '#cluster/membership/format-switch.ts';
-import { PeerFormats } from '#cluster/peers/peer-formats.ts';
-import { nodeNameFrom } from '#identity/names.ts';
 import { noClusterRecord } from '#protocol/member.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { member } from '#test/db/snapshot/support.ts';
 import { createFeed } from '#test/replication/events.ts';
+import { createTasks } from '#test/replication/tasks.ts';
 
-test('the switch waits for every member to be connected with a release that supports it', () => {
+test('the switch waits for every member to be connected', async () => {
   const configurations = { isSwitched: false };
-  const formats = new PeerFormats(() => configurations.isSwitched);
   const connected = new Set<string>();
-  const connect = (name: string, dataFormat: number) => {
-    connected.add(name);
-    return formats.admit({ name: nodeNameFrom(name), dataFormat }, { kind: 'admitted' });
-  };
+  const { tasks, tick } = createTasks();
   const all = ['n1', 'n2', 'n3'].map((name) => ({ ...member, name }));
   const latest = { index: logIndex(1), term: undefined, record: noClusterRecord };
   const feed = createFeed({ appliedIndex: logIndex(1) });
@@ -31,32 +26,23 @@ test('the switch waits for every member to be connected with a release that supp
       },
     },
     configurations,
-    formats,
+    tasks,
     transport: { isUp: (name) => connected.has(name) },
     feed,
     supervisor: { current: undefined },
-    log: { info: () => undefined, warn: () => undefined },
+    log: { info: () => undefined },
   });
-  const assertWaitsFor = (...names: readonly string[]): void => {
-    formatSwitch.poll();
-    assert.deepEqual(formatSwitch.status().waiting_for, names);
-    assert.equal(latest.record.dataFormat, names.length === 0 ? 3 : undefined);
+  const assertState = async (waitsFor: readonly string[], format?: number): Promise<void> => {
+    await tick(1000);
+    assert.deepEqual(formatSwitch.status().waiting_for, waitsFor);
+    assert.equal(latest.record.dataFormat, format);
   };
-  connect('n2', 3);
-  assert.equal(connect('n3', 0).kind, 'admitted');
-  assertWaitsFor('n3');
-  connected.delete('n2');
-  connect('n3', 3);
-  assertWaitsFor('n2');
-  connect('n2', 0);
-  assertWaitsFor('n2');
-  connect('n2', 3);
-  formatSwitch.poll();
-  assert.equal(latest.record.dataFormat, undefined, 'an entry of an earlier term is not applied');
+  // An entry of an earlier term is not applied.
+  connected.add('n2').add('n3');
+  await assertState([]);
   feed.appliedIndex = logIndex(2);
-  assertWaitsFor();
-
-  configurations.isSwitched = true;
-  assert.equal(connect('n2', 3).kind, 'admitted');
-  assert.match(JSON.stringify(connect('n2', 0)), /refused.*data format 3.*upgrade n2/);
+  connected.delete('n2');
+  await assertState(['n2']);
+  connected.add('n2');
+  await assertState([], 3);
 });

@@ -134,7 +134,7 @@ test('state reports the applied position, also after a restart', (t) => {
     clusterRecord: clusterRecord.toString('base64'),
     clusterTimeMs: 0,
     engineId: ownEngine().id,
-    verification: { unverifiedIndex: 0, checkedIndex: 0 },
+    unverifiedIndex: 0,
   };
   assert.deepEqual(writer.state, expected);
   writer.close();

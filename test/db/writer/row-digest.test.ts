@@ -7,7 +7,7 @@ import { deserialize, serialize } from 'node:v8';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import type { AppliedBatch, CommittedEntry, RequestResult, Writer } from '#db/writer/writer.ts';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
-import { decodeProposal } from '#protocol/proposal.ts';
+import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
   entryTimeMs,
@@ -205,17 +205,27 @@ test('a write without a digest makes another build unverified, but not the same 
 
 test('a database stays unverified across a restart, until its last such entry is verified', (t) => {
   const directory = temporaryDirectory(t);
-  const afterRestart = (change: Parameters<Writer['noteVerification']>[0]): number => {
+  const log = new Log(t);
+  for (const sql of ['CREATE TABLE t(a)', 'INSERT INTO t VALUES (1)']) log.send(sql, false);
+  const engine = ownEngine().id.replace(/\/\w+\//, '/00000000/');
+  const follower = writerIn(t, directory);
+  follower.apply(
+    log.entries.map((entry) => ({
+      ...entry,
+      data: encodeProposal({ ...decodeProposal(entry.data), engine }),
+    })),
+  );
+  follower.close();
+  const afterRestart = (verifiedIndex: number): number => {
     const writer = writerIn(t, directory);
-    writer.noteVerification(change);
+    writer.noteVerified(verifiedIndex);
     writer.close();
     const reopened = writerIn(t, directory);
-    const { unverifiedIndex } = reopened.state.verification;
+    const { unverifiedIndex } = reopened.state;
     reopened.close();
     return unverifiedIndex;
   };
-  const changes = [{ unverifiedIndex: 5 }, { verifiedIndex: 4 }, { verifiedIndex: 5 }];
-  assert.deepEqual(changes.map(afterRestart), [5, 5, 0]);
+  assert.deepEqual([0, 1, 2].map(afterRestart), [2, 2, 0]);
 });
 
 test('only the entries that ask for a digest run with its triggers, on every node', (t) => {

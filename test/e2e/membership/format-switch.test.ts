@@ -1,4 +1,4 @@
-// Three nodes go from a release with data format 2 to this build, under load. It runs only if
+// Three nodes go from 1.0 to this build, with which 1.0 shares no cluster. It runs only if
 // STOCKADE_UPGRADE_FROM names the commit or tag of that release.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -105,26 +105,19 @@ test('an upgrade of the data format loses no write, user or denial', options, as
       return format?.version === 2 && format.waiting_for.join() === names;
     });
 
-  // A snapshot from the old release.
-  await stop(0);
-  await startBehind(0, stockadeProgram, 2);
-  await waitsFor(0, 'n2,n3');
-
-  // A node goes back, and gets a snapshot from the new release.
-  await stop(1);
-  await start(1, stockadeProgram);
-  await stop(0);
-  await startBehind(0, old, 1);
-  await waitsFor(1, 'n1,n3');
-
-  await stop(0);
-  await start(0, stockadeProgram);
+  await addUserAndDenial(2);
+  await load.waitForProgress('all nodes are old', 10);
+  await Promise.all([0, 1].map(stop));
+  await Promise.all([0, 1].map((at) => start(at, stockadeProgram)));
   await waitsFor(1, 'n3');
+  await eventually('the old node logs why it is refused', async () =>
+    readFileSync(join(nodeAt(2).data, '../node.log'), 'utf8').includes('n3 runs Stockade 1.0'),
+  );
   const filesWithSecrets = (at: number) =>
     filesWith(secretsIn(JSON.stringify(authFile)), join(nodeAt(at).data, 'db'));
   for (const at of [0, 1, 2]) assert.notDeepEqual(filesWithSecrets(at), []);
   await stop(2);
-  await start(2, stockadeProgram);
+  await startBehind(2, stockadeProgram, 1);
   const assertCleared = async (): Promise<void> => {
     for (const at of [0, 1, 2]) {
       await eventually('it has switched', async () => (await storeOf(at)).format?.database_cleared);

@@ -9,7 +9,7 @@ import {
   scryptSync,
 } from 'node:crypto';
 import { CodedError } from '#errors.ts';
-import { encodePem } from '#tls/build-certificate.ts';
+import { encodePem } from '#tls/certificate.ts';
 
 const label = 'STOCKADE SEALED KEY';
 const version = 1;

@@ -3,8 +3,9 @@
 
 import { gzipChunks } from '#db/backup/compression.ts';
 import { createBackup } from '#db/backup/create-backup.ts';
-import { createDump } from '#db/backup/create-dump.ts';
+import { createDump, type SqlDump } from '#db/backup/create-dump.ts';
 import { systemEffects } from '#io/effects.ts';
+import { readChunks } from '#io/large-file.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
 
@@ -23,71 +24,36 @@ export interface BackupRequest {
   readonly temporary: string;
 }
 
-const chunkBytes = 1024 * 1024;
-
 /** The content of a database file or SQL dump. */
-interface Chunks {
-  readonly bytes: number | undefined;
-  next(): Buffer | undefined;
-  close(): void;
+interface Content extends SqlDump {
+  readonly bytes?: number;
 }
 
-const sourceOf = ({ directory, temporary }: BackupRequest) => ({
-  dataDirectory: directory,
-  directory: temporary,
-  ...systemEffects,
-});
-
-const openFileChunks = async (request: BackupRequest): Promise<Chunks> => {
-  const backup = await createBackup(sourceOf(request), request.vacuum);
-  let position = 0;
-  return {
-    bytes: backup.bytes,
-    next: () => {
-      const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, backup.bytes - position));
-      const length = backup.read(chunk, position);
-      position += length;
-      return length === 0 ? undefined : chunk.subarray(0, length);
-    },
-    close: () => backup.close(),
-  };
-};
-
-const compress = (source: Chunks) => {
-  const gzip = gzipChunks(() => source.next());
-  return {
-    bytes: undefined,
-    next: () => gzip.next(),
-    close: () => {
-      gzip.close();
-      source.close();
-    },
-  };
-};
-
-const openUncompressed = async (request: BackupRequest): Promise<Chunks> => {
-  if (request.format === 'file') return openFileChunks(request);
-  const dump = await createDump(sourceOf(request), request.tables);
-  return { bytes: undefined, next: () => dump.next(), close: () => dump.close() };
+const openContent = async (request: BackupRequest): Promise<Content> => {
+  const { directory: dataDirectory, temporary: directory } = request;
+  const source = { dataDirectory, directory, ...systemEffects };
+  if (request.format === 'sql') return createDump(source, request.tables);
+  const backup = await createBackup(source, request.vacuum);
+  return { ...backup, chunks: readChunks(backup, backup.bytes) };
 };
 
 /** Awaited before exit, so that a copy in progress can be removed. */
-let output: Promise<Chunks | ReturnType<typeof compress>> | undefined;
+let content: Promise<Content> | undefined;
+let output: Iterator<Buffer, undefined> | AsyncIterator<Buffer, undefined> | undefined;
 
 const service = {
   /** Returns the total size, if it is known in advance. */
   begin: async (request: BackupRequest): Promise<number | undefined> => {
-    output = openUncompressed(request).then((source) =>
-      request.compress ? compress(source) : source,
-    );
-    return (await output).bytes;
+    content = openContent(request);
+    const { chunks, bytes } = await content;
+    output = request.compress ? gzipChunks(chunks) : chunks;
+    return request.compress ? undefined : bytes;
   },
-
   /** Undefined at the end. Chunks are requested one at a time, for backpressure. */
-  nextChunk: async (): Promise<Buffer | undefined> => (await output)?.next(),
+  nextChunk: async (): Promise<Buffer | undefined> => (await output?.next())?.value,
 };
 
 export type BackupService = typeof service;
 
 lowerPriority();
-serveJob(service, async () => (await output?.catch(() => undefined))?.close());
+serveJob(service, async () => (await content?.catch(() => undefined))?.close());

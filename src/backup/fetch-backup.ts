@@ -45,11 +45,8 @@ export async function* decompressIfGzip(chunks: AsyncIterable<Buffer>): AsyncGen
   if (first.done === true) return;
   const allChunks = async function* (): AsyncGenerator<Buffer> {
     yield first.value;
-    for (;;) {
-      const next = await iterator.next();
-      if (next.done === true) return;
+    for (let next = await iterator.next(); !next.done; next = await iterator.next())
       yield next.value;
-    }
   };
   if (isGzip(first.value)) yield* gunzipChunks(allChunks());
   else yield* allChunks();

@@ -13,6 +13,7 @@ import { parseCertificates } from '#certs-tool/pki/parse.ts';
 import { caPathOf } from '#cluster/renewal/own-certificates.ts';
 import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
 import { durationIn } from '#command-line/parsers.ts';
+import { print } from '#command-line/process-io.ts';
 import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { publicFileMode, systemFiles } from '#io/file-system.ts';
@@ -25,10 +26,6 @@ import { defaultDirectory } from './cluster/node-directory.ts';
 import { readNodeConfig } from './node-config.ts';
 import { dataOption, parseNodeName } from './options.ts';
 import { copyTrustFiles } from './up/trust-files.ts';
-
-const print = (line: string): void => {
-  process.stdout.write(`${line}\n`);
-};
 
 /** A command that uses the CA keys and the local voter. */
 const authorityCommand = (name: string) =>

@@ -6,6 +6,7 @@ import { Command, Option } from '@commander-js/extra-typings';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { integerIn, splitList } from '#command-line/parsers.ts';
+import { print } from '#command-line/process-io.ts';
 import { epochOf } from '#data-directory/epoch.ts';
 import { hasSegments } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
@@ -22,10 +23,6 @@ import {
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
 import { formatTable } from '#text/table.ts';
-
-const print = (text: string): void => {
-  process.stdout.write(`${text}\n`);
-};
 
 /** Accepts a data directory or, like other commands, the node directory that contains it. */
 const dataDirectoryOf = (argument: string): string => {

@@ -1,4 +1,6 @@
 // Standard streams and signals of a running command.
+
+import { readBounded } from '#io/file-streams.ts';
 import { exitCodes } from './exit-code.ts';
 
 let isPipeClosed = false;
@@ -25,6 +27,9 @@ export const handleOutputErrors = (): void => {
   });
 };
 
+/** Prints a line on standard output. */
+export const print = (line: string): void => void process.stdout.write(`${line}\n`);
+
 /** Prints a line on standard error; standard output is reserved for data. */
 export const inform = (line: string): void => void process.stderr.write(`${line}\n`);
 
@@ -32,14 +37,8 @@ export const inform = (line: string): void => void process.stderr.write(`${line}
 export const report = (message: string): void => inform(`stockade: ${message}`);
 
 /** Reads standard input to its end, or until it exceeds `bytesMax`. */
-export const readStandardInput = async (bytesMax: number): Promise<Buffer> => {
-  let bytes = Buffer.alloc(0);
-  for await (const chunk of process.stdin) {
-    bytes = Buffer.concat([bytes, chunk]);
-    if (bytes.length > bytesMax) break;
-  }
-  return bytes;
-};
+export const readStandardInput = (bytesMax: number): Promise<Buffer> =>
+  readBounded(process.stdin, bytesMax);
 
 /** Tracks whether SIGINT or SIGTERM has been received. */
 export interface StopRequest {

@@ -11,6 +11,7 @@ import {
   writeQuarantine,
 } from '#db/storage/quarantine-mark.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { readStart } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { parseMessage } from '#json/schema.ts';
@@ -205,11 +206,5 @@ const readState = ({ directory, files }: QuarantineOptions): StoredState => {
   const path = join(directory, fileName);
   const initial = { repairedMs: 0, repairedIndex: 0, checkedMs: 0, missingIndex: 0 };
   if (files.status(path) === undefined) return initial;
-  const file = files.open(path, 'read');
-  try {
-    const bytes = Buffer.alloc(fileBytesMax);
-    return parseMessage(storedState, bytes.toString('utf8', 0, file.read(bytes, 0))) ?? initial;
-  } finally {
-    file.close();
-  }
+  return parseMessage(storedState, readStart(path, fileBytesMax, files).toString()) ?? initial;
 };

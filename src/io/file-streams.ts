@@ -10,12 +10,8 @@ const privateMode = 0o600;
 
 /** Syncs a file or directory asynchronously. Rejects with a system error. */
 export const syncPath = async (path: string): Promise<void> => {
-  const file = await open(path, 'r');
-  try {
-    await file.sync();
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path, 'r');
+  await file.sync();
 };
 
 /**
@@ -63,12 +59,8 @@ export const firstByteOfSidecar = async (path: string, suffix: string): Promise<
   const sidecarPath = (await realpath(path).catch(() => path)) + suffix;
   const status = await stat(sidecarPath).catch(() => undefined);
   if (status?.isFile() !== true || status.size === 0) return 0;
-  const file = await open(sidecarPath, 'r').catch(() => undefined);
-  try {
-    return (await file?.read(Buffer.alloc(1), 0, 1, 0))?.buffer[0] ?? 1;
-  } finally {
-    await file?.close();
-  }
+  await using file = await open(sidecarPath, 'r').catch(() => undefined);
+  return (await file?.read(Buffer.alloc(1), 0, 1, 0))?.buffer[0] ?? 1;
 };
 
 /** Reads a text file. Rejects with a system error, or RangeError if it exceeds `bytesMax`. */
@@ -88,3 +80,18 @@ export const writePrivateText = async (path: string, text: string): Promise<void
 /** Appends to a file (`a`) or replaces its content (`w`), creating it with mode 0600 if needed. */
 export const writeContent = (path: string, content: string | Buffer, flag: 'a' | 'w') =>
   writeFile(path, content, { mode: privateMode, flag });
+
+/** Reads a stream to its end, or up to the first chunk that takes it beyond `bytesMax`. */
+export const readBounded = async (
+  source: AsyncIterable<Buffer>,
+  bytesMax: number,
+): Promise<Buffer> => {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of source) {
+    chunks.push(chunk);
+    bytes += chunk.length;
+    if (bytes > bytesMax) break;
+  }
+  return Buffer.concat(chunks);
+};

@@ -341,16 +341,3 @@ export const readStart = (
   const bytes = Buffer.alloc(Math.min(file.status().bytes, bytesMax));
   return bytes.subarray(0, file.read(bytes, 0));
 };
-
-/** Calls `close` if `work` fails, so that a failed startup releases its resources. */
-export const closeOnFailure = async <Result>(
-  close: () => Promise<unknown>,
-  work: () => Promise<Result>,
-): Promise<Result> => {
-  try {
-    return await work();
-  } catch (error) {
-    await close();
-    throw error;
-  }
-};

@@ -1,6 +1,8 @@
 // Writes and deletes large files incrementally, so that they do not delay Raft log syncs. Syncing
 // 300 MB at once delayed one by 300 to 570 ms, and deleting as much by 150 to 200 ms (ext4 with
 // discard).
+
+import { invariant } from '#invariant.ts';
 import type { FileSystem, OpenFile } from './file-system.ts';
 
 const mib = 1024 * 1024;
@@ -89,5 +91,18 @@ export class DroppedFiles {
   /** Frees all remaining files immediately. */
   close(): void {
     for (const file of this.#files.splice(0)) file.close();
+  }
+}
+
+/** Reads the first `bytes` of a file, each chunk into a new buffer. */
+export function* readChunks(
+  file: Pick<OpenFile, 'read'>,
+  bytes: number,
+  chunkBytes = mib,
+): Generator<Buffer> {
+  for (let at = 0; at < bytes; at += chunkBytes) {
+    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, bytes - at));
+    invariant(file.read(chunk, at) === chunk.length, 'a file does not shrink while it is read');
+    yield chunk;
   }
 }

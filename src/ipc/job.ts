@@ -124,11 +124,29 @@ export const startJob = <Service>(
   };
 };
 
+const cancellation = new AbortController();
+let lastWork: Promise<unknown> = Promise.resolve();
+
+/**
+ * In the job's process: makes a method that cleans up after itself. When the channel closes, its
+ * signal aborts, and the process waits for its last call to end.
+ */
+export const cancellable =
+  <Request, Reply>(work: (request: Request, signal: AbortSignal) => Promise<Reply>) =>
+  (request: Request): Promise<Reply> => {
+    const reply = work(request, cancellation.signal);
+    lastWork = reply.catch(() => undefined);
+    return reply;
+  };
+
 /** In the job's process: serves the parent. When the channel closes, runs `cleanUp` and exits. */
 export const serveJob = (service: object, cleanUp?: () => unknown): Channel => {
   const channel = new Channel(pipeToParent(), {
     frameBytesMax: resultFrameBytesMax,
-    onClose: () => void Promise.resolve(cleanUp?.()).then(() => exitNow(0)),
+    onClose: () => {
+      cancellation.abort();
+      void lastWork.then(cleanUp).then(() => exitNow(0));
+    },
   });
   channel.serve(service, { errorOf: toJobError });
   return channel;

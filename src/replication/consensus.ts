@@ -9,7 +9,6 @@ import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { recordLogExists, requireLog } from '#data-directory/lost-log.ts';
 import { withSettings } from '#db/storage/cluster-settings.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { closeOnFailure } from '#io/file-system.ts';
 import { uncommittedBytesMax } from '#limits.ts';
 import type { DurableLog, RecoveredLog } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
@@ -91,10 +90,10 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
       onFailed: (error) => logEvents.emit('error', error),
     },
   );
-  return closeOnFailure(
-    () => log.close(),
-    () => openCore(options, log),
-  );
+  return openCore(options, log).catch(async (error: unknown) => {
+    await log.close();
+    throw error;
+  });
 };
 
 const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Consensus> => {

@@ -5,6 +5,7 @@ import type { Clock } from '#io/clock.ts';
 import type { Role, SoftState } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import type { Sample } from '#telemetry/exposition.ts';
+import { samplesOf } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 import type { LogEvents } from './consensus.ts';
 import type { RaftDriver } from './raft-driver.ts';
@@ -85,7 +86,7 @@ export class RaftMetrics {
       stockade_log_last_sync_seconds: this.lastSyncMicroseconds / 1e6,
     };
     return [
-      ...Object.entries(values).map(([name, value]) => ({ name, labels: {}, value })),
+      ...samplesOf(values),
       ...this.#syncs.samples('stockade_log_sync_duration_seconds'),
       ...this.#commits.samples('stockade_raft_commit_duration_seconds'),
     ];

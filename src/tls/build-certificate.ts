@@ -9,6 +9,7 @@ import {
   sign,
 } from 'node:crypto';
 import forge from 'node-forge';
+import { encodePem } from './certificate.ts';
 
 const { asn1, pki } = forge;
 
@@ -84,9 +85,6 @@ export const fieldsOf = (value: forge.asn1.Asn1 | undefined): readonly forge.asn
 
 export const derOf = (value: forge.asn1.Asn1): Buffer =>
   Buffer.from(asn1.toDer(value).getBytes(), 'latin1');
-
-export const encodePem = (type: string, bytes: Buffer): string =>
-  forge.pem.encode({ type, body: bytes.toString('latin1') }).replaceAll('\r', '');
 
 const { UNIVERSAL } = asn1.Class;
 

@@ -44,11 +44,13 @@ export const certificateBlocksIn = (pem: string): readonly string[] => pem.match
 export const parseCertificateBlocks = (pem: string): readonly X509Certificate[] =>
   certificateBlocksIn(pem).map((block) => new X509Certificate(block));
 
+/** A PEM block, with lines of 64 characters. */
+export const encodePem = (type: string, bytes: Buffer): string =>
+  `-----BEGIN ${type}-----\n${bytes.toString('base64').replace(/.{1,64}/g, '$&\n')}-----END ${type}-----\n`;
+
 /** Node first searches DER for PEM, and would return a certificate that is hidden in a field. */
 export const parseCertificateDer = (der: Buffer): X509Certificate =>
-  new X509Certificate(
-    `-----BEGIN CERTIFICATE-----\n${der.toString('base64')}\n-----END CERTIFICATE-----\n`,
-  );
+  new X509Certificate(encodePem('CERTIFICATE', der));
 
 /** The peer CA signs nodes. The client CA signs HTTPS servers and users. */
 export const authorityKinds = ['peer', 'client'] as const;

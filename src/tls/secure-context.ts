@@ -41,11 +41,12 @@ export const boundServer = (server: Server): void => {
   boundCurrent();
 };
 
+const longChain = (): string =>
+  `its certificate chain exceeds ${bytesMax} bytes: shorten it, or raise tls.chainBytes`;
+
 /** If a handshake failed for the size of a message, says how to raise the limit. */
 export const describeExcess = ({ code }: NodeJS.ErrnoException): string | undefined =>
-  code === 'ERR_SSL_EXCESSIVE_MESSAGE_SIZE'
-    ? `its certificate chain exceeds ${bytesMax} bytes: shorten it, or raise tls.chainBytes`
-    : undefined;
+  code === 'ERR_SSL_EXCESSIVE_MESSAGE_SIZE' ? longChain() : undefined;
 
 /** Why the handshake of a socket failed, for the log. */
 export const describeFailure = (socket: TLSSocket, error: Error): string => {
@@ -55,7 +56,8 @@ export const describeFailure = (socket: TLSSocket, error: Error): string => {
 };
 
 /** Whether a result of `describeFailure` names a limit on chains. */
-export const isChainLimit = (reason: string): boolean => reason.startsWith('its certificate chain');
+export const isChainLimit = (reason: string): boolean =>
+  [longChain(), costlyChain].includes(reason);
 
 const costlyChain = `its certificate chain is malformed, has more than ${chainLengthMax} certificates, or has explicit curve parameters or a relative CRL distribution point`;
 

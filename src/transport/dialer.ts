@@ -10,7 +10,7 @@ import { describeFailure, dialTls } from '#tls/secure-context.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { dialTimeoutMs, redialFirstMs, redialMaxMs } from './limits.ts';
-import { parseHostPort, resolveHost } from './peer-address.ts';
+import { type HostPort, resolveHostPort } from './peer-address.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 
 export interface DialerOptions {
@@ -61,19 +61,15 @@ export class Dialer {
 
   async #dial(): Promise<void> {
     this.#timer = undefined;
-    const address = parseHostPort(this.#options.address);
-    const addresses = address === undefined ? [] : await resolveHost(address.host);
+    const addresses = await resolveHostPort(this.#options.address);
     if (this.#stopped) return;
-    const host = addresses[this.#attempts % Math.max(addresses.length, 1)];
+    const address = addresses[this.#attempts % Math.max(addresses.length, 1)];
     this.#attempts += 1;
-    if (address === undefined || host === undefined) {
-      this.#onFailure(`no address for ${this.#options.address}`);
-      return;
-    }
-    this.#connect(host, address.port);
+    if (address === undefined) this.#onFailure(`no address for ${this.#options.address}`);
+    else this.#connect(address);
   }
 
-  #connect(host: string, port: number): void {
+  #connect({ host, port }: HostPort): void {
     const { owner, name } = this.#options;
     const storeId = owner.options.policy.storeIdOf(name);
     const servername = storeId === undefined ? '' : priorityName(storeId);

@@ -42,3 +42,10 @@ export const resolveHost = async (host: string): Promise<readonly string[]> => {
     void lookup.then(resolve);
   });
 };
+
+/** Every address of `host:port`; empty if that is malformed or unknown. Never rejects. */
+export const resolveHostPort = async (text: string): Promise<readonly HostPort[]> => {
+  const address = parseHostPort(text);
+  if (address === undefined) return [];
+  return (await resolveHost(address.host)).map((host) => ({ host, port: address.port }));
+};

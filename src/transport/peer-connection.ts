@@ -5,7 +5,8 @@ import type { TLSSocket } from 'node:tls';
 import { invariant } from '#invariant.ts';
 import { frameBytesMax, helloBytesMax } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
-import { type AuthenticatedNode, isNodeTrusted } from '#tls/peer-identity.ts';
+import { isStillTrusted } from '#tls/certificate.ts';
+import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import {
   type CallDone,
   decodeCall,
@@ -234,7 +235,7 @@ export class PeerConnection {
   #isTrusted(): boolean {
     const { ca } = this.#owner.options.material();
     if (ca === this.#trustedBy) return true;
-    if (!isNodeTrusted(this.authenticated, ca)) return false;
+    if (!isStillTrusted(this.authenticated.chain, ca)) return false;
     this.#trustedBy = ca;
     return true;
   }

@@ -42,7 +42,7 @@ export const openPeerListener = (options: PeerListenerOptions): Promise<NodePort
     tlsOptionsOf: peerServerOptions,
     priorityNames: () => priorityNames,
     onRefused,
-    onSecure: (socket, { from, ca, release }) => {
+    onSecure: (socket, { from, release }) => {
       const isIntroduction = socket.alpnProtocol === introductionAlpn;
       const protocol = isIntroduction ? introductionAlpn : peerAlpn;
       const authenticated = identifyPeer(socket, { cluster, name: undefined, protocol });
@@ -51,9 +51,8 @@ export const openPeerListener = (options: PeerListenerOptions): Promise<NodePort
         socket.destroy();
         return;
       }
-      const verified = { ...authenticated, verifiedBy: ca };
-      if (isIntroduction) options.onIntroduction(socket, verified);
-      else options.onAuthenticated(socket, verified, release);
+      if (isIntroduction) options.onIntroduction(socket, authenticated);
+      else options.onAuthenticated(socket, authenticated, release);
     },
   });
 };

@@ -5,6 +5,7 @@
 import { connect as connectPlain, type Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
+import { withTimeout } from '#io/timers.ts';
 import { dialTls, isChainLimit } from '#tls/secure-context.ts';
 import { foreignCertificate } from '#tls/self-signed-certificate.ts';
 import { type PeerMaterial, peerDialOptions } from '#tls/tls-options.ts';
@@ -168,13 +169,9 @@ export class ProbeTracker {
   /** Waits briefly for outstanding rejections, then forgets all probes. */
   async drain(): Promise<void> {
     if (this.#pendingSources.size > 0) {
-      await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, reportTimeoutMs);
-        this.#onReported = () => {
-          clearTimeout(timer);
-          resolve();
-        };
-      });
+      const { promise, resolve } = Promise.withResolvers<void>();
+      this.#onReported = resolve;
+      await withTimeout(promise, reportTimeoutMs, undefined);
     }
     this.#onReported = undefined;
     this.#pendingSources.clear();

@@ -1,9 +1,10 @@
 // The text format shared by logs, golden transcripts and simulator traces.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
+import { describeMembership } from '#raft/describe.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { command, createClusterWithLeader } from './cluster.ts';
+import { describeMessage, describeReady } from './describe-ready.ts';
 import { a, b, contentsWith, createLoneNode, voteRequestMessage } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 

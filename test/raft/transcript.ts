@@ -19,12 +19,13 @@
 //   snapshot A                       send the snapshot that A last requested
 //   status                           print one line per node
 import { invariant } from '#invariant.ts';
-import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
+import { describeMembership } from '#raft/describe.ts';
 import type { MembershipChange } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
 import type { ProposeResult, Ready, Refusal } from '#raft/ready.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
 import { bootstrapContents, type Cluster, command, createCluster } from './cluster.ts';
+import { describeMessage, describeReady } from './describe-ready.ts';
 
 /** A scenario. Each call runs one command line and returns its output. */
 export interface Transcript {

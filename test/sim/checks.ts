@@ -1,7 +1,6 @@
 // Safety properties, checked at every step. They rely only on what each node persisted, sent,
 // committed and applied.
 import { membersOf } from '#raft/configuration.ts';
-import { describeMessage } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import { quorumVote } from '#raft/quorum.ts';
 import type { Ready } from '#raft/ready.ts';
@@ -15,6 +14,7 @@ import {
   type Term,
   termZero,
 } from '#raft/types.ts';
+import { describeMessage } from '#test/raft/describe-ready.ts';
 import { type DiskContents, lastIndexOf, termOn } from '../raft/memory-disk.ts';
 import type { TestNode } from '../raft/test-node.ts';
 import { commandOf } from './workload.ts';

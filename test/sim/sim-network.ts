@@ -1,7 +1,7 @@
 // A simulated network with delays, reordering, loss, duplication and asymmetric partitions.
-import { describeMessage } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import type { NodeId } from '#raft/types.ts';
+import { describeMessage } from '#test/raft/describe-ready.ts';
 import { hasRecordedStoreId, runOnNode, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 

@@ -3,7 +3,6 @@
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { configurationCodec } from '#protocol/configuration-codec.ts';
-import { describeMessage } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import type { Alarm, LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
 import {
@@ -16,6 +15,7 @@ import {
   termZero,
 } from '#raft/types.ts';
 import { planRaftStart } from '#replication/raft-start.ts';
+import { describeMessage } from '#test/raft/describe-ready.ts';
 import { SimulatedDisk } from '../log/simulated-disk.ts';
 import type { DiskContents } from '../raft/memory-disk.ts';
 import {

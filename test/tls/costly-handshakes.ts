@@ -13,7 +13,8 @@ import { once } from 'node:events';
 import { connect as connectTcp, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { type ConnectionOptions, connect, createSecureContext, type TLSSocket } from 'node:tls';
-import { ecdsaWithSha256, encodePem } from '#tls/build-certificate.ts';
+import { ecdsaWithSha256 } from '#tls/build-certificate.ts';
+import { encodePem } from '#tls/certificate.ts';
 import {
   bitString,
   booleanTrue,

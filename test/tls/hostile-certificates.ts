@@ -34,7 +34,8 @@ import {
   unsignedInteger,
 } from '#test/tls/der.ts';
 import { type Authority, createAuthority } from '#test/tls/test-pki.ts';
-import { ecdsaWithSha256, encodePem } from '#tls/build-certificate.ts';
+import { ecdsaWithSha256 } from '#tls/build-certificate.ts';
+import { encodePem } from '#tls/certificate.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 export const peerCa = createAuthority({ kind: 'peer', cluster });

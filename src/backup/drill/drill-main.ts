@@ -8,7 +8,7 @@ import { hasDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { systemEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { serveJob } from '#ipc/job.ts';
+import { cancellable, serveJob } from '#ipc/job.ts';
 import { type DrillResult, type DrillTask, runDrill } from './run-drill.ts';
 
 /** The drill leaves twice the space at which a node refuses writes. */
@@ -23,16 +23,17 @@ interface DrillRequest {
 }
 
 const { files } = systemEffects;
-const cancellation = new AbortController();
-let work: Promise<DrillResult> | undefined;
 
-const run = async ({ task, store: settings, directory }: DrillRequest): Promise<DrillResult> => {
+const run = async (
+  { task, store: settings, directory }: DrillRequest,
+  signal: AbortSignal,
+): Promise<DrillResult> => {
   const { identityFile } = settings;
   // The operator removes the key from a node once the node has restored with it.
   const hasKey = identityFile !== undefined && files.status(identityFile) !== undefined;
   const identities = hasKey ? readIdentities(identityFile, files) : [];
   using cleanUp = new DisposableStack();
-  const store = await openStore(settings, files, cancellation.signal);
+  const store = await openStore(settings, files, signal);
   cleanUp.defer(() => store.close());
   files.createDirectory(directory);
   cleanUp.defer(() => removeAll(directory, files));
@@ -41,24 +42,18 @@ const run = async ({ task, store: settings, directory }: DrillRequest): Promise<
     identities,
     path: join(directory, 'restored.sqlite'),
     effects: systemEffects,
-    startSqlite: confinedSqlite(cancellation.signal),
+    startSqlite: confinedSqlite(signal),
     hasSpaceFor: (bytes) => hasDiskSpace(directory, bytes, files, reserveShare),
-    onProgress: () => cancellation.signal.throwIfAborted(),
+    onProgress: () => signal.throwIfAborted(),
   });
 };
 
 const service = {
   /** Called once per process. */
-  drill: (request: DrillRequest) => {
-    work = run(request);
-    return work;
-  },
+  drill: cancellable(run),
 };
 
 export type DrillService = typeof service;
 
 lowerPriority();
-serveJob(service, () => {
-  cancellation.abort();
-  return work?.catch(() => undefined);
-});
+serveJob(service);

@@ -8,13 +8,13 @@ import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts
 import { confinedSqlite, type SqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
-import { openStore, readIdentities } from '#backup/store/open-store.ts';
+import { readIdentities, withStore } from '#backup/store/open-store.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, describeFailure } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openStream } from '#io/file-streams.ts';
 import { openUnlinked, type UnlinkedFile } from '#io/large-file.ts';
-import { type ChunkRange, readRange, serveJob, toJobError } from '#ipc/job.ts';
+import { type ChunkRange, cancellable, readRange, serveJob, toJobError } from '#ipc/job.ts';
 import {
   type ReplayOptions,
   type RestoredDatabase,
@@ -59,54 +59,48 @@ export interface FetchEvents {
 }
 
 const { files } = systemEffects;
-const cancellation = new AbortController();
-const startSqlite = confinedSqlite(cancellation.signal);
 let prepared: UnlinkedFile | undefined;
-let work: Promise<unknown> | undefined;
+
+/** `path` is an unused name in a private directory. */
+interface ReplayRequest {
+  readonly path: string;
+  readonly origin: StoreOrigin;
+}
 
 /** Runs `use` on a store. If it fails, the error says what the store can restore. */
-const withStore = async <Value>(
-  { store: settings, target }: StoreOrigin,
-  path: string,
-  use: (catalog: Catalog, options: ReplayOptions) => Promise<Value>,
+const withCatalog = async <Value>(
+  { path, origin }: ReplayRequest,
+  signal: AbortSignal,
+  use: (catalog: Catalog, target: RestoreTarget, options: ReplayOptions) => Promise<Value>,
 ): Promise<Value> => {
-  const identities = readIdentities(settings.identityFile, files);
-  const store = await openStore(settings, files, cancellation.signal);
+  const identities = readIdentities(origin.store.identityFile, files);
+  const startSqlite = confinedSqlite(signal);
   const onProgress = (progress: RestoreProgress): void => {
-    cancellation.signal.throwIfAborted();
+    signal.throwIfAborted();
     parent.progress(progress);
   };
-  let catalog: Catalog | undefined;
-  try {
-    catalog = await readCatalog(store, target.cluster);
-    return await use(catalog, {
-      store,
-      identities,
-      path,
-      effects: systemEffects,
-      startSqlite,
-      onProgress,
+  const work = async (store: BackupStore): Promise<Value> => {
+    const catalog = await readCatalog(store, origin.target.cluster);
+    const options = { store, identities, path, effects: systemEffects, startSqlite, onProgress };
+    return use(catalog, origin.target, options).catch((thrown: unknown) => {
+      const { code, message, details } = toJobError(thrown);
+      const hint = `${details.hint ?? ''} ${describeRanges(catalog)}`.trim();
+      throw new CodedError(code, message, { hint });
     });
-  } catch (thrown) {
-    if (catalog === undefined) throw thrown;
-    const { code, message, details } = toJobError(thrown);
-    const hint = `${details.hint ?? ''} ${describeRanges(catalog)}`.trim();
-    throw new CodedError(code, message, { hint });
-  } finally {
-    store.close();
-  }
+  };
+  return withStore(origin.store, work, signal);
 };
 
-const restoreTo = (path: string, origin: StoreOrigin): Promise<RestoredDatabase> =>
-  withStore(origin, path, (catalog, options) => restoreTarget(catalog, origin.target, options));
+const restore = (request: ReplayRequest, signal: AbortSignal): Promise<RestoredDatabase> =>
+  withCatalog(request, signal, restoreTarget);
 
-const verify = (path: string, origin: StoreOrigin): Promise<void> =>
-  withStore(origin, path, async (catalog, options) => {
+const verify = (request: ReplayRequest, signal: AbortSignal): Promise<void> =>
+  withCatalog(request, signal, async (catalog, target, options) => {
     let faults = 0;
-    for await (const result of verifyStore(catalog, origin.target, options)) {
+    for await (const result of verifyStore(catalog, target, options)) {
       if (result instanceof CodedError) {
         faults += 1;
-        parent.failed(`${result.message}. ${result.details.hint ?? ''}`.trim());
+        parent.failed(describeFailure(result));
       } else parent.verified(result);
     }
     if (faults > 0) throw new CodedError('backup_invalid', 'the store failed verification');
@@ -117,6 +111,7 @@ const fetchFor = async (
   job: SqliteJob,
   origin: BackupOrigin,
   path: string,
+  signal: AbortSignal,
 ): Promise<Omit<RestoreFileInfo, 'bytes' | 'digest'>> => {
   if (origin.kind === 'file') {
     await requireCompleteFile(origin.path);
@@ -124,59 +119,42 @@ const fetchFor = async (
     const { rows, digest } = await fetchChunks(stream, undefined, job, files);
     return { name: basename(origin.path), rows, content: digest };
   }
-  const { name, index, rows, digest, otherEngines } = await restoreTo(path, origin);
+  const { name, index, rows, digest, otherEngines } = await restore({ path, origin }, signal);
   files.rename(path, job.path);
   return { name, index, rows, content: digest, otherEngines };
 };
 
 /** Fetches the backup and builds the database file to replicate. */
-const prepareFile = async (directory: string, origin: BackupOrigin): Promise<RestoreFileInfo> => {
+const prepareFile = async (
+  { directory, origin }: { directory: string; origin: BackupOrigin },
+  signal: AbortSignal,
+): Promise<RestoreFileInfo> => {
   const path = newBackupPath({ dataDirectory: directory, ...systemEffects });
-  await using job = startSqlite({ directory: `${path}.convert` });
-  const content = await fetchFor(job, origin, path);
+  await using job = confinedSqlite(signal)({ directory: `${path}.convert` });
+  const content = await fetchFor(job, origin, path, signal);
   const digest = await job.calls.convert(job.path);
   await job.moveResult(path);
   prepared = openUnlinked(path, files);
   return { ...content, bytes: prepared.bytes, digest };
 };
 
-/** Lets the process wait for `promise` before it exits. */
-const track = <Value>(promise: Promise<Value>): Promise<Value> => {
-  work = promise;
-  return promise;
-};
-
-const inStore = async <Value>(
-  settings: StoreSettings,
-  use: (store: BackupStore) => Promise<Value>,
-): Promise<Value> => {
-  const store = await openStore(settings, files, cancellation.signal);
-  return use(store).finally(() => store.close());
-};
-
 const service = {
   /** For a node that creates a cluster with `backup.auto.rebuild`. */
   findPredecessor: ({ store }: { store: StoreSettings }) =>
-    inStore(store, (open) => findPredecessor(open, store.kind)),
+    withStore(store, (open) => findPredecessor(open, store.kind)),
   announce: ({ store, cluster }: { store: StoreSettings; cluster: string }) =>
-    inStore(store, (open) => announceCluster(open, cluster, systemEffects.clock.wallMs())),
+    withStore(store, (open) => announceCluster(open, cluster, systemEffects.clock.wallMs())),
 
   /** For a node: prepares the file that `read` returns. */
-  fetch: ({ directory, origin }: { directory: string; origin: BackupOrigin }) =>
-    track(prepareFile(directory, origin)),
+  fetch: cancellable(prepareFile),
   read: (range: ChunkRange) => readRange(prepared, range),
 
-  /** For commands. `path` is an unused name in a private directory. */
-  restore: ({ path, origin }: { path: string; origin: StoreOrigin }) =>
-    track(restoreTo(path, origin)),
-  verify: ({ path, origin }: { path: string; origin: StoreOrigin }) => track(verify(path, origin)),
+  /** For commands. */
+  restore: cancellable(restore),
+  verify: cancellable(verify),
 };
 
 export type FetchService = typeof service;
 
-const channel = serveJob(service, async () => {
-  cancellation.abort();
-  await work?.catch(() => undefined);
-  prepared?.close();
-});
+const channel = serveJob(service, () => prepared?.close());
 const parent = channel.notifier<FetchEvents>();

@@ -3,11 +3,11 @@
 
 import { requireMounted } from '#backup/lineage/predecessor.ts';
 import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
-import type { StoreSettings } from '#backup/store/backup-store.ts';
-import { openStore } from '#backup/store/open-store.ts';
+import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
+import { withStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { serveJob } from '#ipc/job.ts';
+import { cancellable, serveJob } from '#ipc/job.ts';
 import { type BackupProgress, type BackupRun, type BackupTask, takeBackup } from './take-backup.ts';
 
 /** Store settings can contain credentials, so they are never command-line arguments. */
@@ -22,9 +22,6 @@ export interface ScheduledEvents {
   isCommitted(position: { readonly index: number; readonly term: number }): boolean;
 }
 
-const cancellation = new AbortController();
-let work: Promise<BackupRun> | undefined;
-
 /**
  * A check that finds nothing to do is short, and would take long on a busy node at low priority.
  */
@@ -33,34 +30,22 @@ const onProgress = (progress: BackupProgress): void => {
   channel.notifier<ScheduledEvents>().progress(progress);
 };
 
-const run = async ({ task, store: settings }: BackupRequest): Promise<BackupRun> => {
-  const { recipients } = settings;
-  const store = await openStore(settings, systemEffects.files, cancellation.signal);
-  try {
-    if (task.record !== undefined && settings.kind === 'directory') await requireMounted(store);
-    const { isCommitted } = channel.remote<ScheduledEvents>();
-    const effects = {
-      ...systemEffects,
-      startSqlite: confinedSqlite(cancellation.signal),
-      isCommitted,
-    };
-    return await takeBackup({ ...task, recipients }, store, effects, onProgress);
-  } finally {
-    store.close();
-  }
+const run = ({ task, store: settings }: BackupRequest, signal: AbortSignal): Promise<BackupRun> => {
+  const { recipients, kind } = settings;
+  const { isCommitted } = channel.remote<ScheduledEvents>();
+  const effects = { ...systemEffects, startSqlite: confinedSqlite(signal), isCommitted };
+  const take = async (store: BackupStore): Promise<BackupRun> => {
+    if (task.record !== undefined && kind === 'directory') await requireMounted(store);
+    return takeBackup({ ...task, recipients }, store, effects, onProgress);
+  };
+  return withStore(settings, take, signal);
 };
 
 const service = {
   /** Takes a backup if one is due. Called once per process. */
-  take: (request: BackupRequest) => {
-    work = run(request);
-    return work;
-  },
+  take: cancellable(run),
 };
 
 export type ScheduledService = typeof service;
 
-const channel = serveJob(service, () => {
-  cancellation.abort();
-  return work?.catch(() => undefined);
-});
+const channel = serveJob(service);

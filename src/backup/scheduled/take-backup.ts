@@ -31,7 +31,7 @@ import { generationsDirectory } from '#db/storage/database-files.ts';
 import { CodedError, describeFailure } from '#errors.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { openUnlinked } from '#io/large-file.ts';
+import { openUnlinked, readChunks } from '#io/large-file.ts';
 
 /** The source and options of a backup. */
 export interface BackupTask extends ArchiveIdentity {
@@ -92,15 +92,8 @@ interface BackupEffects extends NodeEffects {
 /** What is known of a backup before it is compressed. */
 type BackupState = Omit<Manifest, 'databaseBytes' | 'bytes' | 'sha256'>;
 
-async function* readChunks(file: UploadSource): AsyncGenerator<Buffer> {
-  const chunkBytes = 1024 * 1024;
-  for (let offset = 0; offset < file.bytes; ) {
-    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, file.bytes - offset));
-    const length = file.read(chunk, offset);
-    if (length === 0) return;
-    offset += length;
-    yield chunk.subarray(0, length);
-  }
+async function* chunksOf(file: UploadSource): AsyncGenerator<Buffer> {
+  yield* readChunks(file, file.bytes);
 }
 
 class BackupTaker {
@@ -253,10 +246,10 @@ class BackupTaker {
   async #send(file: UploadableBackup, manifest: Manifest): Promise<BackupResult> {
     const { recipients, readBack } = this.#task;
     // The node has no private key, so it checks the content before it encrypts.
-    if (!readBack || recipients !== undefined) await this.#verify(readChunks(file), manifest);
+    if (!readBack || recipients !== undefined) await this.#verify(chunksOf(file), manifest);
     if (recipients === undefined) return this.#upload(file, manifest);
     const path = newBackupPath(this.#source);
-    const encrypted = await spool(encrypt(readChunks(file), recipients), path, this.#effects.files);
+    const encrypted = await spool(encrypt(chunksOf(file), recipients), path, this.#effects.files);
     try {
       const { bytes, sha256 } = encrypted;
       const name = `${manifest.name}.age`;

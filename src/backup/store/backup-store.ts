@@ -1,4 +1,5 @@
 // The interface and settings of a backup store: a flat namespace of atomically written objects.
+import { readBounded } from '#io/file-streams.ts';
 
 /** A local file to upload. It is read in chunks, possibly more than once. */
 export interface UploadSource {
@@ -78,13 +79,4 @@ export const readObject = async (
   store: BackupStore,
   name: string,
   bytesMax: number,
-): Promise<Buffer> => {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of store.get(name)) {
-    bytes += chunk.length;
-    if (bytes > bytesMax) break;
-    chunks.push(chunk);
-  }
-  return Buffer.concat(chunks);
-};
+): Promise<Buffer> => (await readBounded(store.get(name), bytesMax)).subarray(0, bytesMax);

@@ -1,8 +1,9 @@
 // A backup store in a local or mounted directory. Objects are written to a temporary file, synced
 // and renamed.
 import { join } from 'node:path';
-import { CodedError } from '#errors.ts';
+import { CodedError, messageOf } from '#errors.ts';
 import { type FileSystem, isDiskFull } from '#io/file-system.ts';
+import { readChunks } from '#io/large-file.ts';
 import type { BackupStore, UploadSource } from './backup-store.ts';
 
 const chunkBytes = 1024 * 1024;
@@ -13,7 +14,7 @@ const objectHint = 'Check that the file was not deleted, and that this user may 
 
 const storeError = (path: string, cause: unknown, hint = directoryHint): CodedError => {
   const full = isDiskFull(cause);
-  const reason = cause instanceof Error ? cause.message : String(cause);
+  const reason = messageOf(cause);
   return new CodedError(full ? 'disk_full' : 'store_failed', `${path} cannot be used: ${reason}`, {
     hint: full ? 'Free some disk space.' : hint,
     cause,
@@ -26,35 +27,16 @@ const copyInto = (
   files: FileSystem,
   onProgress: (bytes: number) => void,
 ): void => {
-  const target = files.create(path);
-  try {
-    const chunk = Buffer.allocUnsafe(chunkBytes);
-    for (let offset = 0; offset < file.bytes; ) {
-      const length = file.read(chunk, offset);
-      target.write([chunk.subarray(0, length)], offset);
-      offset += length;
-      onProgress(offset);
-    }
-    target.syncData();
-  } finally {
-    target.close();
+  using target = files.create(path);
+  const chunk = Buffer.allocUnsafe(chunkBytes);
+  for (let offset = 0; offset < file.bytes; ) {
+    const length = file.read(chunk, offset);
+    target.write([chunk.subarray(0, length)], offset);
+    offset += length;
+    onProgress(offset);
   }
+  target.syncData();
 };
-
-async function* readChunks(path: string, files: FileSystem): AsyncGenerator<Buffer> {
-  const file = files.open(path, 'read');
-  try {
-    for (let offset = 0; ; ) {
-      const chunk = Buffer.allocUnsafe(chunkBytes);
-      const length = file.read(chunk, offset);
-      if (length === 0) return;
-      offset += length;
-      yield chunk.subarray(0, length);
-    }
-  } finally {
-    file.close();
-  }
-}
 
 /** The directory must exist: after a failed mount, creating it would use the wrong disk. */
 export const openDirectoryStore = (directory: string, files: FileSystem): BackupStore => {
@@ -93,7 +75,8 @@ export const openDirectoryStore = (directory: string, files: FileSystem): Backup
       }),
     get: async function* (name) {
       try {
-        yield* readChunks(join(directory, name), files);
+        using file = files.open(join(directory, name), 'read');
+        yield* readChunks(file, file.status().bytes);
       } catch (error) {
         throw storeError(join(directory, name), error, objectHint);
       }

@@ -3,9 +3,9 @@
 import { dirname, resolve } from 'node:path';
 import * as Type from 'typebox';
 import { processEnvironment } from '#config/process-environment.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, messageOf } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
-import { type FileSystem, followLink } from '#io/file-system.ts';
+import { type FileSystem, followLink, readStart, systemFiles } from '#io/file-system.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import { closedObject, taggedUnion } from '#json/shapes.ts';
@@ -74,6 +74,16 @@ export const openStore = async (
   if (settings.kind === 'directory') return openDirectoryStore(settings.path, files);
   const { S3Store } = await import('./s3-store.ts');
   return new S3Store(settings, signal, processEnvironment());
+};
+
+/** Runs `work` with a store, then closes it. */
+export const withStore = async <Value>(
+  settings: StoreSettings,
+  work: (store: BackupStore) => Promise<Value>,
+  signal = new AbortController().signal,
+): Promise<Value> => {
+  const store = await openStore(settings, systemFiles, signal);
+  return work(store).finally(() => store.close());
 };
 
 /**
@@ -174,23 +184,14 @@ const s3SettingsFrom = (
 };
 
 const readCaFile = (path: string, files: FileSystem): string =>
-  readText(path, () => {
-    const file = files.open(path, 'read-through-link');
-    try {
-      const content = Buffer.alloc(Math.min(file.status().bytes, caFileBytesMax));
-      return content.subarray(0, file.read(content, 0));
-    } finally {
-      file.close();
-    }
-  });
+  readText(path, () => readStart(path, caFileBytesMax, files, 'read-through-link'));
 
 const readText = (path: string, read: () => Buffer): string => {
   try {
     return read().toString('utf8');
   } catch (cause) {
     if (cause instanceof CodedError) throw cause;
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    throw new CodedError('config_invalid', `${path} cannot be read: ${reason}`, {
+    throw new CodedError('config_invalid', `${path} cannot be read: ${messageOf(cause)}`, {
       hint: 'Check the path and its permissions.',
       cause,
     });

@@ -19,7 +19,7 @@ import { followLink, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { publicKeyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
-import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
+import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
@@ -110,12 +110,8 @@ const readToken = async (
 /** The default for `--advertise`: the local address of a connection to the cluster. */
 const detectOwnAddress = async (token: JoinToken): Promise<string> => {
   for (const address of token.addresses) {
-    const hostPort = parseHostPort(address);
-    const [host] = hostPort === undefined ? [] : await resolveHost(hostPort.host);
-    const localAddress =
-      hostPort === undefined || host === undefined
-        ? undefined
-        : await localAddressTowards(host, hostPort.port);
+    const [hostPort] = await resolveHostPort(address);
+    const localAddress = hostPort && (await localAddressTowards(hostPort));
     if (localAddress !== undefined) return localAddress;
   }
   throw new CodedError(
@@ -129,7 +125,7 @@ const detectOwnAddress = async (token: JoinToken): Promise<string> => {
 
 const connectTimeoutMs = 5000;
 
-const localAddressTowards = (host: string, port: number): Promise<string | undefined> =>
+const localAddressTowards = ({ host, port }: HostPort): Promise<string | undefined> =>
   new Promise((done) => {
     const socket = connect({ host, port, timeout: connectTimeoutMs });
     const finish = (address: string | undefined): void => {

@@ -12,13 +12,7 @@ import {
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
 import { readForeignKeysSetting } from '#config/config.ts';
-import {
-  formatMemberList,
-  identityFileName,
-  newIdentity,
-  parseIdentity,
-  seedsFileName,
-} from '#data-directory/identity-file.ts';
+import { formatMemberList, newIdentity, seedsFileName } from '#data-directory/identity-file.ts';
 import {
   readDirectoryIdentity,
   readPrivateText,
@@ -66,8 +60,7 @@ export const openJoiningDirectory = (
     );
   }
   const directory = nodeDirectory(root);
-  const path = join(directory.data, identityFileName);
-  const identity = parseIdentity(path, readPrivateText(path, effects.files));
+  const identity = readDirectoryIdentity(directory.data, effects.files);
   if (identity.cluster !== joiningNode.cluster || identity.name !== joiningNode.name) {
     throw new CodedError(
       'already_exists',

@@ -15,6 +15,7 @@ import { durationIn } from '#command-line/parsers.ts';
 import { report, type StopRequest } from '#command-line/process-io.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
+import { withTimeout } from '#io/timers.ts';
 import type {
   AdminMember,
   SignedCertificates,
@@ -75,7 +76,7 @@ export const admitJoiningNodes = async (options: AdmitOptions): Promise<readonly
     const expiresMs = await registerGrants(client, signer, options);
     const pendingNames = new Set<string>(names);
     while (pendingNames.size > 0 && !options.stop.isRequested() && Date.now() < expiresMs) {
-      await Promise.race([pause(), options.stop.requested]);
+      await withTimeout(options.stop.requested, pollIntervalMs, undefined);
       if (client.channel.closed)
         client = (await unlessStopped(reconnect(signer, options))) ?? client;
       const status = await unlessStopped(client.node.status());
@@ -89,8 +90,6 @@ export const admitJoiningNodes = async (options: AdmitOptions): Promise<readonly
     client.close();
   }
 };
-
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
 
 /** The member is reachable and has its final role, voter or read replica. */
 const hasJoined = ({ role, up }: AdminMember): boolean => up && role !== 'learner';

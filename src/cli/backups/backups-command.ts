@@ -10,6 +10,7 @@ import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import { describeFork, headsOf } from '#backup/store/lineage.ts';
 import { shortClusterId } from '#backup/store/object-names.ts';
+import { withStore } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
 import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
@@ -24,7 +25,6 @@ import {
   storeOption,
   timelineOption,
   useExtensionsOf,
-  withStore,
 } from './store-options.ts';
 
 export const backupsCommand = new Command('backups')

@@ -7,7 +7,7 @@ import { selectRuns } from '#backup/restore/target.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import type { TimelineId } from '#backup/store/object-names.ts';
-import { readIdentities } from '#backup/store/open-store.ts';
+import { readIdentities, withStore } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
 import { escapeForTerminal } from '#cli/shell/render.ts';
 import { isOutputClosed, report } from '#command-line/process-io.ts';
@@ -22,7 +22,6 @@ import {
   settingsFrom,
   storeOption,
   timelineOption,
-  withStore,
 } from './store-options.ts';
 
 /** Longer values are cut, except in JSON. */

@@ -2,8 +2,8 @@
 
 import { resolve } from 'node:path';
 import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
-import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
-import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
+import type { StoreSettings } from '#backup/store/backup-store.ts';
+import { readStoreSettings } from '#backup/store/open-store.ts';
 import { readNodeConfig } from '#cli/node-config.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { applyConfinement } from '#confinement/protections.ts';
@@ -55,16 +55,3 @@ export const settingsFrom = (storeFile: string, identity: string | undefined): S
   ...readStoreSettings(resolve(storeFile), systemFiles),
   ...(identity !== undefined && { identityFile: resolve(identity) }),
 });
-
-/** Runs `work` with a store, then closes it. */
-export const withStore = async <Value>(
-  settings: StoreSettings,
-  work: (store: BackupStore) => Promise<Value>,
-): Promise<Value> => {
-  const store = await openStore(settings, systemFiles, new AbortController().signal);
-  try {
-    return await work(store);
-  } finally {
-    store.close();
-  }
-};

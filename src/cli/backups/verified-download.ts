@@ -5,23 +5,16 @@ import { join, resolve } from 'node:path';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
+import { isGzip } from '#db/backup/compression.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
-import { removeAll, systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { readStart, removeAll, systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-
-const gzipMagic = Buffer.from([0x1f, 0x8b]);
 
 /** False for a missing file, which the subsequent read reports. */
 const isGzipFile = (path: string): boolean => {
   if (path === '-' || systemFiles.status(resolve(path))?.kind !== 'file') return false;
-  const file = systemFiles.open(resolve(path), 'read');
-  try {
-    const header = Buffer.alloc(gzipMagic.length);
-    return file.read(header, 0) === gzipMagic.length && header.equals(gzipMagic);
-  } finally {
-    file.close();
-  }
+  return isGzip(readStart(resolve(path), 2, systemFiles));
 };
 
 /**

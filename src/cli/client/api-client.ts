@@ -5,6 +5,7 @@ import type { Agent as HttpAgent, IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { Readable } from 'node:stream';
 import { CodedError, type ErrorCode, isErrorCode } from '#errors.ts';
+import { readBounded } from '#io/file-streams.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import {
   type ConnectionOptions,
@@ -109,24 +110,13 @@ export class ApiClient {
   async openSuccessful(request: ApiRequest): Promise<ApiResponse> {
     const response = await this.open(request);
     if (response.status >= 200 && response.status < 300) return response;
-    throw responseError(response.status, await readErrorBody(response.body));
+    throw responseError(response.status, String(await readBounded(response.body, errorBytesMax)));
   }
 
   close(): void {
     this.#agent.destroy();
   }
 }
-
-const readErrorBody = async (body: Readable): Promise<string> => {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of body) {
-    chunks.push(chunk as Buffer);
-    bytes += (chunk as Buffer).length;
-    if (bytes > errorBytesMax) break;
-  }
-  return Buffer.concat(chunks).toString('utf8');
-};
 
 const certificateErrors: ReadonlySet<string> = new Set([
   'CERT_HAS_EXPIRED',

@@ -2,12 +2,14 @@
 // directory created by `up`, `init` or `join`.
 import { join, resolve } from 'node:path';
 import { Command } from '@commander-js/extra-typings';
+import * as Type from 'typebox';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from '#cli/users/secret-input.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { parseYaml } from '#io/yaml-text.ts';
+import { parseMessage } from '#json/schema.ts';
 
 /** A server and the credentials for it. */
 export interface ServerConnection {
@@ -50,40 +52,28 @@ interface ServerDefaults {
 
 const exists = (path: string): boolean => systemFiles.status(path) !== undefined;
 
-const invalidClusterFileError = (path: string, cause?: unknown): CodedError =>
-  new CodedError('usage', `${path} is not a valid cluster.json`, {
-    hint: 'Specify the file that stockade up wrote, or give a URL.',
-    cause,
-  });
+const clusterFile = Type.Object({
+  ca: Type.String(),
+  admin: Type.Object({ user: Type.String(), passwordFile: Type.String() }),
+  nodes: Type.Array(Type.Object({ url: Type.String() }), { minItems: 1 }),
+});
 
-const readJson = (path: string): unknown => {
+/** Undefined if it cannot be read, or belongs to another program. */
+const tryReadClusterFile = (path: string): Type.Static<typeof clusterFile> | undefined => {
   try {
-    return JSON.parse(readPublicText(path, systemFiles));
-  } catch (error) {
-    throw invalidClusterFileError(path, error);
+    return parseMessage(clusterFile, readPublicText(path, systemFiles));
+  } catch {
+    return undefined;
   }
 };
 
-interface ClusterFile {
-  readonly ca: string;
-  readonly admin: { readonly user: string; readonly passwordFile: string };
-  readonly nodes: readonly { readonly url: string }[];
-}
-
-const isClusterFile = (value: unknown): value is ClusterFile => {
-  const file = value as Partial<ClusterFile> | null;
-  return (
-    typeof file === 'object' &&
-    typeof file?.ca === 'string' &&
-    typeof file.admin?.user === 'string' &&
-    typeof file.admin.passwordFile === 'string' &&
-    typeof file.nodes?.[0]?.url === 'string'
-  );
-};
-
 const readClusterFile = (path: string): ServerDefaults => {
-  const file = readJson(path);
-  if (!isClusterFile(file)) throw invalidClusterFileError(path);
+  const file = tryReadClusterFile(path);
+  if (file === undefined) {
+    throw new CodedError('usage', `${path} is not a valid cluster.json`, {
+      hint: 'Specify the file that stockade up wrote, or give a URL.',
+    });
+  }
   const { ca, admin, nodes } = file;
   return { url: nodes[0]?.url ?? '', ca, user: admin.user, passwordFile: admin.passwordFile };
 };
@@ -113,14 +103,9 @@ const readNodeDirectory = (root: string): ServerDefaults => {
 };
 
 /** The nodes of `up` share an administrator. For any other node, both fields are empty. */
-const localClusterAdmin = (path: string, url: string): ClusterFile['admin'] => {
-  try {
-    const file = readJson(path);
-    if (isClusterFile(file) && file.nodes.some((node) => node.url === url)) return file.admin;
-  } catch {
-    // It is missing, or belongs to another program.
-  }
-  return { user: '', passwordFile: '' };
+const localClusterAdmin = (path: string, url: string) => {
+  const file = tryReadClusterFile(path);
+  return file?.nodes.some((node) => node.url === url) ? file.admin : { user: '', passwordFile: '' };
 };
 
 const isUrl = (target: string): boolean => /^https?:\/\//.test(target);

@@ -1,7 +1,11 @@
 // `stockade snapshot`, `reap`, `queries` and `kill`: maintenance through the HTTPS API.
+
+import * as Type from 'typebox';
 import { jsonOption } from '#cli/options.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
+import { clusterOverviewBody } from '#json/cluster-overview.ts';
+import { parseMessage } from '#json/schema.ts';
 import { formatTable } from '#text/table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
 import { clientCommand } from './connection-options.ts';
@@ -51,43 +55,24 @@ const reapCommand = clientCommand('reap')
     }),
   );
 
-/** An element of the response to GET /queries. */
-interface RunningRequest {
-  readonly id: string;
-  readonly user: string;
-  readonly address: string;
-  readonly state: string;
-  readonly text: string;
-  readonly statements: number;
-  readonly ms: number;
-  /** Version 1.0 sends none. */
-  readonly node?: string;
-}
+/** The response to GET /queries. */
+const requestList = Type.Object({
+  queries: Type.Array(
+    Type.Object({
+      ...clusterOverviewBody.properties.queries.items.properties,
+      // An older server names no node, and a newer one may have further states.
+      node: Type.String({ default: '-' }),
+      state: Type.String(),
+    }),
+  ),
+  unanswered: Type.Array(Type.String(), { default: [] }),
+});
 
-interface RequestList {
-  readonly queries: readonly RunningRequest[];
-  readonly unanswered: readonly string[];
-}
-
-const isRunningRequest = (value: unknown): value is RunningRequest => {
-  const request = value as Partial<RunningRequest> | null;
-  return (
-    typeof request?.id === 'string' &&
-    typeof request.user === 'string' &&
-    typeof request.address === 'string' &&
-    typeof request.state === 'string' &&
-    typeof request.text === 'string' &&
-    typeof request.statements === 'number' &&
-    typeof request.ms === 'number'
-  );
-};
+type RequestList = Type.Static<typeof requestList>;
 
 const parseRunningRequests = (text: string): RequestList => {
-  const { queries, unanswered = [] } = JSON.parse(text) as Partial<
-    Record<keyof RequestList, unknown>
-  >;
-  if (Array.isArray(queries) && queries.every(isRunningRequest) && Array.isArray(unanswered))
-    return { queries, unanswered: unanswered.map(String) };
+  const list = parseMessage(requestList, text);
+  if (list !== undefined) return list;
   throw new CodedError('bad_request', 'the response is not a list of requests', {
     hint: 'Check that this address belongs to a Stockade node of the same version.',
   });
@@ -96,11 +81,11 @@ const parseRunningRequests = (text: string): RequestList => {
 /** Removes control characters, because the SQL comes from other users. */
 const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
 
-const formatRequests = (requests: readonly RunningRequest[]): string => {
+const formatRequests = (requests: RequestList['queries']): string => {
   if (requests.length === 0) return 'no requests are running\n';
   const rows = [
     ['id', 'node', 'user', 'from', 'state', 'seconds', 'statements', 'text'],
-    ...requests.map(({ id, node = '-', user, address, state, ms, statements, text }) => [
+    ...requests.map(({ id, node, user, address, state, ms, statements, text }) => [
       ...[id, node, user, address, state, (ms / 1000).toFixed(1), String(statements), text].map(
         printable,
       ),

@@ -42,7 +42,7 @@ export const saveBackup = async (client: ApiClient, path: string, file: string):
   }
   const target = resolve(file);
   let savedBytes = 0;
-  const progress = setInterval(
+  using _progress = setInterval(
     () => inform(`backup: ${formatBytes(savedBytes)}`),
     progressIntervalMs,
   );
@@ -52,8 +52,6 @@ export const saveBackup = async (client: ApiClient, path: string, file: string):
     });
   } catch (error) {
     throw fileError(target, error);
-  } finally {
-    clearInterval(progress);
   }
   inform(`${formatBytes(savedBytes)} saved to ${target}`);
 };

@@ -4,23 +4,12 @@ import { identityFileName } from '#data-directory/identity-file.ts';
 import { followLink, systemFiles } from '#io/file-system.ts';
 
 /** The authority and administrator files exist only on the first node. */
-export interface NodeDirectory {
-  readonly root: string;
-  readonly config: string;
-  readonly data: string;
-  readonly certs: string;
-  readonly log: string;
-  readonly auth: string;
-  readonly authority: string;
-  readonly adminPassword: string;
-  readonly adminCertificate: string;
-  readonly adminKey: string;
-}
+export type NodeDirectory = Readonly<ReturnType<typeof nodeDirectory>>;
 
 /** The default of `--data`. */
 export const defaultDirectory = './stockade';
 
-export const nodeDirectory = (root: string): NodeDirectory => ({
+export const nodeDirectory = (root: string) => ({
   root: followLink(root),
   config: join(root, 'node.yaml'),
   data: followLink(join(root, 'data')),

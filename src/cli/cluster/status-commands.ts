@@ -2,8 +2,9 @@
 import { Command } from '@commander-js/extra-typings';
 import { dataOption, jsonOption } from '#cli/options.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
-import { isOutputClosed, listenForStop, type StopRequest } from '#command-line/process-io.ts';
+import { isOutputClosed, listenForStop } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
+import { withTimeout } from '#io/timers.ts';
 import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
 import { formatTable } from '#text/table.ts';
 import { type AdminClient, withLocalNode } from './admin-client.ts';
@@ -46,17 +47,8 @@ const watch = async (render: () => Promise<string>, isJson: boolean): Promise<vo
     });
     process.stdout.write(redraws ? `${cursorHome}${text}${clearBelow}` : text);
     if (!redraws && !isJson) process.stdout.write('\n');
-    await waitForRefresh(stop);
+    await withTimeout(stop.requested, watchIntervalMs, undefined);
   }
-};
-
-const waitForRefresh = async (stop: StopRequest): Promise<void> => {
-  let timer: NodeJS.Timeout | undefined;
-  const pause = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, watchIntervalMs);
-  });
-  await Promise.race([pause, stop.requested]);
-  clearTimeout(timer);
 };
 
 const headings = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;

@@ -2,49 +2,26 @@
 
 import { createServer } from 'node:net';
 import { join } from 'node:path';
+import * as Type from 'typebox';
 import { adminName } from '#cli/initial-files.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
+import { parseMessage } from '#json/schema.ts';
 import type { SupervisedNode } from './supervise.ts';
 
 /** Paths of one node in the directory. */
-export interface NodeLayout {
-  readonly name: string;
-  readonly directory: string;
-  readonly config: string;
-  readonly data: string;
-  readonly certs: string;
-  readonly log: string;
-  readonly httpPort: number;
-  readonly peerPort: number;
-}
+export type NodeLayout = Readonly<UpLayout['nodes'][number]>;
 
 /** Paths of the whole directory. */
-export interface UpLayout {
-  readonly root: string;
-  /** up.json. A non-empty directory without this marker is never modified. */
-  readonly manifest: string;
-  readonly clusterFile: string;
-  readonly authority: string;
-  readonly httpsCa: string;
-  readonly peerCa: string;
-  readonly auth: string;
-  readonly adminPassword: string;
-  readonly adminCertificate: string;
-  readonly adminKey: string;
-  readonly applicationToken: string;
-  /** The store file, and the directory that it names. */
-  readonly storeFile: string;
-  readonly backups: string;
-  readonly nodes: readonly NodeLayout[];
-}
+export type UpLayout = Readonly<ReturnType<typeof upLayout>>;
 
 const portsPerNode = 10;
 
 /** Node i (from 1) has HTTPS on base + 10 (i - 1) and its peer port on the next one. */
-export const upLayout = (root: string, count: number, portBase: number): UpLayout => ({
+export const upLayout = (root: string, count: number, portBase: number) => ({
   root,
+  /** A non-empty directory without this marker is never modified. */
   manifest: join(root, 'up.json'),
   clusterFile: join(root, 'cluster.json'),
   authority: join(root, 'authority'),
@@ -55,6 +32,7 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
   adminCertificate: join(root, 'admin.crt'),
   adminKey: join(root, 'admin.key'),
   applicationToken: join(root, 'application.token'),
+  /** The store file, and the directory that it names. */
   storeFile: join(root, 'backups.json'),
   backups: join(root, 'backups'),
   nodes: Array.from({ length: count }, (_, index) => {
@@ -76,33 +54,28 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
 const formatVersion = 1;
 
 /** The content of up.json. */
-export interface UpManifest {
-  readonly nodes: number;
-  readonly portBase: number;
-}
+const manifestFile = Type.Object({
+  version: Type.Literal(formatVersion),
+  nodes: Type.Number(),
+  portBase: Type.Number(),
+});
+
+export type UpManifest = Omit<Type.Static<typeof manifestFile>, 'version'>;
 
 export const formatManifest = (manifest: UpManifest): string =>
   `${JSON.stringify({ version: formatVersion, ...manifest }, null, 2)}\n`;
 
 /** @throws CodedError `data_directory_foreign` for an invalid file or an unsupported version */
 export const parseManifest = (path: string, text: string): UpManifest => {
-  let fields: Record<string, unknown> = {};
-  try {
-    fields = { ...(JSON.parse(text) as object) };
-  } catch {
-    // Reported below.
-  }
-  const { version, nodes, portBase } = fields;
-  if (version !== formatVersion || typeof nodes !== 'number' || typeof portBase !== 'number') {
-    throw new CodedError(
-      'data_directory_foreign',
-      `${path} was not created by this version of stockade up`,
-      {
-        hint: 'Use the version that made the directory, or another directory: --data DIR.',
-      },
-    );
-  }
-  return { nodes, portBase };
+  const manifest = parseMessage(manifestFile, text);
+  if (manifest !== undefined) return manifest;
+  throw new CodedError(
+    'data_directory_foreign',
+    `${path} was not created by this version of stockade up`,
+    {
+      hint: 'Use the version that made the directory, or another directory: --data DIR.',
+    },
+  );
 };
 
 /**

@@ -160,6 +160,7 @@ const startNodes = (
 };
 
 const startMsMax = 120_000;
+const pollIntervalMs = 100;
 
 const waitForAllReady = async (
   layout: UpLayout,
@@ -168,16 +169,16 @@ const waitForAllReady = async (
 ): Promise<boolean> => {
   const ca = readPublicText(layout.httpsCa, systemFiles);
   const agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca }) });
-  const deadline = performance.now() + startMsMax;
   const shouldStop = (): boolean =>
     stop.isRequested() ||
-    performance.now() > deadline ||
     nodes.some(
       ({ exitReason, earlyExits }) => exitReason !== undefined || earlyExits >= earlyExitsMax,
     );
   const ready = await Promise.all(
     layout.nodes.map(async ({ name, httpPort }) => {
-      const isNodeReady = await waitUntilReady(httpPort, agent, shouldStop);
+      const isDone = () => shouldStop() || isReady(httpPort, agent);
+      const isNodeReady =
+        (await pollUntil(isDone, startMsMax, systemClock, pollIntervalMs)) && !shouldStop();
       if (isNodeReady) progress(`node ${name} is ready`);
       return isNodeReady;
     }),
@@ -235,21 +236,6 @@ const isReady = (port: number, agent: Agent): Promise<boolean> =>
     probe.on('error', () => resolve(false));
     probe.end();
   });
-
-const pollIntervalMs = 100;
-
-/** Polls until the node is ready (true) or `shouldStop` returns true (false). */
-const waitUntilReady = async (
-  port: number,
-  agent: Agent,
-  shouldStop: () => boolean,
-): Promise<boolean> => {
-  while (!shouldStop()) {
-    if (await isReady(port, agent)) return true;
-    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
-  }
-  return false;
-};
 
 const quotePath = (path: string): string =>
   /^[A-Za-z0-9_./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;

@@ -249,12 +249,7 @@ class Bootstrap {
     const address = this.#view.contacts.find((contact) => contact.name === name)?.resolvedAddress;
     if (address === undefined) return `${name} has no address`;
     const context = { cluster: identity.cluster, material };
-    const contact = await exchangeIntroductions(
-      address.host,
-      address.port,
-      this.#introduction(digest),
-      context,
-    );
+    const contact = await exchangeIntroductions(address, this.#introduction(digest), context);
     if (typeof contact === 'string') return `${name} did not commit to the bootstrap: ${contact}`;
     const isSameNode =
       contact.name === name &&

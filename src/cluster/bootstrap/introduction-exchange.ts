@@ -6,9 +6,9 @@ import type { Discovery, Target } from '#cluster/discovery/discovery.ts';
 import { messageOf } from '#errors.ts';
 import type { ClusterId, NodeName } from '#identity/names.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
-import { describeExcess, dialTls } from '#tls/secure-context.ts';
 import { introductionAlpn, introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
-import { FrameLink, frameOf } from '#transport/frame-link.ts';
+import { type ExchangeResult, exchangeFrames, readFrame } from '#transport/frame-exchange.ts';
+import { frameOf } from '#transport/frame-link.ts';
 import type { HostPort } from '#transport/peer-address.ts';
 import {
   decodeIntroduction,
@@ -19,10 +19,8 @@ import {
 
 /** Covers connecting, the handshake, the request and the response. */
 const exchangeTimeoutMs = 5000;
+const limits = { frameBytesMax: introductionBytesMax, timeoutMs: exchangeTimeoutMs };
 const introductionFrame = 1;
-
-/** An incoming connection that negotiated the introduction protocol. */
-export type IntroductionSocket = TLSSocket;
 
 /** An authenticated node and its introduction. */
 export interface Contact {
@@ -45,96 +43,44 @@ export interface ExchangeContext {
 }
 
 /** Exchanges introductions with one address. Returns the reason as a string on failure. */
-export const exchangeIntroductions = (
-  host: string,
-  port: number,
+export const exchangeIntroductions = async (
+  { host, port }: HostPort,
   ownIntroduction: Introduction,
   { cluster, material }: ExchangeContext,
-): Promise<Contact | string> =>
-  new Promise((resolve) => {
-    const socket = dialTls({ ...introductionDialOptions(material()), host, port });
-    let reason = 'the connection closed without a response';
-    const timer = setTimeout(() => {
-      reason = 'timed out';
-      socket.destroy();
-    }, exchangeTimeoutMs);
-    let authenticated: AuthenticatedNode | undefined;
-    socket.on('error', (error: NodeJS.ErrnoException) => {
-      const { authorizationError } = socket;
-      reason = authorizationError
-        ? `not a node of this cluster (${String(authorizationError)})`
-        : (describeExcess(error) ?? error.code ?? error.message);
-    });
-    socket.once('close', () => {
-      clearTimeout(timer);
-      resolve(reason);
-    });
-    socket.once('secureConnect', () => {
-      const peer = identifyPeer(socket, { cluster, name: undefined, protocol: introductionAlpn });
-      if (peer.kind === 'refused') {
-        reason = `not a node of this cluster (${peer.reason})`;
-        socket.destroy();
-        return;
-      }
-      authenticated = peer;
-      socket.write(frameOf(introductionFrame, encodeIntroduction(ownIntroduction)));
-    });
-    readOneFrame(
-      socket,
-      (payload) => {
-        const introduction = decodeIntroduction(payload);
-        if (authenticated === undefined) return;
-        if (introduction === undefined) reason = 'malformed introduction';
-        else resolve({ name: authenticated.name, keyPin: authenticated.keyPin, introduction });
-        socket.destroy();
-      },
-      (problem) => {
-        reason = problem;
-        socket.destroy();
-      },
-    );
+): Promise<Contact | string> => {
+  const options = { ...introductionDialOptions(material()), host, port };
+  let node: AuthenticatedNode | undefined;
+  const received = await exchangeFrames(options, limits, (socket) => {
+    const peer = identifyPeer(socket, { cluster, name: undefined, protocol: introductionAlpn });
+    if (peer.kind === 'refused') return peer.reason;
+    node = peer;
+    socket.write(frameOf(introductionFrame, encodeIntroduction(ownIntroduction)));
+    return undefined;
   });
+  if (received.kind === 'untrusted') return `not a node of this cluster (${received.reason})`;
+  if (received.kind === 'nothing') return received.reason;
+  return (node && contactOf(node, received)) ?? 'malformed introduction';
+};
 
 /** Reads one introduction, sends the response and closes the connection. */
 export const respondToIntroduction = (
-  socket: IntroductionSocket,
-  { name, keyPin }: AuthenticatedNode,
+  socket: TLSSocket,
+  node: AuthenticatedNode,
   respond: (contact: Contact) => Introduction,
 ): void => {
   const timer = setTimeout(() => socket.destroy(), exchangeTimeoutMs);
-  socket.on('error', () => undefined);
   socket.once('close', () => clearTimeout(timer));
-  readOneFrame(
-    socket,
-    (payload) => {
-      const introduction = decodeIntroduction(payload);
-      if (introduction === undefined) socket.destroy();
-      else {
-        socket.end(
-          frameOf(introductionFrame, encodeIntroduction(respond({ name, keyPin, introduction }))),
-        );
-      }
-    },
-    () => socket.destroy(),
-  );
+  void readFrame(socket, limits).then((received) => {
+    const contact = contactOf(node, received);
+    if (contact === undefined) socket.destroy();
+    else socket.end(frameOf(introductionFrame, encodeIntroduction(respond(contact))));
+  });
 };
 
-const readOneFrame = (
-  socket: TLSSocket,
-  onPayload: (payload: Buffer) => void,
-  onBroken: (reason: string) => void,
-): void => {
-  new FrameLink(socket, {
-    frameBytesMax: introductionBytesMax,
-    monotonicMs: () => performance.now(),
-    onChunkEnd: () => undefined,
-    onBroken,
-    onFrame: (kind, payload) => {
-      if (kind === introductionFrame) onPayload(Buffer.from(payload));
-      else onBroken('unexpected frame kind');
-      return false;
-    },
-  });
+const contactOf = (node: AuthenticatedNode, received: ExchangeResult): Contact | undefined => {
+  if (received.kind !== 'frame' || received.frame !== introductionFrame) return undefined;
+  const introduction = decodeIntroduction(received.payload);
+  return introduction && { name: node.name, keyPin: node.keyPin, introduction };
 };
 
 export interface IntroductionRound {
@@ -172,12 +118,7 @@ const contactTarget = async (
 ): Promise<LocatedContact | string> => {
   let reason = 'host not found';
   for (const resolvedAddress of addresses) {
-    const contact = await exchangeIntroductions(
-      resolvedAddress.host,
-      resolvedAddress.port,
-      ownIntroduction,
-      context,
-    );
+    const contact = await exchangeIntroductions(resolvedAddress, ownIntroduction, context);
     if (typeof contact !== 'string') return { ...contact, address: text, resolvedAddress };
     reason = contact;
   }

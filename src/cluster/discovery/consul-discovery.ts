@@ -23,10 +23,7 @@ export interface ConsulSettings extends Registration {
 }
 
 /** Connects and registers on the first lookup. */
-export const consulDiscovery = (settings: ConsulSettings): Discovery =>
-  new ConsulDiscovery(settings);
-
-class ConsulDiscovery implements Discovery {
+export class ConsulDiscovery implements Discovery {
   readonly #settings: ConsulSettings;
   #session = '';
 

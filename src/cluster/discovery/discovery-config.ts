@@ -11,10 +11,10 @@ import { unreachable } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import { closedObject } from '#json/shapes.ts';
-import { consulDiscovery } from './consul-discovery.ts';
+import { ConsulDiscovery } from './consul-discovery.ts';
 import { type Discovery, staticDiscovery } from './discovery.ts';
 import { dnsDiscovery, dnsSrvDiscovery } from './dns-discovery.ts';
-import { etcdDiscovery } from './etcd-discovery.ts';
+import { EtcdDiscovery } from './etcd-discovery.ts';
 import type { StoreAccess } from './json-request.ts';
 
 const text = Type.String({ default: '' });
@@ -62,12 +62,12 @@ export const openDiscovery = (
     case 'consul': {
       const { token, datacenter, ...store } = parse(consulFile);
       const access = readStoreAccess(store, path, files);
-      return consulDiscovery({ ...registration, access, token, datacenter });
+      return new ConsulDiscovery({ ...registration, access, token, datacenter });
     }
     case 'etcd': {
       const { user, password, ...store } = parse(etcdFile);
       const access = readStoreAccess(store, path, files);
-      return etcdDiscovery({ ...registration, access, user, password });
+      return new EtcdDiscovery({ ...registration, access, user, password });
     }
     default:
       return unreachable(mode);

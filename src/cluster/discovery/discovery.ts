@@ -1,7 +1,4 @@
-// The discovery interface, static discovery, and the key layout shared by Consul and etcd.
-// Discovery supplies only addresses. Identity comes from certificates, and membership from the
-// cluster record.
-import { type HostPort, parseHostPort, resolveHost } from '#transport/peer-address.ts';
+import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
 
 /** A discovered host and port, with its resolved addresses. Any of them may be used. */
 export interface Target {
@@ -43,11 +40,10 @@ export const staticDiscovery = (list: readonly string[]): Discovery => ({
 });
 
 /** Resolves host:port. An unknown host yields no addresses. */
-export const resolveTarget = async (text: string): Promise<Target> => {
-  const target = parseHostPort(text);
-  const hosts = target === undefined ? [] : await resolveHost(target.host);
-  return { text, addresses: hosts.map((host) => ({ host, port: target?.port ?? 0 })) };
-};
+export const resolveTarget = async (text: string): Promise<Target> => ({
+  text,
+  addresses: await resolveHostPort(text),
+});
 
 /** A node's entry in Consul or etcd. */
 export interface Registration {

@@ -28,9 +28,7 @@ const rangeEndOf = (prefix: string): string =>
   `${prefix.slice(0, -1)}${String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1)}`;
 
 /** Connects and registers on the first lookup. */
-export const etcdDiscovery = (settings: EtcdSettings): Discovery => new EtcdDiscovery(settings);
-
-class EtcdDiscovery implements Discovery {
+export class EtcdDiscovery implements Discovery {
   readonly #settings: EtcdSettings;
   #token = '';
   #lease = '';

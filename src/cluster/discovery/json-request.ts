@@ -1,7 +1,10 @@
 // The HTTP client for Consul and etcd, with time and size limits. It tries each endpoint in turn,
 // then all of them once more after a pause.
+
+import type { IncomingMessage } from 'node:http';
 import { request as secureRequest } from 'node:https';
 import { messageOf } from '#errors.ts';
+import { readBounded } from '#io/file-streams.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { withBoundedContext } from '#tls/secure-context.ts';
 
@@ -58,41 +61,27 @@ export const requestStore = async (
   throw new Error(reason);
 };
 
-const sendRequest = (
+const sendRequest = async (
   endpoint: string,
   { ca, certificate, key }: StoreAccess,
   { method, path, headers, body }: StoreRequest,
-): Promise<StoreResponse> =>
-  new Promise((resolve, reject) => {
-    const url = new URL(path, endpoint);
-    const options = {
-      method,
-      headers: body === undefined ? headers : { ...headers, 'content-type': 'application/json' },
-      agent: false as const,
-      signal: AbortSignal.timeout(requestTimeoutMs),
-    };
-    const tls = {
-      minVersion: 'TLSv1.2' as const,
-      ...(ca === undefined ? {} : { ca }),
-      ...(certificate === undefined ? {} : { cert: certificate, key }),
-    };
-    const outgoing =
-      url.protocol === 'https:'
-        ? secureRequest(url, { ...options, ...withBoundedContext(tls) })
-        : plainHttp.request(url, options);
-    outgoing.on('error', reject);
-    outgoing.on('response', (response) => {
-      const chunks: Buffer[] = [];
-      let bytes = 0;
-      response.on('data', (chunk: Buffer) => {
-        chunks.push(chunk);
-        bytes += chunk.length;
-        if (bytes > responseBytesMax) response.destroy(new Error('the response is too large'));
-      });
-      response.on('error', reject);
-      response.on('end', () => {
-        resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString('utf8') });
-      });
-    });
-    outgoing.end(body);
+): Promise<StoreResponse> => {
+  const url = new URL(path, endpoint);
+  const options = {
+    method,
+    headers: body === undefined ? headers : { ...headers, 'content-type': 'application/json' },
+    agent: false as const,
+    signal: AbortSignal.timeout(requestTimeoutMs),
+  };
+  const tls = { minVersion: 'TLSv1.2' as const, ca, cert: certificate, key };
+  const outgoing =
+    url.protocol === 'https:'
+      ? secureRequest(url, { ...options, ...withBoundedContext(tls) })
+      : plainHttp.request(url, options);
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    outgoing.on('response', resolve).on('error', reject).end(body);
   });
+  const content = await readBounded(response, responseBytesMax);
+  if (content.length > responseBytesMax) throw new Error('the response is too large');
+  return { status: response.statusCode ?? 0, text: content.toString() };
+};

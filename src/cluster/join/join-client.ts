@@ -2,17 +2,15 @@
 // the token's pin. The second authenticates the server with that CA, and only then sends the
 // request.
 import { X509Certificate } from 'node:crypto';
-import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError, isErrorCode } from '#errors.ts';
-import { pauseTolerantTimeout } from '#io/timers.ts';
 import { certificateBlocksIn, keyPinOf } from '#tls/certificate.ts';
 import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyJoinServer } from '#tls/peer-identity.ts';
-import { dialTls } from '#tls/secure-context.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
-import { FrameLink, frameOf } from '#transport/frame-link.ts';
-import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
+import { exchangeFrames } from '#transport/frame-exchange.ts';
+import { frameOf } from '#transport/frame-link.ts';
+import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
 import { deriveGrantKey } from './grant-key.ts';
 import {
   bindingBytes,
@@ -27,6 +25,8 @@ import {
   joinProofDigest,
 } from './join-messages.ts';
 import type { JoinToken } from './token.ts';
+
+const limits = { frameBytesMax: joinResponseBytesMax, timeoutMs: joinTimeoutMs };
 
 export interface JoiningNode {
   readonly token: JoinToken;
@@ -52,16 +52,10 @@ export interface JoinResult {
 export const joinCluster = async (joiningNode: JoiningNode): Promise<JoinResult> => {
   const failures: string[] = [];
   for (const address of joiningNode.token.addresses) {
-    const endpoint = parseHostPort(address);
-    const [host] = endpoint === undefined ? [] : await resolveHost(endpoint.host);
-    const ca =
-      endpoint === undefined || host === undefined
-        ? 'host not found'
-        : await fetchAuthority(host, endpoint.port, joiningNode.token, address);
-    if (typeof ca === 'string') failures.push(`${address}: ${ca}`);
-    else if (host !== undefined && endpoint !== undefined) {
-      return requestJoin(host, endpoint.port, ca.pem, joiningNode);
-    }
+    const [endpoint] = await resolveHostPort(address);
+    const ca = endpoint && (await fetchAuthority(endpoint, joiningNode.token, address));
+    if (typeof ca !== 'object') failures.push(`${address}: ${ca ?? 'host not found'}`);
+    else if (endpoint !== undefined) return requestJoin(endpoint, ca.pem, joiningNode);
   }
   throw new CodedError('unreachable', `cannot reach a join listener at ${failures.join('; ')}`, {
     hint: 'The listener is open only while `stockade admit` or `stockade init --admit` is running. Check that, and the firewall.',
@@ -76,14 +70,13 @@ interface FetchedAuthority {
 
 /** Returns the pinned CA certificate, or the reason why there was no response. */
 const fetchAuthority = async (
-  host: string,
-  port: number,
+  { host, port }: HostPort,
   token: JoinToken,
   address: string,
 ): Promise<FetchedAuthority | string> => {
   const options = { ...joinFetchOptions(), host, port, servername: serverNameOf(token) };
-  const received = await exchange(options, joinOfferTimeoutMs);
-  if (received.kind === 'nothing') return received.reason;
+  const received = await exchangeFrames(options, { ...limits, timeoutMs: joinOfferTimeoutMs });
+  if (received.kind !== 'frame') return received.reason;
   const offer = received.frame === joinFrame.offer ? decodeOffer(received.payload) : undefined;
   const pinned = offer?.kind === 'ok' ? authorityWithPin(offer.value, token.caPin) : undefined;
   if (pinned !== undefined) return { pem: pinned };
@@ -109,8 +102,7 @@ const authorityWithPin = (pem: string, pin: string): string | undefined =>
     });
 
 const requestJoin = async (
-  host: string,
-  port: number,
+  { host, port }: HostPort,
   ca: string,
   { token, claim, certificate, key }: JoiningNode,
 ): Promise<JoinResult> => {
@@ -121,7 +113,7 @@ const requestJoin = async (
     port,
     servername: serverNameOf(token),
   };
-  const received = await exchange(options, joinTimeoutMs, (socket) => {
+  const received = await exchangeFrames(options, limits, (socket) => {
     const server = identifyJoinServer(socket, token.cluster);
     if (server.kind === 'refused') return server.reason;
     serverName = server.name;
@@ -131,7 +123,7 @@ const requestJoin = async (
     socket.write(frameOf(joinFrame.request, encodeRequest({ ...claim, signature })));
     return undefined;
   });
-  if (received.kind === 'nothing') throw connectionError(received.reason);
+  if (received.kind !== 'frame') throw connectionError(received.reason);
   if (received.frame === joinFrame.refusal) throw refusalError(received.payload);
   const joinResponse =
     received.frame === joinFrame.response ? decodeResponse(received.payload) : undefined;
@@ -162,50 +154,3 @@ const refusalError = (payload: Buffer): CodedError => {
     ...(hint === '' ? {} : { hint }),
   });
 };
-
-type ExchangeResult =
-  | { readonly kind: 'frame'; readonly frame: number; readonly payload: Buffer }
-  | { readonly kind: 'nothing'; readonly reason: string };
-
-/** Connects and reads one frame. `onConnected` may write a request, or return a reason to abort. */
-const exchange = (
-  options: ConnectionOptions,
-  timeoutMs: number,
-  onConnected: (socket: TLSSocket) => string | undefined = () => undefined,
-): Promise<ExchangeResult> =>
-  new Promise((resolve) => {
-    const socket = dialTls(options);
-    let reason = 'the connection closed without a response';
-    const cancelTimeout = pauseTolerantTimeout(timeoutMs, () => {
-      reason = 'timed out';
-      socket.destroy();
-    });
-    socket.on('error', (error: NodeJS.ErrnoException) => {
-      const { authorizationError } = socket;
-      reason = authorizationError ? String(authorizationError) : (error.code ?? error.message);
-    });
-    socket.once('close', () => {
-      cancelTimeout();
-      resolve({ kind: 'nothing', reason });
-    });
-    socket.once('secureConnect', () => {
-      const refusal = onConnected(socket);
-      if (refusal === undefined) return;
-      reason = refusal;
-      socket.destroy();
-    });
-    new FrameLink(socket, {
-      frameBytesMax: joinResponseBytesMax,
-      monotonicMs: () => performance.now(),
-      onChunkEnd: () => undefined,
-      onBroken: (problem) => {
-        reason = problem;
-        socket.destroy();
-      },
-      onFrame: (frame, payload) => {
-        resolve({ kind: 'frame', frame, payload: Buffer.from(payload) });
-        socket.destroy();
-        return false;
-      },
-    });
-  });

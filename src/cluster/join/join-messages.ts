@@ -1,6 +1,7 @@
 // The messages of the join protocol (src/protocol/join.proto). Both sides treat input as untrusted.
 import { hash } from 'node:crypto';
 import { joinRequestBytesMax } from '#cluster/limits.ts';
+import type * as Wire from '#protocol/generated/join_pb.js';
 import {
   JoinOfferSchema,
   JoinRefusalSchema,
@@ -13,42 +14,19 @@ import { type Decoded, requirePrintableText, tryDecode } from '#transport/wire-f
 /** Frame kinds, in protocol order. */
 export const joinFrame = { offer: 1, request: 2, response: 3, refusal: 4 } as const;
 
+/** join.proto describes the fields. */
+type Fields<Message> = Readonly<Omit<Message, 'format'>>;
+
 /** The signed part of a join request. */
-export interface JoinClaim {
-  readonly cluster: string;
-  readonly name: string;
-  readonly storeId: string;
-  /** host:port */
-  readonly peerAddress: string;
-  /** https://host:port */
-  readonly apiUrl: string;
-  /** PKCS#10, PEM. */
-  readonly peerRequest: string;
-  readonly httpsRequest: string;
-  readonly probe: Uint8Array;
-}
+export type JoinClaim = Omit<JoinRequest, 'signature'>;
 
 /** A claim and the proof that the token's holder made it on this connection. */
-export interface JoinRequest extends JoinClaim {
-  readonly signature: Uint8Array;
-}
+export type JoinRequest = Fields<Wire.JoinRequest>;
 
 /** The certificates (PEM) and initial state for a new member. */
-export interface JoinResponse {
-  readonly peerCertificate: string;
-  readonly peerCa: string;
-  readonly httpsCertificate: string;
-  readonly clientCa: string;
-  readonly authFile: string;
-  /** Encoded cluster record. */
-  readonly clusterRecord: Uint8Array;
-}
+export type JoinResponse = Fields<Wire.JoinResponse>;
 
-export interface JoinRefusal {
-  readonly code: string;
-  readonly message: string;
-  readonly hint: string;
-}
+export type JoinRefusal = Fields<Wire.JoinRefusal>;
 
 /** The label of the keying material that binds a proof to its connection (RFC 9266's idea). */
 export const bindingLabel = 'stockade-join';

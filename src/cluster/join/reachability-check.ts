@@ -7,7 +7,7 @@ import { createServer, connect as dial, type Socket } from 'node:net';
 import { probeBytes, reachabilityTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
-import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
+import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
 
 /** When a join is repeated, every member may already be dialing with two connections. */
 const connectionsMax = 128;
@@ -72,7 +72,7 @@ export const serveProbe = (
   });
 
 /** Returns the bytes served at an address, or the reason for failure. */
-const fetchProbeResponse = (host: string, port: number): Promise<Buffer | string> =>
+const fetchProbeResponse = ({ host, port }: HostPort): Promise<Buffer | string> =>
   new Promise((resolve) => {
     const socket = dial({ host, port });
     let response = Buffer.alloc(0);
@@ -100,13 +100,8 @@ export const requireReachable = async (
   address: string,
   probe: Uint8Array,
 ): Promise<void> => {
-  const endpoint = parseHostPort(address);
-  const hosts = endpoint === undefined ? [] : await resolveHost(endpoint.host);
-  const [host] = hosts;
-  const response =
-    endpoint === undefined || host === undefined
-      ? 'host not found'
-      : await fetchProbeResponse(host, endpoint.port);
+  const [endpoint] = await resolveHostPort(address);
+  const response = endpoint === undefined ? 'host not found' : await fetchProbeResponse(endpoint);
   if (typeof response !== 'string' && response.equals(probeResponse(probe))) return;
   const reason = typeof response === 'string' ? response : 'another service is listening there';
   throw new CodedError('unreachable', `${name} is not reachable at ${address}: ${reason}`, {

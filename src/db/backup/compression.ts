@@ -1,43 +1,30 @@
 // Streaming gzip for backups, and the form in which a backup is uploaded to a store.
 
 import { createHash } from 'node:crypto';
-import { Readable } from 'node:stream';
+import { Readable, type Transform } from 'node:stream';
 import { constants, createGunzip, createGzip } from 'node:zlib';
 import type { FileSystem } from '#io/file-system.ts';
 import type { UnlinkedFile } from '#io/large-file.ts';
+import { readChunks } from '#io/large-file.ts';
 
 const gzipChunkBytes = 256 * 1024;
 
-/** A gzip stream that is compressed on demand. */
-export interface GzipChunks {
-  /** Undefined at the end. */
-  next(): Promise<Buffer | undefined>;
-  close(): void;
-}
-
-function* iterateChunks(next: () => Buffer | undefined): Generator<Buffer> {
-  for (let chunk = next(); chunk !== undefined; chunk = next()) yield chunk;
+async function* pipeThrough(
+  chunks: Iterable<Buffer> | AsyncIterable<Buffer>,
+  transform: Transform,
+): AsyncGenerator<Buffer> {
+  const source = Readable.from(chunks, { objectMode: false });
+  source.on('error', (error) => transform.destroy(error));
+  try {
+    yield* source.pipe(transform);
+  } finally {
+    source.destroy();
+  }
 }
 
 /** Compresses at the fastest level, because a client is waiting. */
-export const gzipChunks = (next: () => Buffer | undefined): GzipChunks => {
-  const source = Readable.from(iterateChunks(next), { objectMode: false });
-  const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: gzipChunkBytes });
-  source.on('error', (error) => gzip.destroy(error));
-  // The iterator listens only from its first `next`, which then reports any earlier error.
-  gzip.on('error', () => undefined);
-  const chunks: AsyncIterator<Buffer> = source.pipe(gzip)[Symbol.asyncIterator]();
-  return {
-    next: async () => {
-      const chunk = await chunks.next();
-      return chunk.done === true ? undefined : chunk.value;
-    },
-    close: () => {
-      source.destroy();
-      gzip.destroy();
-    },
-  };
-};
+export const gzipChunks = (chunks: Iterable<Buffer>): AsyncGenerator<Buffer> =>
+  pipeThrough(chunks, createGzip({ level: constants.Z_BEST_SPEED, chunkSize: gzipChunkBytes }));
 
 /** The first bytes of every gzip file. */
 const gzipMagic = Buffer.from([0x1f, 0x8b]);
@@ -47,35 +34,14 @@ export const isGzip = (start: Uint8Array): boolean =>
   Buffer.compare(start.subarray(0, gzipMagic.length), gzipMagic) === 0;
 
 /** Decompresses a gzip stream. Throws if it is corrupt or truncated. */
-export async function* gunzipChunks(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  const source = Readable.from(chunks, { objectMode: false });
-  const gunzip = createGunzip({ chunkSize: gzipChunkBytes });
-  source.on('error', (error) => gunzip.destroy(error));
-  try {
-    for await (const chunk of source.pipe(gunzip)) yield chunk as Buffer;
-  } finally {
-    source.destroy();
-    gunzip.destroy();
-  }
-}
-
-const chunkBytes = 1024 * 1024;
+export const gunzipChunks = (chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> =>
+  pipeThrough(chunks, createGunzip({ chunkSize: gzipChunkBytes }));
 
 /** A backup ready for upload. It allows random access, so a failed part can be sent again. */
 export interface UploadableBackup extends UnlinkedFile {
   /** Hexadecimal. */
   readonly sha256: string;
 }
-
-const createChunkReader = (backup: UnlinkedFile): (() => Buffer | undefined) => {
-  let at = 0;
-  return () => {
-    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, backup.bytes - at));
-    const length = backup.read(chunk, at);
-    at += length;
-    return length === 0 ? undefined : chunk.subarray(0, length);
-  };
-};
 
 /**
  * Writes a stream to an unlinked file, and hashes it.
@@ -109,15 +75,6 @@ export const spool = async (
   };
 };
 
-async function* gzipBackup(backup: UnlinkedFile): AsyncGenerator<Buffer> {
-  const gzip = gzipChunks(createChunkReader(backup));
-  try {
-    for (let chunk = await gzip.next(); chunk !== undefined; chunk = await gzip.next()) yield chunk;
-  } finally {
-    gzip.close();
-  }
-}
-
 /**
  * Hashes a backup, after compressing it if asked to. Takes ownership of `backup`.
  *
@@ -129,14 +86,14 @@ export const prepareForUpload = async (
   path: string,
   files: FileSystem,
 ): Promise<UploadableBackup> => {
+  const chunks = readChunks(backup, backup.bytes);
   if (!compress) {
     const hash = createHash('sha256');
-    const next = createChunkReader(backup);
-    for (let chunk = next(); chunk !== undefined; chunk = next()) hash.update(chunk);
+    for (const chunk of chunks) hash.update(chunk);
     return { ...backup, sha256: hash.digest('hex') };
   }
   try {
-    return await spool(gzipBackup(backup), path, files);
+    return await spool(gzipChunks(chunks), path, files);
   } finally {
     backup.close();
   }

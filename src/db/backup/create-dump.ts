@@ -1,19 +1,11 @@
-// Streams a SQL dump from a copy of the database, so that a slow client does not block checkpoints.
-// Runs in a separate process.
-import type { Engine } from '#db/sqlite/connection.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import { openBackupCopy } from './backup-copy.ts';
 import { type BackupSource, newBackupPath, removeBackupFile } from './backup-path.ts';
 import { dumpSql } from './dump-sql.ts';
 
 /** A dump in progress. */
 export interface SqlDump {
-  /**
-   * The next chunk; undefined at the end.
-   *
-   * @throws SQLite's error for unreadable rows
-   */
-  next(): Buffer | undefined;
+  /** Can be read once. @throws SQLite's error for unreadable rows */
+  readonly chunks: Generator<Buffer>;
   /** Removes the copy. Idempotent. */
   close(): void;
 }
@@ -33,38 +25,9 @@ const nextChunk = (chunks: Iterator<string>): Buffer | undefined => {
   return parts.length === 0 ? undefined : Buffer.from(parts.join(''));
 };
 
-const startDump = (
-  engine: Engine,
-  path: string,
-  tableNames: readonly string[],
-  files: FileSystem,
-) => {
-  const chunks = dumpSql(engine, tableNames);
-  let closed = false;
-  let firstChunk: Buffer | undefined;
-  const dump: SqlDump = {
-    next: () => {
-      const chunk = firstChunk ?? nextChunk(chunks);
-      firstChunk = undefined;
-      return chunk;
-    },
-    close: () => {
-      if (closed) return;
-      closed = true;
-      chunks.return(undefined);
-      engine.close();
-      removeBackupFile(path, files);
-    },
-  };
-  try {
-    // Fail now, while the client can still get an error response.
-    firstChunk = nextChunk(chunks);
-  } catch (thrown) {
-    dump.close();
-    throw thrown;
-  }
-  return dump;
-};
+function* chunksFrom(first: Buffer | undefined, texts: Iterator<string>): Generator<Buffer> {
+  for (let chunk = first; chunk !== undefined; chunk = nextChunk(texts)) yield chunk;
+}
 
 /**
  * Starts a dump of the committed state.
@@ -78,10 +41,12 @@ export const createDump = async (
   tableNames: readonly string[],
 ): Promise<SqlDump> => {
   const path = newBackupPath(source);
-  try {
-    return startDump(await openBackupCopy(source, path, 1), path, tableNames, source.files);
-  } catch (thrown) {
-    removeBackupFile(path, source.files);
-    throw thrown;
-  }
+  using onFailure = new DisposableStack();
+  onFailure.defer(() => removeBackupFile(path, source.files));
+  const texts = dumpSql(onFailure.use(await openBackupCopy(source, path, 1)), tableNames);
+  onFailure.defer(() => void texts.return(undefined));
+  // Fail now, while the client can still get an error response.
+  const first = nextChunk(texts);
+  const opened = onFailure.move();
+  return { chunks: chunksFrom(first, texts), close: () => opened.dispose() };
 };

@@ -7,7 +7,6 @@ import { compactCopy } from '#db/backup/compact-copy.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { checkTable, checkTables, findPageDamage } from '#db/snapshot/find-damage.ts';
-import { readChunks } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import {
   columnsOf,
@@ -23,6 +22,7 @@ import {
 } from '#db/storage/connection-settings.ts';
 import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { readChunks } from '#io/large-file.ts';
 import { quoteName, quoteString } from '#sql/names.ts';
 import { checkFile, checkSchemaRows, invalidFileError, withFileErrors } from './check-file.ts';
 import { createCounters, declareVirtualTables } from './run-script.ts';

@@ -4,7 +4,7 @@
 import { join } from 'node:path';
 import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
-import { readChunks, requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
+import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { formatWriteResult } from '#db/sqlite/results.ts';
 import { recordedSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -12,7 +12,7 @@ import { ensureEmptyDirectory, uploadsDirectory } from '#db/storage/generations.
 import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import { dropFile, withPeriodicSync } from '#io/large-file.ts';
+import { dropFile, readChunks, withPeriodicSync } from '#io/large-file.ts';
 import type { Random } from '#io/random.ts';
 import { type ConvertedFile, convertFile, dropInternalTables } from './convert-file.ts';
 import { planScript, type ScriptPlan } from './plan-script.ts';

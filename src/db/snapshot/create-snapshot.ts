@@ -11,10 +11,10 @@ import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { ensureEmptyDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import { dropFile, withPeriodicSync } from '#io/large-file.ts';
+import { dropFile, readChunks, withPeriodicSync } from '#io/large-file.ts';
 import { copyDatabase } from './copy-database.ts';
 import { findPageDamageQuickly, isTreeCorruption } from './find-damage.ts';
-import { chunkBytes, compressionLevel, readChunks, type SnapshotOffer } from './snapshot-file.ts';
+import { chunkBytes, compressionLevel, type SnapshotOffer } from './snapshot-file.ts';
 
 /** An unlinked snapshot file, which disappears when it is closed or the process exits. */
 export interface CreatedSnapshot {

@@ -16,15 +16,9 @@ import {
 } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import { dropFile, withPeriodicSync } from '#io/large-file.ts';
+import { dropFile, readChunks, withPeriodicSync } from '#io/large-file.ts';
 import { type CheckedSnapshot, checkSnapshot, invalidSnapshotError } from './check-snapshot.ts';
-import {
-  chunkBytes,
-  readChunks,
-  requireDiskSpace,
-  type SnapshotOffer,
-  windowLogMax,
-} from './snapshot-file.ts';
+import { chunkBytes, requireDiskSpace, type SnapshotOffer, windowLogMax } from './snapshot-file.ts';
 
 export interface ReceiveSnapshotOptions {
   readonly dataDirectory: string;

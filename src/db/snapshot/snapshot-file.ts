@@ -1,8 +1,7 @@
 // The snapshot file format, and helpers for handling large copies of the database.
 import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import type { FileSystem } from '#io/file-system.ts';
 import type { ErrorFactory } from './check-schema.ts';
 
 const kib = 1024;
@@ -35,15 +34,6 @@ export interface SnapshotOffer {
   readonly rawBytes: number;
   /** SHA-256 of the compressed bytes, hexadecimal. */
   readonly digest: string;
-}
-
-/** Reads the first `bytes` of a file, each chunk into a new buffer. */
-export function* readChunks(file: OpenFile, bytes: number, chunkBytes: number): Generator<Buffer> {
-  for (let at = 0; at < bytes; at += chunkBytes) {
-    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, bytes - at));
-    invariant(file.read(chunk, at) === chunk.length, 'a private file does not shrink');
-    yield chunk;
-  }
 }
 
 /**

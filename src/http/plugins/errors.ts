@@ -12,6 +12,7 @@ import {
 } from '#http/error-response.ts';
 import { jsonType } from '#http/go-json.ts';
 import { headerBytesMax, headersMax } from '#limits.ts';
+import { apiSecurityHeaders } from './security-headers.ts';
 
 /** An error that carries its exact response, for cases that a CodedError cannot express. */
 export class HttpError extends Error {
@@ -75,17 +76,11 @@ export const rejectSlowRequest = (socket: Socket): void => {
   rejectConnection(socket, 408, 'The request took too long to arrive');
 };
 
-/** Those of security-headers.ts. Without a request, neither helmet nor a hook can run. */
-const securityHeaders = [
-  "Content-Security-Policy: default-src 'none';frame-ancestors 'none'",
-  'Cross-Origin-Resource-Policy: same-origin',
-  'Referrer-Policy: no-referrer',
-  'X-Content-Type-Options: nosniff',
-  'X-Frame-Options: DENY',
-  'Cache-Control: no-store',
-];
-/** Only over TLS (RFC 6797, 7.2). */
-const transportHeader = 'Strict-Transport-Security: max-age=63072000; includeSubDomains';
+/** Without a request, no hook can add them. They are known before the server listens. */
+let securityHeaders: readonly string[] = [];
+void apiSecurityHeaders.then((headers) => {
+  securityHeaders = Object.entries(headers).map(([name, value]) => `${name}: ${value}`);
+});
 
 /** Writes an error directly to a connection that cannot carry further requests, and closes it. */
 export const rejectConnection = (socket: Socket, status: number, message: string): void => {
@@ -106,8 +101,8 @@ export const rejectConnection = (socket: Socket, status: number, message: string
     `Content-Length: ${body.length}`,
     `X-Request-Id: ${requestId}`,
     'Connection: close',
-    ...securityHeaders,
-    ...('encrypted' in socket ? [transportHeader] : []),
+    // HSTS is only for TLS (RFC 6797, 7.2).
+    ...securityHeaders.filter((line) => 'encrypted' in socket || !line.startsWith('strict-')),
   ];
   socket.end(`${head.join('\r\n')}\r\n\r\n${body.toString()}`, () => socket.destroy());
 };

@@ -28,10 +28,7 @@ export const securityHeadersFor = async (
   return (await app.inject('/')).json();
 };
 
-/**
- * An API response is not a page: it may not load anything or be framed. `rejectConnection` repeats
- * these headers, and a test compares the two.
- */
+/** An API response is not a page: it may not load anything or be framed. */
 export const apiSecurityHeaders = securityHeadersFor({
   'default-src': ["'none'"],
   'frame-ancestors': ["'none'"],

@@ -9,7 +9,6 @@ import { rightsOf } from '#confinement/rights.ts';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
-import { closeOnFailure } from '#io/file-system.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { type ChildChecks, connectChild } from '#ipc/child-channel.ts';
@@ -98,14 +97,14 @@ export class ApiServers {
   static async start(options: ApiServersOptions): Promise<ApiServers> {
     const apiServers = new ApiServers(options);
     const count = apiServerCount(options.start.config, availableParallelism());
-    await closeOnFailure(
-      async () => {
-        await apiServers.stop(0);
-        // `stop` knows only the servers that have finished starting.
-        for (const { child } of apiServers.#all) child.kill();
-      },
-      () => Promise.all(Array.from({ length: count }, () => apiServers.#startServer())),
-    );
+    try {
+      await Promise.all(Array.from({ length: count }, () => apiServers.#startServer()));
+    } catch (error) {
+      await apiServers.stop(0);
+      // `stop` knows only the servers that have finished starting.
+      for (const { child } of apiServers.#all) child.kill();
+      throw error;
+    }
     return apiServers;
   }
 
@@ -238,19 +237,18 @@ export class ApiServers {
     server.notify.setDenied(denied());
     server.notify.setPeerExpiries(certificates());
     const authText = this.#options.authText();
-    await closeOnFailure(
-      async () => child.kill(),
-      () =>
-        Promise.all([
-          server.calls.start({ ...start, number, authText }),
-          // The server listens as soon as it has the handle.
-          handle.then((bound) => {
-            child.process.send('listen', bound.forChild());
-            // Node's own channel has no checks. It closes as soon as the handle has arrived.
-            if (child.process.connected) child.process.disconnect();
-          }),
-        ]),
-    );
+    await Promise.all([
+      server.calls.start({ ...start, number, authText }),
+      // The server listens as soon as it has the handle.
+      handle.then((bound) => {
+        child.process.send('listen', bound.forChild());
+        // Node's own channel has no checks. It closes as soon as the handle has arrived.
+        if (child.process.connected) child.process.disconnect();
+      }),
+    ]).catch((error: unknown) => {
+      child.kill();
+      throw error;
+    });
     this.#running = [...this.#running, server];
     watchLiveness(channel, server.calls.ping, missedPingsMax, () => {
       log.error('an API server is unresponsive; killing it');

@@ -14,6 +14,7 @@ import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
+import { samplesOf } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import {
   type DiskState,
@@ -356,5 +357,5 @@ export const diskSamples = (
       return { stockade_database_bytes: databaseBytes, stockade_wal_bytes: logBytes };
     }),
   };
-  return Object.entries(values).map(([name, value]) => ({ name, labels: {}, value }));
+  return samplesOf(values);
 };

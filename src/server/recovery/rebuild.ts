@@ -10,7 +10,7 @@ import { readStoreSettings } from '#backup/store/open-store.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { RecordChanges } from '#cluster/membership/record-changes.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { CodedError, toCodedError } from '#errors.ts';
+import { CodedError, describeFailure, toCodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { pollUntil } from '#io/timers.ts';
 import type { ArchiveOrigin, ArchivePosition } from '#protocol/member.ts';
@@ -124,9 +124,8 @@ export class Rebuild {
         await sleep(pollMs);
       } catch (thrown) {
         if (this.#stopped) break;
-        const { message, details } = toCodedError(thrown);
-        const text = `the cluster is not rebuilt yet: ${message}. ${details.hint ?? ''}`;
-        if (leadership.isLeader) alarms.raise('rebuild_failed', text.trim());
+        const text = `the cluster is not rebuilt yet: ${describeFailure(thrown)}`;
+        if (leadership.isLeader) alarms.raise('rebuild_failed', text);
         await sleep(retryMs);
       }
     }

@@ -10,6 +10,7 @@ import type { Settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { removeDurably } from '#io/file-system.ts';
 import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { fetchBackup, type RestoreContext, replicateBackup } from './restore-load.ts';
@@ -142,8 +143,5 @@ const writeRestoreMarker = (directory: string, backupName: string, effects: File
   writeFileAtomically({ path: join(directory, markerName), content }, effects);
 };
 
-const removeRestoreMarker = (directory: string, files: FileSystem): void => {
-  if (!hasRestoreMarker(directory, files)) return;
-  files.remove(join(directory, markerName));
-  files.syncDirectory(directory);
-};
+const removeRestoreMarker = (directory: string, files: FileSystem): void =>
+  removeDurably(join(directory, markerName), files);

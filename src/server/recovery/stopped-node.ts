@@ -13,7 +13,6 @@ import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { WriterState } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { closeOnFailure } from '#io/file-system.ts';
 import type { DurableLog, LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
 import { refuseNewerLog } from '#log/recover-log.ts';
@@ -137,56 +136,38 @@ export const openStoppedNode = async <Writer extends StoppedWriter>(
   open: OpenDatabase<Writer>,
 ): Promise<StoppedNode<Writer>> => {
   const identity = readDirectoryIdentity(directory, effects.files);
+  await using onFailure = new AsyncDisposableStack();
   const lock = acquireDataLock('node', directory, effects.files);
-  const release = async (): Promise<void> => lock.release();
-  const node = await closeOnFailure(release, () => openLocked(directory, identity, effects, open));
-  return { ...node, close: () => node.close().finally(() => lock.release()) };
-};
-
-const openLocked = async <Writer extends StoppedWriter>(
-  directory: string,
-  identity: DirectoryIdentity,
-  effects: NodeEffects,
-  open: OpenDatabase<Writer>,
-): Promise<StoppedNode<Writer>> => {
+  onFailure.defer(() => lock.release());
   requireLog(directory, identity, effects.files);
   refuseNewerLog(effects.files, logDirectory(directory));
   const stored = readConfigurations(directory, identity, effects.files);
   const writer = await open(directory, identity.cluster);
-  try {
-    const stopped = await openStoppedLog(logDirectory(directory));
-    const { recovered } = stopped.log;
-    const { appliedIndex } = writer.state;
-    if (recovered.lastIndex < appliedIndex || recovered.compactedIndex > appliedIndex) {
-      await stopped.close();
-      throw new CodedError(
-        'log_damaged',
-        `the log and the database of ${directory} are inconsistent with each other`,
-        {
-          hint: 'Start the node once, as a snapshot may be half installed; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/guides/recovery.md.',
-        },
-      );
-    }
-    const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
-    const configuration = await closeOnFailure(
-      () => stopped.close(),
-      async () => newestConfiguration(stored, recovered, writer.state),
-    );
-    return {
-      directory,
-      identity,
-      writer,
-      stopped,
-      lastTerm,
-      ...configuration,
-      lastIndex: recovered.lastIndex,
-      close: async () => {
-        await stopped.close();
-        writer.close();
+  onFailure.defer(() => writer.close());
+  const stopped = await openStoppedLog(logDirectory(directory));
+  onFailure.defer(() => stopped.close());
+  const { recovered } = stopped.log;
+  const { appliedIndex } = writer.state;
+  if (recovered.lastIndex < appliedIndex || recovered.compactedIndex > appliedIndex) {
+    throw new CodedError(
+      'log_damaged',
+      `the log and the database of ${directory} are inconsistent with each other`,
+      {
+        hint: 'Start the node once, as a snapshot may be half installed; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/guides/recovery.md.',
       },
-    };
-  } catch (error) {
-    writer.close();
-    throw error;
+    );
   }
+  const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
+  const configuration = newestConfiguration(stored, recovered, writer.state);
+  const opened = onFailure.move();
+  return {
+    directory,
+    identity,
+    writer,
+    stopped,
+    lastTerm,
+    ...configuration,
+    lastIndex: recovered.lastIndex,
+    close: () => opened.disposeAsync(),
+  };
 };

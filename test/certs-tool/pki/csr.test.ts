@@ -43,9 +43,10 @@ import {
   tagged,
   taggedBytes,
 } from '#test/tls/der.ts';
-import { encodePem, newPrivateKey } from '#tls/build-certificate.ts';
+import { newPrivateKey } from '#tls/build-certificate.ts';
 import 'reflect-metadata';
 import * as peculiar from '@peculiar/x509';
+import { encodePem } from '#tls/certificate.ts';
 
 const holder: Holder = { kind: 'node', name: n1 };
 const ownUri = `spiffe://${cluster}/node/n1`;

@@ -1,12 +1,12 @@
 // Consul discovery, against a fake server that validates requests.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { consulDiscovery } from '#cluster/discovery/consul-discovery.ts';
+import { ConsulDiscovery } from '#cluster/discovery/consul-discovery.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { ConsulServer } from './consul-server.ts';
 
 const createDiscovery = (server: ConsulServer, name: string, token = server.token): Discovery =>
-  consulDiscovery({
+  new ConsulDiscovery({
     prefix: 'db/stockade',
     name,
     address: `192.0.2.${name.slice(1)}:4002`,

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
-import { etcdDiscovery } from '#cluster/discovery/etcd-discovery.ts';
+import { EtcdDiscovery } from '#cluster/discovery/etcd-discovery.ts';
 import { requestStore, type StoreAccess } from '#cluster/discovery/json-request.ts';
 import { clusterIdFromBytes } from '#identity/names.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
@@ -37,7 +37,7 @@ after(async () => {
 });
 
 const createDiscovery = (name: string, secret = password): Discovery =>
-  etcdDiscovery({
+  new EtcdDiscovery({
     prefix: 'db/stockade',
     name,
     address: `192.0.2.${name.slice(1)}:4002`,
@@ -89,7 +89,7 @@ test(
     );
     const cluster = clusterIdFromBytes(Buffer.alloc(16, 8));
     const ca = createAuthority({ kind: 'client', cluster }).certificate;
-    const withOtherCa = etcdDiscovery({
+    const withOtherCa = new EtcdDiscovery({
       prefix: 'p',
       name: 'n1',
       address: '192.0.2.1:4002',

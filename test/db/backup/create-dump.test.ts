@@ -10,8 +10,7 @@ import { effects, execute, executeJson, temporaryDirectory, writerIn } from '#te
 import { assertSameContent, secretStoreId, writerWithEverything } from './support.ts';
 
 const textOf = (dump: SqlDump): string => {
-  const chunks: Buffer[] = [];
-  for (let chunk = dump.next(); chunk !== undefined; chunk = dump.next()) chunks.push(chunk);
+  const chunks = [...dump.chunks];
   dump.close();
   return Buffer.concat(chunks).toString('utf8');
 };
@@ -85,8 +84,7 @@ test('a dump is consistent, has bounded chunks and blocks no checkpoint', async 
   const [checkpoint] = database.pragma('wal_checkpoint(RESTART)') as { busy: number }[];
   assert.equal(checkpoint?.busy, 0, 'no reader holds the write-ahead log');
   database.close();
-  const chunks: Buffer[] = [];
-  for (let chunk = dump.next(); chunk !== undefined; chunk = dump.next()) chunks.push(chunk);
+  const chunks = [...dump.chunks];
   dump.close();
   assert.ok(chunks.length > 10 && chunks.every(({ length }) => length < 500_000));
   const copy = loadDump(t, Buffer.concat(chunks).toString());

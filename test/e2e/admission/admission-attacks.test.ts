@@ -36,7 +36,7 @@ import {
 } from '#test/tls/der.ts';
 import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
 import { allowEverything, openTransport } from '#test/transport/nodes.ts';
-import { encodePem } from '#tls/build-certificate.ts';
+import { encodePem } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { floodJoinListener } from './join-flood.ts';
 

@@ -16,13 +16,12 @@ import { loadRequestStatementsMax } from '#limits.ts';
 import {
   Cluster,
   eventually,
-  freePortBase,
   retryDuringElection,
   steadyElectionMs,
   stockade,
 } from '#test/e2e/support/cluster.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { admitAndJoin } from '#test/e2e/support/running-command.ts';
 
 let cluster: Cluster;
 let follower: number;
@@ -300,24 +299,7 @@ test('the content is the same after a restart, and on a node that joins later', 
   await killPid(cluster.file.nodes[follower]?.pid ?? assert.fail(), 'SIGTERM');
   await cluster.queryReplica(follower, 'SELECT 1');
   assert.equal(await waitForCommonHash(), hash);
-  const admitting = new RunningCommand(['admit', 'n4', '--data', cluster.directory]);
-  t.after(() => admitting.stop());
-  const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n4-\S+)$/m);
-  const port = await freePortBase(1);
-  const joining = new RunningCommand(
-    [
-      'join',
-      '-',
-      '--data',
-      scratchPath('n4'),
-      '--http-port',
-      String(port),
-      '--peer-port',
-      String(port + 1),
-    ],
-    { input: `${token}\n` },
-  );
-  t.after(() => joining.stop());
+  const { joining } = await admitAndJoin(t, 'n4', cluster.directory, scratchPath('n4'));
   await joining.waitForOutput(/^n4 is a member/m);
   assert.equal(await waitForCommonHash(scratchPath('n4/data')), hash);
 });

@@ -19,7 +19,7 @@ import {
   timeoutMs,
 } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { admitAndJoin } from '#test/e2e/support/running-command.ts';
 import { certsProgram } from '#test/programs.ts';
 
 const shell = (command: string): Promise<{ stdout: string }> =>
@@ -171,24 +171,12 @@ describe('a new cluster of one node', () => {
 
   // This test is the last, because the cluster has no quorum once its new node has stopped.
   test('admit and join add a node to a `stockade up` cluster', async (t) => {
-    const admitting = new RunningCommand(['admit', 'n2', '--data', cluster.directory]);
-    t.after(() => admitting.stop());
-    const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n2-\S+)$/m);
-    const port = await freePortBase(1);
-    const joining = new RunningCommand(
-      [
-        'join',
-        '-',
-        '--data',
-        join(cluster.directory, '..', 'further'),
-        '--http-port',
-        String(port),
-        '--peer-port',
-        String(port + 1),
-      ],
-      { input: `${token}\n` },
+    const { admitting, joining } = await admitAndJoin(
+      t,
+      'n2',
+      cluster.directory,
+      join(cluster.directory, '..', 'further'),
     );
-    t.after(() => joining.stop());
     await joining.waitForOutput(/^n2 is a member: n1 \(voter\), n2/m);
     assert.equal(await admitting.waitForExit(), 0);
     const { authority } = cluster.file;

@@ -1,7 +1,8 @@
 // Runs a long-lived `stockade` command and captures its output.
 import { type ChildProcess, spawn } from 'node:child_process';
+import type { TestContext } from 'node:test';
 import { stockadeProgram } from '#test/programs.ts';
-import { eventually } from './cluster.ts';
+import { eventually, freePortBase } from './cluster.ts';
 
 export class RunningCommand {
   readonly #child: ChildProcess;
@@ -89,3 +90,23 @@ export class RunningCommand {
     return this.#exitCode;
   }
 }
+
+/** Admits a node to the `stockade up` cluster in `directory`, and lets it join with its `data`. */
+export const admitAndJoin = async (
+  t: TestContext,
+  name: string,
+  directory: string,
+  data: string,
+) => {
+  const admitting = new RunningCommand(['admit', name, '--data', directory]);
+  t.after(() => admitting.stop());
+  const line = new RegExp(`^stockade join (STK1-${name}-\\S+)$`, 'm');
+  const [, token = ''] = await admitting.waitForOutput(line);
+  const port = await freePortBase(1);
+  const ports = ['--http-port', String(port), '--peer-port', String(port + 1)];
+  const joining = new RunningCommand(['join', '-', '--data', data, ...ports], {
+    input: `${token}\n`,
+  });
+  t.after(() => joining.stop());
+  return { admitting, joining, port };
+};

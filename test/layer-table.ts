@@ -101,7 +101,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'jose/', only: ['auth/jwt/'] },
   { module: 'lru-cache', only: impureLayers },
   { module: 'ajv', only: ['json/', 'http/'] },
-  { module: 'typebox', only: ['json/', ...impureLayers] },
+  { module: 'typebox', only: ['json/', 'protocol/', ...impureLayers] },
   { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
   { module: 'fast-json-stringify', only: ['http/'] },
   { module: 'koffi', only: ['io/system-call.ts'] },

@@ -1,43 +1,9 @@
 // The events of the audit log, and the aggregation that bounds their rate. An event never contains
 // a password, token, statement or parameter.
+import type { Message } from '#json/message-shape.ts';
+import type { auditEventSchema } from './event-schema.ts';
 
-export interface AuditEvent {
-  /**
-   * - `denied`, `login`: the result of authentication or of a permission check.
-   * - `administration`, `administered`: before and after an administrative action.
-   * - `users`: the auth file was reloaded.
-   * - `start`, `stop`: the node started or stopped.
-   * - `lost`: events were dropped.
-   * - `forwarded`: another node forwarded a user's write.
-   */
-  readonly event:
-    | 'denied'
-    | 'login'
-    | 'forwarded'
-    | 'administration'
-    | 'administered'
-    | 'users'
-    | 'start'
-    | 'stop'
-    | 'lost';
-  /** ISO 8601. Defaults to the time of writing. */
-  readonly time?: string;
-  readonly requestId?: string;
-  /** An existing user. Without `by`, the client only claimed to be this user. */
-  readonly user?: string;
-  /** `password`, `token ID`, `jwt SIGNER SUBJECT`, `certificate SERIAL`, `socket` or `nothing`. */
-  readonly by?: string;
-  /** The client's address. */
-  readonly address?: string;
-  /** Method and path of a request, or the name of a command. */
-  readonly action?: string;
-  /** Code of the error. */
-  readonly code?: string;
-  readonly status?: number;
-  readonly detail?: string;
-  /** The number of similar events since the last such line. */
-  readonly repeated?: number;
-}
+export type AuditEvent = Message<typeof auditEventSchema>;
 
 /** Whether a client without any permission can cause this event. */
 export const needsNoPermission = ({ event, by }: AuditEvent): boolean =>

@@ -1,17 +1,16 @@
 // Watches the auth file and keeps its last accepted text. It compares contents, not timestamps, so
 // it also notices renames and copies that preserve times.
 
-import { CodedError, type ErrorCode, messageOf } from '#errors.ts';
+import { CodedError, messageOf } from '#errors.ts';
+import type { Message } from '#json/message-shape.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { AuthReload } from './auth-file.ts';
+import type { usersReplySchema } from './reload-schema.ts';
 
 /**
  * The result of reloading the auth file. `cutOff` counts the connections that were closed because
  * their credentials were revoked. `kept`: the reload failed, and the previous users stay in force.
  */
-export type UsersReply =
-  | { readonly kind: 'reloaded'; readonly reload: AuthReload; readonly cutOff: number }
-  | { readonly kind: 'kept'; readonly code: ErrorCode; readonly message: string };
+export type UsersReply = Message<typeof usersReplySchema>;
 
 /** The polling interval. A change takes effect once two polls have seen the same text. */
 const pollIntervalMs = 1000;

@@ -4,6 +4,7 @@
 // unknown permissions and missing fields are reported with their line.
 import { hash } from 'node:crypto';
 import { CodedError } from '#errors.ts';
+import type { Message } from '#json/message-shape.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import { type AddressRange, parseAddressRange } from './addresses.ts';
 import { authFileSchema, type TokenEntry, type UserEntry } from './auth-file-schema.ts';
@@ -22,6 +23,7 @@ import {
   permissionNames,
   TableRules,
 } from './principal.ts';
+import type { reloadSchema } from './reload-schema.ts';
 import type { UserLimits } from './user-limits.ts';
 
 /** Permissions that the anonymous user may hold by default. */
@@ -221,17 +223,7 @@ const tokenFrom = (
 };
 
 /** The user names and token ids that a reload changed. */
-export interface AuthReload {
-  readonly added: readonly string[];
-  readonly removed: readonly string[];
-  readonly changed: readonly string[];
-  /** Ids of the removed tokens and signers. */
-  readonly revoked: readonly string[];
-  /** Users whose password was changed or removed. */
-  readonly newPasswords: readonly string[];
-  /** New permissions, as `name+permission`. */
-  readonly granted: readonly string[];
-}
+export type AuthReload = Message<typeof reloadSchema>;
 
 type Users = ReadonlyMap<string, FileUser>;
 

@@ -1,8 +1,8 @@
 // What the process that reads captured changes may send to the webhook's sender.
-import { changesPageSchema } from '#db/changes/page-schema.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import { orUndefined, shapeOf } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
+import { changesPageSchema } from '#protocol/changes.ts';
 import type { ChangesService } from './changes-main.ts';
 
 export const changesChecks: ChildChecks<ChangesService> = {

@@ -3,7 +3,9 @@
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
+import type { runningQuerySchema } from '#http/service/query-schema.ts';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
+import type { Message } from '#json/message-shape.ts';
 import type { AuthorizeReply, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
 import type {
   BackendRefusal,
@@ -16,7 +18,7 @@ import type {
   ReportReply,
 } from '#protocol/backend.ts';
 import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
-import type { ForwardKind, ForwardReply, ForwardRequest, Holder } from '#protocol/forward.ts';
+import type { ForwardReply, ForwardRequest, Holder } from '#protocol/forward.ts';
 import type { StatementCost } from '#protocol/statement-cost.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
@@ -170,31 +172,7 @@ export interface BackendProposal extends SubmittedWrite {
 }
 
 /** A running data request, as `/queries` lists it. */
-export interface RunningQuery {
-  /** The request id, which forwarding preserves. */
-  readonly id: string;
-  readonly user: string;
-  /** The client's address. */
-  readonly address: string;
-  readonly kind: ForwardKind;
-  /**
-   * `executing`: the writer runs it. `proposed`: it waits for the writer, or is in the log.
-   * `forwarded`: the leader has it. `sending`: the client has yet to take a chunk of its result.
-   */
-  readonly state:
-    | 'waiting'
-    | 'authorizing'
-    | 'reading'
-    | 'executing'
-    | 'proposed'
-    | 'forwarded'
-    | 'sending';
-  /** The first statement, truncated and with literals redacted. */
-  readonly text: string;
-  readonly statements: number;
-  /** Elapsed time. */
-  readonly ms: number;
-}
+export type RunningQuery = Message<typeof runningQuerySchema>;
 
 /** A read to run in one snapshot; statements are encoded as a Command. */
 export interface BackendRead extends ReaderJob {

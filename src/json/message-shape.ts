@@ -19,6 +19,13 @@ export type Plain<Value> = Value extends Uint8Array
           ? { -readonly [Key in keyof Value]-?: [Plain<Value[Key]>] }
           : Value;
 
+/** The type of the messages that match a schema. */
+export type Message<Schema extends Type.TSchema> = DeepReadonly<Type.Static<Schema>>;
+
+type DeepReadonly<Value> = Value extends Uint8Array | string | number
+  ? Value
+  : { readonly [Key in keyof Value]: DeepReadonly<Value[Key]> };
+
 /** Checks values of one type. */
 export interface Shape<in out Value> {
   /** The rule that the value breaks, if any. It contains nothing of the value. */
@@ -97,3 +104,7 @@ export const flag = Type.Boolean();
 export const amount = Type.Number({ minimum: 0, maximum: Number.MAX_VALUE });
 
 export const errorCode = Type.Unsafe<ErrorCode>({ enum: Object.keys(errorDescriptions) });
+
+/** A field that may be absent or `undefined`, which is sent as absent. */
+export const maybe = <Schema extends Type.TSchema>(schema: Schema) =>
+  Type.Optional(Type.Unsafe<Type.Static<Schema> | undefined>(schema));

@@ -1,4 +1,7 @@
 // A read of captured changes, as readers serve it.
+import * as Type from 'typebox';
+import { fields, type Message, text } from '#json/message-shape.ts';
+import { count } from '#json/shapes.ts';
 
 /** The range of events to read. */
 export interface ChangesRange {
@@ -9,26 +12,26 @@ export interface ChangesRange {
 }
 
 /** An event as it is sent: its table ('' for a gap), and the members of its object. */
-export interface ReadEvent {
-  readonly table: string;
-  readonly head: string;
-  readonly images: string;
-}
+const event = fields({ table: text, head: text, images: text });
 
-/** The events of one entry. */
-export interface ReadEntry {
-  readonly index: number;
-  readonly timeMs: number;
-  readonly events: readonly ReadEvent[];
-}
+/** The events of one entry. Its time is within the range of a Date. */
+const entry = fields({
+  index: count(),
+  timeMs: count({ maximum: 8.64e15 }),
+  events: Type.Array(event),
+});
 
 /** A page of the change stream. */
-export interface ChangesPage {
-  readonly entries: readonly ReadEntry[];
+export const changesPageSchema = fields({
+  entries: Type.Array(entry),
   /** The last index covered. Pass it as `after` to continue. */
-  readonly through: number;
+  through: count(),
   /** Every change up to this entry is stored. */
-  readonly storedIndex: number;
+  storedIndex: count(),
   /** Events up to and including this entry are not available. */
-  readonly droppedIndex: number;
-}
+  droppedIndex: count(),
+});
+
+export type ReadEvent = Message<typeof event>;
+export type ReadEntry = Message<typeof entry>;
+export type ChangesPage = Message<typeof changesPageSchema>;

@@ -1,33 +1,8 @@
-// The result of a command as reported by the writer.
-import type { StatementCost } from './statement-cost.ts';
+import type { Message } from '#json/message-shape.ts';
+import type { outcomeSchema } from './outcome-schema.ts';
 
 /** Results as JSON text, or the reason why the command did not run. */
-export type Outcome =
-  | {
-      readonly kind: 'results';
-      /** The elements of `results`, comma separated, without the brackets; UTF-8. */
-      readonly json: Uint8Array;
-      /** An error of the request as a whole: its transaction failed to commit or was left open. */
-      readonly error: string;
-      /** Time spent applying, microseconds. */
-      readonly microseconds: number;
-      /** For statement statistics. Only the leader's execution measures them. */
-      readonly costs?: readonly StatementCost[];
-    }
-  | { readonly kind: 'schema-changed'; readonly schemaIndex: number }
-  /** The request already ran as entry `index`. This is its stored outcome. */
-  | {
-      readonly kind: 'repeated';
-      readonly index: number;
-      readonly json: Uint8Array;
-      readonly error: string;
-      /** The outcome was not stored, so `json` and `error` are meaningless. */
-      readonly lost: boolean;
-    }
-  /** The idempotency key belongs to a different request. Nothing ran. */
-  | { readonly kind: 'key-reused' }
-  /** The interactive transaction has not committed. */
-  | { readonly kind: 'conflict' };
+export type Outcome = Message<typeof outcomeSchema>;
 
 /** Flags that select the result format. They fit one byte. */
 export const renderBits = {

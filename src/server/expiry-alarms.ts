@@ -1,24 +1,30 @@
 // Raises alarms well before this node's certificates, its CAs, the tokens in use here or the keys
 // of an unreachable issuer expire, and when its readers cannot start.
+
+import * as Type from 'typebox';
+import { fields, flag, type Message, text, texts } from '#json/message-shape.ts';
 import type { AlarmName, Alarms } from '#telemetry/alarms.ts';
-import {
-  type CertificateExpiry,
-  describeRenewalNeeded,
-  expiryStateOf,
-} from '#tls/certificate-expiry.ts';
+import { describeRenewalNeeded, expiryStateOf } from '#tls/certificate-expiry.ts';
 
 export const expiryPollMs = 5000;
 
-/** What an API server knows about expiry. */
-export interface Expiries {
-  readonly certificates: readonly CertificateExpiry[];
+/** Within the range of a Date. */
+const dateMs = Type.Number({ minimum: -8.64e15, maximum: 8.64e15 });
+
+export const expiriesSchema = fields({
+  certificates: Type.Array(
+    fields({ name: text, notBeforeMs: dateMs, notAfterMs: dateMs, isBuiltIn: flag }),
+  ),
   /** A message for each token that is in use and expires soon. */
-  readonly tokens: readonly string[];
+  tokens: texts,
   /** A message for each issuer whose keys cannot be fetched. */
-  readonly issuers: readonly string[];
+  issuers: texts,
   /** Why it cannot start readers, if so. */
-  readonly readers: readonly string[];
-}
+  readers: texts,
+});
+
+/** What an API server knows about expiry. */
+export type Expiries = Message<typeof expiriesSchema>;
 
 /** The most items that an alarm names. */
 const itemsMax = 10;

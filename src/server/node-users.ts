@@ -288,7 +288,7 @@ const reloadEvent = (action: string, reply: UsersReply): AuditEvent => {
   if (reply.kind === 'kept') {
     return { event: 'users', action, code: reply.code, detail: reply.message };
   }
-  const parts = Object.entries(reply.reload).flatMap(([change, names]: [string, string[]]) => {
+  const parts = Object.entries(reply.reload).flatMap(([change, names]) => {
     const suffix = names.length > namesMax ? ` and ${names.length - namesMax} more` : '';
     return names.length === 0 ? [] : [`${change}: ${names.slice(0, namesMax).join(', ')}${suffix}`];
   });

@@ -1,22 +1,16 @@
 // What the processes that create and receive a snapshot may send to the node.
+
+import { checkedSchema, offerSchema } from '#db/snapshot/snapshot-schemas.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import { fitsRange } from '#ipc/job.ts';
-import { amount, bytes, fields, flag, ignored, shapeOf, text, texts } from '#json/message-shape.ts';
-import { count, hexDigits } from '#json/shapes.ts';
+import { amount, bytes, fields, ignored, shapeOf, text } from '#json/message-shape.ts';
 import type { CreateService } from './create-main.ts';
 import type { ReceiveService } from './receive-main.ts';
-
-const position = { index: count(), term: count() };
 
 /** The sender compares the position with its log. */
 export const createChecks: ChildChecks<CreateService> = {
   replies: {
-    create: shapeOf(
-      fields({
-        offer: fields({ ...position, bytes: count(), rawBytes: count(), digest: hexDigits(64) }),
-        readMs: amount,
-      }),
-    ),
+    create: shapeOf(fields({ offer: offerSchema, readMs: amount })),
     read: shapeOf(bytes),
   },
   fits: { read: fitsRange },
@@ -28,21 +22,7 @@ export const receiveChecks: ChildChecks<ReceiveService> = {
   replies: {
     start: ignored,
     write: ignored,
-    finish: shapeOf(
-      fields({
-        ...position,
-        membership: fields({
-          voters: texts,
-          votersOutgoing: texts,
-          learners: texts,
-          learnersNext: texts,
-          autoLeave: flag,
-        }),
-        clusterRecord: text,
-        active: texts,
-        generation: text,
-      }),
-    ),
+    finish: shapeOf(fields({ ...checkedSchema.properties, generation: text })),
   },
   calls: {},
 };

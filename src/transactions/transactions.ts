@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { invariant, unreachable } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
+import type { Message } from '#json/message-shape.ts';
 import { transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
@@ -17,46 +18,17 @@ import {
   type WriteReply,
   type WriteRequest,
 } from '#protocol/write-request.ts';
-import type { WritePath, WriteTimeouts } from '#replication/write-path.ts';
+import type { WritePath } from '#replication/write-path.ts';
 import { idleInTransaction, StatementStatistics } from '#telemetry/statement-statistics.ts';
 import { IdleStreams } from './idle-streams.ts';
+import type { caller, transactionStepSchema } from './step-schema.ts';
 
-/** What a client can do with a transaction. */
-export type TransactionAction =
-  /** Waits for the writer. `foreignKeys` overrides the cluster's setting. */
-  | { readonly kind: 'open'; readonly foreignKeys?: boolean | undefined }
-  /** See `IdleStreams`. Resuming ignores `state`. */
-  | {
-      readonly kind: 'stream-save' | 'stream-resume';
-      readonly baton: string;
-      readonly state: string;
-    }
-  /** Returns the schema changes against which the next statements must be authorized. */
-  | { readonly kind: 'inspect'; readonly id: string }
-  | ({
-      readonly kind: 'run';
-      readonly id: string;
-      /**
-       * From `inspect`. Nothing runs if another step came in between. Without it, the command was
-       * authorized for the committed schema and `foreignKeys`. If the transaction has others,
-       * nothing runs, and the reply is that of `inspect`.
-       */
-      readonly revision: number | undefined;
-      readonly foreignKeys?: boolean | undefined;
-      /** An encoded, authorized Command. With `transaction`, a failure undoes the whole step. */
-      readonly command: Uint8Array;
-      /** `renderBits`. */
-      readonly render: number;
-    } & WriteTimeouts)
-  /** May be repeated, on any leader. `key` is the Idempotency-Key, or empty. */
-  | { readonly kind: 'commit'; readonly id: string; readonly key: string }
-  | { readonly kind: 'rollback'; readonly id: string };
+export type TransactionStep = Message<typeof transactionStepSchema>;
 
-export type TransactionStep = TransactionAction & {
-  readonly user: string;
-  readonly requestId: string;
-  readonly deadlineMs: number;
-};
+/** A step without its caller. */
+export type TransactionAction<Step = TransactionStep> = Step extends unknown
+  ? Omit<Step, keyof typeof caller>
+  : never;
 
 export type TransactionReply =
   /** With the leader's `db.transaction*` settings. */

@@ -14,23 +14,15 @@ import {
 } from '#db/storage/stored-configuration.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import type { Message } from '#json/message-shape.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import type { Membership } from '#raft/membership.ts';
 import { checkSchema } from './check-schema.ts';
 import { findPageDamageInCopy } from './find-damage.ts';
 import { checkHeader } from './snapshot-file.ts';
+import type { checkedSchema } from './snapshot-schemas.ts';
 
 /** The metadata of a validated snapshot. */
-export interface CheckedSnapshot {
-  readonly index: number;
-  readonly term: number;
-  /** Empty if the configuration came with the offer. */
-  readonly membership: Membership;
-  /** The encoded cluster record, base64. Likewise. */
-  readonly clusterRecord: string;
-  /** Triggers, views and virtual tables. They are logged because they run implicitly. */
-  readonly active: readonly string[];
-}
+export type CheckedSnapshot = Message<typeof checkedSchema>;
 
 /** The position and cluster that a snapshot must have. */
 export interface ExpectedSnapshot {

@@ -2,7 +2,9 @@
 import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import type { Message } from '#json/message-shape.ts';
 import type { ErrorFactory } from './check-schema.ts';
+import type { offerSchema } from './snapshot-schemas.ts';
 
 const kib = 1024;
 const mib = 1024 * kib;
@@ -24,17 +26,7 @@ const reservedFreeShare = 0.1;
 export const snapshotVersions = { inDatabase: 1, inOffer: 2 } as const;
 
 /** The metadata that is sent before a snapshot's content. */
-export interface SnapshotOffer {
-  /** The last entry that the database holds. */
-  readonly index: number;
-  readonly term: number;
-  /** The compressed size. */
-  readonly bytes: number;
-  /** The uncompressed size. */
-  readonly rawBytes: number;
-  /** SHA-256 of the compressed bytes, hexadecimal. */
-  readonly digest: string;
-}
+export type SnapshotOffer = Message<typeof offerSchema>;
 
 /**
  * Checks that a copy of the database would not fill the disk.

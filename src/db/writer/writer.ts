@@ -5,13 +5,11 @@
 // interactive transaction replaces `execute` with `beginHeld`, `stepHeld` and `finishHeld`.
 
 import type { CaptureMetrics } from '#db/changes/open-capture.ts';
-import type { OutcomeMark } from '#db/storage/outcome-chain.ts';
-import type { ErrorCode } from '#errors.ts';
+import type { Message } from '#json/message-shape.ts';
 import type { Findings, TransactionCommit, TransactionStart } from '#protocol/entry-data.ts';
 import type { Outcome } from '#protocol/outcome.ts';
-import type { StatementCost } from '#protocol/statement-cost.ts';
-import type { Membership } from '#raft/membership.ts';
 import type { EntryKind } from '#raft/types.ts';
+import type * as results from './result-schemas.ts';
 
 /** A committed entry to apply. */
 export interface CommittedEntry {
@@ -24,36 +22,10 @@ export interface CommittedEntry {
 }
 
 /** The result of `apply` or `commit`. Everything that it reports is committed in SQLite. */
-export interface AppliedBatch {
-  readonly appliedIndex: number;
-  readonly appliedTerm: number;
-  readonly schemaIndex: number;
-  /**
-   * Digest of the outcomes of all entries up to `appliedIndex`, 32 bytes; equal on all replicas.
-   */
-  readonly outcomeChain: Uint8Array;
-  /** The chain at those entries of the batch where replicas compare it, in order. */
-  readonly marks: readonly OutcomeMark[];
-  /** Outcomes that were asked for and that `execute` has not returned, in order. */
-  readonly outcomes: readonly { readonly index: number; readonly outcome: Outcome }[];
-  /** Another file has replaced the database, so readers must reopen it. */
-  readonly replaced: boolean;
-  /** Indexes of the entries whose outcomes differ from their leader's, on the same engine. */
-  readonly mismatches: readonly number[];
-  /** The entry after `appliedIndex`, if it is blocked. This writer then applies nothing more. */
-  readonly blocked?: BlockedEntry | undefined;
-  /** See db/storage/verification.ts. */
-  readonly unverifiedIndex: number;
-  /** The IDs of the engines with another SQLite build whose writes the batch has replayed. */
-  readonly otherEngines: readonly string[];
-}
+export type AppliedBatch = Message<typeof results.batch>;
 
 /** A committed entry that this writer cannot apply with the outcome that it had on its leader. */
-export interface BlockedEntry {
-  readonly index: number;
-  /** Completes the sentence "The entry ...", for the operator. */
-  readonly reason: string;
-}
+export type BlockedEntry = Message<typeof results.blocked>;
 
 /** A request that is not in the log yet. */
 export interface WriteRequest {
@@ -86,18 +58,10 @@ export interface WriteBatch extends Timed {
 }
 
 /** The statements were authorized for another schema, and must be authorized again. */
-export interface StaleRequest {
-  readonly kind: 'stale';
-  readonly schemaIndex: number;
-}
+export type StaleRequest = Message<typeof results.stale>;
 
 /** The request had no effect: respond with this error and `applied: no`. */
-export interface RefusedRequest {
-  readonly kind: 'refused';
-  readonly code: ErrorCode;
-  readonly message: string;
-  readonly hint: string;
-}
+export type RefusedRequest = Message<typeof results.refused>;
 
 /** The request finished. Only such requests take an index. */
 export interface ExecutedRequest {
@@ -135,23 +99,7 @@ export interface HeldStep extends Timed {
 }
 
 /** After `stale` the transaction continues. After `refused` it has been rolled back. */
-export type StepResult =
-  | {
-      readonly kind: 'ran';
-      /** The elements of `results`, comma separated; UTF-8. */
-      readonly json: Uint8Array;
-      /** A statement failed. */
-      readonly failed: boolean;
-      /** SQLite rolled the whole transaction back (`OR ROLLBACK`), and the writer is idle. */
-      readonly rolledBack: boolean;
-      /** The step changed nothing, and is left out of the entry. */
-      readonly onlyReads: boolean;
-      /** The transaction's successful DDL, pragmas and savepoint statements, for the authorizer. */
-      readonly schemaPrefix: readonly string[];
-      readonly costs: readonly StatementCost[];
-    }
-  | StaleRequest
-  | RefusedRequest;
+export type StepResult = Message<typeof results.step>;
 
 /** Turns an interactive transaction into an entry. */
 export interface HeldFinish extends TransactionCommit, Timed {
@@ -162,29 +110,10 @@ export interface HeldFinish extends TransactionCommit, Timed {
 }
 
 /** The committed position of the database. */
-export interface WriterState {
-  readonly appliedIndex: number;
-  readonly appliedTerm: number;
-  readonly schemaIndex: number;
-  /** That of the last command. */
-  readonly clusterTimeMs: number;
-  readonly engineId: string;
-  /** The outcome chain after `appliedIndex`, see {@link AppliedBatch}. */
-  readonly outcomeChain: Uint8Array;
-  /** This and the next are empty in data format 3, where the node keeps them. */
-  readonly membership: Membership;
-  /** The encoded cluster record of the last configuration entry, base64; empty before the first. */
-  readonly clusterRecord: string;
-  readonly unverifiedIndex: number;
-}
+export type WriterState = Message<typeof results.state>;
 
 /** The result of `reap`. */
-export interface ReapResult {
-  /** Generations that were removed. */
-  readonly generations: number;
-  /** 1 if frames of the WAL were checkpointed. */
-  readonly checkpoints: number;
-}
+export type ReapResult = Message<typeof results.reap>;
 
 /** The state of periodic maintenance. */
 export interface MaintenanceStatus {

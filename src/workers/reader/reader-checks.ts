@@ -1,11 +1,11 @@
 // What a reader may send to its parent.
 
 import * as Type from 'typebox';
-import { changesPageSchema } from '#db/changes/page-schema.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import { amount, bytes, fields, flag, ignored, shapeOf, text } from '#json/message-shape.ts';
 import { count, hexDigits } from '#json/shapes.ts';
-import { costsSchema } from '#telemetry/statement-schemas.ts';
+import { changesPageSchema } from '#protocol/changes.ts';
+import { costsSchema } from '#protocol/outcome-schema.ts';
 import { fitsAuthorizations } from './authorization-checks.ts';
 import type { ReaderEvents, ReaderRows, ReaderService, SnapshotEnded } from './reader-main.ts';
 

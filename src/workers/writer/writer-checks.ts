@@ -2,6 +2,7 @@
 
 import * as Type from 'typebox';
 import { snapshotGeneration } from '#db/storage/generations.ts';
+import { batch, reap, refused, stale, state, step } from '#db/writer/result-schemas.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import {
   amount,
@@ -13,47 +14,16 @@ import {
   kinds,
   shapeOf,
   text,
-  texts,
 } from '#json/message-shape.ts';
 import { count, hexDigits } from '#json/shapes.ts';
 import { isSql } from '#protocol/entry-data.ts';
+import { outcomeSchema } from '#protocol/outcome-schema.ts';
 import { samplesSchema } from '#telemetry/sample-schema.ts';
-import { costsSchema } from '#telemetry/statement-schemas.ts';
 import type { ReportedResult } from './reported-result.ts';
 import type { WriterEvents, WriterService } from './writer-main.ts';
 
 const chainBytes = 32;
-const engineId = Type.String({ pattern: '^[\\x21-\\x7e]{1,128}$' });
-
-const outcome = kinds([
-  fields({
-    kind: Type.Literal('results'),
-    json: bytes,
-    error: text,
-    microseconds: amount,
-    costs: Type.Optional(costsSchema),
-  }),
-  fields({ kind: Type.Literal('schema-changed'), schemaIndex: count() }),
-  fields({ kind: Type.Literal('repeated'), index: count(), json: bytes, error: text, lost: flag }),
-  fields({ kind: Type.Literal('key-reused') }),
-  fields({ kind: Type.Literal('conflict') }),
-]);
-
-const appliedBatch = shapeOf(
-  fields({
-    appliedIndex: count(),
-    appliedTerm: count(),
-    schemaIndex: count(),
-    outcomeChain: bytes,
-    marks: Type.Array(fields({ index: count(), chain: bytes })),
-    outcomes: Type.Array(fields({ index: count(), outcome })),
-    replaced: flag,
-    mismatches: Type.Array(count()),
-    blocked: Type.Optional(fields({ index: count(), reason: text })),
-    unverifiedIndex: count(),
-    otherEngines: Type.Array(engineId),
-  }),
-);
+const appliedBatch = shapeOf(batch);
 
 /** The bounds are those of proposal.proto, so that every node can decode the entry. */
 const findings = fields({
@@ -76,42 +46,17 @@ const findings = fields({
   ),
 });
 
-const executed = { kind: Type.Literal('executed'), findings, outcome: Type.Optional(outcome) };
-const stale = { kind: Type.Literal('stale'), schemaIndex: count() };
-const refused = { kind: Type.Literal('refused'), code: errorCode, message: text, hint: text };
+const executed = {
+  kind: Type.Literal('executed'),
+  findings,
+  outcome: Type.Optional(outcomeSchema),
+};
 const wallMs = count();
 
-const stepResult = kinds([
-  fields({
-    kind: Type.Literal('ran'),
-    json: bytes,
-    failed: flag,
-    rolledBack: flag,
-    onlyReads: flag,
-    schemaPrefix: texts,
-    costs: costsSchema,
-  }),
-  fields(stale),
-  fields(refused),
-]);
-
 const openWriter = fields({
-  appliedIndex: count(),
-  appliedTerm: count(),
-  schemaIndex: count(),
-  clusterTimeMs: Type.Number(),
-  engineId,
+  ...state.properties,
   outcomeChain: hexDigits(2 * chainBytes),
   generation: Type.String({ pattern: '^[0-9a-z]{1,40}$' }),
-  unverifiedIndex: count(),
-  membership: fields({
-    voters: texts,
-    votersOutgoing: texts,
-    learners: texts,
-    learnersNext: texts,
-    autoLeave: flag,
-  }),
-  clusterRecord: text,
 });
 
 /** SQL is executed before it is proposed, and other commands only when they are applied. */
@@ -131,8 +76,8 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
       Type.Array(
         kinds([
           fields({ ...executed, wallMs }),
-          fields({ ...stale, wallMs }),
-          fields({ ...refused, wallMs }),
+          fields({ ...stale.properties, wallMs }),
+          fields({ ...refused.properties, wallMs }),
         ]),
         { minItems: 1 },
       ),
@@ -140,8 +85,8 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     commit: appliedBatch,
     rollback: ignored,
     beginHeld: ignored,
-    stepHeld: shapeOf(stepResult),
-    finishHeld: shapeOf(kinds([fields(executed), fields(refused)])),
+    stepHeld: shapeOf(step),
+    finishHeld: shapeOf(kinds([fields(executed), refused])),
     noteVerified: ignored,
     eraseConfiguration: shapeOf(flag),
     noteHighWater: ignored,
@@ -149,7 +94,7 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     usedBytes: shapeOf(Type.Number()),
     reusableBytes: shapeOf(amount),
     engine: shapeOf(Type.String({ maxLength: 1024 })),
-    reap: shapeOf(fields({ generations: count(), checkpoints: count() })),
+    reap: shapeOf(reap),
     removeLeftovers: ignored,
     samples: shapeOf(samplesSchema),
     stop: ignored,

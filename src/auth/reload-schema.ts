@@ -1,0 +1,21 @@
+// What an API server reports after it was given new users.
+import * as Type from 'typebox';
+import { errorCode, fields, kinds, text, texts } from '#json/message-shape.ts';
+import { count } from '#json/shapes.ts';
+
+export const reloadSchema = fields({
+  added: texts,
+  removed: texts,
+  changed: texts,
+  /** Ids of the removed tokens and signers. */
+  revoked: texts,
+  /** Users whose password was changed or removed. */
+  newPasswords: texts,
+  /** New permissions, as `name+permission`. */
+  granted: texts,
+});
+
+export const usersReplySchema = kinds([
+  fields({ kind: Type.Literal('reloaded'), reload: reloadSchema, cutOff: count() }),
+  fields({ kind: Type.Literal('kept'), code: errorCode, message: text }),
+]);

@@ -1,0 +1,88 @@
+// The results of the writer, as the node checks them. writer.ts derives their types.
+import * as Type from 'typebox';
+import { membershipSchema } from '#db/snapshot/snapshot-schemas.ts';
+import { bytes, errorCode, fields, flag, kinds, maybe, text, texts } from '#json/message-shape.ts';
+import { count } from '#json/shapes.ts';
+import { costsSchema, outcomeSchema } from '#protocol/outcome-schema.ts';
+
+const engineId = Type.String({ pattern: '^[\\x21-\\x7e]{1,128}$' });
+
+export const blocked = fields({
+  index: count(),
+  /** Completes the sentence "The entry ...", for the operator. */
+  reason: text,
+});
+
+export const batch = fields({
+  appliedIndex: count(),
+  appliedTerm: count(),
+  schemaIndex: count(),
+  /**
+   * Digest of the outcomes of all entries up to `appliedIndex`, 32 bytes; equal on all replicas.
+   */
+  outcomeChain: bytes,
+  /** The chain at those entries of the batch where replicas compare it, in order. */
+  marks: Type.Array(fields({ index: count(), chain: bytes })),
+  /** Outcomes that were asked for and that `execute` has not returned, in order. */
+  outcomes: Type.Array(fields({ index: count(), outcome: outcomeSchema })),
+  /** Another file has replaced the database, so readers must reopen it. */
+  replaced: flag,
+  /** Indexes of the entries whose outcomes differ from their leader's, on the same engine. */
+  mismatches: Type.Array(count()),
+  /** The entry after `appliedIndex`, if it is blocked. This writer then applies nothing more. */
+  blocked: maybe(blocked),
+  /** See db/storage/verification.ts. */
+  unverifiedIndex: count(),
+  /** The IDs of the engines with another SQLite build whose writes the batch has replayed. */
+  otherEngines: Type.Array(engineId),
+});
+
+export const stale = fields({ kind: Type.Literal('stale'), schemaIndex: count() });
+export const refused = fields({
+  kind: Type.Literal('refused'),
+  code: errorCode,
+  message: text,
+  hint: text,
+});
+
+export const step = kinds([
+  fields({
+    kind: Type.Literal('ran'),
+    /** The elements of `results`, comma separated; UTF-8. */
+    json: bytes,
+    /** A statement failed. */
+    failed: flag,
+    /** SQLite rolled the whole transaction back (`OR ROLLBACK`), and the writer is idle. */
+    rolledBack: flag,
+    /** The step changed nothing, and is left out of the entry. */
+    onlyReads: flag,
+    /** The transaction's successful DDL, pragmas and savepoint statements, for the authorizer. */
+    schemaPrefix: texts,
+    costs: costsSchema,
+  }),
+  stale,
+  refused,
+]);
+
+export const state = fields({
+  appliedIndex: count(),
+  appliedTerm: count(),
+  schemaIndex: count(),
+  /** That of the last command. */
+  clusterTimeMs: Type.Number(),
+  engineId,
+  /** The outcome chain after `appliedIndex`, see `batch`. */
+  outcomeChain: bytes,
+  /** This and the next are empty in data format 3, where the node keeps them. */
+  membership: membershipSchema,
+  /** The encoded cluster record of the last configuration entry, base64; empty before the first. */
+  clusterRecord: text,
+  unverifiedIndex: count(),
+});
+
+export const reap = fields({
+  /** Generations that were removed. */
+  generations: count(),
+  /** 1 if frames of the WAL were checkpointed. */
+  checkpoints: count(),
+});

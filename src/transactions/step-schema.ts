@@ -1,0 +1,51 @@
+// What a client can do with a transaction, as its API server sends it to the node.
+import * as Type from 'typebox';
+import { bytes, fields, flag, kinds, maybe, text } from '#json/message-shape.ts';
+import { count } from '#json/shapes.ts';
+
+/** Clients choose these, and a negative or infinite one has a meaning. */
+export const timeMs = Type.Number();
+
+/** The node keeps statistics and idle streams by user. Real names have up to 64 characters. */
+const name = Type.String({ maxLength: 256 });
+
+export const caller = { user: name, requestId: text, deadlineMs: timeMs };
+export const timeouts = {
+  long: flag,
+  userTimeoutMs: Type.Optional(timeMs),
+  dbTimeoutMs: Type.Optional(timeMs),
+};
+
+export const transactionStepSchema = kinds([
+  // Waits for the writer. `foreignKeys` overrides the cluster's setting.
+  fields({ ...caller, kind: Type.Literal('open'), foreignKeys: maybe(flag) }),
+  // See `IdleStreams`. Resuming ignores `state`.
+  fields({
+    ...caller,
+    kind: Type.Enum(['stream-save', 'stream-resume']),
+    baton: text,
+    state: text,
+  }),
+  // Returns the schema changes against which the next statements must be authorized.
+  fields({ ...caller, kind: Type.Literal('inspect'), id: text }),
+  fields({
+    ...caller,
+    ...timeouts,
+    kind: Type.Literal('run'),
+    id: text,
+    /**
+     * From `inspect`. Nothing runs if another step came in between. Without it, the command was
+     * authorized for the committed schema and `foreignKeys`. If the transaction has others,
+     * nothing runs, and the reply is that of `inspect`.
+     */
+    revision: maybe(count()),
+    foreignKeys: maybe(flag),
+    /** An encoded, authorized Command. With `transaction`, a failure undoes the whole step. */
+    command: bytes,
+    /** `renderBits`. */
+    render: count(),
+  }),
+  // May be repeated, on any leader. `key` is the Idempotency-Key, or empty.
+  fields({ ...caller, kind: Type.Literal('commit'), id: text, key: text }),
+  fields({ ...caller, kind: Type.Literal('rollback'), id: text }),
+]);

@@ -1,4 +1,4 @@
-// What the archiver, the watch of the store, and the schedules of backups and drills have in common.
+// What the archiver, the watch of the store, and the schedules of backups and drills share.
 import type { NodeEffects } from '#io/effects.ts';
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
 import type { Alarms } from '#telemetry/alarms.ts';

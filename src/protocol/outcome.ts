@@ -1,3 +1,4 @@
+// The result of a command as reported by the writer.
 import type { Message } from '#json/message-shape.ts';
 import type { outcomeSchema } from './outcome-schema.ts';
 

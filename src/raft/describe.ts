@@ -1,3 +1,4 @@
+// Formats the state of a node, for golden transcripts and simulator traces.
 import type { Membership } from './membership.ts';
 import type { Progress } from './progress.ts';
 import { leaderOf, membershipOf, type RaftState } from './raft-state.ts';

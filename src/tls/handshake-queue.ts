@@ -101,7 +101,7 @@ export interface HandshakeQueueOptions {
   /** The current results of {@link priorityName}. */
   readonly priorityNames?: () => readonly string[];
   /** Called before the server gets a connection, and may replace its context. */
-  readonly beforeHandshake?: () => void;
+  readonly beforeHandshake?: (tcpSocket: Socket) => void;
   /** The handshake is complete. The connection can be evicted until it is released. */
   readonly onSecure: (socket: TLSSocket, tcpSocket: Socket) => void;
   /** The queue is about to close this socket. */
@@ -130,7 +130,7 @@ export class HandshakeQueue {
     const tlsListeners = server.listeners('connection');
     server.removeAllListeners('connection');
     const start = (socket: Socket): void => {
-      options.beforeHandshake?.();
+      options.beforeHandshake?.(socket);
       this.#setTimeout(socket);
       socket.removeAllListeners('data').pause();
       for (const listener of tlsListeners) listener.call(server, socket);

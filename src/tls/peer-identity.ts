@@ -7,7 +7,9 @@ import type { TLSSocket } from 'node:tls';
 import type { UserField } from '#identity/certificate-uri.ts';
 import { type ClusterId, isUserName, type NodeName, type UserName } from '#identity/names.ts';
 import {
+  certificateBlocksIn,
   certificateIdentityOf,
+  isStillTrusted,
   keyPinOf,
   leafRefusal,
   notAfterMsOf,
@@ -44,7 +46,16 @@ export interface AuthenticatedNode extends CertificateId {
   readonly notAfterMs: number;
   /** The node's certificate, followed by its issuers. */
   readonly chain: readonly X509Certificate[];
+  /** The CA file (PEM) of an accepted handshake, from whose chain Node removes the issuers. */
+  readonly verifiedBy?: string;
 }
+
+/** Whether the CA file `ca` (PEM) trusts a node, whose handshake may have used an earlier file. */
+export const isNodeTrusted = ({ chain, verifiedBy }: AuthenticatedNode, ca: string): boolean => {
+  const originalCas = certificateBlocksIn(verifiedBy ?? '');
+  const hasAllOriginalCas = originalCas.length > 0 && originalCas.every((one) => ca.includes(one));
+  return hasAllOriginalCas || isStillTrusted(chain, ca);
+};
 
 /** Returns the node that a chain's first certificate identifies, or the reason for rejecting it. */
 export const peerIdentityOf = (

@@ -12,6 +12,8 @@ const backlog = 4096;
 interface Accepted {
   /** ip:port */
   readonly from: string;
+  /** The CA file (PEM) that the handshake used. */
+  readonly ca: string;
   /** The connection may be evicted until this is called. */
   readonly release: () => void;
 }
@@ -43,18 +45,21 @@ export const openNodePort = async (options: NodePortOptions): Promise<NodePort> 
   const { host, port, setting, tlsOptionsOf } = options;
   let material = options.material();
   const tlsServer = createSecureServer(tlsOptionsOf(material));
+  const handshakeCas = new WeakMap<Socket, string>();
   const queue: HandshakeQueue = new HandshakeQueue({
     server: tlsServer,
     sizes: nodePortSizes(),
     priorityNames: options.priorityNames,
-    beforeHandshake: () => {
+    beforeHandshake: (tcpSocket) => {
       const current = options.material();
       if (current !== material) tlsServer.setSecureContext(tlsOptionsOf(current));
       material = current;
+      handshakeCas.set(tcpSocket, current.ca);
     },
     onSecure: (socket, tcpSocket) =>
       options.onSecure(socket, {
         from: endpointOf(tcpSocket),
+        ca: handshakeCas.get(tcpSocket) ?? '',
         release: () => queue.release(tcpSocket),
       }),
     onRefused: (socket, reason, cause) => options.onRefused(endpointOf(socket), reason, cause),

@@ -5,8 +5,7 @@ import type { TLSSocket } from 'node:tls';
 import { invariant } from '#invariant.ts';
 import { frameBytesMax, helloBytesMax } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
-import { isStillTrusted } from '#tls/certificate.ts';
-import type { AuthenticatedNode } from '#tls/peer-identity.ts';
+import { type AuthenticatedNode, isNodeTrusted } from '#tls/peer-identity.ts';
 import {
   type CallDone,
   decodeCall,
@@ -235,7 +234,7 @@ export class PeerConnection {
   #isTrusted(): boolean {
     const { ca } = this.#owner.options.material();
     if (ca === this.#trustedBy) return true;
-    if (!isStillTrusted(this.authenticated.chain, ca)) return false;
+    if (!isNodeTrusted(this.authenticated, ca)) return false;
     this.#trustedBy = ca;
     return true;
   }

@@ -42,7 +42,7 @@ export const openPeerListener = (options: PeerListenerOptions): Promise<NodePort
     tlsOptionsOf: peerServerOptions,
     priorityNames: () => priorityNames,
     onRefused,
-    onSecure: (socket, { from, release }) => {
+    onSecure: (socket, { from, ca, release }) => {
       const isIntroduction = socket.alpnProtocol === introductionAlpn;
       const protocol = isIntroduction ? introductionAlpn : peerAlpn;
       const authenticated = identifyPeer(socket, { cluster, name: undefined, protocol });
@@ -51,8 +51,9 @@ export const openPeerListener = (options: PeerListenerOptions): Promise<NodePort
         socket.destroy();
         return;
       }
-      if (isIntroduction) options.onIntroduction(socket, authenticated);
-      else options.onAuthenticated(socket, authenticated, release);
+      const verified = { ...authenticated, verifiedBy: ca };
+      if (isIntroduction) options.onIntroduction(socket, verified);
+      else options.onAuthenticated(socket, verified, release);
     },
   });
 };

@@ -6,9 +6,8 @@ import type { TLSSocket } from 'node:tls';
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import type { Message } from '#raft/message.ts';
-import { isStillTrusted } from '#tls/certificate.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
-import type { AuthenticatedNode } from '#tls/peer-identity.ts';
+import { type AuthenticatedNode, isNodeTrusted } from '#tls/peer-identity.ts';
 import type { CallDone } from './calls.ts';
 import { Dialer } from './dialer.ts';
 import { type ConnectionKind, connectionOf } from './frame-kind.ts';
@@ -252,7 +251,7 @@ export class PeerTransport implements Transport {
 
   #mayIntroduce(node: AuthenticatedNode): boolean {
     const { denied, material } = this.#options;
-    return denied(node) === undefined && isStillTrusted(node.chain, material().ca);
+    return denied(node) === undefined && isNodeTrusted(node, material().ca);
   }
 
   #dial(name: NodeName, kind: ConnectionKind, address: string): Dialer {

@@ -1,3 +1,6 @@
+// The discovery interface, static discovery, and the key layout shared by Consul and etcd.
+// Discovery supplies only addresses. Identity comes from certificates, and membership from the
+// cluster record.
 import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
 
 /** A discovered host and port, with its resolved addresses. Any of them may be used. */

@@ -1,5 +1,5 @@
-// Drives the switch to data format 3. The leader commits it once every member is connected, and each
-// node then has its writer erase the database's copy of the members and users.
+// Drives the switch to data format 3. The leader commits it once every member is connected, and
+// each node then has its writer erase the database's copy of the members and users.
 // replication/configuration-store.ts makes the switch itself.
 
 import type { Raft } from '#raft/raft.ts';

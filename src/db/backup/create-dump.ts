@@ -1,3 +1,5 @@
+// Streams a SQL dump from a copy of the database, so that a slow client does not block checkpoints.
+// Runs in a separate process.
 import { openBackupCopy } from './backup-copy.ts';
 import { type BackupSource, newBackupPath, removeBackupFile } from './backup-path.ts';
 import { dumpSql } from './dump-sql.ts';

@@ -63,7 +63,7 @@ export const createApiService = (
     /** Serves a follower's encoded ForwardRequest, and returns an encoded ForwardReply. */
     serveForwarded: (request: Uint8Array) => started().apiServer.serveForwarded(request),
 
-    /** Replaces all users atomically with those of this auth file. An invalid one changes nothing. */
+    /** Replaces all users atomically with this auth file's. An invalid one changes nothing. */
     replaceUsers: (text: string) => started().replaceUsers(text),
 
     /** Reloads certificates and describes what changed. */

@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket, type TlsOptions } from 'node:tls';
-import { CodedError } from '#errors.ts';
 import { HandshakeQueue, nodePortSizes, type RefusalCause } from '#tls/handshake-queue.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
+import { listenError } from './peer-address.ts';
 
 /** With Node's default of 511, the kernel would drop expected clients during a flood. */
 const backlog = 4096;
@@ -66,15 +66,7 @@ export const openNodePort = async (options: NodePortOptions): Promise<NodePort> 
   });
   const server = createServer((socket) => queue.accept(socket)).listen({ host, port, backlog });
   await once(server, 'listening').catch((cause: NodeJS.ErrnoException) => {
-    throw cause.code === 'EADDRINUSE'
-      ? new CodedError('address_in_use', `another program listens on ${host}:${port}`, {
-          hint: `Stop it, or set ${setting} to a free port.`,
-          cause,
-        })
-      : new CodedError('config_invalid', `cannot listen on ${host}:${port}: ${cause.message}`, {
-          hint: `${setting} must be an address of this machine and a port it may open.`,
-          cause,
-        });
+    throw listenError(setting, `${host}:${port}`, cause.code ?? cause.message);
   });
   // A failed accept, for example at the file descriptor limit, must not close the port.
   server.on('error', (error) => options.onRefused('unknown', error.message, 'limit'));

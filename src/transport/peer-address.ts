@@ -2,6 +2,7 @@
 // and DNS.
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
+import { CodedError } from '#errors.ts';
 import { resolveTimeoutMs } from './limits.ts';
 
 /** A host name or IP address, and a port. */
@@ -49,3 +50,13 @@ export const resolveHostPort = async (text: string): Promise<readonly HostPort[]
   if (address === undefined) return [];
   return (await resolveHost(address.host)).map((host) => ({ host, port: address.port }));
 };
+
+/** Why the address in `setting` cannot be listened on. `reason` is the system's error code. */
+export const listenError = (setting: string, address: string, reason: string): CodedError =>
+  reason === 'EADDRINUSE'
+    ? new CodedError('address_in_use', `another program listens on ${address}`, {
+        hint: `Stop it, or set ${setting} to a free port.`,
+      })
+    : new CodedError('config_invalid', `cannot listen on ${address}: ${reason}`, {
+        hint: `${setting} must be an address of this machine and a port it may open.`,
+      });

@@ -6,6 +6,7 @@ import { tokenAddressesMax, tokenTextBytesMax, tokenTtlMsMax } from '#cluster/li
 import { CodedError } from '#errors.ts';
 import { type ClusterId, clusterIdFromBytes, isNodeName, type NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
+import { clockSkewMsMax } from '#io/clock.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 
 export interface JoinToken {
@@ -141,9 +142,6 @@ export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
     );
   }
 };
-
-/** Tolerated clock skew. */
-const clockSkewMsMax = 60_000;
 
 // Base32 without padding (RFC 4648, 6) is easy to type and to select with a double click.
 const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';

@@ -5,6 +5,7 @@ import { getSystemErrorName } from 'node:util';
 import { formatAddress } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
+import { listenError } from '#transport/peer-address.ts';
 
 interface BoundHandle {
   close(): void;
@@ -30,17 +31,8 @@ export interface ListeningHandle {
 
 const isCreateHandle = (value: unknown): value is CreateHandle => typeof value === 'function';
 
-const bindError = (address: Address, error: number): CodedError => {
-  const location = formatAddress(address);
-  const name = getSystemErrorName(error);
-  return name === 'EADDRINUSE'
-    ? new CodedError('address_in_use', `another program listens on ${location}`, {
-        hint: 'Stop it, or set http.listen to a free port.',
-      })
-    : new CodedError('config_invalid', `cannot listen on ${location}: ${name}`, {
-        hint: 'http.listen must be an address of this machine and a port it may open.',
-      });
-};
+const bindError = (address: Address, error: number): CodedError =>
+  listenError('http.listen', formatAddress(address), getSystemErrorName(error));
 
 /**
  * @throws CodedError `address_in_use` when another program has the port, `config_invalid` when the

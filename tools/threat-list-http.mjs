@@ -307,7 +307,7 @@ export const httpThreats = [
   t(
     'READ-06',
     'SQL takes over a reader, to reach the users that it serves later',
-    'users with different rights never share a reader, and others only in a crowded pool',
+    'users with different rights never share a reader',
   ),
   t(
     'MEM-01',

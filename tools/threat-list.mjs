@@ -148,7 +148,7 @@ export const threats = [
   t(
     'READ-01',
     'a user causes readers to be killed, so that all reads wait for a process to start',
-    'the user waits for each replacement, and takes no other reader meanwhile',
+    'the jobs of other users move to the next reader, which that user then leaves to them',
   ),
   t(
     'REV-01',

@@ -34,7 +34,7 @@ export const authorizationCacheTextCharactersMax = 16 * 1024;
 export const authorizationCacheRequestTextsMax = 2000;
 /** The literals of a larger request stay in its texts: finding them would delay other requests. */
 export const parameterizedCharactersMax = 256 * 1024;
-/** Authorization takes microseconds per text. This allows for a reader restart. */
+/** Limits the wait for a reader, and then the time for which that makes no progress. */
 export const authorizeDeadlineMs = 10_000;
 /** The same for a request that may write: it can be a whole migration or dump. */
 export const authorizeWriteDeadlineMs = 60_000;

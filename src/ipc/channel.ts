@@ -81,7 +81,7 @@ export interface ChannelOptions extends Omit<LinkOptions, 'onFrame' | 'onOversiz
 interface PendingCall {
   readonly method: string;
   readonly request: unknown;
-  readonly resolve: (result: unknown) => void;
+  readonly resolve: (result: unknown, request: unknown) => void;
   readonly reject: (error: Error) => void;
 }
 
@@ -165,11 +165,22 @@ export class Channel {
   /** The methods that the other end serves. */
   remote<Service>(): Remote<Service> {
     return proxyOf((method, request) => {
-      if (this.closed) return Promise.reject(this.#closedError());
       const { promise, resolve, reject } = Promise.withResolvers<unknown>();
-      this.#send({ id: this.#pending.put({ method, request, resolve, reject }), method, request });
+      this.call(method, request, resolve, reject);
       return promise;
     }) as Remote<Service>;
+  }
+
+  /** Like {@link remote}, without a promise: `resolve` runs as soon as the reply is read. */
+  call(
+    method: string,
+    request: unknown,
+    resolve: PendingCall['resolve'],
+    reject: PendingCall['reject'],
+  ): void {
+    if (this.closed) reject(this.#closedError());
+    else
+      this.#send({ id: this.#pending.put({ method, request, resolve, reject }), method, request });
   }
 
   /** Like {@link remote}, without replies. */
@@ -256,7 +267,7 @@ export class Channel {
       return;
     }
     const call = this.#pending.take(message.id);
-    if (message.error === undefined) call?.resolve(message.result);
+    if (message.error === undefined) call?.resolve(message.result, call.request);
     else {
       const { code, message: text, ...details } = message.error;
       call?.reject(new CodedError(isErrorCode(code) ? code : 'internal', text, details));

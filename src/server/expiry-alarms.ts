@@ -1,5 +1,5 @@
 // Raises alarms well before this node's certificates, its CAs, the tokens in use here or the keys
-// of an unreachable issuer expire, and when its readers cannot start.
+// of an unreachable issuer expire.
 
 import * as Type from 'typebox';
 import { fields, flag, type Message, text, texts } from '#json/message-shape.ts';
@@ -19,8 +19,6 @@ export const expiriesSchema = fields({
   tokens: texts,
   /** A message for each issuer whose keys cannot be fetched. */
   issuers: texts,
-  /** Why it cannot start readers, if so. */
-  readers: texts,
 });
 
 /** What an API server knows about expiry. */
@@ -46,9 +44,7 @@ export const updateExpiryAlarms = (
     .filter((expiry) => expiryStateOf(expiry, nowMs) !== 'good')
     .map((expiry) => describeRenewalNeeded(expiry, nowMs));
   update('certificate_expiring', certificates);
-  const all = (key: 'tokens' | 'issuers' | 'readers') => reports.flatMap((report) => report[key]);
+  const all = (key: 'tokens' | 'issuers') => reports.flatMap((report) => report[key]);
   update('token_expiring', all('tokens'));
   update('issuer_unreachable', all('issuers'));
-  const readers = all('readers').map((reason) => `readers cannot start: ${reason}`);
-  update('readers_failed', readers);
 };

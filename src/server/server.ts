@@ -159,6 +159,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     cancelWrite: (id) => node.writes.sequencer.cancel(id, killedWrite),
     handle: selfTest.then(() => handle),
     log,
+    alarms: node.alarms,
     authText: () => users.text,
     denied: () => members.committed.denied,
     certificates: () => peerExpiries(material()),

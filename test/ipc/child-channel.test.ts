@@ -171,12 +171,18 @@ test('IPC-01 a call that breaks its handler, or whose replies pile up, costs the
 test('IPC-02 a reply of the right shape that cannot belong to its request costs the child', () => {
   const rows = { json: hex(''), hasMore: false, appliedIndex: 1, schemaIndex: 1, microseconds: 0 };
   const read = { ...rows, costs: [], intact: true };
-  const authorize = { json: '{"texts":["a","b"]}' };
+  const authorize = { request: '{"texts":["a","b"]}' };
   const authorized = (indexes: string, result = '{"kind":"error","message":"","instead":""}') =>
     `[{"schemaIndex":1,"indexLiterals":[]},[${indexes}],[${result}]]`;
   for (const [checks, method, request, possible, impossible] of [
     [readerChecks, 'read', {}, read, { ...read, hasMore: true }],
-    [readerChecks, 'read', { beginsTransaction: true }, { ...read, snapshot: 'a' }, read],
+    [
+      readerChecks,
+      'read',
+      { snapshot: '', request: { beginsTransaction: true } },
+      { ...read, snapshot: 'a' },
+      read,
+    ],
     [readerChecks, 'readMore', { snapshot: 'a' }, read, { ...read, snapshot: 'b' }],
     [readerChecks, 'authorize', authorize, authorized('0,0'), authorized('0')],
     [readerChecks, 'authorize', authorize, authorized('0,0'), authorized('0,1')],
@@ -208,7 +214,7 @@ test('IPC-01 no random reply, call or frame of any child throws in its parent', 
   ];
   const key = fc.constantFrom('kind', 'id', 'json', 'length', '__proto__', 'toString');
   const value = fc.oneof(fc.anything({ key, maxDepth: 2 }), fc.uint8Array());
-  const request = { json: '{"texts":[]}', requests: [], bytes: 1 };
+  const request = { request: '{"texts":[]}', requests: [], bytes: 1 };
   const options = { seed: 1, numRuns: 40 };
   for (const checks of children) {
     for (const [method, shape] of Object.entries(checks.replies)) {

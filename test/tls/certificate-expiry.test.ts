@@ -38,7 +38,7 @@ test('EXP-02 the alarm names the certificate, the date and the command, and ends
   const alarms = new Alarms(createLogger('fatal', 'json', { node: 'n1', part: 'node' }), () => 0);
   const alarmAt = (days: number, expiry: CertificateExpiry) => {
     updateExpiryAlarms(
-      [{ certificates: [expiry], tokens: [], issuers: [], readers: [] }],
+      [{ certificates: [expiry], tokens: [], issuers: [] }],
       alarms,
       issuedMs + days * dayMs,
     );

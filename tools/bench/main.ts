@@ -227,11 +227,11 @@ const size = async ({ megabytes }: { readonly megabytes: number }): Promise<void
   }
 };
 
-const users = async ({ seconds }: { readonly seconds: number }): Promise<void> => {
+const users = async ({ seconds, only }: Pick<Options, 'seconds' | 'only'>): Promise<void> => {
   const stockade = await start(1);
   const scenarios = await addUsers(stockade, join(directory, 'stockade'));
   printHeadings('Reads by', 'Requests/s', 'p99 (ms)', 'CPU (µs)', 'Memory (MiB)');
-  for (const workload of scenarios) {
+  for (const workload of scenarios.filter(({ name }) => name.match(only))) {
     // Readers start and warm up in the first run.
     runWrk(stockade, workload, 2 * seconds);
     const { rate, p99Ms, cpu } = runWrk(stockade, workload, seconds);
@@ -292,6 +292,7 @@ program
   .command('users')
   .description('small reads by 1, 5 and 50 active users, on one node')
   .option('--seconds <n>', 'length of each run, after a warm-up of twice that', Number, 6)
+  .option('--only <regex>', 'run the workloads whose names match', '')
   .action(users);
 program
   .command('vectors')

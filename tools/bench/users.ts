@@ -1,4 +1,4 @@
-// Reads by many users at once. Each user needs readers of its own, unless rights are equal.
+// Reads by many users at once. Those with equal rights share readers.
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bcryptCostMin } from '#auth/credentials.ts';

@@ -37,6 +37,10 @@ export class ReaderConnections {
     return this.#free[0];
   }
 
+  get holdsSnapshots(): boolean {
+    return this.#held.size > 0;
+  }
+
   /** The connection of a snapshot, or without an id a free one. Undefined if it has ended. */
   find(snapshot: string | undefined): Reader | undefined {
     return snapshot === undefined ? this.free : this.#held.get(snapshot);

@@ -1,10 +1,10 @@
 // The interface of a reader, which authorizes statements and runs queries. All methods are
 // synchronous; deadlines are enforced by killing the reader process.
 
-import type { AuthorizeReply, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
+import type { Message } from '#json/message-shape.ts';
+import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
 import type { Sql } from '#protocol/command.ts';
-import type { StatementCost } from '#protocol/statement-cost.ts';
-import type { Content } from './content-hash.ts';
+import type { contentHashSchema, ReaderRows } from './reply-schemas.ts';
 
 /** Reads to run in one snapshot. */
 export interface ReadRequest extends Sql {
@@ -16,25 +16,11 @@ export interface ReadRequest extends Sql {
   readonly beginsTransaction?: boolean;
 }
 
-/** A chunk of the elements of `results`: comma separated, UTF-8, without the brackets. */
-export interface ReadReply extends SeenSchema {
-  readonly json: Buffer;
-  /** `readMore` returns the next chunk. This one then ends after a row. */
-  readonly hasMore: boolean;
-  readonly appliedIndex: number;
-  readonly microseconds: number;
-  /** Of the whole read so far. */
-  readonly costs: readonly StatementCost[];
-}
+/** A chunk of a read. */
+export type ReadReply = Omit<ReaderRows, 'snapshot' | 'intact'>;
 
-/** The content digests at one position in the log. */
-export interface ContentHash extends Content {
-  readonly appliedIndex: number;
-  readonly appliedTerm: number;
-  readonly schemaIndex: number;
-  /** The outcome chain at that index, hexadecimal. */
-  readonly outcomeChain: string;
-}
+/** The content digests and the outcome chain at one position in the log, all hexadecimal. */
+export type ContentHash = Message<typeof contentHashSchema>;
 
 /** An open reader. */
 export interface Reader {

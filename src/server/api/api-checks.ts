@@ -31,7 +31,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     readerExceededBudget: ignored,
     releaseMemory: ignored,
     chargeTemporaryFiles: ignored,
-    ping: ignored,
+    ping: shapeOf(text),
     statistics: shapeOf(statisticsSchema),
     resetStatistics: ignored,
     samples: shapeOf(samplesSchema),

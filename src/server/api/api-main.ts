@@ -27,7 +27,6 @@ import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { reportChildOutput } from '#ipc/child-output.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { connectionsMax, consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
-import { expiryPollMs } from '#server/expiry-alarms.ts';
 import { logOutput } from '#telemetry/child-log.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
 import { ProcessMetrics, residentSamples } from '#telemetry/process-metrics.ts';
@@ -116,9 +115,8 @@ const openApiServer = async (
   });
   // Readers exit when their pipe closes, but one that is busy in SQLite would not notice.
   process.on('exit', () => readers.close());
-  setInterval(() => readers.retryStart(), expiryPollMs).unref();
   const walBytes = withoutLargestCommit(() => readWalBytes(config.node.data, systemEffects.files));
-  new WalWatch(walBytes, readers, nowMs).start(() => readers.isInUse);
+  new WalWatch(walBytes, readers, nowMs).start();
   const certificateExpiries = () => [...pushed.peerExpiries, ...httpsExpiries(material.current())];
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
   const denials = new ThrottledLog(log, nowMs);
@@ -221,7 +219,6 @@ const openApiServer = async (
       certificates: certificateExpiries(),
       tokens: auth.expiringTokens(),
       issuers: auth.unreachableIssuers(),
-      readers: [readers.startFailure ?? []].flat(),
     }),
     releaseMemory: () => {
       // During a large request, a collection would stall all others.

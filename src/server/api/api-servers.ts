@@ -15,6 +15,7 @@ import { type ChildChecks, connectChild } from '#ipc/child-channel.ts';
 import { watchLiveness } from '#ipc/liveness.ts';
 import type { Holder } from '#protocol/forward.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
@@ -56,6 +57,8 @@ export interface ApiServersOptions {
   /** Resolves to the bound socket when the servers may listen. */
   readonly handle: Promise<ListeningHandle>;
   readonly log: Logger;
+  /** Absent while the node waits for its cluster, and so has no database. */
+  readonly alarms?: Alarms;
   /** The cluster's deny list. */
   readonly denied: () => readonly DeniedRecord[];
   /** Expiry times of the peer certificates. */
@@ -76,6 +79,8 @@ interface ApiServerProcess {
   readonly channel: Channel;
   readonly calls: Remote<ApiService>;
   readonly notify: Notifier<ApiService>;
+  /** Its last reply to a ping. */
+  readerFailure: string;
 }
 
 export class ApiServers {
@@ -232,6 +237,7 @@ export class ApiServers {
       channel,
       calls: channel.remote(),
       notify: channel.notifier(),
+      readerFailure: '',
     };
     this.#all.add(server);
     server.notify.setDenied(denied());
@@ -250,7 +256,8 @@ export class ApiServers {
       throw error;
     });
     this.#running = [...this.#running, server];
-    watchLiveness(channel, server.calls.ping, missedPingsMax, () => {
+    const ping = () => this.#checkHealth(server);
+    watchLiveness(channel, ping, missedPingsMax, () => {
       log.error('an API server is unresponsive; killing it');
       child.kill();
     });
@@ -258,6 +265,14 @@ export class ApiServers {
     const currentText = this.#options.authText();
     if (currentText !== authText)
       await server.calls.replaceUsers(currentText).catch(() => undefined);
+  }
+
+  async #checkHealth(server: ApiServerProcess): Promise<void> {
+    server.readerFailure = await server.calls.ping();
+    const { alarms } = this.#options;
+    const failed = this.#running.find(({ readerFailure }) => readerFailure !== '');
+    if (failed === undefined) alarms?.clear('readers_failed');
+    else alarms?.raise('readers_failed', `readers cannot start: ${failed.readerFailure}`);
   }
 
   #onExit(server: ApiServerProcess): void {

@@ -75,7 +75,8 @@ export const createApiService = (
     releaseMemory: () => running?.releaseMemory(),
     chargeTemporaryFiles: (files: TemporaryFiles) => running?.readers.chargeTemporaryFiles(files),
 
-    ping: () => undefined,
+    /** Returns why this server cannot start readers, or an empty string. */
+    ping: () => started().readers.startFailure ?? '',
     samples: () => started().samples(),
     statistics: () => started().apiServer.statistics.list(),
     resetStatistics: () => started().apiServer.statistics.reset(),

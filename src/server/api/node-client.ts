@@ -164,11 +164,11 @@ export class ApiServerBackend implements Backend {
   };
 
   read: Backend['read'] = (read, signal) => {
-    const { user, rights, requestId, texts, snapshot, command, render, rowsMax, bytesMax } = read;
+    const { user, rights, requestId, snapshot, command, render, rowsMax, bytesMax } = read;
     const { beginsTransaction = false } = read;
     const start = () =>
       this.#readers.read(
-        { user, rights, requestId, texts, snapshot, signal },
+        { user, rights, requestId, snapshot, signal },
         { command, render, rowsMax, bytesMax, beginsTransaction },
         read.deadlineMs,
       );

@@ -1,56 +1,10 @@
 // Checks the JSON text in which a reader sends authorizations; see authorization-json.ts.
-import * as Type from 'typebox';
-import {
-  fields,
-  flag,
-  kinds,
-  type Plain,
-  type Shape,
-  shapeOf,
-  text,
-  texts,
-} from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
+import { shapeOf } from '#json/message-shape.ts';
 import { messageValuesMax, resultFrameBytesMax } from '#limits.ts';
-import type {
-  AuthorizationResult,
-  AuthorizeReply,
-  AuthorizeRequest,
-} from '#protocol/authorization.ts';
+import type { AuthorizeRequest } from '#protocol/authorization.ts';
+import { replySchema } from '#protocol/authorization-schema.ts';
 
-const restShape: Shape<Plain<Omit<AuthorizeReply, 'authorizations'>>> = shapeOf(
-  fields({ schemaIndex: count(), indexLiterals: texts }),
-);
-
-const column = fields({ name: text, decltype: Type.Union([text, Type.Null()]) });
-
-const resultsShape: Shape<Plain<AuthorizationResult[]>> = shapeOf(
-  Type.Array(
-    kinds([
-      fields({
-        kind: Type.Literal('allowed'),
-        access: Type.Enum(['read', 'write', 'schema']),
-        returnsRows: flag,
-        columns: Type.Optional(Type.Array(column)),
-        parameters: count(),
-        reads: texts,
-        writes: texts,
-        frees: flag,
-        unordered: flag,
-        vacuum: flag,
-        ofRequest: flag,
-        instead: Type.Optional(text),
-      }),
-      fields({ kind: Type.Literal('error'), message: text, instead: text }),
-      fields({
-        kind: Type.Literal('refused'),
-        reason: text,
-        hint: text,
-        ofRequest: Type.Optional(flag),
-      }),
-    ]),
-  ),
-);
+const replyShape = shapeOf(replySchema);
 
 /** Whether parsing creates a bounded number of values. */
 const hasFewValues = (json: string): boolean => {
@@ -85,13 +39,13 @@ const replacedCharacters = (
 export const fitsAuthorizations = (reply: string, request: string): boolean => {
   const parts = parse(reply);
   if (!Array.isArray(parts)) return false;
-  const [rest, indexes, distinct]: unknown[] = parts;
+  const [rest, indexes, distinct] = parts;
   if (!Array.isArray(indexes) || !Array.isArray(distinct)) return false;
   return (
     indexes.length === (JSON.parse(request) as AuthorizeRequest).texts.length &&
     indexes.every((index) => Number.isInteger(index) && index >= 0 && index < distinct.length) &&
-    restShape.faultOf(rest) === undefined &&
-    resultsShape.faultOf(distinct) === undefined &&
+    typeof rest === 'object' &&
+    replyShape.faultOf(Object.assign(rest ?? {}, { authorizations: distinct })) === undefined &&
     replacedCharacters(indexes, distinct) <= resultFrameBytesMax
   );
 };

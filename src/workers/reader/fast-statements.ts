@@ -2,9 +2,9 @@
 // same text may be slow with other parameters.
 
 /** The table is cleared when it reaches this size. */
-export const textsMax = 1000;
+const textsMax = 1000;
 /** Longer texts are unlikely to repeat. */
-export const textCharactersMax = 4096;
+const textCharactersMax = 4096;
 /** One run of this length makes a text slow. */
 const fastMsMax = 2;
 /**

@@ -4,7 +4,7 @@
 
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { PooledReader } from './reader-jobs.ts';
+import type { PooledReader, PoolUser } from './reader-jobs.ts';
 
 /** `db.maxSnapshots` and `db.maxSnapshotUsers`. */
 export interface SnapshotLimits {
@@ -43,19 +43,19 @@ export class ReadSnapshots {
     return this.#open.size;
   }
 
-  /** When the oldest was opened. */
-  get oldestSinceMs(): number | undefined {
-    return this.#open.values().next().value?.sinceMs;
+  /** When the oldest was opened, or Infinity. */
+  get oldestSinceMs(): number {
+    return this.#open.values().next().value?.sinceMs ?? Infinity;
   }
 
   /** Records a snapshot that a reader has opened, unless a limit is exceeded. */
-  add(id: string, reader: PooledReader, user: string, now: number): BackendRefusal | undefined {
-    const refusal = this.#refusalFor(user, reader);
-    if (refusal === undefined) {
-      this.#open.set(id, { reader, user, sinceMs: now });
-      reader.holdsSnapshots = true;
-    }
-    return refusal;
+  add(id: string, reader: PooledReader, user: PoolUser, now: number): BackendRefusal | undefined {
+    const limit = this.#limitReached(user.name, reader);
+    if (limit !== undefined) return refused('queue_full', `${limit}; try again`);
+    this.#open.set(id, { reader, user: user.name, sinceMs: now });
+    reader.holder = user;
+    reader.user = user;
+    return undefined;
   }
 
   /** The reader that holds a snapshot, unless it has ended. */
@@ -75,7 +75,8 @@ export class ReadSnapshots {
     if (reader === undefined) return;
     this.#open.delete(id);
     reader.process.release(id);
-    reader.holdsSnapshots = [...this.#open.values()].some((other) => other.reader === reader);
+    if (![...this.#open.values()].some((other) => other.reader === reader))
+      reader.holder = undefined;
   }
 
   /** Ends the snapshots that match. Returns whether there were any. */
@@ -88,26 +89,17 @@ export class ReadSnapshots {
     return ids.length > 0;
   }
 
-  #refusalFor(user: string, reader: PooledReader): BackendRefusal | undefined {
+  #limitReached(user: string, reader: PooledReader): string | undefined {
     const { perUserMax, usersMax } = this.#limits;
     const users = [...this.#open.values()].map((snapshot) => snapshot.user);
     const what = 'read-only transactions or unfinished large results';
     if (users.filter((other) => other === user).length >= perUserMax)
-      return refused(
-        'queue_full',
-        `this user has ${perUserMax} ${what} (db.maxSnapshots); try again`,
-      );
+      return `this user has ${perUserMax} ${what} (db.maxSnapshots)`;
     if (new Set([...users, user]).size > usersMax)
-      return refused(
-        'queue_full',
-        `${usersMax} users have ${what} (db.maxSnapshotUsers); try again`,
-      );
+      return `${usersMax} users have ${what} (db.maxSnapshotUsers)`;
     const readers = [...this.#open.values()].map((snapshot) => snapshot.reader);
     if (new Set([...readers, reader]).size > this.#readersMax)
-      return refused(
-        'queue_full',
-        `${this.#readersMax} readers hold ${what}, and node.memoryBytes allows no more; try again`,
-      );
+      return `${this.#readersMax} readers hold ${what}, and node.memoryBytes allows no more`;
     return undefined;
   }
 }

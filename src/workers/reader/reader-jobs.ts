@@ -1,193 +1,67 @@
-// The jobs of the reader pool, their queues and their time limits.
+// The state of the reader pool: its jobs, their users, the readers, and the queues in between.
 
-import type { CodedError } from '#errors.ts';
-import type { BackendRefusal, JobSignal, ReaderJob } from '#protocol/backend.ts';
+import type { BackendRefusal, JobSignal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { SnapshotEnded } from './reader-main.ts';
+import type { JobCall, JobMethod } from './reader-main.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
-/** The user and request that a job belongs to. */
-export interface Requester extends Omit<ReaderJob, 'deadlineMs'> {
-  /** The SQL texts, if the job is a read. */
-  readonly texts?: readonly string[];
-  readonly beginsTransaction?: boolean | undefined;
-  /** Cancels the job. */
-  readonly signal?: JobSignal;
+/** What the pool has learned about a user. */
+export interface PoolUser {
+  readonly name: string;
+  /** Stands for the user in messages to readers. */
+  readonly id: number;
+  /** The moving average of the duration of its reads. */
+  expectedMs: number;
+  /** Until then it keeps away from the reader that other users share. */
+  slowUntilMs: number;
+  /** When one of its jobs last ended a reader. */
+  lostReaderMs: number;
 }
 
-/** Metadata that accompanies a result. */
-export interface JobReport {
-  /** If false, the reader must be replaced. */
-  readonly intact: boolean;
-  /** Execution time. */
-  readonly microseconds?: number;
-  /** The snapshot that the reader holds after the job. */
-  readonly snapshot?: string;
-}
-
-/** Only the reply to a read is its own report. */
-const hasReport = (reply: unknown): reply is JobReport =>
-  typeof reply === 'object' && reply !== null && 'intact' in reply;
-
-/** Returns the promise of the call itself, so that replies are handled in order. */
-export type ReaderCall<Reply> = (
-  reader: ReaderProcess['calls'],
-  isSuspect: boolean,
-) => Promise<Reply | SnapshotEnded>;
-
-export interface Job extends Requester {
+export interface Job {
+  /** `begin` is a read that opens a transaction, and runs no SQL. */
+  readonly kind: JobMethod | 'begin';
+  readonly call: JobCall<unknown>;
+  readonly user: PoolUser;
   readonly rights: string;
-  /** Empty unless the job is a read. */
-  readonly texts: readonly string[];
+  readonly requestId: string;
+  readonly signal: JobSignal | undefined;
   readonly deadlineMs: number;
-  /** Limit on execution time, excluding time in queues. */
-  readonly runMs: number;
+  /** The limit of an authorization, which replaces the deadline once it runs. Otherwise 0. */
+  readonly cpuMsMax: number;
+  readonly resolve: (reply: unknown) => void;
   /** The time from which the deadline counts. */
   sinceMs: number;
-  /** Time spent waiting for a WAL reset. */
-  heldMs: number;
-  /** `onReply` runs before the job completes, and may still fail it. */
-  readonly send: (
-    reader: ReaderProcess,
-    onReply: (report: JobReport | SnapshotEnded) => void,
-  ) => void;
-  readonly fail: (refusal: BackendRefusal) => void;
-  /** Set on completion or refusal. Later replies are dropped. */
-  isDone: boolean;
-  /** It may have crashed a reader, so its reply is never batched with others. */
-  isSuspect: boolean;
-}
-
-/** Creates a job whose deadline counts from `sinceMs`. `done` is called once, even on a resend. */
-export const createJob = <Reply>(
-  { user, rights = `only ${user}`, requestId, texts = [], snapshot, beginsTransaction }: Requester,
-  { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,
-  sinceMs: number,
-  send: ReaderCall<Reply>,
-  done: (reply: Reply | BackendRefusal) => void,
-): Job => {
-  const finish = (reply: Reply | BackendRefusal): void => {
-    if (job.isDone) return;
-    job.isDone = true;
-    done(reply);
-  };
-  const job: Job = {
-    user,
-    rights,
-    requestId,
-    texts,
-    snapshot,
-    beginsTransaction,
-    deadlineMs,
-    runMs,
-    sinceMs,
-    heldMs: 0,
-    isDone: false,
-    isSuspect: false,
-    fail: finish,
-    send: (reader, onReply) => {
-      const onResult = (reply: Reply | SnapshotEnded): void => {
-        const report = hasReport(reply) ? reply : { intact: true };
-        onReply(reply === 'ended' ? 'ended' : report);
-        if (reply !== 'ended') finish(reply);
-      };
-      // If the reader exits, the pool fails its jobs or sends them again.
-      send(reader.calls, job.isSuspect).then(onResult, () => undefined);
-    },
-  };
-  return job;
-};
-
-/** A job that was sent to a reader. */
-export interface InFlightJob {
-  readonly job: Job;
-  /** The job was also queued for another reader, because this one is slow. */
-  moved: boolean;
+  /** A job that has moved is also still in its earlier reader. The first reply counts. */
+  place: PooledReader | 'waiting' | 'held' | 'done';
 }
 
 export interface PooledReader {
   readonly process: ReaderProcess;
-  /** Oldest first, which is the order of the replies. */
-  readonly inFlight: InFlightJob[];
-  /** Estimated total duration of `inFlight`. */
+  /** It serves only users with these rights, for life. */
+  readonly rights: string;
+  /** The jobs that it was sent, in the order of their replies, and the tick in which each was. */
+  readonly jobs: Job[];
+  readonly sentTicks: number[];
+  readonly onReply: (reply: unknown, call?: unknown) => void;
+  /** The expected duration of `jobs`. */
   backlogMs: number;
-  /** When the first of `inFlight` started to run or, without any, when the reader became idle. */
-  headSinceMs: number;
-  /** When it last went from idle to busy. */
-  turnSinceMs: number;
-  ready: boolean;
-  readySinceMs: number;
-  /** The user for whom it works, and the rights that it keeps for life. A spare has neither. */
-  user: string | undefined;
-  rights: string | undefined;
-  /** It took the place of a reader that a job of its user destroyed. */
-  isReplacement: boolean;
-  holdsSnapshots: boolean;
+  /** When the first of `jobs` began to run or, without any, when the reader became idle. */
+  sinceMs: number;
+  /** Undefined while it starts. */
+  readySinceMs: number | undefined;
+  /** The user of its slow job, or else of its latest. */
+  user: PoolUser;
+  hasServedSeveralUsers: boolean;
+  /** The user whose snapshots it holds. */
+  holder: PoolUser | undefined;
 }
 
-/**
- * Time limit for authorization, which typically takes 50 µs per text plus any schema reload. It
- * keeps a statement that is very slow to prepare (nested views) from occupying a reader.
- */
-const authorizeRunMs = 2000;
-const authorizeRunMsPerText = 5;
-/** DDL runs on the schema-only database, and SQLite may parse the whole schema for each. */
-const authorizeRunMsPerDdl = 250;
-/** An INSERT of 1,000 rows compiles to 10,000 instructions. */
-const authorizeRunMsPerKiB = 10;
+/** The job that a reader runs. It declines those of other users while it holds snapshots. */
+export const runningJobOf = ({ jobs: [job], holder }: PooledReader): Job | undefined =>
+  holder === undefined || holder.name === job?.user.name ? job : undefined;
 
-/** The time limit for authorizing these texts. */
-export const authorizeRunMsFor = (texts: readonly string[]): number => {
-  const length = texts.reduce((sum, text) => sum + text.length, 0);
-  const ddl = texts.flatMap((text) => text.match(/\b(?:alter|create|drop|rollback)\s/gi) ?? []);
-  return (
-    authorizeRunMs +
-    ddl.length * authorizeRunMsPerDdl +
-    texts.length * authorizeRunMsPerText +
-    (length / 1024) * authorizeRunMsPerKiB
-  );
-};
-
-/** The state of a reader that is still starting. */
-export const createPooledReader = (process: ReaderProcess): PooledReader => ({
-  process,
-  inFlight: [],
-  backlogMs: 0,
-  headSinceMs: 0,
-  turnSinceMs: 0,
-  ready: false,
-  readySinceMs: 0,
-  user: undefined,
-  rights: undefined,
-  isReplacement: false,
-  holdsSnapshots: false,
-});
-
-/**
- * Removes and returns the job that a dead reader was running. The replies to reads are
- * batched, and die with the reader. If that leaves a doubt, they all stay, as suspects.
- */
-export const takeRunningJob = ({ inFlight }: PooledReader): Job | undefined => {
-  const [first, second] = inFlight.map(({ job }) => job);
-  if (
-    first === undefined ||
-    first.isSuspect ||
-    first.snapshot !== undefined ||
-    second === undefined
-  )
-    return inFlight.shift()?.job;
-  for (const { job } of inFlight) job.isSuspect = true;
-  return undefined;
-};
-
-/** For the job of a dead reader. The parameters are those of `ReaderProcessEvents.onExit`. */
-export const exitRefusal = (reason: string, crash: CodedError | undefined): BackendRefusal => {
-  if (crash !== undefined) return refused(crash.code, crash.message);
-  const detail = reason === '' ? '' : `: ${reason}`;
-  return refused('storage_failed', `the reader process for this request exited${detail}`);
-};
-
-/** Requests waiting for a reader, all users together. */
+/** Jobs waiting for a reader, all users together. */
 export const waitingMax = 10_000;
 
 export const queueFull = refused(
@@ -195,33 +69,46 @@ export const queueFull = refused(
   'too many reads are waiting for a reader; try again',
 );
 
-/**
- * Rejects the newest job of the longest queue in favour of `user`. Returns false if no queue is
- * longer than this user's would be.
- */
-export const evictFromLongestQueue = (
-  queues: ReadonlyMap<string, Job[]>,
-  user: string,
-): boolean => {
-  let longest: Job[] = [];
-  for (const queue of queues.values()) if (queue.length > longest.length) longest = queue;
-  if (longest.length <= (queues.get(user)?.length ?? 0) + 1) return false;
-  longest.pop()?.fail(queueFull);
-  return true;
-};
+/** The waiting jobs: one FIFO queue for each user. */
+export class JobQueues {
+  /** In the order of the users' turns. No queue is empty. */
+  readonly byUser = new Map<PoolUser, Set<Job>>();
+  size = 0;
 
-/** Fails jobs past their deadline. Returns the number removed, including finished ones. */
-export const failOverdue = (queues: Map<string, Job[]>, now: number): number => {
-  let removed = 0;
-  for (const [user, queue] of queues) {
-    const remaining = queue.filter((job) => {
-      if (now - job.sinceMs <= job.deadlineMs) return !job.isDone;
-      job.fail(refused('timeout', 'the request timed out waiting for a reader'));
-      return false;
-    });
-    removed += queue.length - remaining.length;
-    if (remaining.length === 0) queues.delete(user);
-    else queues.set(user, remaining);
+  /** If that makes too many, the longest queue loses its newest job. */
+  add(job: Job): void {
+    const own = this.byUser.get(job.user) ?? new Set();
+    this.byUser.set(job.user, own.add(job));
+    job.place = 'waiting';
+    this.size += 1;
+    if (this.size <= waitingMax) return;
+    let longest = own;
+    for (const queue of this.byUser.values()) if (queue.size > longest.size) longest = queue;
+    this.finish(longest === own ? job : ([...longest].at(-1) ?? job), queueFull);
   }
-  return removed;
-};
+
+  /** Gives a job another place, and takes it out of its queue if it is in one. */
+  move(job: Job, place: Job['place']): void {
+    const queue = job.place === 'waiting' ? this.byUser.get(job.user) : undefined;
+    if (queue?.delete(job) === true) this.size -= 1;
+    if (queue?.size === 0) this.byUser.delete(job.user);
+    job.place = place;
+  }
+
+  /** Completes a job, wherever it is. Only the first call has an effect. */
+  finish(job: Job, reply: unknown): void {
+    this.move(job, 'done');
+    job.resolve(reply);
+  }
+
+  /** Puts a user after all others. */
+  endTurn(user: PoolUser): void {
+    const queue = this.byUser.get(user);
+    this.byUser.delete(user);
+    if (queue !== undefined) this.byUser.set(user, queue);
+  }
+
+  failAll(refusal: BackendRefusal): void {
+    for (const queue of this.byUser.values()) for (const job of queue) this.finish(job, refusal);
+  }
+}

@@ -4,6 +4,7 @@
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import type { ContentHash, ReadRequest } from '#db/reader/reader.ts';
 import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections.ts';
+import type { ReaderRows } from '#db/reader/reply-schemas.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
@@ -25,25 +26,24 @@ import { JobRunner } from './job-runner.ts';
 export interface ReaderStart {
   readonly directory: string;
   /** `compat.doubleQuotedStrings`. */
-  readonly doubleQuotedStrings: boolean;
+  readonly doubleQuotedStrings?: boolean;
 }
 
 /** A read: statements as an encoded Command. */
 export type ReaderRead = Omit<ReadRequest, keyof Sql> & { readonly command: Uint8Array };
 
-/** The snapshot in which a job runs, if that is not a new one. */
-export interface JobContext {
-  readonly snapshot?: string | undefined;
+/** A job of the pool. The reply is `declined` if it cannot run on this reader. */
+export interface JobCall<Request> {
+  /** `PoolUser.id`. */
+  readonly user: number;
+  /** The snapshot in which it runs. Empty for a new one. */
+  readonly snapshot: string;
+  /** It may have ended a reader, so its reply is never batched with others. */
+  isSuspect: boolean;
+  readonly request: Request;
 }
 
-/** See `Job.isSuspect`. */
-type ReadCall = ReaderRead & JobContext & { readonly isSuspect?: boolean };
-
-/** A chunk of a read. If `intact` is false, the reader must be replaced. */
-export type ReaderRows = ReadChunk & { readonly intact: boolean };
-
-/** The job did not run, because its snapshot has ended. */
-export type SnapshotEnded = 'ended';
+export type JobMethod = Exclude<keyof typeof jobs, 'release'>;
 
 /** What the parent serves. */
 export interface ReaderEvents {
@@ -59,16 +59,27 @@ let directory = '';
 let doubleQuotedStrings = false;
 const fastStatements = new FastStatements();
 
-/** The reply to the previous job may stay buffered. */
-let isInBatch = false;
+/** The user of the previous job, if its reply may stay buffered. */
+let batchUser: number | undefined;
+/** The user of the latest job outside a snapshot, and so of all snapshots. */
+let holder = 0;
 
-const withState = (chunk: ReadChunk | undefined): ReaderRows | SnapshotEnded =>
-  chunk === undefined ? 'ended' : { ...chunk, intact: database().isIntact };
+/**
+ * Snapshots end if a job is killed, so the jobs of other users must run elsewhere. The pool may
+ * have sent some before it learned of the first snapshot.
+ */
+const admits = ({ user, snapshot }: JobCall<unknown>): boolean => {
+  if (!database().holdsSnapshots) holder = user;
+  return user === holder || snapshot !== '';
+};
+
+const withState = (chunk: ReadChunk | undefined): ReaderRows | 'declined' =>
+  chunk === undefined ? 'declined' : { ...chunk, intact: database().isIntact };
 
 const service = {
   /** The first call. */
   open: (start: ReaderStart): void => {
-    ({ doubleQuotedStrings, directory } = start);
+    ({ doubleQuotedStrings = false, directory } = start);
     connections = new ReaderConnections({
       dataDirectory: directory,
       ...systemEffects,
@@ -77,32 +88,36 @@ const service = {
   },
 
   /** Authorizes texts that the API server has not cached. See authorization-json.ts. */
-  authorize: ({ snapshot, json }: JobContext & { readonly json: string }) => {
-    const request = { doubleQuotedStrings, ...(JSON.parse(json) as AuthorizeRequest) };
-    const reply = database().find(snapshot)?.authorize(request);
-    return reply === undefined ? 'ended' : encodeAuthorizations(reply);
+  authorize: (call: JobCall<string>) => {
+    if (!admits(call)) return 'declined';
+    const request = { doubleQuotedStrings, ...(JSON.parse(call.request) as AuthorizeRequest) };
+    const reply = database()
+      .find(call.snapshot || undefined)
+      ?.authorize(request);
+    return reply === undefined ? 'declined' : encodeAuthorizations(reply);
   },
 
   /** Runs a read in one snapshot, up to its first chunk. */
-  read: (call: ReadCall) => {
-    const { render, rowsMax, bytesMax, beginsTransaction = false, isSuspect = false } = call;
-    const { texts, statements } = commandOf(call);
+  read: (call: JobCall<ReaderRead>) => {
+    if (!admits(call)) return 'declined';
+    const { render, rowsMax, bytesMax, beginsTransaction = false } = call.request;
+    const { texts, statements } = commandOf(call.request);
     const request = { texts, statements, render, rowsMax, bytesMax, beginsTransaction };
-    const chunk = database().read(request, call.snapshot);
-    isInBatch = !isSuspect;
+    const chunk = database().read(request, call.snapshot || undefined);
+    batchUser = call.isSuspect ? undefined : call.user;
     fastStatements.recordRun(texts, (chunk?.microseconds ?? 0) / 1000);
     return withState(chunk);
   },
 
-  readMore: ({ snapshot }: { readonly snapshot: string }) =>
-    withState(database().readMore(snapshot)),
+  readMore: ({ snapshot }: JobCall<null>) => withState(database().readMore(snapshot)),
 
   release: (snapshot: string) => database().release(snapshot),
 
   /** Reads captured changes. Null if this node has captured none. */
-  changes: (range: ChangesRange) => {
+  changes: (call: JobCall<ChangesRange>) => {
+    if (!admits(call)) return 'declined';
     changes ??= ChangeReader.open(directory, systemEffects.files);
-    return changes?.read(range) ?? null;
+    return changes?.read(call.request) ?? null;
   },
 
   /** Hashes all user data in one read transaction. */
@@ -122,16 +137,19 @@ const database = (): ReaderConnections => {
 };
 
 /** `mayBatch` needs the texts of a read just before it runs. */
-const commandOf = (call: ReadCall & { decoded?: Sql }): Sql => {
+const commandOf = (call: ReaderRead & { decoded?: Sql }): Sql => {
   call.decoded ??= decodeCommand(call.command);
   return call.decoded;
 };
 
-/** Whether the replies to earlier jobs may stay buffered while this one runs. */
-const mayBatch = (call: IncomingCall<typeof jobs>): boolean => {
-  if (call.method === 'read' && call.request.isSuspect !== true)
-    return isInBatch && fastStatements.includesAll(commandOf(call.request).texts);
-  isInBatch = false;
+/**
+ * Whether the replies to earlier jobs may stay buffered while this one runs. Those of another user
+ * may not: if this job hangs or crashes, the pool blames the first that has no reply.
+ */
+const mayBatch = ({ method, request: call }: IncomingCall<typeof jobs>): boolean => {
+  if (method === 'read' && !call.isSuspect && call.user === batchUser)
+    return fastStatements.includesAll(commandOf(call.request).texts);
+  batchUser = undefined;
   return false;
 };
 

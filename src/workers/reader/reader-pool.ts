@@ -1,85 +1,74 @@
-// The reader processes of an API server: started on demand, stopped when idle, and replaced when a
-// read exceeds its deadline. Jobs wait in one FIFO queue per user, served round robin. A reader
-// works for one user at a time, so a runaway query stops the work of no other user. For who may
-// get which reader, see reader-scheduler.ts.
-//
-// Jobs are pipelined to amortize IPC. When a reader's current job is slow, the jobs after it are
-// also sent to another reader and the later reply is dropped, so a read can run twice. To bound
-// that duplicate work, a pipeline is limited by the expected duration of its jobs.
-//
-// A job in a snapshot goes straight to its reader, and is never moved.
+// The reader processes of an API server. The pool sends them jobs as reader-scheduler.ts decides,
+// and kills one whose job exceeds a limit. Its other jobs then run again, so a read can run twice.
+// One timer checks all deadlines and cancellations.
 
+import type { ReaderRows } from '#db/reader/reply-schemas.ts';
+import type { CodedError } from '#errors.ts';
 import { AdaptiveTimer } from '#io/timers.ts';
 import {
   readerProcessesMax,
+  readerResidentBytesMax,
   readerTempBytesMax,
   snapshotsPerUserMax,
   snapshotUsersMax,
 } from '#limits.ts';
 import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
-import type { BackendRefusal } from '#protocol/backend.ts';
+import type { BackendRefusal, JobSignal, ReaderJob } from '#protocol/backend.ts';
 import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { HoldPolicy } from '#workers/writer/wal-watch.ts';
 import { decodeAuthorizations } from './authorization-json.ts';
-import { HeldReads } from './held-reads.ts';
+import { authorizeCpuMsFor, timeoutOf } from './job-limits.ts';
 import { ReadSnapshots, type SnapshotLimits, snapshotEnded } from './read-snapshots.ts';
 import {
-  authorizeRunMsFor,
-  createJob,
-  createPooledReader,
-  evictFromLongestQueue,
-  exitRefusal,
-  failOverdue,
   type Job,
-  type JobReport,
+  JobQueues,
   type PooledReader,
   queueFull,
-  type ReaderCall,
-  type Requester,
-  takeRunningJob,
+  runningJobOf,
   waitingMax,
 } from './reader-jobs.ts';
-import type { ReaderRead, ReaderRows } from './reader-main.ts';
+import type { ReaderRead } from './reader-main.ts';
 import { missingProgram, startReaderProcess } from './reader-process.ts';
 import {
-  findUnusedReader,
-  isBusy,
   isSlow,
-  killReasonOf,
-  longestBusy,
   ReaderScheduler,
-  slowMs,
+  recordLostReader,
+  recordRun,
+  tickMs,
 } from './reader-scheduler.ts';
 import { findOverdrawnReader, type TemporaryFiles } from './temporary-charges.ts';
 
-/** The resolution of deadlines, and of stopping unused readers. */
-const tickIntervals = { busyMs: 10, idleMs: 1000 };
-
-/** With this many users, more are expected, and a spare reader is kept for the next. */
-const usersForSpare = 3;
-
+const tickIntervals = { busyMs: tickMs, idleMs: 1000 };
 const slowReportIntervalMs = 250;
+const startRetryMs = 5000;
 
+const overMemoryLimit = refused(
+  'statement_too_expensive',
+  'the statement exceeded the memory limit of a query and was killed; select fewer or shorter values, or raise db.readMemoryBytes',
+);
 const overBudget = refused(
   'statement_too_expensive',
   'the statement was killed, because it held the most memory when the node neared its budget (node.memoryBytes); select fewer or shorter values, or raise the budget',
 );
 const cancelled = refused('killed', 'the request was cancelled before its read completed');
-
+const waitedTooLong = refused('timeout', 'the request timed out waiting for a reader');
+const cannotStart = refused('not_ready', 'this node cannot start readers; see its alarms');
 const readerLost = snapshotEnded(
   'its reader process was stopped, for example by the time limit of a read of the same user',
 );
-const databaseReplaced = snapshotEnded('the database was replaced');
-const walTooLarge = snapshotEnded(
-  'it blocked a checkpoint of the write-ahead log, which had grown too large',
-);
+const walTooLarge = 'it blocked a checkpoint of the write-ahead log, which had grown too large';
+
+/** The user and request that a job belongs to. */
+export interface Requester extends Omit<ReaderJob, 'deadlineMs'> {
+  readonly signal?: JobSignal;
+}
 
 export interface ReaderPoolOptions {
   readonly directory: string;
   /** `compat.doubleQuotedStrings`; off unless given. */
   readonly doubleQuotedStrings?: boolean;
+  /** `db.readers`. */
   readonly readersMax: number;
   /** All readers together, as the memory budget allows. */
   readonly processesMax?: number;
@@ -101,33 +90,29 @@ export interface ReaderPoolOptions {
 
 export class ReaderPool {
   readonly #options: ReaderPoolOptions;
-  readonly #readers = new Set<PooledReader>();
-  readonly #queues = new Map<string, Job[]>();
   readonly #scheduler: ReaderScheduler;
-  readonly #held = new HeldReads();
   readonly #snapshots: ReadSnapshots;
+  readonly #queues = new JobQueues();
   /** setImmediate lets pending replies be read first, which matters after a machine pause. */
   readonly #timer = new AdaptiveTimer(() => {
     setImmediate(this.#tick);
-    return this.#hasJobs;
+    return this.#queues.size > 0 || this.#readers.some(({ jobs }) => jobs.length > 0);
   }, tickIntervals);
-  #lastSentMs = Number.NEGATIVE_INFINITY;
+  /** Defined while slow reads wait for a reset of the WAL. */
+  #held: Job[] | undefined;
+  /** Jobs whose reader has exited, and which wait for the reason, by its process id. */
+  readonly #orphans = new Map<number, Job>();
+  /** Since the last start that succeeded. */
+  #failedStarts: { count: number; reason: string; atMs: number; last: PooledReader } | undefined;
   #slowReportMs = Number.NEGATIVE_INFINITY;
-  /** Readers that have exited, and whose job waits for the reason, by process id. */
-  readonly #exited = new Map<number, Job | undefined>();
-  #waiting = 0;
-  #closed = false;
-  /** The reasons of the last two starts of a reader, if they failed. One may be an accident. */
-  #failedStarts: readonly string[] = [];
-  /** Process ids of the readers. */
-  readonly pids = () => [...this.#readers].map((reader) => reader.process.pid);
-  /** How many readers were killed because a deadline passed. */
+  #isClosed = false;
+  /** How many readers were killed because of their job. */
   killed = 0;
 
   constructor(options: ReaderPoolOptions) {
     this.#options = options;
     const { readersMax, cores, processesMax = readerProcessesMax } = options;
-    this.#scheduler = new ReaderScheduler(this.#readers, { readersMax, processesMax, cores });
+    this.#scheduler = new ReaderScheduler(readersMax, processesMax, cores);
     this.#snapshots = new ReadSnapshots(
       options.snapshots ?? { perUserMax: snapshotsPerUserMax, usersMax: snapshotUsersMax },
       processesMax,
@@ -139,65 +124,36 @@ export class ReaderPool {
     request: AuthorizeRequest,
     deadlineMs: number,
   ): Promise<AuthorizeReply | BackendRefusal> {
-    const runMs = authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]);
-    const { snapshot } = requester;
+    const texts = [...(request.prefix ?? []), ...request.texts];
+    const cpuMs = Math.min(authorizeCpuMsFor(texts), deadlineMs);
     const json = JSON.stringify(request);
-    const limits = { deadlineMs, runMs };
-    const reply = await this.#submit(requester, limits, (reader) =>
-      reader.authorize({ snapshot, json }),
-    );
+    const reply = await this.#submit<string>('authorize', requester, json, deadlineMs, cpuMs);
     return typeof reply === 'string' ? decodeAuthorizations(reply) : reply;
   }
 
   /** Reads captured changes; null when there are none. */
-  changes(
-    requester: Requester,
-    range: ChangesRange,
-    deadlineMs: number,
-  ): Promise<ChangesPage | null | BackendRefusal> {
-    const limits = { deadlineMs, runMs: deadlineMs };
-    return this.#submit(requester, limits, (reader) => reader.changes(range));
+  changes(requester: Requester, range: ChangesRange, deadlineMs: number) {
+    return this.#submit<ChangesPage | null>('changes', requester, range, deadlineMs);
   }
 
   /** Returns the first chunk. If that names a new snapshot, the caller must close it. */
-  read(
-    requester: Requester,
-    request: ReaderRead,
-    deadlineMs: number,
-  ): Promise<ReaderRows | BackendRefusal> {
-    const limits = { deadlineMs, runMs: deadlineMs };
-    const { snapshot } = requester;
-    const { beginsTransaction } = request;
-    // An undefined property would make the message slower to encode.
-    const call = snapshot === undefined ? request : { ...request, snapshot };
-    const owner = beginsTransaction ? { ...requester, beginsTransaction } : requester;
-    return this.#submit(owner, limits, (reader, isSuspect) => reader.read({ ...call, isSuspect }));
+  read(requester: Requester, request: ReaderRead, deadlineMs: number) {
+    const kind = request.beginsTransaction === true ? 'begin' : 'read';
+    return this.#submit<ReaderRows>(kind, requester, request, deadlineMs);
   }
 
   /** Returns the next chunk of the last read in a snapshot. */
-  readMore(
-    requester: Requester & { readonly snapshot: string },
-    deadlineMs: number,
-  ): Promise<ReaderRows | BackendRefusal> {
-    const limits = { deadlineMs, runMs: deadlineMs };
-    const { snapshot } = requester;
-    return this.#submit(requester, limits, (reader) => reader.readMore({ snapshot }));
+  readMore(requester: Requester & { readonly snapshot: string }, deadlineMs: number) {
+    return this.#submit<ReaderRows>('readMore', requester, null, deadlineMs);
   }
 
   closeSnapshot(snapshot: string): void {
     this.#snapshots.close(snapshot);
-    if (this.#waiting > 0) this.#dispatch();
+    this.#dispatch();
   }
 
-  /** Why readers cannot start, if so. */
-  get startFailure(): string | undefined {
-    return missingProgram() ?? this.#failedStarts[1];
-  }
-
-  /** Call regularly: a node that is not ready gets no reads, which would start a reader. */
-  retryStart(): void {
-    const isStarting = [...this.#readers].some(({ ready }) => !ready);
-    if (this.#failedStarts.length > 0 && !isStarting && !this.#closed) this.#start();
+  pids(): number[] {
+    return this.#readers.map(({ process }) => process.pid);
   }
 
   /** The number of open snapshots. */
@@ -205,393 +161,348 @@ export class ReaderPool {
     return this.#snapshots.size;
   }
 
-  /** Whether there are jobs or snapshots, or was a job just now. */
-  get isInUse(): boolean {
-    const isRecent = this.#options.now() - this.#lastSentMs < tickIntervals.idleMs;
-    return isRecent || this.#hasJobs || this.#snapshots.size > 0;
+  /** Why readers cannot start, if so. One failed start may be an accident. */
+  get startFailure(): string | undefined {
+    const { count = 0, reason } = this.#failedStarts ?? {};
+    return missingProgram() ?? (count > 1 ? reason : undefined);
   }
 
-  get #hasJobs(): boolean {
-    return this.#waiting > 0 || [...this.#readers].some(isBusy);
-  }
-
-  /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
+  /** Replaces all readers after the database file was replaced. Their jobs run again. */
   renew(): void {
-    this.#snapshots.end(() => true, databaseReplaced);
-    for (const reader of [...this.#readers]) this.#remove(reader);
+    const reason = snapshotEnded('the database was replaced');
+    for (const reader of this.#readers) this.#remove(reader, reason);
     this.#dispatch();
   }
 
-  /** Whether any reader holds a snapshot, or has work that is slow or expected to be. */
-  hasSlowReads(): boolean {
+  /** The age of the oldest snapshot or running job of a slow user, if there is one. */
+  oldestSlowMs(): number | undefined {
     const now = this.#options.now();
-    return this.#snapshots.size > 0 || [...this.#readers].some((reader) => isSlow(reader, now));
+    const slow = this.#readers.filter(({ jobs: [job] }) => job && isSlow(job.user, now));
+    const sinceMs = Math.min(this.#snapshots.oldestSinceMs, ...slow.map((one) => one.sinceMs));
+    return sinceMs === Infinity ? undefined : now - sinceMs;
   }
 
-  /** Age of the oldest running read or snapshot, or 0. */
-  oldestMs(): number {
-    const now = this.#options.now();
-    return Math.max(this.#longestRunMs(now), now - (this.#snapshots.oldestSinceMs ?? now));
-  }
-
-  /** Sets which reads are delayed. */
-  hold(policy: HoldPolicy): void {
-    for (const job of this.#held.hold(policy, this.#options.now())) this.#enqueue(job);
+  /** Delays new transactions and the reads of slow users, without charging their deadlines. */
+  hold(isHolding: boolean): void {
+    const released = this.#held ?? [];
+    this.#held = isHolding ? [] : undefined;
+    for (const job of released.filter(({ place }) => place === 'held')) {
+      job.sinceMs = this.#options.now();
+      this.#enqueue(job);
+    }
     this.#dispatch();
   }
 
-  /**
-   * Ends the snapshots that are at least `ranMs` old, and kills the oldest read if it has run for
-   * that long, because they prevent a WAL reset. Returns whether there were any.
-   */
-  killOldest(ranMs: number): boolean {
-    const now = this.#options.now();
-    const hasEnded = this.#snapshots.end(({ sinceMs }) => now - sinceMs >= ranMs, walTooLarge);
-    if (hasEnded) this.#options.log.warn('the snapshots of reads blocked a checkpoint; ended');
-    const oldest = longestBusy(this.#readers);
-    const job = oldest?.inFlight[0]?.job;
-    if (oldest === undefined || job === undefined || this.#longestRunMs(now) < ranMs)
-      return hasEnded;
-    this.#held.recordRun(job, this.#longestRunMs(now));
-    this.killed += 1;
-    const reason =
-      'the read was killed: it blocked a checkpoint of the write-ahead log, which had grown too large';
-    job.fail(refused('timeout', reason));
-    this.#options.log.warn({ pid: oldest.process.pid }, 'a read blocked a checkpoint; killed');
-    this.#replace(oldest);
-    return true;
+  /** Ends the snapshots and running reads of at least this age, which prevent a WAL reset. */
+  endOlderThan(ageMs: number): void {
+    const isOld = ({ sinceMs }: { sinceMs: number }) => this.#options.now() - sinceMs >= ageMs;
+    if (this.#snapshots.end(isOld, snapshotEnded(walTooLarge)))
+      this.#options.log.warn('the snapshots of reads blocked a checkpoint; ended');
+    for (const reader of this.#readers) {
+      if (isOld(reader) && this.#scheduler.isStuck(reader))
+        this.#kill(reader, refused('timeout', `the read was killed: ${walTooLarge}`));
+    }
   }
 
   /** Fails the job of a reader that the node kills to stay within its memory budget. */
   endForBudget(pid: number): void {
-    this.#exited.get(pid)?.fail(overBudget);
-    this.#end(pid, overBudget);
+    this.#orphans.get(pid)?.resolve(overBudget);
+    this.#endReader(pid, overBudget);
   }
 
   /** Kills a reader of the user with the most temporary files, if they are too large. */
   chargeTemporaryFiles(files: TemporaryFiles): void {
-    const { tempBytesMax = readerTempBytesMax, log } = this.#options;
-    const overdrawn = findOverdrawnReader(files, (pid) => this.#readerOf(pid)?.user, tempBytesMax);
-    if (overdrawn === undefined) return;
-    log.warn({ pid: overdrawn.pid, reason: overdrawn.refusal.message }, 'killing a reader');
-    this.#end(overdrawn.pid, overdrawn.refusal);
+    const { tempBytesMax = readerTempBytesMax } = this.#options;
+    const userOf = (pid: number) => this.#readerOf(pid)?.user.name;
+    const overdrawn = findOverdrawnReader(files, userOf, tempBytesMax);
+    if (overdrawn !== undefined) this.#endReader(overdrawn.pid, overdrawn.refusal);
   }
 
-  /** Kills all readers; waiting requests are refused. */
+  /** Kills all readers, and refuses all jobs. */
   close(): void {
-    this.#closed = true;
+    this.#isClosed = true;
+    for (const reader of this.#readers)
+      this.#remove(reader, snapshotEnded('this node is stopping'));
+    this.hold(false);
+    this.#queues.failAll(refused('shutting_down', 'this node is stopping'));
     this.#timer.stop();
-    for (const reader of this.#readers) reader.process.kill();
-    this.#snapshots.end(() => true, snapshotEnded('this node is stopping'));
-    this.#failWaiting(refused('shutting_down', 'this node is stopping'));
+  }
+
+  get #readers(): PooledReader[] {
+    return [...this.#scheduler.readers];
   }
 
   #readerOf(pid: number): PooledReader | undefined {
-    return [...this.#readers].find(({ process }) => process.pid === pid);
-  }
-
-  /** Kills a reader for what it holds. An idle one is not replaced. */
-  #end(pid: number, refusal: BackendRefusal): void {
-    const reader = this.#readerOf(pid);
-    if (reader === undefined) return;
-    this.#snapshots.end((snapshot) => snapshot.reader === reader, snapshotEnded(refusal.message));
-    const [running] = reader.inFlight;
-    if (running?.moved === false) running.job.fail(refusal);
-    if (running === undefined) this.#remove(reader);
-    else this.#replace(reader);
-  }
-
-  #longestRunMs(now: number): number {
-    return now - (longestBusy(this.#readers)?.headSinceMs ?? now);
+    return this.#readers.find(({ process }) => process.pid === pid);
   }
 
   #submit<Reply>(
-    requester: Requester,
-    limits: Pick<Job, 'deadlineMs' | 'runMs'>,
-    send: ReaderCall<Reply>,
+    kind: Job['kind'],
+    { user: name, rights = `only ${name}`, requestId, snapshot = '', signal }: Requester,
+    request: unknown,
+    deadlineMs: number,
+    cpuMsMax = 0,
   ): Promise<Reply | BackendRefusal> {
-    const { user, signal, snapshot } = requester;
-    if (signal?.aborted === true) return Promise.resolve(cancelled);
-    const isFull = this.#waiting >= waitingMax && snapshot === undefined;
-    if (this.#closed || (isFull && !evictFromLongestQueue(this.#queues, user)))
-      return Promise.resolve(queueFull);
-    if (isFull) this.#waiting -= 1;
-    const { promise, resolve } = Promise.withResolvers<Reply | BackendRefusal>();
-    // A job must not lose all snapshots of its reader because it had to wait for another of them.
-    const ownLimits = snapshot === undefined ? limits : { ...limits, deadlineMs: Infinity };
-    const job = createJob(requester, ownLimits, this.#options.now(), send, resolve);
-    if (signal !== undefined) signal.onabort = () => this.#cancel(job);
-    const reader = this.#readerForNewJob(job);
-    if (reader === undefined) {
-      this.#enqueue(job);
-      this.#serve(user, job.sinceMs);
-    } else this.#send(reader, job, job.sinceMs);
-    return promise;
+    if (this.#isClosed) return Promise.resolve(queueFull);
+    const { promise, resolve } = Promise.withResolvers<unknown>();
+    const user = this.#scheduler.userNamed(name);
+    const now = this.#options.now();
+    const job: Job = {
+      kind,
+      call: { user: user.id, snapshot, isSuspect: false, request },
+      user,
+      rights,
+      requestId,
+      signal,
+      deadlineMs,
+      cpuMsMax,
+      resolve,
+      sinceMs: now,
+      place: 'waiting',
+    };
+    if (snapshot === '' && this.#queues.byUser.has(user)) this.#enqueue(job);
+    else if (!this.#place(job, now)) this.#enqueue(job);
+    return promise as Promise<Reply | BackendRefusal>;
   }
 
-  #readerForNewJob(job: Job): PooledReader | undefined {
-    if (job.snapshot !== undefined) return this.#snapshots.readerOf(job.snapshot);
-    return this.#waiting > 0 ? undefined : this.#scheduler.readerFor(job, job.sinceMs, false);
-  }
-
-  /**
-   * Kills a reader that is running the job. A queued job is skipped by #serve. A pipelined one
-   * has not started; if it turns out to be slow, #tick kills its reader. The same goes for a reader
-   * that holds snapshots.
-   */
-  #cancel(job: Job): void {
-    if (job.isDone) return;
-    job.fail(cancelled);
-    for (const reader of [...this.#readers]) {
-      if (reader.holdsSnapshots || reader.inFlight[0]?.job !== job) continue;
-      this.killed += 1;
-      const { requestId } = job;
-      this.#options.log.warn(
-        { pid: reader.process.pid, requestId },
-        'a read was cancelled; killed',
-      );
-      this.#replace(reader);
-    }
-  }
-
-  /** A job in a snapshot gets here only when that has ended. */
+  /** A job in a snapshot can run only on its reader, so it gets here when that has ended. */
   #enqueue(job: Job): void {
-    if (job.snapshot !== undefined) {
-      job.fail(this.#snapshots.reasonOf(job.snapshot));
-      return;
-    }
-    const queue = this.#queues.get(job.user);
-    if (queue === undefined) this.#queues.set(job.user, [job]);
-    else queue.push(job);
-    this.#waiting += 1;
+    if (job.call.snapshot === '') this.#queues.add(job);
+    else this.#queues.finish(job, this.#snapshots.reasonOf(job.call.snapshot));
     this.#timer.hurry();
   }
 
-  /** Assigns the waiting jobs of all users. */
-  #dispatch(): void {
+  /** Gives users their turns. Only a tick looks further once all readers that may are working. */
+  readonly #dispatch = (isTick = false): void => {
+    if (this.#queues.size === 0 || this.#isClosed) return;
     const now = this.#options.now();
-    for (const user of [...this.#queues.keys()]) this.#serve(user, now);
-  }
-
-  /** After a reply there is room for one user. To try them all would cost more than the read. */
-  #dispatchAfterReply(reader: PooledReader, user: string, now: number): void {
-    if (isBusy(reader)) {
-      this.#serve(user, now);
-      return;
-    }
-    for (const next of this.#queues.keys()) if (this.#serve(next, now)) return;
-  }
-
-  /** Assigns a user's waiting jobs while there is room. Returns whether it assigned any. */
-  #serve(user: string, now: number): boolean {
-    const queue = this.#queues.get(user) ?? [];
-    let isServed = false;
-    for (let job = queue[0]; job !== undefined; job = queue[0]) {
-      const reader = job.isDone ? undefined : this.#findReader(job, now);
-      if (reader === undefined && !job.isDone) break;
-      queue.shift();
-      this.#waiting -= 1;
-      if (reader === undefined) continue;
-      isServed = true;
-      this.#send(reader, job, now);
-    }
-    // A user who was served goes to the end of the round.
-    if (isServed || queue.length === 0) this.#queues.delete(user);
-    if (queue.length > 0) this.#queues.set(user, queue);
-    return isServed;
-  }
-
-  /** A running reader for the job. If its user needs one more, that is taken or started. */
-  #findReader(job: Job, now: number): PooledReader | undefined {
-    const own = this.#scheduler.readerFor(job, now, this.#queues.size > 1);
-    if (own !== undefined || this.#closed) return own;
-    const vacancy = this.#scheduler.vacancyFor(job, now);
-    if (vacancy === undefined) return undefined;
-    if (vacancy.kind === 'start' && vacancy.evicted !== undefined) this.#remove(vacancy.evicted);
-    const reader = vacancy.kind === 'take' ? vacancy.reader : this.#start();
-    const isNew = reader.user === undefined;
-    reader.user = job.user;
-    reader.rights = job.rights;
-    if (isNew && !this.#scheduler.isCrowded) {
-      const users = new Set([...this.#readers].map(({ user }) => user));
-      if (users.size >= usersForSpare) this.#start();
-    }
-    return reader.ready ? reader : undefined;
-  }
-
-  #send(reader: PooledReader, job: Job, sentMs: number): void {
-    const expectedMs = this.#scheduler.expectedMs(job.user);
-    if (job.snapshot === undefined && this.#held.holdIfNeeded(job, expectedMs, sentMs)) return;
-    if (!isBusy(reader)) {
-      reader.headSinceMs = sentMs;
-      reader.turnSinceMs = sentMs;
-    }
-    this.#lastSentMs = sentMs;
-    this.#timer.hurry();
-    reader.inFlight.push({ job, moved: false });
-    reader.backlogMs += expectedMs;
-    job.send(reader.process, (report) => {
-      const now = this.#options.now();
-      const waitedMs = now - reader.headSinceMs;
-      reader.inFlight.shift();
-      reader.backlogMs = reader.inFlight.length === 0 ? 0 : reader.backlogMs - expectedMs;
-      reader.headSinceMs = now;
-      if (report === 'ended') job.fail(this.#snapshots.reasonOf(job.snapshot ?? ''));
-      else this.#recordReply(reader, job, report, waitedMs);
-      if (this.#waiting > 0) this.#dispatchAfterReply(reader, job.user, now);
-    });
-  }
-
-  #recordReply(reader: PooledReader, job: Job, report: JobReport, waitedMs: number): void {
-    const { intact, microseconds, snapshot } = report;
-    const now = this.#options.now();
-    // Prefer the reader's own timing: replies arrive in batches.
-    const ranMs = microseconds === undefined ? waitedMs : microseconds / 1000;
-    this.#scheduler.recordRun(job.user, ranMs);
-    this.#held.recordRun(job, ranMs);
-    if (snapshot !== undefined && job.snapshot === undefined && this.#readers.has(reader)) {
-      // The job may have been cancelled, or completed by another reader.
-      const refusal = job.isDone ? cancelled : this.#snapshots.add(snapshot, reader, job.user, now);
-      if (refusal !== undefined) {
-        reader.process.release(snapshot);
-        job.fail(refusal);
+    for (const [user, queue] of this.#queues.byUser) {
+      const { size } = queue;
+      for (const job of queue) {
+        if (this.#place(job, now)) continue;
+        if (!isTick && queue.size === size && this.#scheduler.isAtLimit(job)) return;
+        break;
       }
+      if (queue.size < size) this.#queues.endTurn(user);
     }
-    if (intact) return;
-    this.#options.log.warn(
-      'a request changed the connection state of its reader; replacing the reader',
-    );
-    this.#replace(reader);
+  };
+
+  /** Returns false if the job has to wait for a reader, which may then have been started. */
+  #place(job: Job, now: number): boolean {
+    if (this.#cancelIfAborted(job)) return true;
+    const { snapshot } = job.call;
+    if (snapshot === '' && this.#holdIfSlow(job, now)) return true;
+    const reader =
+      snapshot === '' ? this.#scheduler.readerFor(job, now) : this.#snapshots.readerOf(snapshot);
+    if (reader !== undefined) {
+      this.#send(reader, job, now);
+      return true;
+    }
+    const vacancy = snapshot === '' ? this.#scheduler.vacancyFor(job, now) : undefined;
+    if (vacancy === undefined) return false;
+    if (vacancy !== 'free') this.#remove(vacancy);
+    this.#start(job);
+    return false;
   }
 
-  /** Enforces deadlines and moves jobs away from slow readers. */
-  readonly #tick = (): void => {
-    if (this.#closed) return;
+  #cancelIfAborted(job: Job): boolean {
+    if (job.signal?.aborted !== true) return false;
+    this.#queues.finish(job, cancelled);
+    return true;
+  }
+
+  #holdIfSlow(job: Job, now: number): boolean {
+    if (this.#held === undefined || this.#held.length >= waitingMax) return false;
+    if (job.kind !== 'begin' && !(job.kind === 'read' && isSlow(job.user, now))) return false;
+    this.#queues.move(job, 'held');
+    this.#held.push(job);
+    return true;
+  }
+
+  #send(reader: PooledReader, job: Job, now: number): void {
+    const method = job.kind === 'begin' ? 'read' : job.kind;
+    reader.process.channel.call(method, job.call, reader.onReply, reader.onReply);
+    this.#queues.move(job, reader);
+    this.#scheduler.recordSent(reader, job, now);
+    this.#timer.hurry();
+  }
+
+  #receive(reader: PooledReader, reply: unknown, call: unknown): void {
+    const job = reader.jobs[0];
+    if (job === undefined || job.call !== call) {
+      reader.process.channel.reject('an error, or a reply out of turn');
+      return;
+    }
     const now = this.#options.now();
-    if (now - this.#slowReportMs > slowReportIntervalMs && this.#hasJobs && this.hasSlowReads()) {
+    this.#scheduler.recordReply(reader, now);
+    if (reply === 'declined') {
+      if (job.place === reader) this.#enqueue(job);
+    } else if (job.kind === 'authorize' || job.kind === 'changes') this.#queues.finish(job, reply);
+    else this.#receiveRows(reader, job, reply as ReaderRows, now);
+  }
+
+  #receiveRows(reader: PooledReader, job: Job, rows: ReaderRows, now: number): void {
+    recordRun(job.user, rows.microseconds / 1000, now);
+    let refusal: BackendRefusal | undefined;
+    if (rows.snapshot !== undefined && job.call.snapshot === '') {
+      const isUnwanted = job.place === 'done' || this.#cancelIfAborted(job);
+      refusal = isUnwanted ? cancelled : this.#snapshots.add(rows.snapshot, reader, job.user, now);
+      if (refusal !== undefined) reader.process.release(rows.snapshot);
+    }
+    this.#queues.finish(job, refusal ?? rows);
+    if (rows.intact) return;
+    this.#options.log.warn('a request changed the connection state of its reader; replacing it');
+    recordLostReader(job.user, now);
+    this.#remove(reader);
+  }
+
+  readonly #tick = (): void => {
+    if (this.#isClosed) return;
+    const now = this.#options.now();
+    this.#scheduler.tick += 1;
+    for (const reader of this.#scheduler.readers) {
+      if (this.#scheduler.isStuck(reader)) this.#checkStuck(reader, now);
+      else if (this.#scheduler.isUnused(reader, now)) this.#remove(reader);
+    }
+    this.#checkWaiting(now);
+    this.#dispatch(true);
+    if (now - this.#slowReportMs > slowReportIntervalMs && this.oldestSlowMs() !== undefined) {
       this.#slowReportMs = now;
       this.#options.onSlowReads?.();
     }
-    for (const reader of this.#readers) {
-      const { job: head, moved } = reader.inFlight[0] ?? {};
-      if (head === undefined || now - reader.headSinceMs <= slowMs) continue;
-      this.#scheduler.recordRun(head.user, now - reader.headSinceMs);
-      this.#movePipelinedJobs(reader);
-      const reason = killReasonOf(
-        reader,
-        head,
-        now,
-        this.#options.residentBytes,
-        this.#options.residentBytesMax,
-      );
-      if (reason === undefined) continue;
-      this.killed += 1;
-      if (!moved) head.fail(reason);
-      this.#options.log.warn(
-        { pid: reader.process.pid, reason: reason.message },
-        'killing a reader',
-      );
-      this.#replace(reader);
-    }
-    const unused = findUnusedReader(this.#readers, now);
-    if (unused !== undefined) this.#remove(unused);
-    if (this.#waiting === 0) return;
-    this.#excuseStarts(now);
-    this.#waiting -= failOverdue(this.#queues, now);
-    this.#dispatch();
+    // A node that is not ready gets no reads, which would start a reader.
+    const failed = this.#failedStarts;
+    if (failed && now - failed.atMs > startRetryMs && this.#scheduler.starting.size === 0)
+      this.#start(failed.last);
   };
 
-  /** The start of a user's first reader does not count against deadlines. */
-  #excuseStarts(now: number): void {
-    for (const queue of this.#queues.values()) {
-      if (queue[0] === undefined || !this.#scheduler.awaitsStart(queue[0])) continue;
-      for (const job of queue) job.sinceMs = now;
+  /** Moves the jobs after a slow one away, and enforces the limits of that one. */
+  #checkStuck(reader: PooledReader, now: number): void {
+    const running = runningJobOf(reader);
+    for (const job of reader.jobs) {
+      if (this.#cancelIfAborted(job) || job === running) continue;
+      if (job.place === reader && job.call.snapshot === '') this.#enqueue(job);
+    }
+    if (running === undefined) return;
+    // It was to move, but has begun here first.
+    if (running.place === 'waiting') this.#queues.move(running, reader);
+    // It may only have waited for the job that was slow.
+    if (now - reader.sinceMs < 2 * tickMs) return;
+    reader.user = running.user;
+    recordRun(running.user, now - reader.sinceMs, now);
+    const { residentBytes, residentBytesMax = readerResidentBytesMax } = this.#options;
+    const isTooLarge = residentBytes(reader.process.pid) > residentBytesMax;
+    const refusal = isTooLarge ? overMemoryLimit : timeoutOf(reader, running, now);
+    if (refusal !== undefined) this.#kill(reader, refusal);
+  }
+
+  /** A start counts against the deadline of a job only if its user has since ended a reader. */
+  #checkWaiting(now: number): void {
+    for (const [user, queue] of this.#queues.byUser) {
+      let awaitsStart: boolean | undefined;
+      for (const job of queue) {
+        awaitsStart ??= this.#scheduler.awaitsStart(job, now);
+        if (awaitsStart && job.sinceMs > user.lostReaderMs) job.sinceMs = now;
+        if (!this.#cancelIfAborted(job) && now - job.sinceMs > job.deadlineMs)
+          this.#queues.finish(job, waitedTooLong);
+      }
     }
   }
 
-  #movePipelinedJobs(reader: PooledReader): void {
-    for (const pipelined of reader.inFlight.slice(1)) {
-      const { isDone, snapshot } = pipelined.job;
-      if (isDone || pipelined.moved || snapshot !== undefined) continue;
-      pipelined.moved = true;
-      this.#enqueue(pipelined.job);
-    }
+  /** Kills a reader for the memory or the files that it holds. */
+  #endReader(pid: number, refusal: BackendRefusal): void {
+    const reader = this.#readerOf(pid);
+    if (reader !== undefined) this.#kill(reader, refusal, snapshotEnded(refusal.message));
   }
 
-  /** Kills a reader because of its user's job, and starts another for that user. */
-  #replace(reader: PooledReader): void {
-    const wasPooled = this.#readers.has(reader);
-    this.#remove(reader);
-    if (wasPooled && !this.#closed) {
-      const { user, rights } = reader;
-      Object.assign(this.#start(), { user, rights, isReplacement: true });
-    }
+  /** Fails the running job, and removes its reader. */
+  #kill(reader: PooledReader, refusal: BackendRefusal, ofSnapshots?: BackendRefusal): void {
+    const job = runningJobOf(reader);
+    const isAbandoned = job !== undefined && job.place !== reader;
+    const reason = isAbandoned ? 'its read was cancelled, or ran elsewhere' : refusal.message;
+    const { pid } = reader.process;
+    this.#options.log.warn({ pid, requestId: job?.requestId, reason }, 'killing a reader');
+    if (refusal.code === 'timeout' || refusal === overMemoryLimit) this.killed += 1;
+    if (job !== undefined) recordLostReader(job.user, this.#options.now());
+    // Another user may have left the memory behind, so the job gets a second try.
+    const isInDoubt = refusal === overMemoryLimit && reader.hasServedSeveralUsers && !reader.holder;
+    if (isInDoubt && job?.call.isSuspect === false) job.call.isSuspect = true;
+    else if (job?.place === reader) this.#queues.finish(job, refusal);
+    this.#remove(reader, ofSnapshots);
     this.#dispatch();
   }
 
-  /** Kills a reader, and queues its unfinished jobs again, except those already moved. */
-  #remove(reader: PooledReader): void {
-    this.#readers.delete(reader);
-    this.#snapshots.end((snapshot) => snapshot.reader === reader, readerLost);
+  /** Ends a reader and its snapshots, and queues its jobs again. */
+  #remove(reader: PooledReader, ofSnapshots = readerLost): void {
+    this.#scheduler.delete(reader);
+    this.#snapshots.end((snapshot) => snapshot.reader === reader, ofSnapshots);
     reader.process.kill();
-    for (const { job, moved } of reader.inFlight.splice(0)) {
-      if (!job.isDone && !moved) this.#enqueue(job);
-    }
+    for (const job of reader.jobs.splice(0)) if (job.place === reader) this.#enqueue(job);
   }
 
-  /** Starts a reader that has no user yet. */
-  #start(): PooledReader {
-    const { directory, log, tempBytesMax, doubleQuotedStrings = false } = this.#options;
-    const process = startReaderProcess(
-      { directory, doubleQuotedStrings, tempBytesMax },
-      {
-        onReady: () => {
-          const now = this.#options.now();
-          this.#excuseStarts(now);
-          this.#failedStarts = [];
-          reader.ready = true;
-          reader.readySinceMs = now;
-          reader.headSinceMs = now;
-          this.#dispatch();
-        },
-        onFailed: (reason) => {
-          log.error({ reason }, 'a reader cannot open the database');
-          this.#readers.delete(reader);
-          this.#failedStarts = [...this.#failedStarts.slice(-1), reason];
-          this.#failWaiting(refused('storage_failed', `the database cannot be opened: ${reason}`));
-        },
-        onExit: (reason, crash) => {
-          if (this.#closed || !this.#readers.has(reader)) return;
-          log.warn({ pid: process.pid, reason }, 'a reader exited unexpectedly');
-          if (!reader.ready) {
-            this.#failedStarts = [...this.#failedStarts.slice(-1), reason || 'they exit at once'];
-            if (this.startFailure !== undefined)
-              this.#failWaiting(
-                refused('not_ready', 'this node cannot start readers; see its alarms'),
-              );
-          }
-          const isNeeded = isBusy(reader) || this.#queues.has(reader.user ?? '');
-          // Do not retry the running job: it might crash the next reader too.
-          const job = takeRunningJob(reader);
-          if (isNeeded) this.#replace(reader);
-          else this.#remove(reader);
-          this.#exited.set(process.pid, job);
-          void crash.then((error) => {
-            this.#exited.delete(process.pid);
-            job?.fail(exitRefusal(reason, error));
-          });
-        },
+  #start({ rights, user }: Job | PooledReader): void {
+    const process = startReaderProcess(this.#options, {
+      onReady: () => {
+        const now = this.#options.now();
+        this.#failedStarts = undefined;
+        this.#checkWaiting(now);
+        this.#scheduler.recordReady(reader, now);
+        this.#dispatch();
       },
-    );
-    const reader = createPooledReader(process);
-    this.#readers.add(reader);
-    return reader;
+      onReplies: this.#dispatch,
+      onFailed: (reason) => {
+        this.#onFailedStart(reader, reason);
+        this.#queues.failAll(refused('storage_failed', `the database cannot be opened: ${reason}`));
+      },
+      onExit: (reason, crash) => {
+        if (reader.readySinceMs !== undefined) void this.#onExit(reader, reason, crash);
+        else {
+          this.#onFailedStart(reader, reason || 'they exit at once');
+          if (this.startFailure !== undefined) this.#queues.failAll(cannotStart);
+        }
+        this.#dispatch();
+      },
+    });
+    const reader: PooledReader = {
+      process,
+      rights,
+      jobs: [],
+      sentTicks: [],
+      onReply: (reply, call) => this.#receive(reader, reply, call),
+      backlogMs: 0,
+      sinceMs: 0,
+      readySinceMs: undefined,
+      user,
+      hasServedSeveralUsers: false,
+      holder: undefined,
+    };
+    this.#scheduler.add(reader);
   }
 
-  #failWaiting(reason: BackendRefusal): void {
-    const jobs = [...this.#queues.values(), this.#held.hold('none', this.#options.now())].flat();
-    this.#queues.clear();
-    this.#waiting = 0;
-    for (const job of jobs) job.fail(reason);
+  #onFailedStart(last: PooledReader, reason: string): void {
+    this.#options.log.error({ reason }, 'a reader cannot start');
+    const count = (this.#failedStarts?.count ?? 0) + 1;
+    this.#failedStarts = { count, reason, atMs: this.#options.now(), last };
+    this.#remove(last);
+  }
+
+  /** Fails the job that was running, because it might crash the next reader too. */
+  async #onExit(reader: PooledReader, reason: string, crash: Promise<CodedError | undefined>) {
+    const { pid } = reader.process;
+    this.#options.log.warn({ pid, reason }, 'a reader exited unexpectedly');
+    const job = runningJobOf(reader);
+    if (job !== undefined) recordLostReader(job.user, this.#options.now());
+    // Unsent replies die with the reader. If that leaves a doubt, the job runs again as a suspect.
+    const isCertain = reader.jobs.length === 1 || job?.call.isSuspect || job?.call.snapshot !== '';
+    for (const { user, call } of reader.jobs) call.isSuspect ||= user === job?.user;
+    if (job?.place === reader && isCertain) {
+      this.#queues.move(job, 'done');
+      this.#orphans.set(pid, job);
+    }
+    this.#remove(reader);
+    const exited = `the reader process for this request exited${reason && `: ${reason}`}`;
+    const { code = 'storage_failed', message = exited } = (await crash) ?? {};
+    this.#orphans.get(pid)?.resolve(refused(code, message));
+    this.#orphans.delete(pid);
   }
 }

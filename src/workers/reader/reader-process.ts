@@ -4,8 +4,10 @@ import { fileURLToPath } from 'node:url';
 import { rightsOf } from '#confinement/rights.ts';
 import { type CodedError, messageOf } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { processCpuMs } from '#io/proc.ts';
+import { Progress } from '#io/progress.ts';
 import type { Channel, Remote } from '#ipc/channel.ts';
-import { type Child, spawnChild } from '#ipc/child.ts';
+import { spawnChild } from '#ipc/child.ts';
 import { connectChild } from '#ipc/child-channel.ts';
 import { crashOf } from '#ipc/crash.ts';
 import { readerTempBytesMax } from '#limits.ts';
@@ -14,11 +16,10 @@ import type { ReaderEvents, ReaderService, ReaderStart } from './reader-main.ts'
 
 const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
 
-/**
- * Startup normally takes 80 ms. The limit is generous because exceeding it fails all waiting
- * requests, which have deadlines of their own.
- */
-const startDeadlineMs = 60_000;
+/** The CPU time of a start on an ordinary machine is below this. */
+const startCpuMs = 400;
+/** A start may take any time while it makes progress, short of an endless loop. */
+const startLimits = { stalledMs: 60_000, cpuMs: 600_000 };
 
 /**
  * No core dumps. Address space in KiB, generous because Node reserves several unused GiB. File size
@@ -31,9 +32,11 @@ const ulimitCommands = (tempBytesMax: number): string =>
 export const missingProgram = (): string | undefined =>
   systemFiles.status(program) === undefined ? `${program} was deleted` : undefined;
 
-/** Each event fires at most once, and none after `kill`. */
+/** No event fires after `kill`. */
 export interface ReaderProcessEvents {
   readonly onReady: () => void;
+  /** The replies that arrived together have been handled. */
+  readonly onReplies?: () => void;
   /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
   /**
@@ -48,14 +51,21 @@ export interface ReaderProcess {
   readonly pid: number;
   readonly channel: Channel;
   readonly calls: Remote<ReaderService>;
+  readonly progress: Progress;
+  /** How many times slower than on an ordinary machine it started, in CPU time. At least 1. */
+  slowness: number;
   /** Ends a snapshot, after the jobs that were sent so far. */
   release(snapshot: string): void;
   kill(): void;
 }
 
-/** The process is idle until its `open` is called. */
-const spawnReader = (directory: string, tempBytesMax: number): Child =>
-  spawnChild({
+/** Starts a reader and has it open the database. */
+export const startReaderProcess = (
+  options: ReaderStart & { readonly tempBytesMax?: number },
+  events: ReaderProcessEvents,
+): ReaderProcess => {
+  const { directory, doubleQuotedStrings = false, tempBytesMax = readerTempBytesMax } = options;
+  const child = spawnChild({
     file: program,
     execArguments: ['--max-semi-space-size=4'],
     title: 'stockade-reader',
@@ -64,33 +74,27 @@ const spawnReader = (directory: string, tempBytesMax: number): Child =>
     inGroup: true,
     rights: rightsOf.reader(directory),
   });
-
-/** Starts a reader and has it open the database. */
-export const startReaderProcess = (
-  {
-    tempBytesMax = readerTempBytesMax,
-    ...start
-  }: ReaderStart & { readonly tempBytesMax?: number | undefined },
-  events: ReaderProcessEvents,
-): ReaderProcess => {
-  const child = spawnReader(start.directory, tempBytesMax);
   let hasExited = false;
   let reason = '';
   const terminate = (report: () => void): void => {
     if (hasExited) return;
     hasExited = true;
-    clearTimeout(timer);
+    clearInterval(timer);
     child.kill();
+    channel.close();
     report();
   };
-  const timer = setTimeout(() => {
-    terminate(() => events.onFailed('it did not start in time'));
-  }, startDeadlineMs);
+  const timer = setInterval(() => {
+    const { cpuMs, stalledMs } = reader.progress.measure(0, performance.now());
+    if (stalledMs > startLimits.stalledMs || cpuMs > startLimits.cpuMs)
+      terminate(() => events.onFailed('the reader process hung while it started'));
+  }, 1000);
   const channel = connectChild(child, readerChecks, {
     name: 'the reader',
     onInvalid: (error) => {
       reason = error.message;
     },
+    onBatchEnd: () => events.onReplies?.(),
     onClose: () => terminate(() => events.onExit(reason, crashOf(child))),
   });
   channel.serve<Pick<ReaderEvents, 'failed'>>({
@@ -99,18 +103,22 @@ export const startReaderProcess = (
     },
   });
   const calls = channel.remote<ReaderService>();
-  calls.open(start).then(
+  calls.open({ directory, doubleQuotedStrings }).then(
     () => {
-      clearTimeout(timer);
+      clearInterval(timer);
+      reader.slowness = Math.max(1, (processCpuMs(child.pid, systemFiles) ?? 0) / startCpuMs);
       if (!hasExited) events.onReady();
     },
     (error: unknown) => terminate(() => events.onFailed(messageOf(error))),
   );
-  return {
+  const reader: ReaderProcess = {
     pid: child.pid,
     channel,
     calls,
+    progress: new Progress(child.pid),
+    slowness: 1,
     release: channel.notifier<ReaderService>().release,
     kill: () => terminate(() => undefined),
   };
+  return reader;
 };

@@ -1,277 +1,235 @@
-// The scheduling policy of the reader pool: which reader gets a job, when another starts, and when
-// one is killed.
+// The policy of the reader pool.
 //
-// SQL may take over a reader through a bug in SQLite, so a reader keeps the rights of its first
-// user for life. It also keeps that user, unless the pool is crowded: an idle reader then passes to
-// the next user with equal rights, because a start costs as much as a thousand small reads.
+// SQL may take over a reader through a bug in SQLite, so it serves one set of rights for life.
+// A job goes to the first reader with its rights that has room, so concurrent jobs share messages.
+// A reader whose oldest job has taken 25 ms is stuck: its other jobs move to the next reader, which
+// is started if necessary. A user whose jobs are slow, or have ended a reader, leaves the shared
+// reader to the others for a while, and no user occupies all. A reader with snapshots serves only
+// their user. When memory allows no further reader, the one that has been idle longest exits.
 
 import { LRUCache } from 'lru-cache';
-import { readerResidentBytesMax } from '#limits.ts';
-import type { BackendRefusal } from '#protocol/backend.ts';
-import { refused } from '#protocol/write-request.ts';
-import type { Job, PooledReader } from './reader-jobs.ts';
+import type { Job, PooledReader, PoolUser } from './reader-jobs.ts';
 
-/** A job that runs longer is slow: no other job is queued after it. Also the length of a turn. */
-export const slowMs = 25;
-/** Jobs in flight to one reader: enough for a batch, few enough to move to another reader. */
-const inFlightMax = 64;
-/** A reader with more expected work than this gets no further job. */
-export const backlogMsMax = 5;
-/** A batch is filled with this much work before another reader is woken. */
-const batchMs = 1;
-/**
- * A job must have run this long before a reader is started to overtake it, and as long again for
- * each start under way. Starts make short jobs seem slow, and so would cause more starts.
- */
-const overtakeMs = 100;
-/** After this wait a job takes an idle reader, because those at work may never become fewer. */
-const patienceMs = 250;
-/** An abandoned job may run this long, because starting another reader costs as much. */
-const abandonedMsMax = 250;
-/** The same on a reader whose snapshots would be lost. */
-const abandonedWithSnapshotsMsMax = 2000;
+/** Delays are counted in ticks, so that a pause of this process is not blamed on a reader. */
+export const tickMs = 10;
+const stuckTicks = 3;
+/** A stuck reader gets this long before another starts, and as long again for each start. */
+const overtakeTicks = 8;
 
-/** Readers beyond `readersMax`, for users who have none. With all of them, the pool is crowded. */
-const extraReadersMax = 8;
+/** The room of a reader: enough for a batch, and little enough to repeat on another reader. */
+const jobsMax = 64;
+const backlogMsMax = 5;
 
-/** More starts at once would leave no CPU time for running jobs, which would then be killed. */
-const startsMax = 6;
-
-/** A full pool replaces readers of other rights, but only of this age, and so many at a time. */
-const tenureMs = 1000;
-const evictionsMax = 2;
-
-/** An idle reader exits after this long. A user's last one stays longer. */
-const idleMs = 20_000;
-const lastIdleMs = 60_000;
-
-/** The moving average of a user's jobs: its initial value, the cap and the weight of a sample. */
-const firstExpectedMs = 1;
+/** How long a user counts as slow after a slow job, and after one that ended its reader. */
+const slowPeriodMs = 2000;
+const lostReaderPeriodMs = 60_000;
+/** The moving average of a user's reads: the cap and the weight of a sample. */
 const sampleMsMax = 50;
 const sampleWeight = 0.25;
-const usersMax = 10_000;
 
-export interface SchedulerLimits {
-  /** `db.readers`. */
-  readonly readersMax: number;
-  /** All readers together, also those with snapshots. */
-  readonly processesMax: number;
-  /** The cores that this process may use. */
-  readonly cores: number;
-}
-
-/** How a user gets another reader: it takes an unused one, or starts one in place of `evicted`. */
-export type Vacancy =
-  | { readonly kind: 'take'; readonly reader: PooledReader }
-  | { readonly kind: 'start'; readonly evicted?: PooledReader };
-
-const newReader: Vacancy = { kind: 'start' };
+/** Readers that may work beyond `readersMax`, for users who occupy none. */
+const extraReadersMax = 8;
+/** More starts at once would leave no CPU time for running jobs. */
+const startsMax = 6;
+/** A reader works for this long before it makes room for another. */
+const tenureMs = 1000;
+/** An idle reader exits after this long. The first of its rights stays three times as long. */
+const idleMs = 20_000;
 
 export class ReaderScheduler {
-  readonly #readers: ReadonlySet<PooledReader>;
-  readonly #limits: SchedulerLimits;
-  /** The readers that one user may have. */
+  readonly readers = new Set<PooledReader>();
+  readonly starting = new Set<PooledReader>();
+  /** The readers that have jobs, apart from those with snapshots. */
+  readonly #busy = new Set<PooledReader>();
+  tick = 0;
+  /** Oldest first. */
+  #byRights = new Map<string, readonly PooledReader[]>();
+  readonly #users = new LRUCache<string, PoolUser>({ max: 10_000 });
+  #lastUserId = 0;
+  readonly #limits: Readonly<Record<'readersMax' | 'processesMax' | 'cores', number>>;
+  /** The readers that one user may occupy, and that the reads of all users may. */
   readonly #share: number;
-  readonly #expectedMs = new LRUCache<string, number>({ max: usersMax });
+  readonly #busyMax: number;
 
-  /** @param readers the pool's live set */
-  constructor(readers: ReadonlySet<PooledReader>, limits: SchedulerLimits) {
-    this.#readers = readers;
-    this.#limits = limits;
-    this.#share = Math.max(1, Math.min(limits.readersMax, limits.processesMax - 1) - 1);
+  /** See `ReaderPoolOptions`. */
+  constructor(readersMax: number, processesMax: number, cores: number) {
+    this.#limits = { readersMax, processesMax, cores };
+    this.#share = Math.max(1, Math.min(readersMax, processesMax - 1) - 1);
+    this.#busyMax = Math.max(1, Math.min(readersMax + extraReadersMax, processesMax - 1));
   }
 
-  /** How long the user's next job is likely to take. */
-  expectedMs(user: string): number {
-    return this.#expectedMs.get(user) ?? firstExpectedMs;
+  add(reader: PooledReader): void {
+    this.readers.add(reader);
+    this.starting.add(reader);
+    this.#byRights = Map.groupBy(this.readers, ({ rights }) => rights);
   }
 
-  /** Records that a job took `ms`, or has been running for that long. */
-  recordRun(user: string, ms: number): void {
-    const expectedMs = this.expectedMs(user);
-    const sampleMs = Math.min(ms, sampleMsMax);
-    this.#expectedMs.set(user, expectedMs + (sampleMs - expectedMs) * sampleWeight);
+  delete(reader: PooledReader): void {
+    for (const set of [this.readers, this.starting, this.#busy]) set.delete(reader);
+    this.#byRights = Map.groupBy(this.readers, ({ rights }) => rights);
   }
 
-  /**
-   * The user's own reader for a job: one whose small batch is about to leave, else the least
-   * loaded.
-   *
-   * A user's transactions gather in one reader. Its other jobs keep away from that while the limits
-   * allow, because a job that is killed takes the snapshots with it.
-   *
-   * @param othersWait a reader then runs dry after each turn, so that it can pass to another user
-   */
-  readerFor(job: Job, now: number, othersWait: boolean): PooledReader | undefined {
-    const own = this.#ownReaders(job);
-    const mustUseSnapshots =
-      own.every(({ holdsSnapshots }) => holdsSnapshots) &&
-      (own.length >= this.#share || this.#isFull);
-    let best: PooledReader | undefined;
-    for (const reader of own) {
-      if (reader.holdsSnapshots) {
-        // It takes no time, and the steps of other transactions would always keep the backlog full.
-        if (job.beginsTransaction === true && !isStuck(reader, now)) return reader;
-        if (!mustUseSnapshots) continue;
-      }
-      if (!canAcceptJob(reader, now)) continue;
-      const isTurnOver = othersWait && now - reader.turnSinceMs > slowMs;
-      if (isBusy(reader) ? isTurnOver : !this.#mayOccupyAnother(job, own, now)) continue;
-      if (reader.process.channel.hasQueuedMessages && reader.backlogMs < batchMs) return reader;
-      if (best === undefined || reader.inFlight.length < best.inFlight.length) best = reader;
+  recordReady(reader: PooledReader, now: number): void {
+    this.starting.delete(reader);
+    reader.readySinceMs = now;
+    reader.sinceMs = now;
+  }
+
+  recordSent(reader: PooledReader, job: Job, now: number): void {
+    if (reader.jobs.length === 0) reader.sinceMs = now;
+    if (reader.holder === undefined) this.#busy.add(reader);
+    reader.jobs.push(job);
+    reader.sentTicks.push(this.tick);
+    reader.backlogMs += job.user.expectedMs;
+    reader.hasServedSeveralUsers ||= reader.user !== job.user;
+    reader.user = job.user;
+  }
+
+  recordReply(reader: PooledReader, now: number): void {
+    reader.jobs.shift();
+    reader.sentTicks.shift();
+    reader.backlogMs *= reader.jobs.length / (reader.jobs.length + 1);
+    reader.sinceMs = now;
+    if (reader.jobs.length === 0 || reader.holder !== undefined) this.#busy.delete(reader);
+  }
+
+  userNamed(name: string): PoolUser {
+    const known = this.#users.get(name);
+    if (known !== undefined) return known;
+    this.#lastUserId += 1;
+    const user = { name, id: this.#lastUserId, expectedMs: 1, slowUntilMs: 0, lostReaderMs: -1 };
+    this.#users.set(name, user);
+    return user;
+  }
+
+  isStuck({ sentTicks }: PooledReader, ticks = stuckTicks): boolean {
+    return this.tick - (sentTicks[0] ?? this.tick) >= ticks;
+  }
+
+  /** The reader to which a job can be sent now. */
+  readerFor(job: Job, now: number): PooledReader | undefined {
+    for (const reader of this.#candidatesFor(job, now)) {
+      if (reader.readySinceMs === undefined || this.isStuck(reader)) continue;
+      if (reader.holder === job.user && job.kind === 'begin') return reader;
+      if (reader.jobs.length >= jobsMax || reader.backlogMs > backlogMsMax) continue;
+      if (reader.holder !== undefined) return reader;
+      // At the limit a reader gets one message at a time, so that waiting users have their turn.
+      const joinsMessage = reader.jobs.length > 0 && reader.process.channel.hasQueuedMessages;
+      if (this.isAtLimit(job) && !joinsMessage) continue;
+      if (occupantOf(reader) === job.user || this.#mayOccupyAnother(job)) return reader;
     }
-    return best;
+    return undefined;
   }
 
-  /**
-   * Another reader for a job that has none, unless it must wait. A user has one start at a time. So
-   * one who destroys readers waits for each replacement, and cannot go on to those of others.
-   */
-  vacancyFor(job: Job, now: number): Vacancy | undefined {
-    const own = this.#ownReaders(job);
-    if (own.length >= this.#share || own.some(({ ready }) => !ready)) return undefined;
-    if (!this.#mayOccupyAnother(job, own, now)) return undefined;
-    const { cores } = this.#limits;
-    const { isCrowded } = this;
-    // Once every free core has a reader, another is useful only to overtake slow jobs.
-    const hasFreeCore = !isCrowded && own.length < cores - 1;
-    if (!hasFreeCore && !areBlocked(own, now, slowMs)) return undefined;
-    const free = [...this.#readers].filter(({ holdsSnapshots }) => !holdsSnapshots);
-    const spare = free.find(({ user }) => user === undefined);
-    if (spare !== undefined && own.length === 0) return { kind: 'take', reader: spare };
-    const equals = isCrowded ? free.filter(({ rights }) => rights === job.rights) : [];
-    const idle = equals.find(isIdle);
-    if (idle !== undefined) {
-      // A few warm readers are faster than many that take turns at the cores.
-      const working = equals.filter((reader) => isBusy(reader) && !isStuck(reader, now));
-      const mustWait = working.length > cores && now - job.sinceMs < patienceMs;
-      return mustWait ? undefined : { kind: 'take', reader: idle };
+  /** Whether to start a reader for a waiting job: in a `free` place, or in that of another. */
+  vacancyFor(job: Job, now: number): PooledReader | 'free' | undefined {
+    const starts = this.starting.size;
+    if (this.isAtLimit(job) || starts >= startsMax || !this.#mayOccupyAnother(job)) return;
+    const candidates = this.#candidatesFor(job, now);
+    const next = candidates.find((reader) => this.starting.has(reader));
+    if (next !== undefined) {
+      // A slow user must not get there first, or this job would wait for a second start.
+      if (yieldsTo(next.user, job.user, now)) next.user = job.user;
+      return;
     }
-    const starts = this.#count(({ ready }) => !ready);
-    const blockedMs = overtakeMs * (1 + starts);
-    if (!hasFreeCore && !areBlocked([...own, ...equals], now, blockedMs)) return undefined;
-    if (spare !== undefined) return { kind: 'take', reader: spare };
-    if (this.#isFull) return evictionFrom(free, now);
-    return starts < startsMax ? newReader : undefined;
-  }
-
-  /** Whether users with equal rights share readers. */
-  get isCrowded(): boolean {
-    const free = this.#count(({ holdsSnapshots }) => !holdsSnapshots);
-    return this.#isFull || free >= this.#limits.readersMax + extraReadersMax;
-  }
-
-  /** Whether the job waits for a start that its user did not cause. */
-  awaitsStart(job: Job): boolean {
-    const isStarting = ({ ready, isReplacement, rights }: PooledReader): boolean =>
-      !ready && !isReplacement && rights === job.rights;
-    const own = this.#ownReaders(job);
-    const isServed = own.some(
-      (reader) => !reader.holdsSnapshots && (reader.ready || reader.isReplacement),
+    // Fast jobs keep a core busy in this process too.
+    const cores = this.#limits.cores - (isSlow(job.user, now) ? 0 : 1);
+    const hasFreeCore = this.#busy.size + starts < cores && !this.#isFull;
+    const isBlocked = candidates.every((reader) =>
+      this.isStuck(reader, overtakeTicks * (1 + starts) * reader.process.slowness),
     );
-    return !isServed && this.#count(isStarting) > 0;
+    if (!isBlocked && !hasFreeCore) return;
+    return this.#isFull ? this.#leastNeeded(job, now) : 'free';
+  }
+
+  /** Whether a job waits for a new reader, and not for its turn or because of a limit. */
+  awaitsStart(job: Job, now: number): boolean {
+    const isUnusable = (reader: PooledReader) => this.starting.has(reader) || this.isStuck(reader);
+    const mayStart = this.starting.size > 0 || !this.isAtLimit(job);
+    const isBlocked = this.#candidatesFor(job, now).every(isUnusable);
+    return isBlocked && mayStart && this.#mayOccupyAnother(job);
+  }
+
+  /** Whether a reader has been idle for long enough to exit. */
+  isUnused(reader: PooledReader, now: number): boolean {
+    if (occupantOf(reader) !== undefined || this.starting.has(reader)) return false;
+    return now - reader.sinceMs > (this.#readersWith(reader)[0] === reader ? 3 : 1) * idleMs;
   }
 
   get #isFull(): boolean {
-    return this.#readers.size >= this.#limits.processesMax;
+    return this.readers.size >= this.#limits.processesMax;
+  }
+
+  #readersWith({ rights }: Job | PooledReader): readonly PooledReader[] {
+    return this.#byRights.get(rights) ?? [];
+  }
+
+  /** The readers that a job may use once they have room, in order of preference. */
+  #candidatesFor(job: Job, now: number): readonly PooledReader[] {
+    const all = this.#readersWith(job);
+    return isSlow(job.user, now) || all.some(holdsSnapshots) ? this.#restrict(all, job, now) : all;
+  }
+
+  #restrict(all: readonly PooledReader[], job: Job, now: number): PooledReader[] {
+    const { user, kind } = job;
+    const free = all.filter((reader) => !holdsSnapshots(reader));
+    const shared = free.find((reader) => !this.isStuck(reader) && yieldsTo(user, reader.user, now));
+    const open = free.filter((reader) => reader !== shared);
+    // A user's transactions gather in one reader. Its other jobs go there only if they must,
+    // because one that is killed ends them all.
+    const own = all.filter(({ holder }) => holder === user);
+    const areTaken = open.every((reader) => reader.user !== user && this.isStuck(reader));
+    if (areTaken && this.#isFull && !this.#leastNeeded(job, now)) return [...free, ...own];
+    return kind === 'begin' || own.length >= this.#share ? [...own, ...open] : open;
   }
 
   /** Reads never occupy every process, so that writes can still be authorized. */
-  #mayOccupyAnother(job: Job, own: readonly PooledReader[], now: number): boolean {
-    if (job.texts.length === 0) return true;
-    const { readersMax, processesMax } = this.#limits;
-    if (own.some(isBusy) && this.#count((reader) => isStuck(reader, now)) >= readersMax)
-      return false;
-    const busyMax = Math.min(readersMax + extraReadersMax, Math.max(1, processesMax - 1));
-    return this.#count((reader) => isBusy(reader) && !reader.holdsSnapshots) < busyMax;
+  isAtLimit({ kind }: Job): boolean {
+    return kind === 'read' && this.#busy.size >= this.#busyMax;
   }
 
-  #ownReaders({ user, rights }: Job): readonly PooledReader[] {
-    const own: PooledReader[] = [];
-    for (const reader of this.#readers) {
-      if (reader.user === user && reader.rights === rights) own.push(reader);
+  #mayOccupyAnother(job: Job): boolean {
+    let occupied = 0;
+    let isWorking = false;
+    for (const reader of this.#readersWith(job)) {
+      if (occupantOf(reader) !== job.user) continue;
+      occupied += 1;
+      isWorking ||= reader.holder === undefined;
     }
-    return own;
+    const isContended = job.kind === 'read' && this.#busy.size >= this.#limits.readersMax;
+    return occupied < this.#share && !(isWorking && isContended);
   }
 
-  #count(matches: (reader: PooledReader) => boolean): number {
-    let count = 0;
-    for (const reader of this.#readers) if (matches(reader)) count += 1;
-    return count;
+  /** A reader may never be idle, so for a user who has none, a working one goes too. */
+  #leastNeeded(job: Job, now: number): PooledReader | undefined {
+    const hasNone = this.#readersWith(job).every((reader) => occupantOf(reader) !== job.user);
+    return [...this.readers]
+      .filter(({ rights, holder }) => rights !== job.rights && holder === undefined)
+      .filter(({ readySinceMs = now }) => now - readySinceMs >= tenureMs)
+      .filter((reader) => reader.jobs.length === 0 || (hasNone && !this.isStuck(reader)))
+      .sort((left, right) => left.sinceMs - right.sinceMs)[0];
   }
 }
 
-const evictionFrom = (readers: readonly PooledReader[], now: number): Vacancy | undefined => {
-  if (readers.filter(({ ready }) => !ready).length >= evictionsMax) return undefined;
-  const [evicted] = readers
-    .filter((reader) => isIdle(reader) && now - reader.readySinceMs >= tenureMs)
-    .sort((left, right) => left.headSinceMs - right.headSinceMs);
-  return evicted && { kind: 'start', evicted };
+/** Records that a job of the user took `ms`, or has been running for that long. */
+export const recordRun = (user: PoolUser, ms: number, now: number): void => {
+  user.expectedMs += (Math.min(ms, sampleMsMax) - user.expectedMs) * sampleWeight;
+  if (user.expectedMs > backlogMsMax)
+    user.slowUntilMs = Math.max(user.slowUntilMs, now + slowPeriodMs);
 };
 
-/** Whether a reader is too busy for a checkpoint to wait for it. */
-export const isSlow = ({ inFlight, backlogMs, headSinceMs }: PooledReader, now: number): boolean =>
-  inFlight.length > 0 && (backlogMs > backlogMsMax || now - headSinceMs > backlogMsMax);
-
-/** The reader whose current job started first; undefined when all are idle. */
-export const longestBusy = (readers: ReadonlySet<PooledReader>): PooledReader | undefined =>
-  [...readers].filter(isBusy).sort((left, right) => left.headSinceMs - right.headSinceMs)[0];
-
-/** A reader that can exit. A user's oldest stays longest, because its code and caches are warm. */
-export const findUnusedReader = (
-  readers: ReadonlySet<PooledReader>,
-  now: number,
-): PooledReader | undefined => {
-  const unused = [...readers].filter(
-    (reader) => isIdle(reader) && !reader.holdsSnapshots && now - reader.headSinceMs > idleMs,
-  );
-  return unused.find((reader) => {
-    const oldest = [...readers].find((other) => other.user === reader.user);
-    return reader !== oldest || now - reader.headSinceMs > lastIdleMs;
-  });
+/** Records that a job of the user crashed its reader, or had to be killed with it. */
+export const recordLostReader = (user: PoolUser, now: number): void => {
+  user.lostReaderMs = now;
+  user.slowUntilMs = now + lostReaderPeriodMs;
 };
 
-export const isBusy = ({ inFlight }: PooledReader): boolean => inFlight.length > 0;
+export const isSlow = ({ slowUntilMs }: PoolUser, now: number): boolean => slowUntilMs > now;
 
-const isIdle = (reader: PooledReader): boolean => reader.ready && !isBusy(reader);
+const yieldsTo = (user: PoolUser, other: PoolUser, now: number): boolean =>
+  isSlow(user, now) && user.slowUntilMs > other.slowUntilMs;
 
-const isStuck = (reader: PooledReader, now: number, ms = slowMs): boolean =>
-  isBusy(reader) && now - reader.headSinceMs > ms;
+const holdsSnapshots = ({ holder }: PooledReader): boolean => holder !== undefined;
 
-/** Whether each of the readers holds snapshots, or has been running its job for `ms`. */
-const areBlocked = (readers: readonly PooledReader[], now: number, ms: number): boolean =>
-  readers.every((reader) => reader.holdsSnapshots || isStuck(reader, now, ms));
-
-const canAcceptJob = (reader: PooledReader, now: number): boolean =>
-  reader.ready &&
-  reader.inFlight.length < inFlightMax &&
-  reader.backlogMs <= backlogMsMax &&
-  !isStuck(reader, now);
-
-const timeLimitExceeded = refused(
-  'timeout',
-  'the statement exceeded its time limit and was killed; see db.statementDeadlineMs, db_timeout and the deadline of the user',
-);
-const memoryLimitExceeded = refused(
-  'statement_too_expensive',
-  'the statement exceeded the memory limit of a query and was killed; select fewer or shorter values, or raise db.readMemoryBytes',
-);
-
-/** Why the reader must be killed while it runs `head`, or undefined. */
-export const killReasonOf = (
-  { inFlight, headSinceMs, process, holdsSnapshots }: PooledReader,
-  head: Job,
-  now: number,
-  residentBytes: (pid: number) => number,
-  residentBytesMax = readerResidentBytesMax,
-): BackendRefusal | undefined => {
-  const ranMs = now - Math.max(headSinceMs, head.sinceMs);
-  // A job that was cancelled or moved before it started occupies this reader needlessly.
-  const isAbandoned = head.isDone || inFlight[0]?.moved === true;
-  const isLate = now - head.sinceMs > head.deadlineMs || ranMs > head.runMs;
-  const sqlGraceMs = holdsSnapshots ? abandonedWithSnapshotsMsMax : abandonedMsMax;
-  // Beginning a transaction runs no SQL. If it is slow, so is the machine, and a kill cannot help.
-  const graceMs = head.beginsTransaction === true ? head.runMs : sqlGraceMs;
-  if (isAbandoned ? ranMs > graceMs : isLate) return timeLimitExceeded;
-  return residentBytes(process.pid) > residentBytesMax ? memoryLimitExceeded : undefined;
-};
+const occupantOf = ({ holder, jobs, user }: PooledReader): PoolUser | undefined =>
+  holder ?? (jobs.length > 0 ? user : undefined);

@@ -273,7 +273,7 @@ let usersCreated = 0;
 
 before(async () => {
   issuer = await OidcIssuer.start();
-  // A small pool is crowded sooner, and passes its readers on instead of starting one per user.
+  // A small pool starts fewer readers for endless reads.
   const settings = `auth.issuerCa: ../issuer.crt
 db.readers: 2
 db.extensions: ${JSON.stringify(needsCompiler.skip ? [] : [compileHang()])}

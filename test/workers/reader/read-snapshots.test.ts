@@ -37,7 +37,7 @@ const setUp = (t: TestContext, readersMax: number, now = () => performance.now()
     const common = { transaction: false, schemaIndex: 0, changesSchema: false, requestId: 'r' };
     const command = encodeCommand({ ...statementTableOf(texts), ...common, user });
     const request = { command, beginsTransaction, render: 1, rowsMax: 1e9, bytesMax: 1e12 };
-    return pool.read({ user, requestId: 'r', texts, ...requester }, request, deadlineMs);
+    return pool.read({ user, rights: 'team', requestId: 'r', ...requester }, request, deadlineMs);
   };
   const snapshotOf = async (reading: ReturnType<typeof read>): Promise<string> => {
     const reply = await reading;
@@ -74,6 +74,17 @@ test("READ-05 a runaway query ends no other user's snapshot, and snapshots keep 
   assert.match(await value('eve', endless, { deadlineMs: 500 }), /^timeout/);
   assert.equal(await value('carl', counting), '1');
   assert.equal(await more('ada', result), result);
+  assert.equal(await value('bob', counting, { snapshot }), '0');
+});
+
+test('READ-05 a runaway query in the message that begins a transaction runs on another reader', async (t) => {
+  const { begin, value } = setUp(t, 4);
+  for (let run = 0; run < 50; run++) await value('ada', counting);
+  const [snapshot, runaway] = await Promise.all([
+    begin('bob'),
+    value('eve', endless, { deadlineMs: 300 }),
+  ]);
+  assert.match(runaway, /^timeout: the statement/);
   assert.equal(await value('bob', counting, { snapshot }), '0');
 });
 
@@ -144,15 +155,17 @@ test('READ-04 snapshots are limited per user and by the number of their users', 
 test('READ-04 for a checkpoint, new transactions wait and old snapshots are ended', async (t) => {
   const { pool, begin, stream, more, value } = setUp(t, 1);
   const [snapshot, result] = [await begin('ada'), await stream('ada')];
-  assert.deepEqual([pool.hasSlowReads(), pool.oldestMs() > 0], [true, true]);
-  pool.hold('slow-texts');
+  assert.ok((pool.oldestSlowMs() ?? 0) > 0);
+  pool.hold(true);
   const delayed = begin('ada');
   assert.equal(await value('ada', counting, { snapshot }), '0');
   assert.equal(pool.snapshots, 2);
-  assert.deepEqual([pool.killOldest(timeoutMs), pool.killOldest(0)], [false, true]);
+  pool.endOlderThan(timeoutMs);
+  assert.equal(pool.snapshots, 2);
+  pool.endOlderThan(0);
   assert.match(await value('ada', counting, { snapshot }), /^transaction_ended: .*write-ahead log/);
   assert.equal(await more('ada', result), 'transaction_ended');
-  pool.hold('none');
+  pool.hold(false);
   const later = await delayed;
   assert.equal(await value('ada', counting, { snapshot: later }), '0');
   pool.renew();

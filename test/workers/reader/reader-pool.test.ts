@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Principal, TableRules } from '#auth/principal.ts';
+import type { ReaderRows } from '#db/reader/reply-schemas.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemEffects } from '#io/effects.ts';
 import { residentBytesOf } from '#io/proc.ts';
@@ -15,15 +16,8 @@ import { createLogger } from '#telemetry/logger.ts';
 import { execute } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import {
-  createPooledReader,
-  type Job,
-  type PooledReader,
-  waitingMax,
-} from '#workers/reader/reader-jobs.ts';
-import type { ReaderRows } from '#workers/reader/reader-main.ts';
+import { waitingMax } from '#workers/reader/reader-jobs.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import { killReasonOf, ReaderScheduler } from '#workers/reader/reader-scheduler.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
@@ -38,6 +32,7 @@ const openPool = (
   now = () => performance.now(),
   schema: readonly string[] = [],
   processesMax = 128,
+  residentBytes = (pid: number) => residentBytesOf(pid, systemEffects.files),
 ): ReaderPool => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-pool-'));
   const writer = openWriter({ dataDirectory: directory, ...systemEffects });
@@ -49,7 +44,7 @@ const openPool = (
     processesMax,
     cores: 1,
     now,
-    residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
+    residentBytes,
     log: createLogger('error', 'json', { node: 'test', part: 'api' }),
   });
   t.after(() => {
@@ -86,21 +81,25 @@ const query = (
     requestId: 'r',
   });
   const render = renderBits.wanted | renderBits.rows;
+  let isEncoding = false;
   const request = {
     render,
     rowsMax: 1000,
     bytesMax: 1_000_000,
     get command() {
-      sentCount += 1;
+      // The encoder may read a property more than once.
+      if (!isEncoding) sentCount += 1;
+      isEncoding = true;
+      queueMicrotask(() => {
+        isEncoding = false;
+      });
       return command;
     },
   };
   const abort = (requestId === 'r' ? undefined : requests.get(requestId)) ?? new AbortController();
   requests.set(requestId, abort);
   const [rights] = user.split('/');
-  // A signal cancels one job.
-  const signal = AbortSignal.any([abort.signal]);
-  const requester = { user, rights, requestId, texts: [sql], signal };
+  const requester = { user, rights, requestId, signal: abort.signal };
   return pool.read(requester, request, deadlineMs);
 };
 
@@ -123,18 +122,21 @@ test('EXT-03 a crash fails the read that caused it, not those in the same batch'
     "INSERT INTO v(e, label) VALUES ('[1,1]', 'longer than twelve bytes')",
   ]);
   const sql = "SELECT rowid FROM v WHERE e MATCH '[1,1]' AND k = 1 AND label >= iif(?, 'a', NULL)";
-  const search = async (hasLabel: bigint): Promise<string> =>
-    rowsOf(await query(pool, 'ada', sql, timeoutMs, 'r', [hasLabel]));
+  const search = async (hasLabel: bigint, user = 'team/ada'): Promise<string> =>
+    rowsOf(await query(pool, user, sql, timeoutMs, 'r', [hasLabel]));
   // Replies are batched once the text has been fast often enough.
   for (let count = 0; count < 500; count++) await search(1n);
   const found = await search(1n);
   assert.match(found, /"values":\[\[1\]\]/);
-  assert.deepEqual(await Promise.all([1n, 1n, 0n, 1n].map(search)), [
+  assert.deepEqual(await Promise.all([1n, 1n, 0n, 1n].map((label) => search(label))), [
     found,
     found,
     'statement_too_expensive',
     found,
   ]);
+  for (let count = 0; count < 500; count++) await search(1n, 'team/bob');
+  const shared = [search(1n, 'team/bob'), search(0n, 'team/eve'), search(1n, 'team/bob')];
+  assert.deepEqual(await Promise.all(shared), [found, 'statement_too_expensive', found]);
 });
 
 test('a reply that arrived while this process was paused does not time out', async (t) => {
@@ -153,26 +155,21 @@ test('a reply that arrived while this process was paused does not time out', asy
   for (let tries = 1; !(await responded()); tries += 1) assert.ok(tries < 50);
 });
 
-test('the oldest read that blocks the WAL is killed, but not one that has just started', async (t) => {
-  const pool = openPool(t, 2);
-  await query(pool, 'ada', 'SELECT 1');
-  assert.equal(pool.killOldest(0), false, 'no read is running');
-  const results: string[] = [];
-  const first = query(pool, 'ada', endless).then((reply) => results.push(`first ${rowsOf(reply)}`));
-  assert.equal(pool.killOldest(timeoutMs), false);
-  const second = query(pool, 'bea', endless).then((reply) =>
-    results.push(`second ${rowsOf(reply)}`),
-  );
-  while (!pool.killOldest(100)) await new Promise((resolve) => setTimeout(resolve, 20));
-  await first;
-  assert.deepEqual(results, ['first timeout']);
-  // The second read may have started only after the first was killed.
-  while (results.length < 2) {
-    pool.killOldest(100);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  await second;
-  assert.equal(rowsOf(await query(pool, 'eve', 'SELECT 1')), selectOneResult);
+test('an old read that blocks the WAL is killed, but not a newer one', async (t) => {
+  let skippedMs = 0;
+  const pool = openPool(t, 2, () => performance.now() + skippedMs);
+  await Promise.all(['ada', 'bea'].map((user) => query(pool, user, 'SELECT 1')));
+  pool.endOlderThan(0);
+  assert.equal(pool.pids().length, 2, 'no read is running');
+  const first = query(pool, 'ada', endless);
+  skippedMs = 300_000;
+  const second = query(pool, 'bea', endless, timeoutMs, 'second');
+  await eventually('the first is killed', async () => {
+    pool.endOlderThan(skippedMs);
+    return pool.killed > 0;
+  });
+  cancel('second');
+  assert.deepEqual((await Promise.all([first, second])).map(rowsOf), ['timeout', 'killed']);
 });
 
 test('cancelling a running or waiting read ends it at once and affects no other', async (t) => {
@@ -234,26 +231,24 @@ test("a previously fast text that never finishes does not delay another user's r
   const pool = openPool(t, 1);
   const counts =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT max(x) FROM c';
-  await query(pool, 'ada', 'SELECT 1');
-  for (let run = 0; run < 200; run++) await query(pool, 'eve', counts, timeoutMs, 'r', [1n]);
-  const honest = query(pool, 'ada', 'SELECT 1', 20_000);
-  const hostile = query(pool, 'eve', counts, timeoutMs, 'hostile', [-1n]);
+  for (let run = 0; run < 200; run++) await query(pool, 'team/max', counts, timeoutMs, 'r', [1n]);
+  const honest = query(pool, 'team/ada', counts.replace('max(x)', '1'), 20_000, 'r', [1n]);
+  const hostile = query(pool, 'team/eve', counts, timeoutMs, 'hostile', [-1n]);
   assert.equal(rowsOf(await honest), selectOneResult);
   cancel('hostile');
   assert.equal(rowsOf(await hostile), 'killed');
 });
 
-test('while slow reads are delayed, key lookups and authorization proceed, and delayed reads can be cancelled', async (t) => {
-  const pool = openPool(t, 1);
+test('while slow reads are delayed, other users and authorization proceed, and delayed reads can be cancelled', async (t) => {
+  const pool = openPool(t, 1, () => 0);
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
   for (let run = 0; run < 3; run++) await query(pool, 'eve', slow);
-  assert.equal(pool.hasSlowReads(), false);
-  pool.hold('slow-texts');
+  assert.equal(pool.oldestSlowMs(), undefined);
+  pool.hold(true);
   sentCount = 0;
   const held = query(pool, 'eve', slow);
-  assert.equal(rowsOf(await query(pool, 'eve', 'SELECT 1')), selectOneResult);
-  pool.hold('slow-users');
+  assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
   const cancelled = query(pool, 'eve', 'SELECT 3', 1, 'ended');
   const authorized = await pool.authorize(
     { user: 'eve', rights: 'eve', requestId: 'r' },
@@ -263,8 +258,8 @@ test('while slow reads are delayed, key lookups and authorization proceed, and d
   assert.ok('authorizations' in authorized);
   assert.equal(sentCount, 1);
   cancel('ended');
+  pool.hold(false);
   assert.equal(rowsOf(await cancelled), 'killed');
-  pool.hold('none');
   assert.equal(rowsOf(await held), selectOneResult);
 });
 
@@ -298,67 +293,105 @@ test('one user with many endless reads never occupies the last reader', async (t
   assert.deepEqual(new Set((await Promise.all(greedy)).map(rowsOf)), new Set(['killed']));
 });
 
-test('a moved read that also starts on its original reader is killed there', () => {
-  const job = { user: 'eve', isDone: false, sinceMs: 0, deadlineMs: 9000, runMs: 9000 } as Job;
-  const process = { channel: {} } as PooledReader['process'];
-  const busy = { ...createPooledReader(process), ready: true, inFlight: [{ job, moved: true }] };
-  const killCode = (reader: PooledReader, now: number) =>
-    killReasonOf(reader, job, now, () => 0)?.code;
-  const alone = { ...busy, inFlight: [{ job, moved: false }] };
-  assert.deepEqual(
-    [killCode(busy, 250), killCode(busy, 251), killCode(alone, 251)],
-    [undefined, 'timeout', undefined],
-  );
+test('a moved read that also starts on its original reader is killed there', async (t) => {
+  const pool = openPool(t, 4);
+  await query(pool, 'team/max', 'SELECT 1');
+  const original = pool.pids()[0] ?? assert.fail();
+  process.kill(original, 'SIGSTOP');
+  sentCount = 0;
+  const first = query(pool, 'team/ada', 'SELECT 1');
+  const moved = query(pool, 'team/eve', endless, timeoutMs, 'moved');
+  await eventually('the second read has moved', async () => sentCount === 3);
+  process.kill(original, 'SIGCONT');
+  assert.equal(rowsOf(await first), selectOneResult);
+  await eventually('its copy is killed', async () => !pool.pids().includes(original));
+  cancel('moved');
+  assert.equal(rowsOf(await moved), 'killed');
 });
 
-test('READ-01 a user who destroys readers waits for each replacement, and others keep theirs', async (t) => {
-  // The pool is full, so these users may share its readers.
+test('READ-01 a user who has destroyed a reader leaves the shared one to the others', async (t) => {
   const pool = openPool(t, 2, undefined, [], 2);
+  assert.equal(rowsOf(await query(pool, 'team/eve', endless, 100)), 'timeout');
   await query(pool, 'team/bob', 'SELECT 1');
-  await query(pool, 'team/eve', 'SELECT 1');
-  const [ofBob = 0] = pool.pids();
-  while (pool.killed < 2) {
+  const [shared = 0] = pool.pids();
+  while (pool.killed < 3) {
+    // Fast reads in between do not clear its record.
+    for (let run = 0; run < 20; run++) await query(pool, 'team/eve', 'SELECT 1');
     const attack = [1, 2, 3, 4].map(() => query(pool, 'team/eve', endless, 200));
     assert.deepEqual(new Set((await Promise.all(attack)).map(rowsOf)), new Set(['timeout']));
-    assert.ok(pool.pids().includes(ofBob));
+    assert.ok(pool.pids().includes(shared));
     assert.equal(rowsOf(await query(pool, 'team/bob', 'SELECT 1')), selectOneResult);
   }
 });
 
-/** The process that runs a read: the one that the pool kills to cancel it. */
-const readerOf = async (pool: ReaderPool, user: string): Promise<number | undefined> => {
-  const read = query(pool, user, endless, timeoutMs, 'probe');
-  await eventually('the read runs', async () => pool.oldestMs() > 0);
-  const before = pool.pids();
-  cancel('probe');
-  await read;
-  return before.find((pid) => !pool.pids().includes(pid));
-};
-
-test('READ-06 each user has a reader of its own, and a spare waits for the next user', async (t) => {
-  const pool = openPool(t, 4);
-  const counts: number[] = [];
-  for (const user of ['team/ada', 'team/ada', 'team/bob', 'team/ada', 'team/eve']) {
-    await query(pool, user, 'SELECT 1');
-    counts.push(pool.pids().length);
-  }
-  assert.deepEqual(counts, [1, 1, 2, 2, 4]);
-  const [, ofBob, , spare] = pool.pids();
-  assert.deepEqual(
-    [await readerOf(pool, 'carl'), await readerOf(pool, 'team/bob')],
-    [spare, ofBob],
-  );
+test('READ-01 a read after the runaways of another user gets the next reader, and keeps its deadline', async (t) => {
+  let skippedMs = 0;
+  const pool = openPool(t, 4, () => performance.now() + skippedMs);
+  await query(pool, 'team/max', 'SELECT 1');
+  const attack = [1, 2, 3, 4].map(() => query(pool, 'team/eve', endless, timeoutMs, 'attack'));
+  const honest = query(pool, 'team/bob', 'SELECT 1', 30_000);
+  skippedMs = 40_000;
+  // No later reader becomes ready.
+  using _ = setInterval(() => {
+    for (const pid of pool.pids().slice(2)) process.kill(pid, 'SIGSTOP');
+  }, 5);
+  assert.equal(rowsOf(await honest), selectOneResult);
+  cancel('attack');
+  await Promise.all(attack);
 });
 
-test('READ-06 in a full pool, users with equal rights share readers, and others never do', async (t) => {
-  const pool = openPool(t, 1, undefined, [], 2);
+test('READ-06 users with equal rights share a reader, and others never do', async (t) => {
+  const pool = openPool(t, 1, undefined, [], 1);
   const users = Array.from({ length: 50 }, (_, at) => `team/${at}`);
   const reads = Promise.all(users.map((user) => query(pool, user, 'SELECT 1')));
   const used = pool.pids();
   assert.deepEqual(new Set((await reads).map(rowsOf)), new Set([selectOneResult]));
-  assert.deepEqual([used.length, pool.pids()], [2, used]);
-  assert.ok(!used.includes((await readerOf(pool, 'eve')) ?? assert.fail()));
-  assert.equal(pool.pids().length, 2);
+  assert.deepEqual([used.length, pool.pids()], [1, used]);
+  assert.equal(rowsOf(await query(pool, 'eve', 'SELECT 1')), selectOneResult);
+  assert.deepEqual(
+    pool.pids().map((pid) => used.includes(pid)),
+    [false],
+  );
+});
+
+test('READ-06 while there is room, a reader starts for other rights, but not for another user', async (t) => {
+  const pool = openPool(t, 4);
+  const counts: number[] = [];
+  for (const user of ['team/ada', 'team/bob', 'eve', 'team/max']) {
+    await query(pool, user, 'SELECT 1');
+    counts.push(pool.pids().length);
+  }
+  assert.deepEqual(counts, [1, 1, 2, 2]);
+});
+
+test('a starved reader gets time to authorize, and one that hangs is named as the cause', async (t) => {
+  let nowMs = 0;
+  const pool = openPool(t, 1, () => nowMs);
+  await query(pool, 'ada', 'SELECT 1');
+  const pid = pool.pids()[0] ?? assert.fail();
+  const authorizeStopped = (deadlineMs: number) => {
+    process.kill(pid, 'SIGSTOP');
+    const requester = { user: 'ada', rights: 'ada', requestId: 'r' };
+    return pool.authorize(requester, { texts: ['SELECT 2'] }, deadlineMs);
+  };
+  using _ = setInterval(() => {
+    nowMs += 1000;
+  }, 10);
+  const starved = authorizeStopped(Infinity);
+  await eventually('a minute has passed', async () => nowMs > 60_000);
+  process.kill(pid, 'SIGCONT');
+  assert.ok('authorizations' in (await starved));
+  assert.match(JSON.stringify(await authorizeStopped(10_000)), /made no progress/);
+});
+
+test('SQL that takes too much CPU time to prepare is stopped, and told so', async (t) => {
+  const pool = openPool(t, 1);
+  const texts = Array.from({ length: 20_000 }, (_, at) => `CREATE TABLE t${at}(a)`);
+  // On an overloaded machine, the reader may also get no CPU time for that long.
+  await eventually('the CPU limit is reached', async () => {
+    const reply = await pool.authorize({ user: 'eve', requestId: 'r' }, { texts }, 300);
+    return 'message' in reply && reply.message.includes('too much CPU time');
+  });
 });
 
 test('READ-06 rights are equal only with the same permissions and table rules', () => {
@@ -393,6 +426,17 @@ test('SQLD-13 a read that uses more than a gigabyte of memory is killed', async 
   assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
 });
 
+test("memory that one user leaves in a shared reader does not fail another's read", async (t) => {
+  let bloated = 0;
+  const pool = openPool(t, 2, undefined, [], 4, (pid) => (pid === bloated ? Infinity : 0));
+  await query(pool, 'team/eve', 'SELECT 1');
+  bloated = pool.pids()[0] ?? assert.fail();
+  // Memory is checked only during a slow job.
+  process.kill(bloated, 'SIGSTOP');
+  assert.equal(rowsOf(await query(pool, 'team/bob', 'SELECT 1')), selectOneResult);
+  assert.equal(pool.killed, 1);
+});
+
 test('a user who always has reads in flight lets others take their turn', async (t) => {
   const pool = openPool(t, 1, undefined, [], 1);
   let isDone = false;
@@ -406,23 +450,16 @@ test('a user who always has reads in flight lets others take their turn', async 
   await Promise.all(greedy);
 });
 
-test('in a full pool, users who keep their own readers busy do not starve one who has none', () => {
-  const now = 1000;
-  const jobOf = (user: string, sinceMs: number) =>
-    ({ user, rights: 'team', texts: ['SELECT 1'], sinceMs }) as unknown as Job;
-  const readerOf = (user: string): PooledReader => ({
-    ...createPooledReader({} as PooledReader['process']),
-    ready: true,
-    user,
-    rights: 'team',
-    headSinceMs: now,
-    inFlight: user === 'idle' ? [] : [{ job: jobOf(user, now), moved: false }],
+test('users who keep all working readers busy do not starve one with other rights', async (t) => {
+  const pool = openPool(t, 1, undefined, [], 3);
+  await Promise.all(['ada', 'bob', 'eve'].map((user) => query(pool, user, 'SELECT 1')));
+  let isDone = false;
+  const greedy = Array.from({ length: 200 }, async (_, at) => {
+    while (!isDone) await query(pool, at % 2 === 0 ? 'bob' : 'eve', 'SELECT 1');
   });
-  const readers = ['ada', 'bob', 'idle', 'idle'].map(readerOf);
-  const limits = { readersMax: 4, processesMax: readers.length, cores: 1 };
-  const scheduler = new ReaderScheduler(new Set(readers), limits);
-  assert.equal(scheduler.vacancyFor(jobOf('eve', now), now), undefined);
-  assert.equal(scheduler.vacancyFor(jobOf('eve', 0), now)?.kind, 'take');
+  assert.equal(rowsOf(await query(pool, 'ada', 'SELECT 1')), selectOneResult);
+  isDone = true;
+  await Promise.all(greedy);
 });
 
 test('one user who overfills the queue does not displace others', async (t) => {
@@ -450,9 +487,9 @@ test('idle readers exit, and the next start does not count against a deadline', 
   const pool = openPool(t, 2, () => performance.now() + skippedMs);
   const slow = query(pool, 'eve', endless, timeoutMs, 'slow');
   assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
+  assert.equal(pool.pids().length, 2);
   cancel('slow');
   await slow;
-  assert.equal(pool.pids().length, 2);
   while (pool.pids().length > 0) {
     skippedMs += 10_000;
     await new Promise((resolve) => setTimeout(resolve, 10));

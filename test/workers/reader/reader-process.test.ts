@@ -61,7 +61,7 @@ test('a query spills to a directory that is private to the server', async (t) =>
     requestId: 'r',
   });
   const request = { render: 1, rowsMax: 10, bytesMax: 1000, command };
-  reader.calls.read(request).catch(() => undefined);
+  reader.calls.read({ user: 1, snapshot: '', isSuspect: false, request }).catch(() => undefined);
   const descriptors = `/proc/${reader.pid}/fd`;
   const opened = (): readonly string[] =>
     readdirSync(descriptors).flatMap((name) => {

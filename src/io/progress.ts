@@ -1,0 +1,35 @@
+// Tells a slow process from one that hangs. A limit on wall time cannot: on a slow or starved
+// machine it ends work that would have succeeded.
+
+import { systemFiles } from './file-system.ts';
+import { processCpuMs } from './proc.ts';
+
+/** A longer time between two measurements is a pause of the whole machine. */
+const intervalMsMax = 2000;
+
+export class Progress {
+  readonly #pid: number;
+  #last = { task: Number.NaN, nowMs: 0, totalMs: 0, cpuMs: 0, stalledMs: 0 };
+
+  constructor(pid: number) {
+    this.#pid = pid;
+  }
+
+  /**
+   * The CPU time that the process has used since the first call with this `task`, and for how long
+   * it has used none. Call it at least once a second. Without /proc, all time counts as CPU time.
+   */
+  measure(task: number, nowMs: number): { readonly cpuMs: number; readonly stalledMs: number } {
+    const last = this.#last;
+    const totalMs = processCpuMs(this.#pid, systemFiles);
+    const next = { task, nowMs, totalMs: totalMs ?? last.totalMs, cpuMs: 0, stalledMs: 0 };
+    if (task === last.task) {
+      const wallMs = Math.min(nowMs - last.nowMs, intervalMsMax);
+      const usedMs = totalMs === undefined ? wallMs : totalMs - last.totalMs;
+      next.cpuMs = last.cpuMs + usedMs;
+      next.stalledMs = usedMs > 0 ? 0 : last.stalledMs + wallMs;
+    }
+    this.#last = next;
+    return next;
+  }
+}

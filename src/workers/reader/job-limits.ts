@@ -1,0 +1,59 @@
+// The time limits of a running job. Those that no setting names follow the speed of the machine.
+
+import type { BackendRefusal } from '#protocol/backend.ts';
+import { refused } from '#protocol/write-request.ts';
+import type { Job, PooledReader } from './reader-jobs.ts';
+
+/**
+ * The CPU time for authorizing, which typically takes 50 µs per text. The limit keeps a statement
+ * that is very slow to prepare (nested views) from occupying a reader. SQLite may parse the whole
+ * schema for each DDL statement, and an INSERT of 1,000 rows compiles to 10,000 instructions.
+ */
+const authorizeMs = { base: 2000, perText: 5, perDdl: 250, perKiB: 10 };
+
+/** A job that nothing waits for may run as long as a start takes, or longer to save snapshots. */
+const abandonedMs = { plain: 250, withSnapshots: 2000 };
+
+const timeLimitExceeded = refused(
+  'timeout',
+  'the statement exceeded its time limit and was killed; see db.statementDeadlineMs, db_timeout and the deadline of the user',
+);
+const slowToPrepare = refused(
+  'timeout',
+  'preparing the SQL took too much CPU time, and was stopped; simplify the statements or the views that they use',
+);
+const stalled = refused(
+  'timeout',
+  'the reader process made no progress while it prepared the SQL; check the disk and the load of this machine',
+);
+
+/** The CPU time for authorizing these texts on a machine of ordinary speed. */
+export const authorizeCpuMsFor = (texts: readonly string[]): number => {
+  const { base, perText, perDdl, perKiB } = authorizeMs;
+  const length = texts.reduce((sum, text) => sum + text.length, 0);
+  const ddl = texts.flatMap((text) => text.match(/\b(?:alter|create|drop|rollback)\s/gi) ?? []);
+  return base + ddl.length * perDdl + texts.length * perText + (length / 1024) * perKiB;
+};
+
+/** Why the job that a stuck reader runs has had enough time, if it has. Call it in every tick. */
+export const timeoutOf = (
+  reader: PooledReader,
+  job: Job,
+  now: number,
+): BackendRefusal | undefined => {
+  const { slowness, progress } = reader.process;
+  const ranMs = now - reader.sinceMs;
+  // Beginning a transaction runs no SQL. If it is slow, so is the machine, and a kill cannot help.
+  if (job.place !== reader && job.kind !== 'begin') {
+    const graceMs = reader.holder === undefined ? abandonedMs.plain : abandonedMs.withSnapshots;
+    return ranMs > graceMs * slowness ? timeLimitExceeded : undefined;
+  }
+  if (job.kind === 'authorize') {
+    const { cpuMs, stalledMs } = progress.measure(reader.sinceMs, now);
+    if (cpuMs > job.cpuMsMax * slowness) return slowToPrepare;
+    return stalledMs > job.deadlineMs ? stalled : undefined;
+  }
+  // A job must not lose all snapshots of its reader because it had to wait for another of them.
+  const spentMs = job.call.snapshot === '' ? now - job.sinceMs : ranMs;
+  return spentMs > job.deadlineMs ? timeLimitExceeded : undefined;
+};

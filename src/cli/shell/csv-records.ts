@@ -23,19 +23,23 @@ const reasons: Readonly<Record<string, string>> = {
 
 /**
  * Yields the records of each chunk together. An empty line is a record with one empty field.
- * Without a separator, the first comma or bar of the first line is taken as one.
+ * Without a separator, it is sqlite3's bar if that gives the first line `width` fields or precedes
+ * its first comma, and otherwise a comma.
  */
 export async function* readCsvRecords(
   chunks: AsyncIterableIterator<Buffer>,
   { separator, rowSeparator = '\n' }: Pick<Format, 'separator' | 'rowSeparator'>,
+  width: number | undefined,
 ): AsyncGenerator<readonly CsvRecord[]> {
   const records: CsvRecord[] = [];
   let line = 1;
   const { value: first = Buffer.alloc(0) } = await chunks.next();
+  const [firstLine = ''] = first.toString().split('\n', 1);
+  const hasBars = firstLine.split('|').length === width || /^[^,]*\|/.test(firstLine);
   const parser = parse({
     // Keeps the bytes. Decoding, as with the option `bom`, would silently replace invalid UTF-8.
     encoding: 'latin1',
-    delimiter: Buffer.from(separator || (/^[^,\n]*\|/.test(first.toString()) ? '|' : ',')),
+    delimiter: Buffer.from(separator || (hasBars ? '|' : ',')),
     record_delimiter: rowSeparator.endsWith('\n') ? ['\r\n', '\n'] : rowSeparator,
     relax_column_count: true,
     relax_quotes: true,

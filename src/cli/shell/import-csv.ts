@@ -116,7 +116,9 @@ class Import {
     if (format.style === 'sqlite3' && format.mode === 'csv' && !isCsv)
       format.rowSeparator = format.rowSeparator?.replace('\r\n', '\n') ?? '\n';
     const separators = isCsv ? { separator: ',' } : format;
-    for await (const records of readCsvRecords(readChunks(path, 'it'), separators)) {
+    this.#width = await this.#tableWidth();
+    const width = /\.csv$/i.test(path) ? undefined : this.#width;
+    for await (const records of readCsvRecords(readChunks(path, 'it'), separators, width)) {
       for (const record of records) {
         index += 1;
         if (record.kind === 'bad' || index >= this.#options.skip) await this.#add(record, index);
@@ -155,11 +157,9 @@ class Import {
     const isEmptyLine = fields.length === 1 && fields[0] === '';
     if (isEmptyLine && this.#width !== 1) return;
     if (this.#width === undefined) {
-      this.#width = await this.#openTable(fields, line);
-      if (this.#isTableNew) {
-        this.#doneCount = index + 1;
-        return;
-      }
+      await this.#createTable(fields, line);
+      this.#doneCount = index + 1;
+      return;
     }
     if (fields.length !== this.#width) {
       const remedy = fields.length < this.#width ? 'filling the rest with NULL' : 'extras ignored';
@@ -172,14 +172,20 @@ class Import {
     if (isFull || this.#batchCharacters >= batchCharactersMax) await this.#flush();
   }
 
-  /** Returns its number of columns. As in sqlite3, the first record names those of a new table. */
-  async #openTable(fields: readonly string[], line: number): Promise<number> {
+  /** Undefined if there is no such table. This needs no permission to read. */
+  async #tableWidth(): Promise<number | undefined> {
     const table = quoteName(this.#options.table);
-    // This needs no permission to read. Any other error will be that of the first batch too.
     const probe = await this.#session.run(`INSERT INTO ${table} SELECT NULL WHERE 0`);
     if (probe.kind !== 'failed') return 1;
-    if (!probe.message.startsWith('no such table'))
-      return Number(/ has (\d+) columns but 1 values/.exec(probe.message)?.[1] ?? fields.length);
+    if (probe.message.startsWith('no such table')) return undefined;
+    const width = / has (\d+) columns but 1 values/.exec(probe.message)?.[1];
+    if (width === undefined) throw new CodedError('bad_request', probe.message);
+    return Number(width);
+  }
+
+  /** As in sqlite3, the first record names the columns. */
+  async #createTable(fields: readonly string[], line: number): Promise<void> {
+    const table = quoteName(this.#options.table);
     const folded = fields.map(foldCase);
     const columns = folded.map((name, at) => {
       const suffix = folded.indexOf(name) === folded.lastIndexOf(name) ? '' : `_${at + 1}`;
@@ -188,7 +194,7 @@ class Import {
     const created = await this.#session.run(`CREATE TABLE ${table}(\n${columns.join()})`);
     if (created.kind === 'failed') throw badLine(line, created.message);
     this.#isTableNew = true;
-    return fields.length;
+    this.#width = fields.length;
   }
 
   async #flush(): Promise<void> {

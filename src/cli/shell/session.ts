@@ -133,8 +133,8 @@ export class Session {
   async addLine(line: string): Promise<void> {
     if (/^\s*[.#]/.test(line) && !this.pending) {
       await this.finish();
-      await this.#runInput(`${line}\n`, () => this.#runDotCommand(line.trim()));
-      return;
+      if (/^\s*#/.test(line)) return this.#echo(`${line}\n`);
+      return this.#runInput(`${line}\n`, () => this.#runDotCommand(line.trim()));
     }
     this.#text += `${line}\n`;
     this.#outline += `${line}\n`;
@@ -291,7 +291,6 @@ export class Session {
   }
 
   async #runDotCommand(line: string): Promise<void> {
-    if (line.startsWith('#')) return;
     const [name = '', ...args] = splitArguments(line);
     if (!allowedWhileSuspended.test(name)) {
       if (this.#isSuspended()) return;

@@ -95,6 +95,7 @@ SELECT printf('%.200c', 'x');
 .print a  "b\\t\\"c\\"" 'd\\te' \\101
 .out stdout
 .once once.txt
+# not a command
 SELECT 1; SELECT 2;
 SELECT 3; -- not there
 .read outer.sql
@@ -132,10 +133,16 @@ DROP TABLE many`,
       'semicolons.csv': 'skipped\n1,5;"a;b"\n',
       'tabs.tsv': '1\n2 x\t"y"\n',
       'bars.txt': '1|Smith, Jo\n',
+      'names.txt': 'Smith, Jo|2\n',
+      'lines.txt': 'one, two\nthree\n',
       'empty.csv': '',
     },
     script: `CREATE TABLE pairs(a, b);
 .import bars.txt pairs
+.import names.txt pairs
+CREATE TABLE lines(line);
+.import lines.txt lines
+SELECT * FROM lines;
 .import --csv same.csv same
 .mode csv
 .import odd.csv odd

@@ -48,7 +48,6 @@ export const killIfOrphaned = (child: {
 
 /** From util-linux; Node cannot set resource limits. The absolute path avoids a PATH search. */
 const prlimit = '/usr/bin/prlimit';
-const timeoutMs = 5000;
 
 /**
  * Disables core dumps, which would contain keys and passwords, for this process and its future
@@ -56,5 +55,5 @@ const timeoutMs = 5000;
  */
 export const disableCoreDumps = (): boolean => {
   const args = [`--pid=${process.pid}`, '--core=0:0'];
-  return spawnSync(prlimit, args, { stdio: 'ignore', timeout: timeoutMs }).status === 0;
+  return spawnSync(prlimit, args, { stdio: 'ignore' }).status === 0;
 };

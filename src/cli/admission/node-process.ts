@@ -2,19 +2,18 @@
 // so it never sees the CA keys or the join token.
 import { unlessStopped, withLocalNode } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
-import { type NodeFiles, type SupervisedNode, superviseNode } from '#cli/up/supervise.ts';
+import {
+  type NodeFiles,
+  type SupervisedNode,
+  superviseNode,
+  waitForStart,
+} from '#cli/up/supervise.ts';
 import { listenForStop, report, type StopRequest } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
 import { openAppend } from '#io/file-system.ts';
 import type { AdminStatus } from '#ipc/admin-rpc.ts';
 import type { NodeAddresses } from './node-location.ts';
 
 const stopGraceMs = 15_000;
-const pollIntervalMs = 100;
-/** Generous, because a new member must first receive a full copy of the data. */
-const startMsMax = 120_000;
-/** Startup has failed after this many early exits. */
-const earlyExitsMax = 3;
 
 type NodeProcess = SupervisedNode<NodeFiles>;
 
@@ -31,31 +30,6 @@ const startNodeProcess = (name: string, directory: NodeDirectory): NodeProcess =
   );
 
 /**
- * Polls the node until its status meets the condition. Resolves to undefined if interrupted.
- *
- * @throws CodedError `not_ready` if the node fails to start
- */
-const waitForNode = async (
-  node: NodeProcess,
-  directory: NodeDirectory,
-  stop: StopRequest,
-  condition: (status: AdminStatus) => boolean,
-): Promise<AdminStatus | undefined> => {
-  const deadline = performance.now() + startMsMax;
-  while (!stop.isRequested()) {
-    const status = await unlessStopped(withLocalNode(directory.data, (local) => local.status()));
-    if (status !== undefined && condition(status)) return status;
-    if (performance.now() > deadline || node.earlyExits >= earlyExitsMax) {
-      throw new CodedError('not_ready', `node ${node.layout.name} failed to start`, {
-        hint: `The reason is at the end of ${directory.log}`,
-      });
-    }
-    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
-  }
-  return undefined;
-};
-
-/**
  * Starts the node, and calls `onReady` once its status meets the condition. Stops the node at
  * SIGINT or SIGTERM, or after an error.
  *
@@ -70,7 +44,10 @@ export const runNodeProcess = async (
   const stop = listenForStop();
   const node = startNodeProcess(name, directory);
   try {
-    const status = await waitForNode(node, directory, stop, condition);
+    const status = await waitForStart(node.layout, [node], stop, async () => {
+      const found = await unlessStopped(withLocalNode(directory.data, (local) => local.status()));
+      return found !== undefined && condition(found) && found;
+    });
     if (status !== undefined) await onReady(status, stop);
     await stop.requested;
   } finally {

@@ -3,7 +3,9 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { report, type StopRequest } from '#command-line/process-io.ts';
 import { extraCaEnvironment, proxyEnvironment } from '#config/process-environment.ts';
+import { CodedError } from '#errors.ts';
 import { backoffMs } from '#io/timers.ts';
 import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/child.ts';
 
@@ -12,6 +14,10 @@ const program = fileURLToPath(new URL('../main.ts', import.meta.url));
 const retry = { firstMs: 200, maxMs: 5000 };
 /** A node that has run this long is restarted without delay. */
 const healthyMs = 10_000;
+/** Startup has failed after this many exits. */
+const exitsMax = 3;
+const pollIntervalMs = 100;
+const reminderIntervalMs = 60_000;
 
 export interface NodeFiles {
   readonly name: string;
@@ -28,10 +34,8 @@ export interface SupervisorEvents {
 export interface SupervisedNode<Layout extends NodeFiles> {
   readonly layout: Layout;
   readonly pid: number;
-  /** The exit reason, if the node will not be restarted. */
-  readonly exitReason: string | undefined;
-  /** The number of exits within ten seconds of starting. */
-  readonly earlyExits: number;
+  /** It will not be restarted, or has exited repeatedly. */
+  readonly hasFailed: boolean;
   /** Sends SIGTERM, and SIGKILL after `graceMs`. Resolves when the node has exited. */
   stop(graceMs: number): Promise<void>;
 }
@@ -46,8 +50,7 @@ export const superviseNode = <Layout extends NodeFiles>(
 ): SupervisedNode<Layout> => {
   let child: ChildProcess | undefined;
   let stopping = false;
-  let exitReason: string | undefined;
-  let earlyExits = 0;
+  let exitsLeft = restart ? exitsMax : 1;
   let failures = 0;
   let timer: NodeJS.Timeout | undefined;
   const log = openLog(layout.log);
@@ -80,21 +83,19 @@ export const superviseNode = <Layout extends NodeFiles>(
     );
     child = newChild;
     newChild.once('error', (error) => {
-      exitReason = error.message;
+      exitsLeft = 0;
       events.onExited(layout, error.message, false);
     });
     newChild.once('exit', (code, signal) => {
       child = undefined;
       if (stopping) return;
       const reason = signal === null ? `exit code ${code ?? 0}` : signal;
+      exitsLeft -= 1;
       if (!restart) {
-        exitReason = reason;
         events.onExited(layout, reason, false);
         return;
       }
-      const isEarly = performance.now() - startMs <= healthyMs;
-      if (isEarly) earlyExits += 1;
-      failures = isEarly ? failures + 1 : 0;
+      failures = performance.now() - startMs <= healthyMs ? failures + 1 : 0;
       events.onExited(layout, reason, true);
       timer = setTimeout(start, backoffMs(retry, failures));
     });
@@ -107,11 +108,8 @@ export const superviseNode = <Layout extends NodeFiles>(
     get pid() {
       return child?.pid ?? 0;
     },
-    get earlyExits() {
-      return earlyExits;
-    },
-    get exitReason() {
-      return exitReason;
+    get hasFailed() {
+      return exitsLeft <= 0;
     },
     stop: async (graceMs) => {
       stopping = true;
@@ -125,4 +123,35 @@ export const superviseNode = <Layout extends NodeFiles>(
       clearTimeout(killTimer);
     },
   };
+};
+
+/**
+ * Polls a starting node until `probe` finds something. Resolves to undefined if interrupted. There
+ * is no time limit: the machine may be slow, and the node may have a large database to receive.
+ *
+ * @throws CodedError `not_ready` if one of `nodes`, on which it may depend, fails to start
+ */
+export const waitForStart = async <Found>(
+  { name, log }: NodeFiles,
+  nodes: readonly SupervisedNode<NodeFiles>[],
+  stop: StopRequest,
+  probe: () => Promise<Found | false | undefined>,
+): Promise<Found | undefined> => {
+  const remind = (): void => report(`node ${name} is not ready yet; see ${log}`);
+  const reminder = setInterval(remind, reminderIntervalMs);
+  try {
+    while (!stop.isRequested()) {
+      const found = await probe();
+      if (found) return found;
+      const failed = nodes.find(({ hasFailed }) => hasFailed)?.layout;
+      if (failed !== undefined) {
+        const hint = `The reason is at the end of ${failed.log}`;
+        throw new CodedError('not_ready', `node ${failed.name} failed to start`, { hint });
+      }
+      await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+    }
+    return undefined;
+  } finally {
+    clearInterval(reminder);
+  }
 };

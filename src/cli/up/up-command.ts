@@ -26,7 +26,12 @@ import {
   upLayout,
 } from './layout.ts';
 import { prepareDirectory } from './prepare.ts';
-import { type SupervisedNode, type SupervisorEvents, superviseNode } from './supervise.ts';
+import {
+  type SupervisedNode,
+  type SupervisorEvents,
+  superviseNode,
+  waitForStart,
+} from './supervise.ts';
 import { copyTrustFiles } from './trust-files.ts';
 
 const nodesDefault = 3;
@@ -84,8 +89,6 @@ export const upCommand = new Command('up')
         writeClusterFile(layout, nodes);
         process.stdout.write(welcomeText(layout, resumed));
         await stop.requested;
-      } else if (!stop.isRequested()) {
-        throw startupError(nodes);
       }
     } finally {
       progress('stopping');
@@ -159,9 +162,7 @@ const startNodes = (
   return nodes;
 };
 
-const startMsMax = 120_000;
-const pollIntervalMs = 100;
-
+/** False if interrupted. @throws CodedError `not_ready` */
 const waitForAllReady = async (
   layout: UpLayout,
   nodes: readonly SupervisedNode<NodeLayout>[],
@@ -169,21 +170,15 @@ const waitForAllReady = async (
 ): Promise<boolean> => {
   const ca = readPublicText(layout.httpsCa, systemFiles);
   const agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca }) });
-  const shouldStop = (): boolean =>
-    stop.isRequested() ||
-    nodes.some(
-      ({ exitReason, earlyExits }) => exitReason !== undefined || earlyExits >= earlyExitsMax,
-    );
   const ready = await Promise.all(
-    layout.nodes.map(async ({ name, httpPort }) => {
-      const isDone = () => shouldStop() || isReady(httpPort, agent);
-      const isNodeReady =
-        (await pollUntil(isDone, startMsMax, systemClock, pollIntervalMs)) && !shouldStop();
-      if (isNodeReady) progress(`node ${name} is ready`);
+    layout.nodes.map(async (node) => {
+      const isNodeReady = await waitForStart(node, nodes, stop, () =>
+        isReady(node.httpPort, agent),
+      );
+      if (isNodeReady) progress(`node ${node.name} is ready`);
       return isNodeReady;
     }),
-  );
-  agent.destroy();
+  ).finally(() => agent.destroy());
   return ready.every(Boolean);
 };
 
@@ -197,18 +192,6 @@ const waitForFirstBackup = async ({ backups }: UpLayout, stop: StopRequest): Pro
     listDirectory(backups, systemFiles).some((name) => name.endsWith('.json'));
   if (await pollUntil(isDone, firstBackupMsMax, systemClock)) return;
   progress('continuing without it: writes cannot be undone until stockade backups shows a range');
-};
-
-/** Startup has failed after this many early exits. */
-const earlyExitsMax = 3;
-
-const startupError = (nodes: readonly SupervisedNode<NodeLayout>[]): CodedError => {
-  const failedNode =
-    nodes.find(({ exitReason, earlyExits }) => exitReason !== undefined || earlyExits > 0) ??
-    nodes[0];
-  return new CodedError('not_ready', `node ${failedNode?.layout.name ?? ''} failed to start`, {
-    hint: `The reason is at the end of ${failedNode?.layout.log ?? 'its log'}`,
-  });
 };
 
 const writeClusterFile = (layout: UpLayout, nodes: readonly SupervisedNode<NodeLayout>[]): void => {
@@ -226,7 +209,7 @@ const removeClusterFile = (layout: UpLayout): void => {
 const isReady = (port: number, agent: Agent): Promise<boolean> =>
   new Promise((resolve) => {
     const probe = request(
-      { host: '127.0.0.1', port, path: '/readyz', timeout: 2000, agent },
+      { host: '127.0.0.1', port, path: '/readyz', timeout: 10_000, agent },
       (response) => {
         response.resume();
         resolve(response.statusCode === 200);

@@ -33,6 +33,8 @@ export interface ApiRequest {
 
 /** The default idle timeout. */
 const idleTimeoutMs = 120_000;
+/** That of statements and backups, which the server limits: beyond any `db.statementDeadlineMs`. */
+export const workTimeoutMs = 61 * 60_000;
 
 /** Limits how much of an error response is read. */
 const errorBytesMax = 64 * 1024;

@@ -8,7 +8,7 @@ import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { openStream, saveStream } from '#io/file-streams.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
-import type { ApiClient } from './api-client.ts';
+import { type ApiClient, workTimeoutMs } from './api-client.ts';
 
 const progressIntervalMs = 1000;
 
@@ -32,7 +32,7 @@ const fileError = (path: string, error: unknown): unknown =>
  * @throws CodedError, leaving no partial file
  */
 export const saveBackup = async (client: ApiClient, path: string, file: string): Promise<void> => {
-  const response = await client.openSuccessful({ path });
+  const response = await client.openSuccessful({ path, timeoutMs: workTimeoutMs });
   if (file === '-') {
     await pipeline(response.body, process.stdout, { end: false }).catch((error: unknown) => {
       // The reader closed the pipe, as `head` does.

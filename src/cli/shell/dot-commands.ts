@@ -1,5 +1,6 @@
 // The shell's dot commands. `.help` and tab completion are generated from the tables below.
 
+import { workTimeoutMs } from '#cli/client/api-client.ts';
 import { reap, takeSnapshot } from '#cli/client/maintenance-commands.ts';
 import { loadFile, saveBackup } from '#cli/client/transfer.ts';
 import { inform } from '#command-line/process-io.ts';
@@ -101,7 +102,7 @@ const dump: Run = async (session, file = '-', tables = '') => {
   const path = `/db/backup?fmt=sql${tables && `&tables=${encodeURIComponent(tables)}`}`;
   if (file.startsWith('--')) throw invalidArguments;
   if (file === '-') {
-    const { body } = await session.client.openSuccessful({ path });
+    const { body } = await session.client.openSuccessful({ path, timeoutMs: workTimeoutMs });
     try {
       for await (const chunk of body) await session.write(chunk as Buffer);
     } catch (cause) {

@@ -1,6 +1,6 @@
 // Sends each statement as a separate request: for a user who may not read, and so has no stream,
 // and for a server of version 1.0.
-import type { ApiClient } from '#cli/client/api-client.ts';
+import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import type { Connection, RunOptions } from './connection.ts';
 import { parseResult, type StatementResult } from './results.ts';
 
@@ -32,6 +32,6 @@ export class SingleStatements implements Connection {
     signal?: AbortSignal,
   ): Promise<StatementResult> {
     const request = { path: `${this.#path}?${query}`, body: JSON.stringify([statement]), signal };
-    return parseResult(await this.#client.request(request));
+    return parseResult(await this.#client.request({ timeoutMs: workTimeoutMs, ...request }));
   }
 }

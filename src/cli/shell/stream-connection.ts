@@ -1,6 +1,6 @@
 // The shell's connection on a libSQL stream. It adds what sqlite3 has and a stream lacks: a
 // savepoint that begins a transaction, and pragmas that outlive a lost transaction.
-import type { ApiClient } from '#cli/client/api-client.ts';
+import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
 import { firstKeyword, noOperation, type Sql, splitSql } from '#http/hrana/sql-text.ts';
 import { atOnce } from '#protocol/sliced.ts';
@@ -202,7 +202,9 @@ export class StreamConnection implements Connection {
 
   async #post(request: Parameters<ApiClient['request']>[0]): Promise<PipelineResponse> {
     try {
-      return JSON.parse(await this.#client.request(request)) as PipelineResponse;
+      return JSON.parse(
+        await this.#client.request({ timeoutMs: workTimeoutMs, ...request }),
+      ) as PipelineResponse;
     } catch (error) {
       if (error instanceof CodedError) throw error;
       throw new CodedError('unreachable', 'the response was cut short', { cause: error });

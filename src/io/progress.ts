@@ -33,3 +33,30 @@ export class Progress {
     return next;
   }
 }
+
+const checkIntervalMs = 1000;
+
+/** A start may take any time while it makes progress, short of an endless loop. */
+export const startLimits = { stalledMs: 60_000, cpuMs: 600_000 };
+
+/**
+ * A timeout that leaves out waits for a core. Calls `onHung` once the process has used `cpuMs` of
+ * CPU time, or none for `stalledMs`, both counted from a second after this call. Returns a function
+ * that cancels it.
+ */
+export const watchProgress = (
+  pid: number,
+  limits: { readonly cpuMs: number; readonly stalledMs: number },
+  onHung: () => void,
+): (() => void) => {
+  const progress = new Progress(pid);
+  let elapsedMs = 0;
+  const timer = setInterval(() => {
+    elapsedMs += checkIntervalMs;
+    const { cpuMs, stalledMs } = progress.measure(0, elapsedMs);
+    if (cpuMs < limits.cpuMs && stalledMs < limits.stalledMs) return;
+    clearInterval(timer);
+    onHung();
+  }, checkIntervalMs);
+  return () => clearInterval(timer);
+};

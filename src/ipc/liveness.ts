@@ -1,27 +1,24 @@
 // Detects a stopped or hung child. Its pipe stays open, so it must be pinged.
-import type { Channel } from './channel.ts';
+import { watchProgress } from '#io/progress.ts';
 
-const checkIntervalMs = 1000;
+const pingIntervalMs = 1000;
 
 /**
- * Pings once a second and calls `onSilent` once after `checksMax` checks without a response.
- * Counting checks instead of time tolerates pauses of the whole machine.
+ * Pings once a second, until a ping rejects. Calls `onSilent` if the child works or stalls for
+ * `silentMs` without a response. Time in which it waits for a core does not count.
  */
 export const watchLiveness = (
-  channel: Pick<Channel, 'closed'>,
+  pid: number,
   ping: () => Promise<unknown>,
-  checksMax: number,
+  silentMs: number,
   onSilent: () => void,
 ): void => {
-  let checks = 0;
-  const reset = (): void => {
-    checks = 0;
+  const check = (): void => {
+    const stopWatching = watchProgress(pid, { cpuMs: silentMs, stalledMs: silentMs }, onSilent);
+    ping()
+      .finally(stopWatching)
+      .then(schedule, () => undefined);
   };
-  const timer = setInterval(() => {
-    checks += 1;
-    if (channel.closed || checks > checksMax) clearInterval(timer);
-    if (channel.closed) return;
-    if (checks > checksMax) onSilent();
-    else if (checks === 1) ping().then(reset, reset);
-  }, checkIntervalMs).unref();
+  const schedule = (): unknown => setTimeout(check, pingIntervalMs).unref();
+  schedule();
 };

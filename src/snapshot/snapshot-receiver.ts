@@ -20,6 +20,7 @@ import type { NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { createChunkCollector } from '#io/garbage-collector.ts';
+import { startLimits, watchProgress } from '#io/progress.ts';
 import { type Job, startJob, toJobError } from '#ipc/job.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -39,9 +40,6 @@ import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import type { ReceiveRequest, ReceiveService } from './receive-main.ts';
 import { receiveChecks } from './snapshot-checks.ts';
-
-/** Startup timeout of the receiving process, which blocks other snapshots while it runs. */
-export const receiveStartTimeoutMs = 60_000;
 
 /** The result of receiving and validating a snapshot. A reason is for the log and the peer. */
 type ReceiveResult =
@@ -316,7 +314,7 @@ export const recoverInstallation = async (
 };
 
 const exitedReason = 'the process that receives the snapshot exited';
-const startTimeoutReason = 'the process that receives the snapshot did not start in time';
+const hungReason = 'the process that receives the snapshot hung while it started';
 
 export interface ReceiveProcessOptions extends ReceiveRequest {
   readonly incoming: IncomingSnapshot;
@@ -370,10 +368,13 @@ export class ReceiveProcess implements SnapshotSink {
 
   async #start(): Promise<void> {
     const { directory, cluster, offer, hasConfiguration, incoming } = this.#options;
-    const timer = setTimeout(() => this.#fail(startTimeoutReason), receiveStartTimeoutMs).unref();
+    // A process that hangs would block other snapshots.
+    const stopWatching = watchProgress(this.#process.pid, startLimits, () =>
+      this.#fail(hungReason),
+    );
     await this.#process.calls
       .start({ directory, cluster, offer, hasConfiguration })
-      .finally(() => clearTimeout(timer));
+      .finally(stopWatching);
     incoming.accept(this);
   }
 

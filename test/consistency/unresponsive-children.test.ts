@@ -9,28 +9,27 @@ import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { logIndex } from '#raft/types.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
-import {
-  ReceiveProcess,
-  type ReceiveProcessOptions,
-  receiveStartTimeoutMs,
-} from '#snapshot/snapshot-receiver.ts';
+import { ReceiveProcess, type ReceiveProcessOptions } from '#snapshot/snapshot-receiver.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
+/** Simulated time passes so quickly that a child makes no progress for most of it. */
+const dayMs = 86_400_000;
+
 test('a snapshot is cancelled if its process does not become ready', async (t) => {
-  t.mock.timers.enable({ apis: ['setTimeout'] });
+  t.mock.timers.enable({ apis: ['setInterval'] });
   const onFinished = t.mock.fn<ReceiveProcessOptions['onFinished']>();
   const options = { directory: temporaryDirectory(t), cluster: '', offer: {}, onFinished };
   const receiver = new ReceiveProcess(options as unknown as ReceiveProcessOptions);
-  t.mock.timers.tick(receiveStartTimeoutMs);
-  assert.match(JSON.stringify(onFinished.mock.calls[0]?.arguments), /did not start in time/);
+  t.mock.timers.tick(dayMs);
+  assert.match(JSON.stringify(onFinished.mock.calls[0]?.arguments), /hung while it started/);
   receiver.release();
   await receiver.exited;
 });
 
 test('a load whose process does not respond fails', async (t) => {
-  t.mock.timers.enable({ apis: ['setTimeout'] });
+  t.mock.timers.enable({ apis: ['setInterval'] });
   const opening = openLoad(temporaryDirectory(t));
-  t.mock.timers.tick(120_000);
+  t.mock.timers.tick(dayMs);
   await assert.rejects(opening, { code: 'statement_too_expensive' });
 });
 
@@ -38,9 +37,9 @@ test('a load whose process is killed leaves no upload', async (t) => {
   const directory = temporaryDirectory(t);
   const load = await openLoad(directory);
   assert.equal(systemFiles.list(uploadsDirectory(directory)).length, 1);
-  t.mock.timers.enable({ apis: ['setTimeout'] });
+  t.mock.timers.enable({ apis: ['setInterval'] });
   void load.build().catch(() => undefined);
-  t.mock.timers.tick(120_000);
+  t.mock.timers.tick(dayMs);
   await load.exited;
   assert.deepEqual(systemFiles.list(uploadsDirectory(directory)), []);
 });

@@ -266,13 +266,16 @@ test('only an unresponsive child is reported, and only once', async (t) => {
   const service = { ping: () => undefined };
   child.serve(service);
   const { ping } = node.remote<typeof service>();
-  t.mock.timers.enable({ apis: ['setInterval'] });
+  t.mock.timers.enable({ apis: ['setInterval', 'setTimeout'] });
   const onSilent = t.mock.fn();
-  watchLiveness(node, ping, 3, onSilent);
+  // No process has this ID, so all time counts.
+  watchLiveness(0, ping, 3000, onSilent);
   for (let poll = 0; poll < 10; poll += 1) {
     t.mock.timers.tick(1000);
     await ping();
+    await new Promise((resolve) => setImmediate(resolve));
   }
+  t.mock.timers.tick(1000);
   t.mock.timers.tick(3000);
   assert.equal(onSilent.mock.callCount(), 0);
   t.mock.timers.tick(1000);

@@ -5,6 +5,7 @@ import { rightsOf } from '#confinement/rights.ts';
 import { clearDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { watchProgress } from '#io/progress.ts';
 import { crashOf } from '#ipc/crash.ts';
 import { startJob } from '#ipc/job.ts';
 import { killIfOrphaned } from '#ipc/lifecycle.ts';
@@ -15,7 +16,6 @@ import type { LoadService } from './load-main.ts';
 
 /** The base deadline of a call. Calls that process all the data get more, by size. */
 const stepDeadlineMs = 120_000;
-const timerMsMax = 2 ** 31 - 1;
 
 /** Removes the files of a killed process. If that fails, the next load tries again. */
 const clearUploads = (directory: string): void => {
@@ -45,10 +45,8 @@ export const openLoad = async (
   const exited = job.exited.then(() => clearUploads(directory));
   /** Kills the process if the call takes too long for this amount of data. */
   const inTime = async <Reply>(call: Promise<Reply>, bytes = 0): Promise<Reply> => {
-    const timer = setTimeout(
-      job.kill,
-      Math.min(stepDeadlineMs + bytes / loadBytesPerMsMin, timerMsMax),
-    );
+    const ms = stepDeadlineMs + bytes / loadBytesPerMsMin;
+    const stopWatching = watchProgress(job.pid, { cpuMs: ms, stalledMs: ms }, job.kill);
     try {
       return await call;
     } catch (error) {
@@ -56,7 +54,7 @@ export const openLoad = async (
       const { code, message, details } = crash ?? toCodedError(error);
       throw new CodedError(code, message, { ...details, applied: 'no' });
     } finally {
-      clearTimeout(timer);
+      stopWatching();
     }
   };
   let workBytes = 0;

@@ -27,10 +27,10 @@ import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 
 const restartDelayMs = 200;
 /**
- * Seconds without a ping reply before the process is killed. A hung API server on the leader blocks
+ * Time without a ping reply before the process is killed. A hung API server on the leader blocks
  * forwarded requests too.
  */
-const missedPingsMax = 15;
+const silentMsMax = 15_000;
 
 /** Limiting the young generation halves memory use under 256 clients, at the same CPU cost. */
 const semiSpaceMib = 8;
@@ -257,7 +257,7 @@ export class ApiServers {
     });
     this.#running = [...this.#running, server];
     const ping = () => this.#checkHealth(server);
-    watchLiveness(channel, ping, missedPingsMax, () => {
+    watchLiveness(child.pid, ping, silentMsMax, () => {
       log.error('an API server is unresponsive; killing it');
       child.kill();
     });

@@ -5,7 +5,7 @@ import { rightsOf } from '#confinement/rights.ts';
 import { type CodedError, messageOf } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { processCpuMs } from '#io/proc.ts';
-import { Progress } from '#io/progress.ts';
+import { Progress, startLimits, watchProgress } from '#io/progress.ts';
 import type { Channel, Remote } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
 import { connectChild } from '#ipc/child-channel.ts';
@@ -18,8 +18,6 @@ const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
 
 /** The CPU time of a start on an ordinary machine is below this. */
 const startCpuMs = 400;
-/** A start may take any time while it makes progress, short of an endless loop. */
-const startLimits = { stalledMs: 60_000, cpuMs: 600_000 };
 
 /**
  * No core dumps. Address space in KiB, generous because Node reserves several unused GiB. File size
@@ -79,16 +77,14 @@ export const startReaderProcess = (
   const terminate = (report: () => void): void => {
     if (hasExited) return;
     hasExited = true;
-    clearInterval(timer);
+    stopWatching();
     child.kill();
     channel.close();
     report();
   };
-  const timer = setInterval(() => {
-    const { cpuMs, stalledMs } = reader.progress.measure(0, performance.now());
-    if (stalledMs > startLimits.stalledMs || cpuMs > startLimits.cpuMs)
-      terminate(() => events.onFailed('the reader process hung while it started'));
-  }, 1000);
+  const stopWatching = watchProgress(child.pid, startLimits, () =>
+    terminate(() => events.onFailed('the reader process hung while it started')),
+  );
   const channel = connectChild(child, readerChecks, {
     name: 'the reader',
     onInvalid: (error) => {
@@ -105,7 +101,7 @@ export const startReaderProcess = (
   const calls = channel.remote<ReaderService>();
   calls.open({ directory, doubleQuotedStrings }).then(
     () => {
-      clearInterval(timer);
+      stopWatching();
       reader.slowness = Math.max(1, (processCpuMs(child.pid, systemFiles) ?? 0) / startCpuMs);
       if (!hasExited) events.onReady();
     },

@@ -10,6 +10,7 @@ import { gunzipChunks, isGzip } from '#db/backup/compression.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { countBulk } from '#io/garbage-collector.ts';
 import { decrypt } from './encryption.ts';
 
 /** Free disk space is checked at this interval, since the final size may be unknown. */
@@ -31,6 +32,7 @@ export async function* verifyChunks(
     bytes += chunk.length;
     if (bytes > expectedBytes) throw invalidBackupError('is longer than its manifest says');
     hash.update(chunk);
+    countBulk(chunk.length);
     yield chunk;
   }
   if (bytes !== expectedBytes)
@@ -71,6 +73,7 @@ const writeChunks = async (
         nextCheckBytes = bytes + spaceCheckBytes;
       }
       file.write([chunk], bytes);
+      countBulk(chunk.length);
       bytes += chunk.length;
     }
   } catch (error) {

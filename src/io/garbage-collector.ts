@@ -1,7 +1,12 @@
-// Controls V8's garbage collector. Flags are set at run time, because command-line V8 flags force
-// Node to recompile its built-in modules.
+// V8 hardly counts native memory, such as buffers and prepared statements, so a process starts some
+// collections itself: as bulk data passes, when work has left it much larger, and at intervals.
+// Flags are set at run time, because on the command line they make Node recompile its modules.
+
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { trimAllocator } from './system-call.ts';
+
+const mib = 1024 * 1024;
 
 type Collect = (options?: {
   readonly type: 'minor' | 'major';
@@ -21,24 +26,87 @@ const collector = (): Collect => {
 /** Collects all garbage now. */
 export const collectGarbage = (): void => collector()();
 
-/** Collects the young generation, in time proportional to its live objects. */
-export const collectYoung = (): void => collector()({ type: 'minor' });
+/** Only this flavor compacts the heap and releases its pages. It takes about 40 ms. */
+const shrinkHeap = (): void => collector()({ type: 'major', flavor: 'last-resort' });
 
-/** Above the size of a chunk, so that none survives two collections and becomes old. */
-const streamedBytesPerCollection = 2 * 1024 * 1024;
+/** Above the size of a chunk, so that few survive two collections and become old. */
+const bulkBytesPerCollection = 2 * mib;
+const oldBufferBytesMax = 10 * mib;
+/** A larger heap takes too long to collect at once, and is left to V8. */
+const collectedHeapBytesMax = 56 * mib;
+let bulkBytes = 0;
+/** The least memory in buffers since `countBulk` last collected all garbage. */
+let liveBufferBytes = Infinity;
 
 /**
- * Returns a listener for the chunks of a stream, which collects the used ones. They take almost no
- * heap, so V8 alone lets about 64 MiB of them pile up.
+ * Counts bytes that pass through this thread, and collects the used buffers. V8 alone lets about
+ * 64 MiB of them pile up in each process on their way. Every link calls it.
  */
-export const createChunkCollector = (): ((chunk: Uint8Array) => void) => {
-  let bytes = 0;
-  return ({ length }) => {
-    bytes += length;
-    if (bytes < streamedBytesPerCollection) return;
-    bytes = 0;
-    collectYoung();
+export const countBulk = (bytes: number): void => {
+  bulkBytes += bytes;
+  if (bulkBytes < bulkBytesPerCollection) return;
+  bulkBytes = 0;
+  collector()({ type: 'minor' });
+  const { external_memory: bufferBytes, used_heap_size: heapBytes } = getHeapStatistics();
+  if (bufferBytes > liveBufferBytes + oldBufferBytesMax && heapBytes < collectedHeapBytesMax) {
+    collectGarbage();
+    trimAllocator();
+    liveBufferBytes = getHeapStatistics().external_memory;
+  } else liveBufferBytes = Math.min(liveBufferBytes, bufferBytes);
+};
+
+/** A measurement takes about 10 µs. */
+const measureIntervalMs = 10;
+
+/** The memory that finished work leaves in a process. Measuring covers every cache at once. */
+export class Leftovers {
+  readonly #emptyCaches: () => void;
+  readonly #bytesMax: number;
+  /** The size of the process without them. */
+  #baseBytes = process.memoryUsage.rss();
+  #nextMeasureMs = 0;
+
+  constructor(emptyCaches: () => void, bytesMax = 64 * mib) {
+    this.#emptyCaches = emptyCaches;
+    this.#bytesMax = bytesMax;
+  }
+
+  /** Whether to call `free`. It is cheap enough for every statement. */
+  readonly areLarge = (): boolean => {
+    const now = performance.now();
+    if (now < this.#nextMeasureMs) return false;
+    if (this.#measure() > this.#bytesMax) return true;
+    this.#nextMeasureMs = now + measureIntervalMs;
+    return false;
   };
+
+  /** Returns garbage to the system and, if that is too little, the caches too. */
+  async free(): Promise<void> {
+    this.#nextMeasureMs = Infinity;
+    await returnMemory(collectGarbage);
+    if (this.#measure() > this.#bytesMax / 2) {
+      this.#emptyCaches();
+      await returnMemory(shrinkHeap);
+      this.#baseBytes = process.memoryUsage.rss();
+    }
+    this.#nextMeasureMs = 0;
+  }
+
+  #measure(): number {
+    const bytes = process.memoryUsage.rss();
+    this.#baseBytes = Math.min(this.#baseBytes, bytes);
+    return bytes - this.#baseBytes;
+  }
+}
+
+const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+const returnMemory = async (collectHeap: () => void): Promise<void> => {
+  // The caller's stack may refer to the work, and native objects are finalized a turn later.
+  await nextTurn();
+  collectHeap();
+  await nextTurn();
+  trimAllocator();
 };
 
 const oldGenerationBytes = (): number =>
@@ -74,14 +142,27 @@ export class LiveHeap {
   }
 }
 
+/** A process is idle if its event loop was busy for at most this share of the time. */
+const idleUtilizationMax = 0.03;
+
 /**
- * Collects all garbage whenever V8 has not for `intervalMs`. Buffers, TLS connections and
- * certificates hold native memory, which V8 hardly counts. Under a light load they would pile up
- * for minutes, and the allocator keeps the memory of the highest pile.
+ * Collects all garbage whenever V8 has not for `intervalMs`. Under a light load, TLS connections
+ * and certificates would pile up for minutes. A process that has become idle also shrinks its heap.
  */
 export const collectRegularly = (intervalMs = 30_000): void => {
-  const timer = setInterval(collectGarbage, intervalMs).unref();
-  afterFullCollections(() => timer.refresh());
+  const heapBytes = (): number => getHeapStatistics().total_physical_size;
+  let shrunkBytes = heapBytes();
+  let since = performance.eventLoopUtilization();
+  const timer = setInterval(() => {
+    const isIdle = performance.eventLoopUtilization(since).utilization <= idleUtilizationMax;
+    if (!isIdle || heapBytes() < shrunkBytes + 8 * mib) return collectGarbage();
+    shrinkHeap();
+    shrunkBytes = heapBytes();
+  }, intervalMs).unref();
+  afterFullCollections(() => {
+    since = performance.eventLoopUtilization();
+    timer.refresh();
+  });
 };
 
 /** Delays the flag change until startup has loaded its modules. */
@@ -94,45 +175,4 @@ const startupMs = 4000;
  */
 export const setHeapGrowth = (percent: number): void => {
   setTimeout(() => setFlagsFromString(`--heap-growing-percent=${percent}`), startupMs).unref();
-};
-
-/** Only this flavor compacts the heap and releases its pages. */
-const shrinkHeap = (): void => collector()({ type: 'major', flavor: 'last-resort' });
-
-/** More than a busy process gains from small requests. */
-const excessBytesMin = 96 * 1024 * 1024;
-/** What is still in use would be collected in vain, so collections get this share of the time. */
-const shrinkTimeShare = 0.05;
-
-/** Returns a function that shrinks the heap, if the process is much larger than it is now. */
-export const createHeapShrinker = (): (() => void) => {
-  const baseBytes = process.memoryUsage.rss();
-  let nextMs = 0;
-  return () => {
-    const startMs = performance.now();
-    if (startMs < nextMs || process.memoryUsage.rss() < baseBytes + excessBytesMin) return;
-    shrinkHeap();
-    nextMs = startMs + (performance.now() - startMs) / shrinkTimeShare;
-  };
-};
-
-/** A process is idle if its event loop was busy for at most this share of an interval. */
-const idleUtilizationMax = 0.03;
-const idleIntervalMs = 20_000;
-/** Less growth is not worth a pause of about 40 ms. */
-const growthBytesMin = 8 * 1024 * 1024;
-
-/** Returns the memory of a burst of work to the system. V8 alone may keep it for minutes. */
-export const shrinkHeapWhenIdle = (): void => {
-  const heapBytes = (): number => getHeapStatistics().total_physical_size;
-  let shrunkBytes = heapBytes();
-  let lastUtilization = performance.eventLoopUtilization();
-  setInterval(() => {
-    const isIdle =
-      performance.eventLoopUtilization(lastUtilization).utilization <= idleUtilizationMax;
-    lastUtilization = performance.eventLoopUtilization();
-    if (!isIdle || heapBytes() < shrunkBytes + growthBytesMin) return;
-    shrinkHeap();
-    shrunkBytes = heapBytes();
-  }, idleIntervalMs).unref();
 };

@@ -4,6 +4,7 @@
 
 import { invariant } from '#invariant.ts';
 import type { FileSystem, OpenFile } from './file-system.ts';
+import { countBulk } from './garbage-collector.ts';
 
 const mib = 1024 * 1024;
 const syncEveryBytes = mib;
@@ -101,6 +102,7 @@ export function* readChunks(
   chunkBytes = mib,
 ): Generator<Buffer> {
   for (let at = 0; at < bytes; at += chunkBytes) {
+    countBulk(chunkBytes);
     const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, bytes - at));
     invariant(file.read(chunk, at) === chunk.length, 'a file does not shrink while it is read');
     yield chunk;

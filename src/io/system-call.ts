@@ -48,3 +48,15 @@ export const addressOf = (buffer: Uint8Array): bigint => native().koffi.address(
 
 /** Loads a shared library and those that it needs. @throws if that is not possible */
 export const loadLibrary = (path: string): unknown => native().koffi.load(path);
+
+let trim: ((padding: number) => unknown) | undefined;
+
+/** Makes glibc return the free memory between used blocks. Without it or koffi, does nothing. */
+export const trimAllocator = (): void => {
+  try {
+    trim ??= loadKoffi().load(null).func('int malloc_trim(size_t padding)');
+  } catch {
+    trim = () => undefined;
+  }
+  trim(0);
+};

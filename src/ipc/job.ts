@@ -5,7 +5,6 @@ import { fileURLToPath } from 'node:url';
 import type { Rights } from '#confinement/rights.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { isDiskFull, systemErrorCode } from '#io/file-system.ts';
-import { createChunkCollector } from '#io/garbage-collector.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { Channel, type Remote } from './channel.ts';
 import { type Child, pipeToParent, spawnChild } from './child.ts';
@@ -109,8 +108,6 @@ export const startJob = <Service>(
     checks === undefined
       ? new Channel(child.stream, { ...events, frameBytesMax: resultFrameBytesMax })
       : connectChild(child, checks, { ...events, name: `the process ${title}`, onInvalid });
-  // Whole databases pass through here, as backups and snapshots.
-  child.stream.on('data', createChunkCollector());
   options.signal?.addEventListener('abort', release);
   const { pid, exited } = child;
   return {

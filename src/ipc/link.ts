@@ -1,5 +1,6 @@
 // Frames over a byte stream. All frames sent in one event loop turn share one write.
 import { InvariantError } from '#invariant.ts';
+import { countBulk } from '#io/garbage-collector.ts';
 import { FrameQueue, FrameSplitter } from '#protocol/frames.ts';
 
 /** A socket or a child's pipe. */
@@ -66,6 +67,7 @@ export class Link {
       },
     });
     stream.on('data', (chunk) => {
+      countBulk(chunk.length);
       try {
         if (this.#splitter.push(chunk) > 0 && !this.#closed) options.onBatchEnd?.();
       } catch (error) {
@@ -105,6 +107,7 @@ export class Link {
     this.#scheduledFlush = undefined;
     if (this.#closed || this.#queue.bytes === 0) return this.#stream.writableLength === 0;
     this.#pendingWrites += 1;
+    countBulk(this.#queue.bytes);
     this.#stream.write(this.#queue.take(), this.#onWritten);
     return this.#stream.writableLength === 0;
   }

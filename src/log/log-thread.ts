@@ -4,6 +4,7 @@ import { invariant } from '#invariant.ts';
 import { systemClock } from '#io/clock.ts';
 import { writeCodeCache } from '#io/code-cache.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { countBulk } from '#io/garbage-collector.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { systemTimers } from '#io/timers.ts';
 import type { DurableLogOptions } from './durable-log.ts';
@@ -16,8 +17,14 @@ port.once('message', (options: DurableLogOptions) => {
   const service = new LogService(
     options,
     { files: systemFiles, random: cryptoRandom, clock: systemClock, timers: systemTimers },
-    (message, transfer) => port.postMessage(message, transfer),
+    (message, transfer) => {
+      if (message.kind === 'entries') countBulk(message.entries.byteLength);
+      port.postMessage(message, transfer);
+    },
   );
   writeCodeCache();
-  port.on('message', (message: ToLogThread) => service.receive(message));
+  port.on('message', (message: ToLogThread) => {
+    service.receive(message);
+    if (message.kind === 'batch') countBulk(message.payload.byteLength);
+  });
 });

@@ -19,7 +19,6 @@ import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { createChunkCollector } from '#io/garbage-collector.ts';
 import { startLimits, watchProgress } from '#io/progress.ts';
 import { type Job, startJob, toJobError } from '#ipc/job.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
@@ -328,7 +327,6 @@ export class ReceiveProcess implements SnapshotSink {
   readonly exited: Promise<unknown>;
   readonly #options: ReceiveProcessOptions;
   readonly #process: Job<ReceiveService>;
-  readonly #collectChunks = createChunkCollector();
   readonly #released = Promise.withResolvers<void>();
   #writtenBytes = 0;
   #finished = false;
@@ -351,7 +349,6 @@ export class ReceiveProcess implements SnapshotSink {
   }
 
   onChunk(bytes: Buffer): void {
-    this.#collectChunks(bytes);
     this.#watch(this.#write(bytes));
   }
 

@@ -1,6 +1,8 @@
 // Framing over a byte stream: [length of the rest, u32 LE][kind u8][payload]. Frames sent in one
 // turn of the event loop are batched into one write. The length of an incoming frame is checked
 // before it is buffered, against a limit that is small until the peer is admitted.
+
+import { countBulk } from '#io/garbage-collector.ts';
 import { FrameQueue, FrameSplitter } from '#protocol/frames.ts';
 import { keepaliveIntervalMs } from './limits.ts';
 
@@ -117,6 +119,7 @@ export class FrameLink {
   flush(): void {
     if (this.#queue.bytes === 0) return;
     this.#flushes += 1;
+    countBulk(this.#queue.bytes);
     this.#stream.write(this.#queue.take());
   }
 
@@ -129,6 +132,7 @@ export class FrameLink {
   }
 
   #receive(chunk: Buffer): void {
+    countBulk(chunk.length);
     if (this.#stopped) return;
     this.#receivedMs = this.#options.monotonicMs();
     this.#countedMs = this.#receivedMs;

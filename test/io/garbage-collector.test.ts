@@ -1,7 +1,30 @@
 // The collections that the process starts itself.
+
+import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
 import { collectRegularly } from '#io/garbage-collector.ts';
+import { Link } from '#ipc/link.ts';
+
+test('the buffers that a link has carried do not pile up, even if they were kept a while', async () => {
+  const mib = 2 ** 20;
+  let received = Promise.withResolvers<Buffer>();
+  const link = new Link(new PassThrough(), {
+    frameBytesMax: mib,
+    onFrame: (frame) => received.resolve(frame),
+    onClose: () => undefined,
+  });
+  const recent: Buffer[] = [];
+  let peakBytes = 0;
+  for (let count = 0; count < 200; count++) {
+    link.send(Buffer.alloc(mib));
+    recent[count % 8] = await received.promise;
+    received = Promise.withResolvers();
+    peakBytes = Math.max(peakBytes, process.memoryUsage().arrayBuffers);
+  }
+  assert.ok(peakBytes < 44 * mib, `${peakBytes / mib} MiB`);
+});
 
 test('garbage is collected again and again in a process that allocates nothing', async () => {
   const finalized = new EventTarget();

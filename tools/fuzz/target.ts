@@ -8,7 +8,6 @@ import { isProcessAlive } from '#io/proc.ts';
 import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { openJoinPort } from '#test/e2e/support/join-port.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
-import type { RequestOptions } from '#test/e2e/support/request.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
 import { memoryMiBOf } from '../bench/process-tree.ts';
@@ -114,7 +113,7 @@ compat: { plaintextPasswords: true }
     return visits;
   }
 
-  /** The second user writes and reads. It retries what the manual tells clients to retry. */
+  /** The second user writes and reads. Like most applications, it retries nothing. */
   async #visit(): Promise<void> {
     const steps = {
       '/db/execute': 'REPLACE INTO visit VALUES (1, random())',
@@ -126,29 +125,18 @@ compat: { plaintextPasswords: true }
         headers: { authorization: bystander.bearer },
         body: JSON.stringify([sql]),
       };
-      await eventually('the second user is served', async () => {
-        const { status, text } = await this.#cluster.request(this.#attacked, path, options);
-        if (status === 503 || status === 504) return false;
-        assert.ok(status === 200 && !text.includes('"error"'), `the second user got ${text}`);
-        return true;
-      });
+      const { status, text } = await this.#cluster.request(this.#attacked, path, options);
+      assert.ok(status === 200 && !text.includes('"error"'), `the second user got ${text}`);
     }
   }
 
   /** Loads a dump of the database, and then resets the attacker's tables. */
   async #reload(): Promise<void> {
     const cluster = this.#cluster;
-    // Right after an attack, the node may end these to stay within its budget.
-    const request = (path: string, options: RequestOptions = {}) =>
-      eventually(`there is memory for ${path}`, async () => {
-        const response = await cluster.request(0, path, options);
-        const wasEnded = response.status === 422 && response.text.includes('node.memoryBytes');
-        return !wasEnded && response;
-      });
-    const dump = await request('/db/backup?fmt=sql');
+    const dump = await cluster.request(0, '/db/backup?fmt=sql');
     assert.equal(dump.status, 200, `the dump failed: ${dump.text}`);
     const headers = { 'content-type': 'text/plain' };
-    const load = await request('/db/load?replace', { body: dump.text, headers });
+    const load = await cluster.request(0, '/db/load?replace', { body: dump.text, headers });
     await cluster.execute(0, schema);
     assert.ok(!load.text.includes('"error"'), `the dump does not load: ${load.text}`);
   }

@@ -12,6 +12,7 @@ import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
+import { Leftovers } from '#io/garbage-collector.ts';
 import type { Entry } from '#raft/types.ts';
 import { checkEntry } from './check-entry.ts';
 
@@ -30,6 +31,7 @@ export class Replayer implements Disposable {
   readonly #effects: NodeEffects;
   readonly #otherEngines = new Set<string>();
   #writer: Writer | undefined;
+  readonly #leftovers = new Leftovers(() => this.#writer?.emptyCaches());
 
   /** Checks the backup as a node checks a snapshot. @throws CodedError `backup_invalid` */
   constructor(base: ReplayBase, effects: NodeEffects) {
@@ -41,16 +43,21 @@ export class Replayer implements Disposable {
     effects.files.rename(base.path, prepareDatabaseFiles(this.#dataDirectory, effects).database);
   }
 
-  /** Applies the next entries in one transaction. @throws CodedError `backup_invalid` */
-  apply(entries: readonly Entry[]): void {
+  /** Applies the next entries. @throws CodedError `backup_invalid` */
+  async apply(entries: readonly Entry[]): Promise<void> {
     for (const entry of entries) checkEntry(entry);
     const dataDirectory = this.#dataDirectory;
     this.#writer ??= openWriter({ dataDirectory, isRestoring: true, ...this.#effects });
-    const batch = this.#writer.apply(entries.map((entry) => ({ ...entry, render: 0 })));
-    requireSameOutcomes(batch);
-    for (const engine of batch.otherEngines) this.#otherEngines.add(engine);
-    if (batch.replaced) this.#writer.reap();
-    this.#writer.maintain();
+    let rest = entries.map((entry) => ({ ...entry, render: 0 }));
+    while (rest.length > 0) {
+      const batch = this.#writer.apply(rest, this.#leftovers.areLarge);
+      requireSameOutcomes(batch);
+      for (const engine of batch.otherEngines) this.#otherEngines.add(engine);
+      if (batch.replaced) this.#writer.reap();
+      this.#writer.maintain();
+      if (this.#leftovers.areLarge()) await this.#leftovers.free();
+      rest = rest.filter(({ index }) => index > batch.appliedIndex);
+    }
   }
 
   /** Returns where the replay has ended; see `RestoredDatabase`. */

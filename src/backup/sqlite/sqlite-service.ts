@@ -77,9 +77,9 @@ export const createSqliteService = (effects: NodeEffects) => {
     startReplay: (base: ReplayBase): void => {
       started = new Replayer(base, effects);
     },
-    apply: (entries: readonly Entry[]): void => {
+    apply: async (entries: readonly Entry[]): Promise<void> => {
       try {
-        replayer().apply(entries);
+        await replayer().apply(entries);
       } catch (error) {
         replayer()[Symbol.dispose]();
         throw error;

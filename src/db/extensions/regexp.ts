@@ -58,6 +58,9 @@ const matches = (pattern: string, text: string): boolean => {
   return isMatch;
 };
 
+/** Frees the memory of all compiled patterns. */
+export const forgetPatterns = (): void => patterns.clear();
+
 const textOf = (value: NonNullable<Value>): string => {
   if (value instanceof Uint8Array) return Buffer.from(value).toString();
   // As SQLite writes a whole REAL.

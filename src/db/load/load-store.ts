@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import type { PositionStore } from '#db/storage/position.ts';
+import { countBulk } from '#io/garbage-collector.ts';
 import { type LoadStep, loadExpiryMs } from '#protocol/load-step.ts';
 
 const activeKey = 'load';
@@ -118,7 +119,9 @@ export class LoadStore {
   *chunks(): Generator<Uint8Array> {
     const select = this.#engine.prepare('SELECT data FROM _stockade_load ORDER BY at');
     for (const [data] of select.iterate(noBindings, false)) {
-      if (data instanceof Uint8Array) yield data;
+      if (!(data instanceof Uint8Array)) continue;
+      countBulk(data.length);
+      yield data;
     }
   }
 

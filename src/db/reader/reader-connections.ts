@@ -69,9 +69,9 @@ export class ReaderConnections {
     else reader.close();
   }
 
-  collectGarbage(): void {
-    for (const reader of this.#free) reader.collectGarbage();
-    for (const reader of this.#held.values()) reader.collectGarbage();
+  emptyCaches(): void {
+    for (const reader of this.#free) reader.emptyCaches();
+    for (const reader of this.#held.values()) reader.emptyCaches();
   }
 
   close(): void {

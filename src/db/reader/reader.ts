@@ -46,8 +46,8 @@ export interface Reader {
   contentHash(onSnapshot?: (appliedIndex: number) => void): ContentHash;
   /** The cluster's setting. */
   enforcesForeignKeys(): boolean;
-  /** Frees unused prepared statements if many have accumulated. Call between requests. */
-  collectGarbage(): void;
+  /** Drops prepared statements and compiled patterns. */
+  emptyCaches(): void;
   /** False if a request changed the connection's state. The reader must then be replaced. */
   isIntact(): boolean;
   close(): void;

@@ -3,6 +3,7 @@
 // A statement that changes anything is an error here, as it is in rqlite.
 
 import { Authorizer } from '#db/authorizer/authorizer.ts';
+import { forgetPatterns } from '#db/extensions/regexp.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import { type Bindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
@@ -45,8 +46,6 @@ export interface ReaderOptions {
   readonly random: Random;
   /** For durations. */
   readonly clock: Clock;
-  /** Runs a full garbage collection. Does nothing by default. */
-  readonly collect?: () => void;
   /** The size of the page cache; SQLite's default unless given. */
   readonly cacheKib?: number;
 }
@@ -182,7 +181,6 @@ class SqliteReader implements Reader {
 
   authorize(request: AuthorizeRequest): AuthorizeReply {
     this.#discardRead();
-    this.#texts.garbage.count(request.texts);
     return this.#inSnapshot(({ schemaIndex }) => {
       const authorizer = this.#currentAuthorizer();
       const { indexLiterals } = authorizer;
@@ -278,8 +276,9 @@ class SqliteReader implements Reader {
     return this.#connection.engine.value('PRAGMA foreign_keys') === 1;
   }
 
-  collectGarbage(): void {
-    this.#texts.garbage.maybeCollect(this.#options.collect);
+  emptyCaches(): void {
+    this.#texts.invalidatePrepared();
+    forgetPatterns();
   }
 
   close(): void {

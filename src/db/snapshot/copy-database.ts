@@ -22,6 +22,8 @@ export const copyDatabase = async (
 ): Promise<void> => {
   const { database } = currentDatabaseFiles(dataDirectory, files);
   using engine = openEngine(database, { readonly: true, busyTimeoutMs });
+  // Each page is read once.
+  engine.execute('PRAGMA cache_size = -2048');
   // The first read opens the snapshot that all of the copy sees.
   engine.execute('BEGIN');
   const pages = Number(engine.value('SELECT page_count FROM temp.pragma_page_count'));

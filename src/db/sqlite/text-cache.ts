@@ -30,7 +30,7 @@ export interface CachedText extends StatementText {
 
 /** An entry costs about 3 kB, plus 50 bytes per character for tokens and bytecode. */
 const textsMax = 1024;
-/** Limits the cache to about 30 MB. */
+/** About 30 MB for ordinary SQL. A program can be far larger, so the process is measured too. */
 const charactersMax = 512 * 1024;
 /** Longer texts are usually one-off loads, which would only evict useful entries. */
 const cachedTextLengthMax = 16_384;
@@ -49,7 +49,6 @@ const rejectIllegalToken = ({ access, text, tokens }: ParsedStatement): void => 
 
 /** The texts of one connection. */
 export class TextCache {
-  readonly garbage = new StatementGarbage();
   readonly #engine: Engine;
   readonly #textOf: (parsed: ParsedStatement) => string;
   #preparations = 0;
@@ -103,7 +102,6 @@ export class TextCache {
     invariant(parsed !== undefined, 'the statement index is within the text');
     rejectIllegalToken(parsed);
     this.#preparations += 1;
-    this.garbage.count([parsed.text]);
     const statement = this.#engine.prepare(this.#textOf(parsed));
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
     const entry: CachedStatement = { statement, shape, runs: 0, encoded: 'untried' };
@@ -111,36 +109,9 @@ export class TextCache {
     return entry;
   }
 
-  /** Call after a schema change, which may alter result columns and types. */
+  /** Call after a schema change, which may alter result columns and types, or to free memory. */
   invalidatePrepared(): void {
     this.#generation += 1;
     for (const text of this.#texts.values()) text.prepared.length = 0;
-  }
-}
-
-/**
- * Characters prepared between collections, about 50 MB of memory. A collection takes about 20 ms,
- * 3% of the time spent preparing.
- */
-const garbageCharactersMax = 1024 * 1024;
-
-/** The fixed cost of a statement, in characters. */
-const statementCharacters = 60;
-
-/**
- * Triggers garbage collection by the amount of SQL prepared. A statement is freed with its
- * JavaScript object, but V8 does not see SQLite's memory and would let hundreds of MB accumulate.
- */
-export class StatementGarbage {
-  #characters = 0;
-
-  count(texts: readonly string[]): void {
-    for (const text of texts) this.#characters += text.length + statementCharacters;
-  }
-
-  maybeCollect(collect: (() => void) | undefined): void {
-    if (this.#characters < garbageCharactersMax) return;
-    this.#characters = 0;
-    collect?.();
   }
 }

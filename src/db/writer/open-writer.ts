@@ -7,6 +7,7 @@ import { clearChanges } from '#db/changes/change-store.ts';
 import { type CaptureSettings, type OpenCapture, openCapture } from '#db/changes/open-capture.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
+import { forgetPatterns } from '#db/extensions/regexp.ts';
 import { createLoadTable } from '#db/load/load-store.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
@@ -62,7 +63,7 @@ import { createIdempotencyTables } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
 import { StateMachine } from './state-machine.ts';
-import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
+import type { AppliedBatch, Writer } from './writer.ts';
 
 export interface WriterOptions {
   /** Created if missing. */
@@ -89,8 +90,6 @@ export interface WriterOptions {
   readonly random: Random;
   /** For durations. Cluster time and the value of 'now' come with each request. */
   readonly clock: Clock;
-  /** Runs a full garbage collection. Does nothing by default. */
-  readonly collect?: () => void;
 }
 
 const requireCluster = (store: PositionStore, cluster: string | undefined): void => {
@@ -268,8 +267,8 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     return result;
   };
   /** Entries after a load or a vacuum are applied to the new generation. */
-  const apply = (entries: readonly CommittedEntry[]): AppliedBatch => {
-    const batch = timed(() => current.machine.apply(entries));
+  const apply: Writer['apply'] = (entries, mustPause) => {
+    const batch = timed(() => current.machine.apply(entries, mustPause));
     if (workMs > syncThresholdMs) current.writeAheadLog.sync();
     workMs = 0;
     current.capture?.follow();
@@ -277,15 +276,8 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     vacuumsSkipped += current.machine.vacuumsSkipped;
     current.close();
     current = openCurrent(options);
-    const rest = apply(entries.filter(({ index }) => index > batch.appliedIndex));
-    return {
-      ...rest,
-      marks: [...batch.marks, ...rest.marks],
-      outcomes: [...batch.outcomes, ...rest.outcomes],
-      replaced: true,
-      mismatches: [...batch.mismatches, ...rest.mismatches],
-      otherEngines: [...batch.otherEngines, ...rest.otherEngines],
-    };
+    const rest = entries.filter(({ index }) => index > batch.appliedIndex);
+    return joinBatches(batch, apply(rest, mustPause));
   };
   const beforeCheckpoint = (): void => current.capture?.sync();
   /** Restarts the WAL now, because after a crash capture cannot resume in a WAL it has not seen. */
@@ -313,7 +305,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       };
     },
     engine: () => ownEngine().fingerprint,
-    apply: (entries) => {
+    apply: (entries, mustPause) => {
       current.leader.rollback();
       const next = current.machine.position.index + 1;
       invariant(
@@ -321,7 +313,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
           entries.every(({ index }, at) => index === next + at),
         'entries are applied in order',
       );
-      return apply(entries);
+      return apply(entries, mustPause);
     },
     execute: (batch) => timed(() => current.leader.execute(batch)),
     commit: () => apply(current.leader.takeEntries()),
@@ -350,13 +342,19 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     get captured() {
       return current.capture?.metrics();
     },
+    get isIdle() {
+      return current.leader.isIdle;
+    },
+    emptyCaches: () => {
+      current.machine.runner.texts.invalidatePrepared();
+      forgetPatterns();
+    },
     get needsMaintenance() {
       return !retired.isEmpty || current.writeAheadLog.isLarge;
     },
     maintain: () => {
       continueErasure();
       retired.step();
-      current.machine.runner.texts.garbage.maybeCollect(options.collect);
       return current.leader.isIdle && current.writeAheadLog.maintain(beforeCheckpoint, restartWal);
     },
     durableIndex: () => {
@@ -415,3 +413,13 @@ const writerBytesLimit = {
   bytesMax: writerResultBytesMax,
   bytesAdvice: 'select less, or read outside of a write or in a read-only transaction',
 };
+
+/** The result of two consecutive calls of `apply`. */
+export const joinBatches = (first: AppliedBatch, second: AppliedBatch): AppliedBatch => ({
+  ...second,
+  marks: [...first.marks, ...second.marks],
+  outcomes: [...first.outcomes, ...second.outcomes],
+  replaced: first.replaced || second.replaced,
+  mismatches: [...first.mismatches, ...second.mismatches],
+  otherEngines: [...first.otherEngines, ...second.otherEngines],
+});

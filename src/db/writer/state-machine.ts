@@ -157,14 +157,14 @@ export class StateMachine {
 
   /**
    * Applies the entries that are not open yet, and commits all. It stops after an entry that
-   * replaces the database file, and before one that is blocked.
+   * replaces the database file or if `mustPause`, and before one that is blocked.
    *
    * @throws CodedError `storage_failed` or `disk_full` if the machine failed twice;
    *   `config_invalid` if the cluster's settings differ from this database's
    */
-  apply(entries: readonly CommittedEntry[]): AppliedBatch {
+  apply(entries: readonly CommittedEntry[], mustPause?: () => boolean): AppliedBatch {
     try {
-      withMachineErrors(() => this.#applyMissing(entries, this.options.oneByOne));
+      withMachineErrors(() => this.#applyMissing(entries, this.options.oneByOne, mustPause));
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
       // One by one, so that everything before a failing entry is committed.
@@ -338,7 +338,11 @@ export class StateMachine {
     this.#verificationChange = { verifiedIndex };
   }
 
-  #applyMissing(entries: readonly CommittedEntry[], oneByOne: boolean): void {
+  #applyMissing(
+    entries: readonly CommittedEntry[],
+    oneByOne: boolean,
+    mustPause?: () => boolean,
+  ): void {
     for (const entry of entries) {
       if (this.blocked !== undefined) break;
       if (entry.index <= this.#open.index) continue;
@@ -346,6 +350,7 @@ export class StateMachine {
       else this.record(entry);
       if (this.#isReplaced) return;
       if (oneByOne || this.runner.needsReset) this.#commit();
+      if (mustPause?.() === true) break;
     }
     this.#commit();
   }

@@ -133,8 +133,13 @@ export interface Writer {
    *
    * @throws CodedError `storage_failed` or `disk_full` for faults of this machine, `config_invalid`
    *   if the cluster's settings differ from this writer's. The writer is unusable afterwards.
+   * @param mustPause asked after each entry; true commits and leaves the rest for another call
    */
-  apply(entries: readonly CommittedEntry[]): AppliedBatch;
+  apply(entries: readonly CommittedEntry[], mustPause?: () => boolean): AppliedBatch;
+  /** No transaction is open. */
+  readonly isIdle: boolean;
+  /** Drops prepared statements and compiled patterns. */
+  emptyCaches(): void;
   /**
    * Executes a prefix of the requests, at least one, and returns a result for each of those. The
    * transaction stays open if any result is `executed`; otherwise the writer is idle again.

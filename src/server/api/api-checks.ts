@@ -29,7 +29,6 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     replaceUsers: shapeOf(usersReplySchema),
     reload: shapeOf(text),
     readerExceededBudget: ignored,
-    releaseMemory: ignored,
     chargeTemporaryFiles: ignored,
     ping: shapeOf(text),
     statistics: shapeOf(statisticsSchema),

@@ -14,13 +14,7 @@ import { clusterIdFrom } from '#identity/names.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
-import {
-  collectRegularly,
-  collectYoung,
-  createHeapShrinker,
-  setHeapGrowth,
-  shrinkHeapWhenIdle,
-} from '#io/garbage-collector.ts';
+import { collectRegularly, Leftovers, setHeapGrowth } from '#io/garbage-collector.ts';
 import { openFilesMax, residentBytesOf } from '#io/proc.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
@@ -54,12 +48,6 @@ const sweepIntervalMs = 1000;
 /** With this few cores, a node's processes do not run in parallel, so larger batches are better. */
 const fewCoresMax = 2;
 
-/**
- * Connections survive a garbage collection, which takes 10 ms once a thousand of them fill the
- * young generation. During a connection flood, many short pauses are better than a few long ones.
- */
-const connectionsPerCollection = 128;
-
 /** Without a free file descriptor, a new connection could not even displace an old one. */
 const connectionLimit = (log: Logger): number => {
   const openFiles = openFilesMax();
@@ -77,7 +65,6 @@ const openApiServer = async (
 ): Promise<RunningApiServer> => {
   setHeapGrowth(100);
   collectRegularly();
-  shrinkHeapWhenIdle();
   const { name: nodeName, log: logging } = start.config.node;
   // The node reads these lines, and writes them in the configured format.
   const log = createLogger(logging.level, 'json', { node: nodeName, part: 'api' });
@@ -120,6 +107,7 @@ const openApiServer = async (
   const certificateExpiries = () => [...pushed.peerExpiries, ...httpsExpiries(material.current())];
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
   const denials = new ThrottledLog(log, nowMs);
+  const accountBytes = accountBytesOf(config, availableParallelism());
   const apiServer = await createApiServer({
     tls: httpsServerOptions(material.current(), http.verifyClient),
     auth,
@@ -144,7 +132,7 @@ const openApiServer = async (
     reads: { rowsMax: db.maxRows, bytesMax: db.maxBytes, deadlineMs: db.statementDeadlineMs },
     transactions: { idleMs: db.transactionIdleMs, totalMs: db.transactionTotalMs },
     bodyBytesMax: http.limits.bodyBytes,
-    accountBytes: accountBytesOf(config, availableParallelism()),
+    accountBytes,
     certificates: {
       identify: (socket) =>
         identifyUser(socket, clusterIdFrom(start.cluster), http.certificateUser),
@@ -173,11 +161,6 @@ const openApiServer = async (
     },
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
   });
-  let connections = 0;
-  apiServer.server.on('connection', () => {
-    connections += 1;
-    if (connections % connectionsPerCollection === 0) collectYoung();
-  });
   setInterval(() => apiServer.sweepCertificates(), sweepIntervalMs).unref();
   const watch = new MaterialWatch({
     material,
@@ -205,10 +188,9 @@ const openApiServer = async (
         })
       : cause;
   });
-  const shrinkHeap = createHeapShrinker();
+  const leftovers = new Leftovers(() => undefined, 2 * accountBytes);
   return {
     apiServer,
-    setView: (view) => backend.update(view, machineMs()),
     readers,
     samples: () => [
       ...apiServer.samples(),
@@ -220,9 +202,10 @@ const openApiServer = async (
       tokens: auth.expiringTokens(),
       issuers: auth.unreachableIssuers(),
     }),
-    releaseMemory: () => {
-      // During a large request, a collection would stall all others.
-      if (apiServer.isQuiet()) shrinkHeap();
+    setView: (view) => {
+      backend.update(view, machineMs());
+      // Views come several times a second. During a large request, a collection would be long.
+      if (apiServer.isQuiet() && leftovers.areLarge()) void leftovers.free();
     },
     reload: async () => {
       const certificate = await pollCertificate();

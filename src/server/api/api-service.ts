@@ -18,7 +18,6 @@ export interface RunningApiServer {
   readonly readers: ReaderPool;
   readonly samples: () => readonly Sample[];
   readonly expiries: () => Expiries;
-  readonly releaseMemory: () => void;
   readonly reload: () => Promise<string>;
   readonly replaceUsers: (text: string) => UsersReply;
 }
@@ -71,8 +70,6 @@ export const createApiService = (
 
     /** The node is killing this process, which may be a reader of another server. */
     readerExceededBudget: (pid: number) => running?.readers.endForBudget(pid),
-    /** The node's memory is short. */
-    releaseMemory: () => running?.releaseMemory(),
     chargeTemporaryFiles: (files: TemporaryFiles) => running?.readers.chargeTemporaryFiles(files),
 
     /** Returns why this server cannot start readers, or an empty string. */

@@ -10,9 +10,6 @@ import type { Logger } from '#telemetry/logger.ts';
 
 const mib = 1024 * 1024;
 
-/** From this share of the budget on, garbage is collected, so that it takes no work's place. */
-const releaseShare = 0.65;
-const releaseIntervalMs = 100;
 /** Work is ended from this share of the budget on. The rest is for growth between two polls. */
 const stopShare = 0.9;
 /** Ending less work than this frees little, and is done only beyond the budget. */
@@ -41,8 +38,6 @@ export interface MemoryWatchOptions {
   /** Whether a process works for requests, so that ending it fails only those. */
   readonly servesRequests: (process: ProcessMemory) => boolean;
   readonly end: (pid: number) => void;
-  /** Asks the processes that are never ended to free their garbage. */
-  readonly release: () => void;
   /** Whether work runs that does not call `hurry`. */
   readonly isBusy: () => boolean;
   readonly nowMs: () => number;
@@ -57,7 +52,6 @@ export class MemoryWatch {
   #busyUntilMs = 0;
   #usedBytes = 0;
   #excessPolls = 0;
-  #releasedMs = Number.NEGATIVE_INFINITY;
   /** Killed, but not gone yet. */
   #ended: readonly number[] = [];
   #writeCheckedMs = Number.NEGATIVE_INFINITY;
@@ -88,7 +82,7 @@ export class MemoryWatch {
   }
 
   poll(): void {
-    const { budgetBytes, measure, nowMs, isBusy, release } = this.#options;
+    const { budgetBytes, measure, nowMs, isBusy } = this.#options;
     const all = measure();
     this.#ended = this.#ended.filter((pid) => all.some((process) => process.pid === pid));
     const processes = all.filter(({ pid }) => !this.#ended.includes(pid));
@@ -96,10 +90,6 @@ export class MemoryWatch {
     const hasGrown = this.#usedBytes > 0 && usedBytes - this.#usedBytes > growthBytes;
     if (hasGrown || isBusy()) this.#busyUntilMs = nowMs() + busyMs;
     this.#usedBytes = usedBytes;
-    if (usedBytes > budgetBytes * releaseShare && nowMs() - this.#releasedMs >= releaseIntervalMs) {
-      this.#releasedMs = nowMs();
-      release();
-    }
 
     const headroom = budgetBytes * stopShare - usedBytes;
     const writeBytes = this.#writeBytes(processes);

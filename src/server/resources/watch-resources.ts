@@ -34,7 +34,6 @@ export const watchResources = (
       apiServers.broadcastNow((server) => server.readerExceededBudget(pid));
       killIfAlive(pid);
     },
-    release: () => apiServers.broadcast((server) => server.releaseMemory()),
     isBusy: () => permits.areInUse,
     nowMs,
     alarms,

@@ -9,7 +9,7 @@ import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
-import { collectGarbage } from '#io/garbage-collector.ts';
+import { Leftovers } from '#io/garbage-collector.ts';
 import { Channel, type IncomingCall } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
@@ -83,7 +83,6 @@ const service = {
     connections = new ReaderConnections({
       dataDirectory: directory,
       ...systemEffects,
-      collect: collectGarbage,
     });
   },
 
@@ -162,10 +161,11 @@ const runBatch = (work: () => void): void => {
     channel.flush();
     throw error;
   }
-  // Send the replies before garbage collection.
   channel.flush();
-  database().collectGarbage();
+  if (leftovers.areLarge()) void leftovers.free();
 };
+
+const leftovers = new Leftovers(() => database().emptyCaches());
 
 const channel: Channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,

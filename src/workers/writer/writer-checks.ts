@@ -65,7 +65,7 @@ const fitsCommand = (result: ReportedResult, isExecutedFirst: boolean): boolean 
   ((result.findings.execution !== undefined) === isExecutedFirst &&
     (result.outcome !== undefined) === isExecutedFirst);
 
-const hasChains = ({ outcomeChain, marks }: ReturnType<WriterService['apply']>): boolean =>
+const hasChains = ({ outcomeChain, marks }: ReturnType<WriterService['commit']>): boolean =>
   outcomeChain.length === chainBytes && marks.every(({ chain }) => chain.length === chainBytes);
 
 export const writerChecks: ChildChecks<WriterService, WriterEvents> = {

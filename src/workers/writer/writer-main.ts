@@ -6,7 +6,7 @@ import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { generationsDirectory, readCurrent } from '#db/storage/database-files.ts';
 import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
-import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
+import { joinBatches, openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type {
   AppliedBatch,
   CommittedEntry,
@@ -20,11 +20,12 @@ import type {
 } from '#db/writer/writer.ts';
 import { CodedError, type ErrorCode, messageOf, toCodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
+import type { Awaitable } from '#io/awaitable.ts';
 import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
-import { collectGarbage, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
+import { collectRegularly, Leftovers } from '#io/garbage-collector.ts';
 import { AdaptiveTimer } from '#io/timers.ts';
-import { Channel } from '#ipc/channel.ts';
+import { Channel, type IncomingCall } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
@@ -69,18 +70,23 @@ let isExiting = false;
 const nowMs = (): number => systemEffects.clock.monotonicMs();
 const metrics = new WriterMetrics(nowMs);
 const processMetrics = new ProcessMetrics('writer', systemEffects.files, nowMs);
+const emptyCaches = (): void => writer?.emptyCaches();
+const leftovers = new Leftovers(emptyCaches);
+/** Measured apart, because an interactive transaction itself holds memory between its steps. */
+const stepLeftovers = new Leftovers(emptyCaches);
+/** The calls that have arrived during a pause. Undefined unless there is one. */
+let waitingCalls: IncomingCall<WriterService>[] | undefined;
 
 /** The methods without a comment are those of `Writer`. */
 const service = {
   /** The first call. */
   open: (start: WriterStart): OpenWriter => {
-    shrinkHeapWhenIdle();
+    collectRegularly();
     writer = openWriter({
       dataDirectory: start.directory,
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
       checkpointer: createBackgroundCheckpointer,
-      collect: collectGarbage,
       ...start.resultLimits,
       ...captureOptions(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
@@ -95,7 +101,10 @@ const service = {
     };
   },
 
-  apply: (entries: readonly CommittedEntry[]) => measureCommit(() => database().apply(entries)),
+  apply: (entries: readonly CommittedEntry[]): Awaitable<AppliedBatch> => {
+    const batch = applySome(entries);
+    return isComplete(batch, entries) ? batch : pauseFor(applyRest(batch, entries));
+  },
   execute: (batch: WriteBatch): readonly (ReportedResult & { readonly wallMs: number })[] =>
     metrics
       .execute(() => database().execute(batch))
@@ -147,6 +156,41 @@ const measureCommit = (commit: () => AppliedBatch): AppliedBatch => {
   const batch = metrics.commit(appliedIndex, commit);
   appliedIndex = batch.appliedIndex;
   return batch;
+};
+
+const applySome = (entries: readonly CommittedEntry[]): AppliedBatch =>
+  measureCommit(() => database().apply(entries, leftovers.areLarge));
+
+const isComplete = (batch: AppliedBatch, entries: readonly CommittedEntry[]): boolean =>
+  batch.blocked !== undefined || batch.appliedIndex >= (entries.at(-1)?.index ?? 0);
+
+const applyRest = async (first: AppliedBatch, entries: readonly CommittedEntry[]) => {
+  let batch = first;
+  while (!isComplete(batch, entries)) {
+    await leftovers.free();
+    batch = joinBatches(batch, applySome(entries.filter(({ index }) => index > appliedIndex)));
+  }
+  return batch;
+};
+
+/** Freeing memory takes turns of the event loop. Later calls wait for it, and for its reply. */
+const pauseFor = <Result>(work: Promise<Result>): Promise<Result> => {
+  const calls: IncomingCall<WriterService>[] = [];
+  waitingCalls = calls;
+  return work.finally(() =>
+    setImmediate(() => {
+      waitingCalls = undefined;
+      maybeFree(false);
+      for (const call of calls) schedule(call);
+    }),
+  );
+};
+
+const maybeFree = (isAfterStep: boolean): void => {
+  const isIdle = writer?.isIdle === true;
+  if (waitingCalls !== undefined || !(isIdle || isAfterStep)) return;
+  const measured = isIdle ? leftovers : stepLeftovers;
+  if (measured.areLarge()) void pauseFor(measured.free());
 };
 
 const captureOptions = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
@@ -219,18 +263,17 @@ const channel = new Channel(pipeToParent(), {
 });
 const node = channel.notifier<WriterEvents>();
 
-channel.serve(service, {
-  errorOf: fail,
-  schedule: ({ method, run }) => {
-    if (isExiting) return;
-    // Earlier replies must not wait for this work, which may never end.
-    channel.flush();
-    run();
-    // On a busy leader this is the only moment without an open transaction, as a checkpoint
-    // requires.
-    if ((method === 'apply' || method === 'commit') && maintain()) maintenance.hurry();
-  },
-});
+const schedule = (call: IncomingCall<WriterService>): void => {
+  if (isExiting) return;
+  if (waitingCalls !== undefined) return void waitingCalls.push(call);
+  // Earlier replies must not wait for this work, which may never end.
+  channel.flush();
+  call.run();
+  // On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
+  if ((call.method === 'apply' || call.method === 'commit') && maintain()) maintenance.hurry();
+  maybeFree(call.method === 'stepHeld');
+};
+channel.serve(service, { errorOf: fail, schedule });
 
 // Reads that blocked a checkpoint may finish while no writes arrive.
 const maintenance = new AdaptiveTimer(maintain, { busyMs: checkpointRetryMs, idleMs: 1000 });

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { inflatingQuery } from '#test/db/inflating-query.ts';
 import { Cluster } from '#test/e2e/support/cluster.ts';
 import { newUser, setUsers, type TestUser } from '#test/e2e/support/token-users.ts';
 import { memoryMiBOf } from '../../../tools/bench/process-tree.ts';
@@ -26,6 +27,7 @@ db:
 `;
   cluster = await Cluster.startWith(settings, [`--memory-bytes=${budgetMib * 2 ** 20}`], 1);
   await cluster.execute(0, [
+    'CREATE TABLE t(a)',
     'CREATE TABLE letter(body)',
     `INSERT INTO letter ${series(1000)} SELECT hex(randomblob(1000)) FROM c`,
   ]);
@@ -82,4 +84,18 @@ test('MEM-02 temporary files that are each within their limit are charged to the
   const lengths = names.map((name) => `max(length(${name}.b))`);
   const sql = `${series(640)}, ${tables.join()} SELECT ${lengths.join()} FROM ${names.join()}`;
   assert.match(await post(bystander, '/db/query', sql), /temporary files of its user exceed/);
+});
+
+test('MEM-03 a reader frees the programs of earlier reads', async (t) => {
+  const pids = cluster.file.nodes.map(({ pid }) => pid);
+  await post(bystander, '/db/query', 'SELECT 1');
+  const startMib = memoryMiBOf(pids);
+  let lowestMib = Infinity;
+  for (let id = 0; id < 16; id++) {
+    assert.doesNotMatch(await post(bystander, '/db/query', inflatingQuery(id)), /"error"/);
+    await post(bystander, '/db/query', 'SELECT 1');
+    if (id >= 12) lowestMib = Math.min(lowestMib, memoryMiBOf(pids));
+  }
+  t.diagnostic(`PSS: from ${Math.round(startMib)} to ${Math.round(lowestMib)} MiB`);
+  assert.ok(lowestMib < startMib + 130);
 });

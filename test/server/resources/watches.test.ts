@@ -9,7 +9,7 @@ const mib = 2 ** 20;
 const [node, writer, firstReader] = [1, 2, 10];
 
 const setUp = (t: TestContext, budgetMib: number) => {
-  const state = { now: 0, alarm: '', ended: [] as number[], polls: 0, releases: 0 };
+  const state = { now: 0, alarm: '', ended: [] as number[], polls: 0 };
   const sizes = new Map([
     [node, 150],
     [writer, 30],
@@ -29,9 +29,6 @@ const setUp = (t: TestContext, budgetMib: number) => {
     writerPid: () => writer,
     servesRequests: ({ pid }) => pid >= firstReader,
     end: (pid) => state.ended.push(pid),
-    release: () => {
-      state.releases += 1;
-    },
     isBusy: () => false,
     nowMs: () => state.now,
     alarms: {
@@ -51,15 +48,6 @@ test('near the budget, only the largest read is ended', (t) => {
   sizes.set(10, 20).set(11, 180).set(12, 100);
   run(2000);
   assert.deepEqual([state.ended, state.alarm], [[11], '']);
-});
-
-test('garbage is collected before work must be ended, and not while memory is ample', (t) => {
-  const { state, sizes, run } = setUp(t, 512);
-  run(2000);
-  assert.equal(state.releases, 0);
-  sizes.set(node, 300).set(10, 60);
-  run(2000);
-  assert.deepEqual([state.releases > 0, state.ended], [true, []]);
 });
 
 test('a write that holds the most is stopped before it is in the log', (t) => {

@@ -41,6 +41,9 @@ export function* parseJsonSliced(source: string, options: JsonOptions = {}): Sli
 
 /** The index of the closing quote of the string that starts at `open`, or beyond the text. */
 export const findClosingQuote = (source: string, open: number): number => {
+  // For a string of megabytes, the loop takes tens of milliseconds.
+  const next = source.indexOf('"', open + 1);
+  if (next >= 0 && source.charCodeAt(next - 1) !== backslash) return next;
   let at = open + 1;
   while (at < source.length && source.charCodeAt(at) !== quote) {
     at += source.charCodeAt(at) === backslash ? 2 : 1;

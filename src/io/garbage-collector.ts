@@ -31,6 +31,8 @@ const shrinkHeap = (): void => collector()({ type: 'major', flavor: 'last-resort
 
 /** Above the size of a chunk, so that few survive two collections and become old. */
 const bulkBytesPerCollection = 2 * mib;
+/** More at once is one message that is still in use. A full collection would only delay others. */
+const chunkBytesMax = 6 * mib;
 const oldBufferBytesMax = 10 * mib;
 /** A larger heap takes too long to collect at once, and is left to V8. */
 const collectedHeapBytesMax = 56 * mib;
@@ -46,6 +48,7 @@ export const countBulk = (bytes: number): void => {
   bulkBytes += bytes;
   if (bulkBytes < bulkBytesPerCollection) return;
   bulkBytes = 0;
+  if (bytes > chunkBytesMax) liveBufferBytes = Infinity;
   collector()({ type: 'minor' });
   const { external_memory: bufferBytes, used_heap_size: heapBytes } = getHeapStatistics();
   if (bufferBytes > liveBufferBytes + oldBufferBytesMax && heapBytes < collectedHeapBytesMax) {

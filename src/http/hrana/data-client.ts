@@ -54,6 +54,9 @@ export const failureOf = ({ code, message, applied }: WriteRefusal): Failure =>
 
 const render = renderBits.wanted | renderBits.rows | renderBits.hrana;
 
+/** The stream says this itself, and knows better: a lost step of a transaction commits nothing. */
+const outcomeClause = /; whether [a-z ]{1,20} applied is not known$/;
+
 /** A result without rows is shorter. It is never withheld, because it may acknowledge a write. */
 const smallResultLength = 256;
 
@@ -196,7 +199,7 @@ export class DataClient {
       const { code, message, applied = 'no' } = errorResponseFrom(error);
       // A message can quote long names, and is kept until the response like any result.
       const kept = this.reserve(message.length) ? message : message.slice(0, smallResultLength);
-      return { kind: 'refused', code, message: kept, applied };
+      return { kind: 'refused', code, message: kept.replace(outcomeClause, ''), applied };
     }
   }
 }

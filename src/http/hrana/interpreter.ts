@@ -6,6 +6,7 @@
 
 import { responseSliceBytes } from '#http/limits.ts';
 import { unreachable } from '#invariant.ts';
+import { andThen } from '#io/awaitable.ts';
 import { statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
@@ -166,6 +167,7 @@ export class Interpreter {
     if (closed !== undefined) return [closed];
     if (request.type === 'execute') return this.#runExecute(request.statement, closesNext);
     if (request.type === 'batch') return this.#runBatchRequest(request.steps, closesNext);
+    if (request.type === 'close') return [andThen(this.#stream.close(), () => '')];
     return [this.#runWithoutRows(request, closesNext)];
   }
 
@@ -194,7 +196,7 @@ export class Interpreter {
   }
 
   async #runWithoutRows(
-    request: Exclude<StreamRequest, { readonly type: 'execute' | 'batch' }>,
+    request: Exclude<StreamRequest, { readonly type: 'execute' | 'batch' | 'close' }>,
     closesNext: boolean,
   ): Promise<Result> {
     const stream = this.#stream;
@@ -216,9 +218,6 @@ export class Interpreter {
         // Python's client keeps this value after a failed COMMIT has closed its stream. If it were
         // false, the client would omit its next BEGIN, and each write would commit by itself.
         return `,"is_autocommit":${stream.noteAutocommit() || (closesNext && stream.isAborted)}`;
-      case 'close':
-        await stream.close();
-        return '';
       default:
         return unreachable(request);
     }
@@ -257,7 +256,11 @@ export class Interpreter {
       const first = outcomes.length;
       const transaction = this.#stream.isAutocommit ? batchTransactionAt(steps, first) : undefined;
       const outputs = this.#outputsOf(step, transaction);
-      for await (const output of this.#applyWantRows(outputs, transaction?.steps ?? [step])) {
+      const keepsAll = transaction === undefined && step.wantRows;
+      const wanted = keepsAll
+        ? outputs
+        : this.#applyWantRows(outputs, transaction?.steps ?? [step]);
+      for await (const output of wanted) {
         yield [outcomes.length, output];
         if (isLast(output)) outcomes.push(output instanceof Failure ? 'error' : 'ok');
       }

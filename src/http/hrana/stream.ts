@@ -43,7 +43,23 @@ interface Transaction {
   readonly totalBefore: string;
 }
 
-/** A stream between requests, as JSON. */
+/**
+ * In the last two states, statements fail with `reason` until ROLLBACK. Otherwise those meant for
+ * the transaction would commit one by one.
+ */
+type State =
+  | { readonly kind: 'autocommit' }
+  | {
+      readonly kind: 'open';
+      readonly transaction: Transaction;
+      readonly limits?: TransactionLimits;
+    }
+  /** The server has ended the transaction, and the client still takes it to be open. */
+  | { readonly kind: 'lost'; readonly transaction: Transaction; readonly reason: Failure }
+  /** BEGIN failed, or SQL rolled back. This also ends with `noteAutocommit`. */
+  | { readonly kind: 'failed'; readonly reason: Failure };
+
+/** A stream between requests, as JSON. A node of the previous release may resume it. */
 interface SavedStream extends IdleState {
   readonly stored?: readonly (readonly [number, string])[];
   readonly transaction?: Transaction | undefined;
@@ -73,6 +89,13 @@ export interface PendingStep {
 }
 
 const initialState: IdleState = { pragmas: initialPragmas, counters: initialCounters };
+const autocommit: State = { kind: 'autocommit' };
+
+const stateFrom = ({ transaction, aborted }: SavedStream): State => {
+  if (aborted === undefined) return transaction ? { kind: 'open', transaction } : autocommit;
+  const reason = new Failure(aborted.code, aborted.message);
+  return transaction ? { kind: 'lost', transaction, reason } : { kind: 'failed', reason };
+};
 
 /** `@libsql/client` stores at most 30 texts of 5,000 characters. */
 const storedTextsMax = 150;
@@ -102,30 +125,22 @@ export class Stream {
   #client: DataClient;
   readonly #storedTexts: Map<number, string>;
   /** The request-scoped pragmas that are on. */
-  readonly #pragmas: Set<string>;
-  #transaction: Transaction | undefined;
-  /**
-   * Why the transaction was lost, or could not begin. Statements fail with this until ROLLBACK, or
-   * until `noteAutocommit`. Otherwise those meant for the transaction would commit one by one.
-   */
-  #abortReason: Failure | undefined;
+  #pragmas: readonly string[];
   #counters: Counters;
+  #state: State;
   #isClosed = false;
-  #limits: TransactionLimits = {};
 
   private constructor(client: DataClient, saved: SavedStream) {
-    const { stored, pragmas, counters, transaction, aborted } = saved;
     this.#client = client;
-    this.#storedTexts = new Map(stored);
-    this.#pragmas = new Set(pragmas);
-    this.#counters = counters;
-    this.#transaction = transaction;
-    this.#abortReason = aborted && new Failure(aborted.code, aborted.message);
+    this.#storedTexts = new Map(saved.stored);
+    this.#pragmas = saved.pragmas;
+    this.#counters = saved.counters;
+    this.#state = stateFrom(saved);
   }
 
   static create(client: DataClient): Stream {
     const pragmas = client.startsWithoutForeignKeys ? [] : initialPragmas;
-    return new Stream(client, { ...initialState, pragmas });
+    return new Stream(client, { pragmas, counters: initialCounters });
   }
 
   /**
@@ -183,7 +198,7 @@ export class Stream {
     if (baton.key === undefined) return baton;
     const saved: SavedStream = {
       stored: [...this.#storedTexts],
-      pragmas: [...this.#pragmas],
+      pragmas: this.#pragmas,
       counters: this.#counters,
       transaction: this.#transaction,
       aborted: this.#abortReason,
@@ -203,7 +218,7 @@ export class Stream {
 
   /** The baton for the state that the stream will have after these steps. */
   batonBefore(steps: readonly PendingStep[]): Baton {
-    let isIdle = this.isAutocommit && !this.isAborted;
+    let isIdle = this.#state === autocommit;
     const staysUnchanged = isIdle && steps.every(({ sql }) => sql.kind === 'read');
     for (const { sql, isConditional } of steps) {
       if (sql.kind === 'begin') isIdle = false;
@@ -211,7 +226,7 @@ export class Stream {
     }
     const setsPragma = steps.some(({ sql }) => sql.kind === 'setting' && sql.isOn !== undefined);
     if (!isIdle || setsPragma || this.#storedTexts.size > 0) return { key: this.#newKey() };
-    const pragmas = [...this.#pragmas];
+    const pragmas = this.#pragmas;
     if (staysUnchanged) return { state: { pragmas, counters: this.#counters } };
     // A step may insert a row, and the present rowid would then name the wrong one.
     return { key: this.#newKey(), state: { pragmas, counters: initialCounters } };
@@ -224,9 +239,9 @@ export class Stream {
   }
 
   /** Rolls back an open transaction. */
-  async close(): Promise<void> {
+  close(): Awaitable<unknown> {
     this.#isClosed = true;
-    if (!this.isAutocommit) await this.#rollback();
+    return this.isAutocommit ? undefined : this.#rollback();
   }
 
   get closedError(): Failure | undefined {
@@ -239,7 +254,7 @@ export class Stream {
 
   /** `isAutocommit`, for a client that asks or sends BEGIN, and so expects no transaction. */
   noteAutocommit(): boolean {
-    if (this.isAutocommit) this.#abortReason = undefined;
+    if (this.#state.kind === 'failed') this.#state = autocommit;
     return this.isAutocommit;
   }
 
@@ -248,8 +263,16 @@ export class Stream {
   }
 
   get transactionStatus(): TransactionStatus {
-    if (this.isAborted) return { state: 'ended' };
-    return this.isAutocommit ? { state: 'none' } : { state: 'open', ...this.#limits };
+    if (this.#state.kind === 'open') return { state: 'open', ...this.#state.limits };
+    return { state: this.isAborted ? 'ended' : 'none' };
+  }
+
+  get #transaction(): Transaction | undefined {
+    return 'transaction' in this.#state ? this.#state.transaction : undefined;
+  }
+
+  get #abortReason(): Failure | undefined {
+    return 'reason' in this.#state ? this.#state.reason : undefined;
   }
 
   storedSql(id: number): string | Failure {
@@ -278,7 +301,7 @@ export class Stream {
   execute(statement: BoundSql): Series<Output> {
     const result = this.#resultUnlessRead(statement);
     if (result !== undefined) return [result];
-    return this.#read([statement], { hasUserLevel: this.isAutocommit });
+    return this.#read([statement], this.isAutocommit);
   }
 
   /** Runs a statement, unless that is for a reader to do. */
@@ -299,14 +322,15 @@ export class Stream {
         return syntaxError(sql);
       case 'setting':
         if (this.isAutocommit && sql.isOn !== undefined) return this.#setPragma(sql.name, sql.isOn);
-        return holdsWriter ? this.#runAtWriter(statement) : undefined;
+        return holdsWriter ? this.#runStep(statement) : undefined;
       case 'savepoint':
         if (this.isAutocommit) return bareSavepoint;
-        return holdsWriter ? this.#runAtWriter(statement) : emptyResult;
+        return holdsWriter ? this.#runStep(statement) : emptyResult;
       case 'write':
-        return this.isAutocommit || holdsWriter ? this.#runAtWriter(statement) : readOnlyViolation;
+        if (this.isAutocommit) return this.#write([statement], false).then(onlyOutputOf);
+        return holdsWriter ? this.#runStep(statement) : readOnlyViolation;
       case 'read':
-        return holdsWriter ? this.#runAtWriter(statement) : undefined;
+        return holdsWriter ? this.#runStep(statement) : undefined;
       default:
         return unreachable(sql);
     }
@@ -326,7 +350,7 @@ export class Stream {
       return yield* isReadOnly ? [readOnlyViolation] : await this.#writeAtomically(statements);
     yield emptyResult;
     try {
-      for await (const output of this.#read(statements, { hasUserLevel: isReadOnly })) {
+      for await (const output of this.#read(statements, isReadOnly)) {
         yield output;
         if (output instanceof Failure) return;
       }
@@ -384,7 +408,7 @@ export class Stream {
   }
 
   get #foreignKeys(): boolean {
-    return this.#pragmas.has('foreign_keys');
+    return this.#pragmas.includes('foreign_keys');
   }
 
   /** Undefined leaves them off as the cluster has them, which table rules do not forbid. */
@@ -396,24 +420,21 @@ export class Stream {
     const denial =
       name === 'foreign_keys' && !isOn ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
-    if (isOn) this.#pragmas.add(name);
-    else this.#pragmas.delete(name);
+    const others = this.#pragmas.filter((other) => other !== name);
+    this.#pragmas = isOn ? [...others, name] : others;
     return emptyResult;
   }
 
   /** Every log entry starts with default pragmas, so the stream's own have to precede its SQL. */
   #pragmaStatements(): BoundSql[] {
-    const names = [...this.#pragmas].filter((name) => name !== 'foreign_keys');
+    const names = this.#pragmas.filter((name) => name !== 'foreign_keys');
     return names.map((name) => ({ sql: { kind: 'read', text: `PRAGMA ${name} = ON` }, args: [] }));
   }
 
   /** Returns the text to send, and records a pragma that is set inside a transaction. */
-  *#translate(sql: Sql, isAlone: boolean): Sliced<string> {
-    const total = this.#transaction?.totalBefore ?? this.#counters.total;
-    if (sql.kind !== 'setting')
-      return yield* withCounters(sql, { ...this.#counters, total }, isAlone);
+  #translateSetting(sql: Extract<Sql, { readonly kind: 'setting' }>): string {
     const { name, isOn } = sql;
-    if (isOn === undefined) return `SELECT ${Number(this.#pragmas.has(name))} AS ${name}`;
+    if (isOn === undefined) return `SELECT ${Number(this.#pragmas.includes(name))} AS ${name}`;
     // As in SQLite, this one does nothing inside a transaction.
     if (name === 'foreign_keys') return noOperation.text;
     this.#setPragma(name, isOn);
@@ -422,14 +443,19 @@ export class Stream {
 
   /** @param isAlone see `withCounters` */
   *#translateAll(bound: readonly BoundSql[], isAlone: boolean): Sliced<SentSql> {
+    const { rowid, changes, total } = this.#counters;
+    const counters = { rowid, changes, total: this.#transaction?.totalBefore ?? total };
     // A batch can name one large stored text many times.
     const indexes = new Map<Sql, number>();
     const table = new TextTable();
     const statements: Statement[] = [];
     const pace = new Pace();
     for (const { sql, args } of bound) {
-      const text = indexes.get(sql) ?? table.indexOf(yield* this.#translate(sql, isAlone));
-      if (sql.kind !== 'setting') indexes.set(sql, text);
+      const text =
+        sql.kind === 'setting'
+          ? table.indexOf(this.#translateSetting(sql))
+          : (indexes.get(sql) ?? table.indexOf(yield* withCounters(sql, counters, isAlone)));
+      indexes.set(sql, text);
       statements.push({ text, positional: args, named: [] });
       if (pace.isDue(1 + (sql.text.length >> 2))) yield;
     }
@@ -437,11 +463,8 @@ export class Stream {
   }
 
   /** Yields the results of reads in one snapshot, and fetches rows only as they are taken. */
-  async *#read(
-    statements: readonly BoundSql[],
-    options: { readonly hasUserLevel: boolean },
-  ): AsyncGenerator<Output> {
-    let chunk = await this.#chunkOf(this.#send('query', statements, options));
+  async *#read(statements: readonly BoundSql[], hasUserLevel: boolean): AsyncGenerator<Output> {
+    let chunk = await this.#chunkOf(this.#send('query', statements, { hasUserLevel }));
     const { rest } = chunk;
     try {
       for (;;) {
@@ -470,13 +493,6 @@ export class Stream {
     return this.#client.inSlices(decodeOutputs(json, (output) => this.#admit(output, isWrite)));
   }
 
-  async #runAtWriter(statement: BoundSql): Promise<Output> {
-    const results = await (this.isAutocommit
-      ? this.#write([statement], false)
-      : this.#runStep(statement));
-    return results instanceof Failure ? results : (results[0] ?? emptyResult);
-  }
-
   /** Runs statements, of which at least one writes, outside a transaction. */
   async #write(
     statements: readonly BoundSql[],
@@ -502,19 +518,16 @@ export class Stream {
     return results.find((result) => result instanceof Failure) ?? sqlError(reply.error);
   }
 
-  async #runStep({ sql, args }: BoundSql): Promise<readonly Output[] | Failure> {
+  async #runStep(statement: BoundSql): Promise<Output> {
     // Until the transaction changes a row, its connection does not know the stream's changes().
     const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
     const isAlone = isUnchanged && this.#counters.changes !== '0';
-    const reply = await this.#send('transaction-run', [{ sql, args }], { isAlone });
+    const reply = await this.#send('transaction-run', [statement], { isAlone });
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
-    const results = await this.#outputsOf(reply.json, sql.kind === 'write');
-    await this.#client.inSlices(this.#updateCounters([{ sql, args }], results));
-    if (reply.error !== '') {
-      this.#endTransaction();
-      this.#abortReason = rolledBack;
-    }
-    return results;
+    const output = onlyOutputOf(await this.#outputsOf(reply.json, statement.sql.kind === 'write'));
+    this.#counters = countersAfter(this.#counters, statement.sql, output);
+    if (reply.error !== '') this.#endTransaction({ kind: 'failed', reason: rolledBack });
+    return output;
   }
 
   *#updateCounters(statements: readonly BoundSql[], results: readonly Output[]): Sliced<void> {
@@ -556,8 +569,8 @@ export class Stream {
     const { id, ...limits } = JSON.parse(reply.json.toString()) as {
       readonly id: string;
     } & TransactionLimits;
-    this.#limits = limits;
-    this.#transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
+    const transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
+    this.#state = { kind: 'open', transaction, limits };
     const pragmas = this.#pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyResult;
     const pragmaReply = await this.#send('transaction-run', pragmas);
@@ -596,18 +609,15 @@ export class Stream {
 
   /** Succeeds whatever the leader responds, because a commit is impossible without the id. */
   async #rollback(): Promise<Output> {
-    if (this.#abortReason === undefined) {
-      if (this.isAutocommit) return sqlError('cannot rollback - no transaction is active');
-      await this.#sendEnd('transaction-rollback');
-    }
+    if (this.#state === autocommit) return sqlError('cannot rollback - no transaction is active');
+    if (this.#state.kind === 'open') await this.#sendEnd('transaction-rollback');
     this.#endTransaction();
     return emptyResult;
   }
 
-  #endTransaction(): void {
-    this.#transaction = undefined;
-    this.#abortReason = undefined;
-    this.#pragmas.delete('defer_foreign_keys');
+  #endTransaction(next = autocommit): void {
+    this.#state = next;
+    this.#setPragma('defer_foreign_keys', false);
   }
 
   #handleReadRefusal(refusal: WriteRefusal): Failure {
@@ -620,10 +630,11 @@ export class Stream {
     return ranNothing ? failureOf(refusal) : this.#abort(transactionLost(refusal));
   }
 
-  #abort(failure: Failure): Failure {
+  #abort(reason: Failure): Failure {
     this.#releaseWriter();
-    this.#abortReason = failure;
-    return failure;
+    const transaction = this.#transaction;
+    this.#state = transaction ? { kind: 'lost', transaction, reason } : { kind: 'failed', reason };
+    return reason;
   }
 
   /** Does not wait, because the leader may be gone. */
@@ -658,6 +669,9 @@ export class Stream {
     return this.#client.send(request, hasUserLevel);
   }
 }
+
+const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
+  results instanceof Failure ? results : (results[0] ?? emptyResult);
 
 const lossCodes: Partial<Record<ErrorCode, string>> = {
   timeout: 'TRANSACTION_TIMEOUT',

@@ -8,7 +8,7 @@ import { collectRegularly, setHeapGrowth } from '#io/garbage-collector.ts';
 import { reportChildOutput } from '#ipc/child-output.ts';
 import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
 import { apiServerTitle } from '#server/api/api-servers.ts';
-import { startServer } from '#server/server.ts';
+import { type StopMode, startServer } from '#server/server.ts';
 import { logOutput, relayLogLine } from '#telemetry/child-log.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { type Notification, notifySystemd, startWatchdog } from './systemd.ts';
@@ -67,24 +67,24 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
   });
   reload = () => void node.reload();
   if (isReloadPending) reload();
-  await waitForStop(supervised);
+  const mode = await waitForStop(supervised);
   log.info('stopping: running requests finish, leadership is transferred');
   void notify('STOPPING=1');
   // A second Ctrl-C means "now". A second SIGTERM does not: one that is sent to the process group
   // arrives both directly and through each launcher.
   process.once('SIGINT', () => exitNow(exitCodes.failed));
-  await node.stop();
+  await node.stop(mode);
   log.info('stopped');
   exitNow(exitCodes.done);
 };
 
 /** Resolves on SIGTERM, SIGINT or, under a supervisor, the end of standard input. */
-const waitForStop = (supervised: boolean): Promise<void> =>
+const waitForStop = (supervised: boolean): Promise<StopMode> =>
   new Promise((resolve) => {
-    process.on('SIGTERM', () => resolve());
-    process.on('SIGINT', () => resolve());
+    process.on('SIGTERM', () => resolve('drain'));
+    process.on('SIGINT', () => resolve('prompt'));
     if (!supervised) return;
-    process.stdin.on('end', () => resolve());
-    process.stdin.on('close', () => resolve());
+    process.stdin.on('end', () => resolve('prompt'));
+    process.stdin.on('close', () => resolve('prompt'));
     process.stdin.resume();
   });

@@ -131,10 +131,15 @@ export const sections = {
       confinementModes,
       'Confine the processes that run SQL or serve the API, as far as the system allows. With `required`, the node does not start if a protection is missing. With `insecure-off`, a bug in SQLite can expose the keys.',
     ),
+    stopNoticeMs: integer(
+      2000,
+      [0, 600_000],
+      'How long a node with clients reports not ready after SIGTERM, before it drains.',
+    ),
     drainMs: integer(
       5000,
       [0, 600_000],
-      'How long running requests may take to finish after SIGTERM.',
+      'How long a stopping node waits for requests, read-only transactions and idle connections.',
     ),
     memoryBytes: integer(
       0,
@@ -340,7 +345,7 @@ export const sections = {
     transactionBlockMs: integer(
       5000,
       [10, 120_000],
-      'An interactive transaction is rolled back when its pauses have kept other writes waiting this long.',
+      'An interactive transaction is rolled back when its pauses have kept other writes waiting this long. A planned change of leader waits this long for it.',
     ),
     slowStatementMs: integer(
       1000,

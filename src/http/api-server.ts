@@ -5,6 +5,8 @@ import { once } from 'node:events';
 import type { Server, ServerOptions } from 'node:https';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { QueueSettings } from '#config/settings.ts';
+import { systemClock } from '#io/clock.ts';
+import { pollUntil } from '#io/timers.ts';
 import { connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { StatementStatistics } from '#telemetry/statement-statistics.ts';
@@ -102,6 +104,10 @@ export interface ApiServer {
   kill(id: string): KillResult;
   readonly statistics: Pick<StatementStatistics, 'list' | 'reset'>;
   samples(): readonly Sample[];
+  /** Reports not ready. If it has clients, waits `ms` for their load balancer to notice. */
+  giveNotice(ms: number): Promise<void>;
+  /** Waits up to `ms` for connections, requests and read-only transactions to end by themselves. */
+  drain(ms: number): Promise<void>;
   /** Stops accepting connections, and closes those that remain after `graceMs`. */
   close(graceMs: number): Promise<void>;
 }
@@ -164,9 +170,19 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       ...serviceSamples(authorizer, queue, running, backend),
       ...changes.samples(),
     ],
+    giveNotice: (ms) => listener.giveNotice(ms),
+    drain: async (ms) => {
+      changes.close();
+      listener.drain();
+      const isDrained = () => running.size + backend.snapshots === 0 && !connections.hasClients;
+      await pollUntil(isDrained, ms, systemClock);
+    },
     close: async (graceMs) => {
       changes.close();
-      await Promise.all([listener.close(graceMs), queue.close(graceMs)]);
+      // Forwarded requests have no connection here.
+      const finished = pollUntil(() => running.size === 0, graceMs, systemClock);
+      const closed = listener.close(graceMs);
+      await Promise.all([closed, queue.close(graceMs, closed), finished]);
       data.close();
       bodies.close();
       services.audit.close();

@@ -45,6 +45,7 @@ export const parameterSchemas = {
   replace: flag('A dump replaces the database instead of adding to it.'),
   noleader: flag('Do not require a leader.'),
   sync: flag('Wait until this node has caught up.'),
+  linger: flag('When this node stops, keep its port open until it has drained.'),
   nonvoters: flag('Include read replicas.'),
   lag: flag('Report how far each member is behind the most advanced one.'),
   cluster: flag('Ask all members, not only this node.'),

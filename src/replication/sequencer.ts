@@ -176,6 +176,7 @@ export class Sequencer {
   #recovery: { readonly user: string; readonly sinceMs: number } | undefined;
   /** A VACUUM or scheduled ANALYZE that is in the log. It does its work when it is applied. */
   #maintenance: { readonly sinceMs: number } | undefined;
+  #pausedSinceMs: number | undefined;
 
   constructor(options: SequencerOptions) {
     this.#options = options;
@@ -201,6 +202,21 @@ export class Sequencer {
     const state = this.#state;
     if (state.kind === 'holding') return state.step?.request;
     return state.kind === 'executing' ? state.running?.request : undefined;
+  }
+
+  /** After `pause`: the open transaction has ended, or has had `blockMsMax` of wall time. */
+  get mayTransfer(): boolean {
+    return this.#state === following || this.#pausedMs >= this.#options.blockMsMax;
+  }
+
+  /** Before a transfer: begins nothing until `resume`. The writes that wait do not expire. */
+  pause(): void {
+    this.#pausedSinceMs = this.#now();
+  }
+
+  resume(): void {
+    this.#pausedSinceMs = undefined;
+    this.#options.wake();
   }
 
   /** Queues a write. `respond` is called after this node's COMMIT, or with a refusal. */
@@ -375,10 +391,14 @@ export class Sequencer {
     if (nowMs - this.#lastExpiryMs >= expiryIntervalMs) {
       this.#lastExpiryMs = nowMs;
       this.#proposed.expire(nowMs);
-      const expired = this.#queue.expire(nowMs, this.#runningMs(nowMs));
+      const expired = this.#queue.expire(nowMs, this.#runningMs(nowMs) + this.#pausedMs);
       for (const { respond } of expired) respond(waitedTooLong);
     }
     if (this.#state === following && this.#queue.size > 0) this.#options.wake();
+  }
+
+  get #pausedMs(): number {
+    return this.#pausedSinceMs === undefined ? 0 : this.#now() - this.#pausedSinceMs;
   }
 
   /** How long the writer has been working on its current request. */
@@ -408,7 +428,7 @@ export class Sequencer {
   }
 
   #takeBatch(): readonly QueuedWrite[] {
-    if (this.#queue.size === 0) return [];
+    if (this.#queue.size === 0 || this.#pausedSinceMs !== undefined) return [];
     const nowMs = this.#now();
     return this.#queue.takeBatch(nowMs).filter(({ request, respond }) => {
       const blocked = this.#queue.blocked(request, nowMs);

@@ -35,7 +35,8 @@ export interface NodeStateOptions {
 
 /** Emits `view` after each applied batch and change of role, and whenever `publish` is called. */
 export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
-  isStopping = false;
+  /** A `draining` node is not ready, but still serves every request. */
+  phase: 'running' | 'draining' | 'closing' = 'running';
   readonly #options: NodeStateOptions;
   readonly #serving = Promise.withResolvers<void>();
   /** The commit index at startup. The first entry is needed in any case, for the membership. */
@@ -89,7 +90,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
 
   /** Why the node accepts no write now, if so. `frees`: the write can only free space. */
   writeRefusal(frees: boolean): BackendRefusal | undefined {
-    if (this.isStopping) return refused('shutting_down', 'this node is stopping');
+    if (this.phase === 'closing') return refused('shutting_down', 'this node is stopping');
     if (this.#isRestoring)
       return refused('not_ready', 'the cluster is starting from its backups; try again later');
     const { disk, checker } = this.#options;
@@ -136,6 +137,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       // Without `contact`, a rolling restart would proceed while this node awaits a snapshot.
       ready:
         this.#isReady &&
+        this.phase === 'running' &&
         checker.canServe &&
         disk.canAppend &&
         !removal.removed &&

@@ -174,9 +174,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     self,
     raft,
     driver,
+    sequencer,
     transport,
     calls,
     electionMs,
+    blockMs: config.db.transactionBlockMs,
     clock,
     log,
   });
@@ -463,7 +465,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     processMetrics: new ProcessMetrics('node', files, monotonicMs),
     /** Transfers leadership, then closes the components in reverse order. */
     stop: async (): Promise<void> => {
-      state.isStopping = true;
+      state.phase = 'closing';
       await backups?.archiver.flush();
       await leadership.resign();
       await running.disposeAsync();

@@ -69,6 +69,8 @@ import {
 
 /** How long the writer may take to close the database. */
 const writerStopMs = 10_000;
+/** For a request that arrives just before the drain ends. */
+const lastRequestMs = 1000;
 const forwardedFlushMs = 60_000;
 
 export interface ServerOptions {
@@ -79,6 +81,8 @@ export interface ServerOptions {
   readonly onFatal: (error: Error) => void;
 }
 
+export type StopMode = 'drain' | 'prompt';
+
 /** One Stockade node with its child processes. */
 export interface Server {
   /** Resolves when the node serves everything that it had committed before this start. */
@@ -87,8 +91,11 @@ export interface Server {
   tickCount(): number;
   /** Reloads certificates and users, and logs what changed. */
   reload(): Promise<void>;
-  /** Transfers leadership, finishes running requests and closes everything. */
-  stop(): Promise<void>;
+  /**
+   * Transfers leadership, finishes running requests and closes everything. A `prompt` stop does not
+   * wait for a load balancer, idle connections or read-only transactions.
+   */
+  stop(mode: StopMode): Promise<void>;
 }
 
 /** @throws CodedError if the node cannot start; everything opened so far is closed again */
@@ -198,6 +205,8 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     const header = decodeForwardHeader(request);
     if (header === undefined) return 'declined';
     const holder = holderOf(header.transactionId);
+    // An API server that exits with the request would leave its outcome unknown.
+    if (state.phase !== 'running' && !holder && !node.leadership.isLeader) return 'declined';
     return forwarded.check(from, header) ?? apiServers.serveForwarded(request, holder);
   });
   peers.calls.serve(peerCalls.abandon, async (id) => void (await apiServers.kill(id)));
@@ -225,16 +234,29 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       await certificates.reload();
       await users.reload('SIGHUP');
     },
-    stop: async () => {
-      users.close();
+    stop: async (mode) => {
+      const { stopNoticeMs, drainMs } = config.node;
+      // The clients of a single node have nowhere else to go.
+      const drains = mode === 'drain' && members.committed.members.length > 1;
+      state.phase = 'draining';
+      state.publish();
       certificates.stop();
       await admin.close();
-      // Resign while everything still runs, or forwarded writes would end with an unknown outcome.
-      await node.leadership.resign();
-      // The API servers finish accepted requests, including queued writes. Release this process's
-      // copy of the socket first, or clients could connect to a port that nothing serves.
+      await Promise.all([
+        node.leadership.handOver(),
+        drains && apiServers.giveNotice(stopNoticeMs),
+      ]);
+      // Release this process's copy of the socket, or clients could connect to an unserved port.
       handle.close();
-      await apiServers.stop(config.node.drainMs);
+      const { term } = node.raft.softState;
+      const endMs = effects.clock.monotonicMs() + drainMs;
+      if (drains) await apiServers.drain(drainMs);
+      // It may have been elected meanwhile.
+      if (node.raft.softState.term !== term) await node.leadership.handOver();
+      users.close();
+      await apiServers.stop(
+        Math.max(endMs - effects.clock.monotonicMs(), drains ? lastRequestMs : 0),
+      );
       if (config.cluster.leaveOnStop) await leave(node, log);
       await deregister(discovery, log);
       await node.stop();

@@ -27,7 +27,7 @@ test('the wait ends when any node keeps exiting, and the error names that one', 
   const files = { name: 'n2', config: join(directory, 'missing'), log: join(directory, 'log') };
   const events = { onStarted: () => undefined, onExited: () => undefined };
   const node = superviseNode(files, true, (path) => openSync(path, 'a'), events);
-  t.after(() => node.stop(0));
+  t.after(() => node.stop('SIGTERM', 0));
   const started = waitForStart(waiting, [node], stop, async () => false);
   await assert.rejects(started, { code: 'not_ready', message: 'node n2 failed to start' });
 });

@@ -8,8 +8,8 @@ import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { clients, install } from './install.ts';
 
-const clients = join(import.meta.dirname, 'clients');
 const example = join(import.meta.dirname, '../../docs/examples/drizzle');
 const run = promisify(execFile);
 const timeout = 600_000;
@@ -19,13 +19,6 @@ let env: NodeJS.ProcessEnv;
 
 const node = (cwd: string, ...args: readonly string[]) =>
   run(process.execPath, args, { cwd, env, timeout });
-
-const install = async (cwd: string): Promise<void> => {
-  const changedMs = (name: string): number =>
-    statSync(join(cwd, name), { throwIfNoEntry: false })?.mtimeMs ?? 0;
-  if (changedMs('node_modules/.package-lock.json') >= changedMs('package-lock.json')) return;
-  await run('npm', ['ci', '--no-audit'], { cwd, timeout });
-};
 
 before(async () => {
   await Promise.all([install(clients), install(example)]);

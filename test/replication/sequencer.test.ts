@@ -79,7 +79,7 @@ const openLeader = () => {
     advanceClock(applySeconds);
     sequencer.applied([last()], []);
   };
-  return { replies, advanceClock, submit, run };
+  return { sequencer, replies, advanceClock, submit, run };
 };
 
 const vacuum = encodeMaintenance('vacuum');
@@ -110,6 +110,17 @@ test('a write waits for one long migration, but times out during a second', () =
   run(50, 1);
   run(50, 1);
   assert.deepEqual(replies, ['first', 'third: timeout', 'second']);
+});
+
+test('a write does not time out during a transfer, and runs if that fails', () => {
+  const { sequencer, replies, advanceClock, submit, run } = openLeader();
+  sequencer.pause();
+  submit('app');
+  advanceClock(100);
+  sequencer.resume();
+  advanceClock(1);
+  run();
+  assert.deepEqual(replies, ['app']);
 });
 
 /** A leader that is cut off and steps down while its writer begins a held transaction. */

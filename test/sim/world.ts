@@ -20,6 +20,9 @@ export interface Counts {
   configurations: number;
   jointConfigurations: number;
   transfers: number;
+  /** Planned transfers that found a transaction open, and those that reached the limit. */
+  waitingTransfers: number;
+  overdueTransfers: number;
   snapshotsSent: number;
   snapshotsInstalled: number;
   truncations: number;
@@ -77,6 +80,8 @@ export const createCounts = (): Counts => ({
   configurations: 0,
   jointConfigurations: 0,
   transfers: 0,
+  waitingTransfers: 0,
+  overdueTransfers: 0,
   snapshotsSent: 0,
   snapshotsInstalled: 0,
   truncations: 0,

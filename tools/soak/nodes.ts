@@ -233,7 +233,7 @@ export class Nodes {
       // A paused process must be resumed before it can exit.
       if (this.pidOf(index) !== 0) process.kill(this.pidOf(index), 'SIGCONT');
     }
-    await Promise.all(this.all.map((index) => this.kill(index, 'SIGTERM')));
+    await Promise.all(this.all.map((index) => this.kill(index, 'SIGINT')));
   }
 
   #node(index: number): Node {

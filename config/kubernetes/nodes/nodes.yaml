@@ -16,7 +16,7 @@ spec:
       labels: { app.kubernetes.io/name: stockade, app.kubernetes.io/component: voter }
     spec:
       automountServiceAccountToken: false
-      # Long enough to drain requests and transfer leadership.
+      # Covers preStop, db.transactionBlockMs and node.drainMs: under 20 s with the defaults.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -49,7 +49,8 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           lifecycle:
-            # Keep listening until the Service has stopped sending new connections here.
+            # Keep listening until the Service has stopped sending new connections here. The node
+            # itself waits only if it has clients, and a Service does not retry a refused connection.
             preStop: { exec: { command: [sleep, "5"] } }
           # No startup or liveness probe: a restart does not help a node that waits or catches up.
           readinessProbe:

@@ -52,7 +52,7 @@ export const runNodeProcess = async (
     await stop.requested;
   } finally {
     report('stopping');
-    await node.stop(stopGraceMs);
+    await node.stop('SIGTERM', stopGraceMs);
   }
 };
 

@@ -36,8 +36,8 @@ export interface SupervisedNode<Layout extends NodeFiles> {
   readonly pid: number;
   /** It will not be restarted, or has exited repeatedly. */
   readonly hasFailed: boolean;
-  /** Sends SIGTERM, and SIGKILL after `graceMs`. Resolves when the node has exited. */
-  stop(graceMs: number): Promise<void>;
+  /** Sends `signal`, and SIGKILL after `graceMs`. Resolves when the node has exited. */
+  stop(signal: 'SIGTERM' | 'SIGINT', graceMs: number): Promise<void>;
 }
 
 /** Starts and supervises a node. `openLog` returns the file descriptor for its output. */
@@ -111,13 +111,13 @@ export const superviseNode = <Layout extends NodeFiles>(
     get hasFailed() {
       return exitsLeft <= 0;
     },
-    stop: async (graceMs) => {
+    stop: async (signal, graceMs) => {
       stopping = true;
       clearTimeout(timer);
       const running = child;
       if (running === undefined) return;
       const exit = new Promise<void>((resolve) => running.once('exit', () => resolve()));
-      running.kill('SIGTERM');
+      running.kill(signal);
       const killTimer = setTimeout(() => running.kill('SIGKILL'), graceMs);
       await exit;
       clearTimeout(killTimer);

@@ -93,7 +93,7 @@ export const upCommand = new Command('up')
     } finally {
       progress('stopping');
       removeClusterFile(layout);
-      await Promise.all(nodes.map((node) => node.stop(stopGraceMs)));
+      await Promise.all(nodes.map((node) => node.stop('SIGINT', stopGraceMs)));
     }
     process.stderr.write('stockade: stopped; the same command resumes this cluster\n');
   });

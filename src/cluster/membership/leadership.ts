@@ -1,41 +1,50 @@
 // Leadership transfers: at an operator's request, before a shutdown, or because this node cannot
 // lead well. These are only requests: the Raft election decides the result.
+// A planned transfer lets the open transaction finish first. `resign`, for faults, does not.
 
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError, messageOf } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import type { Clock } from '#io/clock.ts';
-import { pollUntil } from '#io/timers.ts';
+import { pollUntil, withTimeout } from '#io/timers.ts';
 import { backendRefusalOf } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { Sequencer } from '#replication/sequencer.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
 
 /** How long the leader may take to acknowledge a transfer request. */
 const transferRequestMs = 1000;
-/** How long the transfer may then take. */
+/** How long the transfer may take, once the open transaction has ended. */
 const transferMs = 5000;
 /** How long a node that resigns waits for the transfer. */
 const resignMs = 2000;
 /** Raft aborts a transfer after one election timeout (dissertation 3.10). */
 const electionsMax = 2;
 
+const inProgressError = (): CodedError =>
+  new CodedError('not_ready', 'a leadership transfer is already in progress');
+
 export interface LeadershipOptions {
   readonly self: NodeName;
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'transferLeadership'>;
   readonly driver: Pick<RaftDriver, 'drain'>;
+  readonly sequencer: Pick<Sequencer, 'pause' | 'resume' | 'mayTransfer'>;
   readonly transport: Pick<Transport, 'isUp'>;
   readonly calls: PeerCalls;
   /** `raft.electionMs`. */
   readonly electionMs: number;
+  /** `db.transactionBlockMs`. */
+  readonly blockMs: number;
   readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly log: Pick<Logger, 'info'>;
 }
 
 export class Leadership {
   readonly #options: LeadershipOptions;
+  #plannedTransfer: Promise<NodeId> | undefined;
 
   constructor(options: LeadershipOptions) {
     this.#options = options;
@@ -68,6 +77,20 @@ export class Leadership {
     await pollUntil(() => !this.isLeader, resignMs, clock);
   }
 
+  /** Before a stop: makes a planned transfer, or waits for the one in progress. Never rejects. */
+  async handOver(): Promise<void> {
+    const { raft, transport, clock, log } = this.#options;
+    if (this.successor() === undefined) return;
+    try {
+      const successor = await (this.#plannedTransfer ?? this.#plan(''));
+      // Until the election ends, other nodes may still forward requests here.
+      const isDone = () => raft.softState.leader !== undefined || !transport.isUp(successor);
+      await pollUntil(isDone, resignMs, clock);
+    } catch (error) {
+      log.info({ reason: messageOf(error) }, 'the leadership was not transferred');
+    }
+  }
+
   /**
    * On the leader: starts a transfer to the voter `to`, or to any if it is empty. Unless `waitMs`
    * is 0, waits for another node to become the leader. The messages match rqlite's, for clients
@@ -76,27 +99,12 @@ export class Leadership {
    * @throws CodedError `not_leader`, `bad_request`, `unreachable`, `not_ready`, `timeout`
    */
   async stepDown(to: string, waitMs: number): Promise<void> {
-    const { raft, driver, electionMs, clock } = this.#options;
-    if (!this.isLeader) throw new CodedError('not_leader', 'this node is not the leader');
-    const successor = to === '' ? this.successor() : this.#requireTarget(to);
-    if (successor === undefined) throw new CodedError('unreachable', 'cannot find peer');
-    const refusal = raft.transferLeadership(successor);
-    if (refusal?.kind === 'transfer-in-progress') {
-      throw new CodedError('not_ready', 'a leadership transfer is already in progress');
-    }
-    if (refusal !== undefined) {
-      const { code, message } = backendRefusalOf(refusal);
-      throw new CodedError(code, message);
-    }
-    driver.drain();
-    if (waitMs === 0) return;
-    const abortedMs = clock.monotonicMs() + electionsMax * electionMs;
-    const hasSuccessor = (): boolean => {
-      if (this.isLeader && clock.monotonicMs() > abortedMs) {
-        throw new CodedError('unreachable', `${successor} did not take over`);
-      }
-      return !this.isLeader && raft.softState.leader !== undefined;
-    };
+    const { raft, clock } = this.#options;
+    const transfer = this.#plan(to);
+    // An immediate refusal is reported in any case.
+    if (waitMs === 0) return void (await withTimeout(transfer, 0, undefined));
+    await transfer;
+    const hasSuccessor = (): boolean => !this.isLeader && raft.softState.leader !== undefined;
     if (await pollUntil(hasSuccessor, waitMs, clock)) return;
     throw new CodedError('timeout', 'no other node has become leader yet', { applied: 'unknown' });
   }
@@ -108,7 +116,7 @@ export class Leadership {
    * @throws CodedError as `stepDown`, or `no_leader`
    */
   async transfer(to: string): Promise<string> {
-    const { self, raft, calls, clock } = this.#options;
+    const { self, raft, calls, blockMs, clock } = this.#options;
     if (raft.membership.learners.includes(nodeId(self))) {
       const message = `${self} is not a voter and cannot transfer the leadership`;
       throw new CodedError('not_leader', message, { hint: 'Run the command on a voter.' });
@@ -122,7 +130,7 @@ export class Leadership {
       const { leader } = raft.softState;
       return to === '' ? leader !== undefined && leader !== previous : leader === to;
     };
-    if (await pollUntil(isDone, transferMs, clock)) return raft.softState.leader ?? to;
+    if (await pollUntil(isDone, blockMs + transferMs, clock)) return raft.softState.leader ?? to;
     const message = `the leadership transfer${to === '' ? '' : ` to ${to}`} has not completed`;
     throw new CodedError('timeout', message, {
       hint: 'Check the current leader with: stockade nodes',
@@ -134,9 +142,9 @@ export class Leadership {
    * @throws CodedError `no_leader`
    */
   async acquire(timeoutMs: number, isNeeded = (): boolean => true): Promise<void> {
-    const { self, raft, calls, clock } = this.#options;
+    const { self, raft, calls, blockMs, clock } = this.#options;
     const isDone = (): boolean => this.isLeader || !isNeeded();
-    const deadlineMs = clock.monotonicMs() + timeoutMs;
+    const deadlineMs = clock.monotonicMs() + blockMs + timeoutMs;
     while (!isDone()) {
       if (clock.monotonicMs() > deadlineMs) {
         throw new CodedError('no_leader', `${self} could not take over the leadership in time`, {
@@ -147,6 +155,45 @@ export class Leadership {
       void calls.tryCall(leader, peerCalls.transferLeadership, self, transferRequestMs);
       await pollUntil(isDone, transferRequestMs, clock);
     }
+  }
+
+  #plan(to: string): Promise<NodeId> {
+    const { sequencer } = this.#options;
+    this.#choose(to);
+    if (this.#plannedTransfer !== undefined) throw inProgressError();
+    sequencer.pause();
+    this.#plannedTransfer = this.#transferWhenIdle(to).finally(() => {
+      this.#plannedTransfer = undefined;
+      sequencer.resume();
+    });
+    return this.#plannedTransfer;
+  }
+
+  /** Resolves to the successor when this node's leadership has ended. */
+  async #transferWhenIdle(to: string): Promise<NodeId> {
+    const { raft, driver, sequencer, transport, electionMs, clock } = this.#options;
+    const { term } = raft.softState;
+    await pollUntil(() => sequencer.mayTransfer || this.successor() === undefined, Infinity, clock);
+    const successor = this.#choose(to);
+    const refusal = raft.transferLeadership(successor);
+    if (refusal?.kind === 'transfer-in-progress') throw inProgressError();
+    if (refusal !== undefined) {
+      const { code, message } = backendRefusalOf(refusal);
+      throw new CodedError(code, message);
+    }
+    driver.drain();
+    const hasEnded = (): boolean => !this.isLeader || raft.softState.term !== term;
+    const isDecided = (): boolean => hasEnded() || !transport.isUp(successor);
+    await pollUntil(isDecided, electionsMax * electionMs, clock);
+    if (hasEnded()) return successor;
+    throw new CodedError('unreachable', `${successor} did not take over`);
+  }
+
+  #choose(to: string): NodeId {
+    if (!this.isLeader) throw new CodedError('not_leader', 'this node is not the leader');
+    const successor = to === '' ? this.successor() : this.#requireTarget(to);
+    if (successor === undefined) throw new CodedError('unreachable', 'cannot find peer');
+    return successor;
   }
 
   #requireTarget(to: string): NodeId {

@@ -48,6 +48,8 @@ export class ConnectionTable {
   readonly #established = new RoundRobin<Connection>();
   readonly #bySocket = new WeakMap<Socket, Connection>();
   #acceptedTotal = 0;
+  /** When a connection last logged in, by `performance.now`. */
+  lastLoginMs = -Infinity;
 
   constructor(limits: ConnectionLimits, onEvicted: () => void) {
     this.#limits = limits;
@@ -57,6 +59,11 @@ export class ConnectionTable {
   /** The `sequence` of the next connection. */
   get acceptedTotal(): number {
     return this.#acceptedTotal;
+  }
+
+  /** Health checks do not log in. */
+  get hasClients(): boolean {
+    return this.#all().some(({ logins }) => logins.length > 0);
   }
 
   /** Registers a TCP connection, evicting another one if a limit is reached. */
@@ -98,6 +105,7 @@ export class ConnectionTable {
   recordLogin(connection: Connection, login: Login): boolean {
     if (connection.logins.some((known) => isSameLogin(known, login))) return false;
     connection.logins.push(login);
+    this.lastLoginMs = performance.now();
     // Anyone can act as the anonymous user, so that earns no protection from eviction.
     if (login.by !== 'nothing' && this.#unauthenticated.delete(connection)) {
       this.#established.delete(connection);

@@ -4,6 +4,7 @@
 import type { IncomingMessage } from 'node:http';
 import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#auth/addresses.ts';
 import {
@@ -47,7 +48,13 @@ export class Listener {
   readonly #proxies: readonly AddressRange[];
   /** Connections without TLS yet, by their TCP socket. */
   readonly #pending = new Map<Socket, Connection>();
-  #closing = false;
+  /** Connections with a lower `sequence` close after their next response. */
+  #retiredBefore = 0;
+  #closed: Promise<unknown> | undefined;
+  /** The steps of a stop, in order. */
+  phase: 'serving' | 'notice' | 'draining' | 'closing' = 'serving';
+  /** Set by `/readyz?linger`: a load balancer would take a closed port for a crash. */
+  lingers = false;
 
   constructor(options: ListenerOptions) {
     this.#options = options;
@@ -81,8 +88,8 @@ export class Listener {
     });
   }
 
-  get closing(): boolean {
-    return this.#closing;
+  isRetired({ sequence }: Connection): boolean {
+    return sequence < this.#retiredBefore;
   }
 
   /** `host:port`, or an empty string when not listening. */
@@ -92,10 +99,26 @@ export class Listener {
     return `${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}`;
   }
 
+  /** A client that is sent here again meanwhile keeps its new connection until the drain. */
+  async giveNotice(ms: number): Promise<void> {
+    const { acceptedTotal, hasClients, lastLoginMs } = this.#options.connections;
+    this.phase = 'notice';
+    this.#retiredBefore = acceptedTotal;
+    // A load balancer's clients may be between two connections.
+    if (hasClients || (this.lingers && performance.now() - lastLoginMs < ms)) await sleep(ms);
+  }
+
+  /** Idle connections stay open. A load balancer without health checks needs the port closed. */
+  drain(): void {
+    this.phase = 'draining';
+    this.#retiredBefore = Infinity;
+    if (!this.lingers) void this.#stopListening();
+  }
+
   /** Stops accepting connections, lets requests finish, and closes the rest after `graceMs`. */
   async close(graceMs: number): Promise<void> {
-    this.#closing = true;
-    if (!this.server.listening) return;
+    this.phase = 'closing';
+    this.#retiredBefore = Infinity;
     const closeIdle = (): void => {
       for (const { socket } of this.#pending.values()) if (socket.bytesRead === 0) socket.destroy();
       this.server.closeIdleConnections();
@@ -104,9 +127,15 @@ export class Listener {
     // is in transit. Wait briefly instead, and read what has arrived first.
     const idle = setInterval(() => setImmediate(closeIdle), Math.min(idleConnectionMs, graceMs));
     const deadline = setTimeout(() => this.#options.connections.closeAll(), graceMs);
-    await new Promise((resolve) => NetServer.prototype.close.call(this.server, resolve));
+    await this.#stopListening();
     clearInterval(idle);
     clearTimeout(deadline);
+  }
+
+  /** Resolves when the last connection has closed. */
+  #stopListening(): Promise<unknown> {
+    this.#closed ??= new Promise((resolve) => NetServer.prototype.close.call(this.server, resolve));
+    return this.#closed;
   }
 
   #accept(socket: Socket): void {

@@ -34,7 +34,8 @@ export interface BatchStep {
 }
 
 export type StreamRequest =
-  | { readonly type: 'close' | 'get_autocommit' }
+  | { readonly type: 'close' }
+  | { readonly type: 'get_autocommit' }
   | { readonly type: 'execute'; readonly statement: HranaStatement }
   | { readonly type: 'batch'; readonly steps: readonly BatchStep[] }
   | { readonly type: 'sequence' | 'describe'; readonly sql: SqlSource }

@@ -139,6 +139,9 @@ class SocketSession {
       this.#socket.close(closeCodes.tryAgainLater, noMemoryError().message);
     const dispatched = await this.#parseAndDispatch(text, charge).finally(resolve);
     await dispatched?.answered;
+    // The periodic check may never find a busy socket idle.
+    const isDraining = this.#request.server.services.listener.phase === 'draining';
+    if (isDraining && dispatched && this.#streams.size === 0) setImmediate(() => this.#check());
   }
 
   async #parseAndDispatch(
@@ -253,7 +256,7 @@ class SocketSession {
 
   #openStream({ client }: Incoming, id: number): Result {
     if (this.#streams.has(id)) return this.#violation(`The stream id ${id} is in use`);
-    if (this.#request.server.services.listener.closing) return shuttingDown;
+    if (this.#request.server.services.listener.phase === 'closing') return shuttingDown;
     if (!this.#state.keep(requestOverheadBytes)) return tooMuchState;
     this.#streams.set(id, {
       stream: Stream.create(client),
@@ -412,9 +415,10 @@ class SocketSession {
   /** Ends the socket with its credential, and at shutdown once that interrupts nothing. */
   #check(): void {
     const { state, server } = this.#request;
+    const { phase } = server.services.listener;
     if (state.login !== undefined && callerOf(this.#request).principal() === undefined) {
       this.#socket.close(closeCodes.policyViolation, 'The credential has expired or was revoked');
-    } else if (server.services.listener.closing && this.#socket.isIdle) {
+    } else if ((phase === 'draining' || phase === 'closing') && this.#socket.isIdle) {
       const isInUse = ({ stream, cursor }: OpenStream) => !stream.isAutocommit || cursor;
       if (![...this.#streams.values()].some(isInUse))
         this.#socket.close(closeCodes.goingAway, 'The node is stopping');

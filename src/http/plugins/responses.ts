@@ -76,7 +76,7 @@ const addCommonHeaders = (reply: FastifyReply): void => {
   const { version, listener, connections } = reply.server.services;
   reply.header('x-request-id', id);
   if (state.login !== undefined) reply.header('x-rqlite-version', version);
-  if (listener.closing || connections.isExhausted(state.connection)) {
+  if (listener.isRetired(state.connection) || connections.isExhausted(state.connection)) {
     reply.header('connection', 'close');
   }
 };

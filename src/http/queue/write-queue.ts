@@ -106,20 +106,21 @@ export class WriteQueue {
 
   /** Queues a write, waiting briefly for space. @throws CodedError `queue_full`, `shutting_down` */
   async push(write: QueuedWrite): Promise<Enqueued> {
-    if (this.#closing) throw stopping();
+    if (this.#isGraceExpired) throw stopping();
     const hasSpace = this.#waiters.length === 0 && this.#fits(write);
     if (hasSpace || this.#isFirstOfUser(write)) return this.#enqueue(write);
     if (this.#waiters.length >= queueWaitersMax) throw full();
     return this.#waitForSpace(write);
   }
 
-  /** Stops accepting writes and drains the queue. Writes that remain after `graceMs` fail. */
-  async close(graceMs: number): Promise<void> {
+  /** Drains the queue, which takes writes until `inputEnded`. Those left after `graceMs` fail. */
+  async close(graceMs: number, inputEnded: Promise<void>): Promise<void> {
     this.#closing = true;
-    for (const { reject } of this.#waiters.splice(0)) reject(stopping());
     this.#maybeFlush();
-    await withTimeout(this.#draining, graceMs, undefined);
+    const drained = inputEnded.then(() => this.#draining);
+    await withTimeout(drained, graceMs, undefined);
     this.#isGraceExpired = true;
+    for (const { reject } of this.#waiters.splice(0)) reject(stopping());
     for (const write of this.#pendingWrites.splice(0)) this.#completeWrite(write, shutdownFault);
     this.#retryNow?.();
     await withTimeout(this.#draining, queueLastTryMs, undefined);

@@ -45,18 +45,23 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
     config: { permissions: ['ready'], anonymous: true },
     schema: {
       summary: 'Reports whether this node is ready. The details need credentials.',
-      querystring: querySchema('noleader', 'sync', 'timeout'),
+      querystring: querySchema('noleader', 'sync', 'linger', 'timeout'),
       response: {
         200: textOf('The node is ready.', 'text/plain'),
         503: textOf('It is not.', 'text/plain'),
       },
     },
     handler: async (request, reply) => {
+      const { listener, backend } = app.services;
+      listener.lingers ||= 'linger' in (request.query as object);
       const checks = await readinessChecks(request);
       const ready = checks.every((line) => line.endsWith(' ok'));
       reply.code(ready ? 200 : 503);
       if (request.state.login !== undefined) return checks.join('\n');
       if (!ready && app.services.awaitsCluster) return 'not ready: waiting for the other nodes';
+      // haproxy.cfg looks for these words.
+      if (!ready && backend.viewAgeMs() > leaderContactTimeoutMsMin)
+        return 'not ready: node is silent';
       return ready ? 'ready' : 'not ready';
     },
   });
@@ -69,6 +74,7 @@ const readinessChecks = async (request: FastifyRequest): Promise<readonly string
   const { noLeader, sync } = request.state.parameters;
   const lines = ['[+]node ok', ...readyLines(services.certificateExpiries(), services.wallMs())];
   if (services.backend.readerFailure?.()) return [...lines, '[+]readers cannot start'];
+  if (services.listener.phase !== 'serving') return [...lines, '[+]node is stopping'];
   if (noLeader) return lines;
   if (services.awaitsCluster) {
     const { waiting } = await services.backend.status();

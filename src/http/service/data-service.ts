@@ -70,6 +70,8 @@ interface Retries {
   schemaChanges: number;
   /** When it first found no leader. Detecting a silent leader can itself take seconds. */
   leaderLostMs: number | undefined;
+  /** When its latest wait for a leader ended. */
+  retriedMs: number;
 }
 
 const leadershipErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
@@ -176,7 +178,7 @@ export class DataService {
     if (isPlain && request.statements.length === 0) return emptyResult();
     // As in rqlite, this fails even without a leader.
     if (isPlain && dbTimeoutMs <= expiredTimeoutMs) return emptyResult('context deadline exceeded');
-    const retries: Retries = { schemaChanges: 0, leaderLostMs: undefined };
+    const retries: Retries = { schemaChanges: 0, leaderLostMs: undefined, retriedMs: 0 };
     for (;;) {
       try {
         return await this.#attempt(running);
@@ -289,12 +291,18 @@ export class DataService {
     }
     const isSafe = running.isReadOnly || (error.details.applied ?? 'no') === 'no';
     if (!leadershipErrors.has(error.code) || !isSafe) return false;
+    // Time in the queue of a leader that then stepped down was not time without a leader.
+    if (error.code === 'not_leader' && retries.leaderLostMs !== undefined)
+      retries.leaderLostMs += elapsedMs - retries.retriedMs;
     retries.leaderLostMs ??= elapsedMs;
-    const leftMs = Math.min(options.timeoutMs, retries.leaderLostMs + leaderWaitMs) - elapsedMs;
+    const timeoutMs = options.forwardedMs ?? options.timeoutMs;
+    const leftMs = Math.min(timeoutMs, retries.leaderLostMs + leaderWaitMs) - elapsedMs;
     if (leftMs <= leaderRetryMs) return false;
     running.enter('waiting');
     await sleep(leaderRetryMs);
-    return this.waitForLeader(leftMs - leaderRetryMs);
+    const hasLeader = await this.waitForLeader(leftMs - leaderRetryMs);
+    retries.retriedMs = running.elapsedMs;
+    return hasLeader;
   }
 
   /** A bug fails only its own request. A broken invariant stops the process. */

@@ -189,6 +189,10 @@ export class RunningRequests {
     this.#options = options;
   }
 
+  get size(): number {
+    return this.#running.size;
+  }
+
   /** Admits a request, and tracks it until it ends. @throws CodedError */
   admit(caller: Caller, request: DataRequest, options: RequestOptions): RunningRequest {
     const running = new RunningRequest(caller, request, options, this.#options.nowMs);

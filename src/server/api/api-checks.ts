@@ -37,7 +37,9 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     expiries: shapeOf(expiriesSchema),
     queries: shapeOf(Type.Array(runningQuerySchema)),
     kill: shapeOf(Type.Enum(['killed', 'unknown', 'proposed', 'forwarded'])),
+    giveNotice: ignored,
     drain: ignored,
+    close: ignored,
   },
   calls: {
     propose: shapeOf(fields({ ...caller, ...timeouts, command: bytes, render, frees: flag })),

@@ -9,6 +9,7 @@ import { rightsOf } from '#confinement/rights.ts';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
+import { withTimeout } from '#io/timers.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { type ChildChecks, connectChild } from '#ipc/child-channel.ts';
@@ -189,12 +190,25 @@ export class ApiServers {
     return isCancelled ? ['killed'] : results;
   }
 
+  /** See `ApiServer.giveNotice`. The node keeps the time, because a server may hang. */
+  async giveNotice(ms: number): Promise<void> {
+    const replies = this.#callAll((server) => server.giveNotice(ms));
+    await withTimeout(replies, ms, undefined);
+  }
+
+  /** See `ApiServer.drain`. No server exits yet, because they pass requests to each other. */
+  async drain(ms: number): Promise<void> {
+    this.#stopped = true;
+    const replies = this.#callAll((server) => server.drain(ms));
+    await withTimeout(replies, ms, undefined);
+  }
+
   /** Waits up to `graceMs` for running requests, then kills all API servers. */
   async stop(graceMs: number): Promise<void> {
     this.#stopped = true;
     const stopping = this.#running.map(async ({ child, calls }) => {
       const timer = setTimeout(() => child.kill(), graceMs);
-      await calls.drain(graceMs).catch(() => undefined);
+      await calls.close(graceMs).catch(() => undefined);
       child.kill();
       await child.exited;
       clearTimeout(timer);

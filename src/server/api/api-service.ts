@@ -81,8 +81,10 @@ export const createApiService = (
     queries: () => started().apiServer.queries(),
     kill: (id: string) => started().apiServer.kill(id),
 
+    giveNotice: (ms: number) => started().apiServer.giveNotice(ms),
+    drain: (ms: number) => started().apiServer.drain(ms),
     /** Refuses new requests, and resolves when the running ones have finished. */
-    drain: async (graceMs: number): Promise<void> => {
+    close: async (graceMs: number): Promise<void> => {
       await started().apiServer.close(graceMs);
       started().readers.close();
     },

@@ -21,14 +21,27 @@ test('the successor has the longest log, and is reachable, not stalled and eligi
 
 test("a peer's request for leadership is checked like an operator's", async () => {
   const callsOf = createCallNetwork();
-  const { events } = createLeadership({ down: 'n3' }, callsOf('n1'));
+  const { leadership, events } = createLeadership({ down: 'n3' }, callsOf('n1'));
   const request = (to: string) => callsOf('n2').call('n1', peerCalls.transferLeadership, to, 1000);
   await assert.rejects(request('n3'), { code: 'unreachable', message: 'n3 cannot be reached' });
   await assert.rejects(request('n9'), { code: 'bad_request' });
   assert.deepEqual(events, []);
   await request('n2');
+  await leadership.handOver();
   await request('');
   assert.deepEqual(events, ['n2', 'n4']);
+});
+
+test('a planned transfer waits for the open transaction, and one for a fault does not', async () => {
+  const { leadership, sequencer, events } = createLeadership();
+  sequencer.mayTransfer = false;
+  await leadership.stepDown('n2', 0);
+  await assert.rejects(leadership.stepDown('n3', 0), { code: 'not_ready' });
+  await leadership.resign();
+  assert.deepEqual(events, ['n4']);
+  sequencer.mayTransfer = true;
+  await leadership.handOver();
+  assert.deepEqual(events, ['n4', 'n2']);
 });
 
 test('stepping down fails if the successor does not take over', async () => {

@@ -20,6 +20,7 @@ import { ClusterRecords } from '#replication/cluster-records.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import { createDriver } from '#test/replication/events.ts';
 import { materialOf } from '#test/transport/nodes.ts';
+import { idleSequencer } from './support.ts';
 
 const names = ['n1', 'n2', 'n3'];
 const [self, other, third] = names.map(nodeId);
@@ -107,7 +108,7 @@ const createLeader = (context: TestContext) => {
   const changes = new MembershipChanges({
     ...options,
     records,
-    leadership: new Leadership(options),
+    leadership: new Leadership({ ...options, sequencer: idleSequencer(), blockMs: 0 }),
   });
   context.after(() => records.close());
   const envelope = (inTerm: number) => ({ from: other, to: self, term: term(inTerm) });

@@ -3,6 +3,12 @@ import { Leadership, type LeadershipOptions } from '#cluster/membership/leadersh
 import { nodeNameFrom } from '#identity/names.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 
+export const idleSequencer = () => ({
+  pause: () => undefined,
+  resume: () => undefined,
+  mayTransfer: true,
+});
+
 /** The leader n1. The logs of the voters n2 to n4 are successively longer. */
 export const createLeadership = (
   { stalled = '', down = '', behind = '' } = {},
@@ -21,6 +27,7 @@ export const createLeadership = (
     })),
     transferLeadership: (to: string) => void events.push(to),
   } as unknown as LeadershipOptions['raft'];
+  const sequencer = idleSequencer();
   let nowMs = 0;
   const leadership = new Leadership({
     self: nodeNameFrom('n1'),
@@ -28,10 +35,12 @@ export const createLeadership = (
     driver: { drain: () => undefined },
     transport: { isUp: (name) => name !== down },
     calls,
+    sequencer,
     electionMs: 600,
+    blockMs: 5000,
     // Every look at the clock takes a second, so that waits end quickly.
     clock: { monotonicMs: () => (nowMs += 1000) },
     log: { info: () => undefined },
   });
-  return { leadership, raft, events };
+  return { leadership, raft, sequencer, events };
 };

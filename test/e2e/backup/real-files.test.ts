@@ -296,7 +296,7 @@ test('a dump and a gzipped backup of all this restore to the same content', asyn
 test('the content is the same after a restart, and on a node that joins later', async (t) => {
   const hash = await waitForCommonHash();
   // `stockade up` starts it again.
-  await killPid(cluster.file.nodes[follower]?.pid ?? assert.fail(), 'SIGTERM');
+  await killPid(cluster.file.nodes[follower]?.pid ?? assert.fail(), 'SIGINT');
   await cluster.queryReplica(follower, 'SELECT 1');
   assert.equal(await waitForCommonHash(), hash);
   const { joining } = await admitAndJoin(t, 'n4', cluster.directory, scratchPath('n4'));

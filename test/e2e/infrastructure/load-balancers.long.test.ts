@@ -1,29 +1,46 @@
 // Rolling restarts behind real load balancers, with the configurations from config/.
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { createInterface } from 'node:readline';
+import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { hashPassword } from '#auth/hash-password.ts';
+import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
+import { isFullSize } from '#test/full-size.ts';
 import { codesOf, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
+import { clients, install } from '#test/orms/install.ts';
 import { root } from '#test/source-text.ts';
 import { requires } from './programs.ts';
 
 const proxyAddress = '127.0.0.2';
 const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
 const writeIntervalMs = 200;
+/** Those of test/orms/clients/busy.mjs, and the WebSocket. */
+const callKinds = 7;
+
+interface Call {
+  readonly kind: string;
+  readonly key: string;
+  readonly error: string;
+  readonly ms: number;
+}
 
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
+  await install(clients);
   const proxied = `http:\n  proxyProtocolFrom: ${proxyAddress}\n`;
   const cluster = await Cluster.startEdited(
-    (text) => `${text.replace('http:\n', proxied)}raft:\n  electionMs: ${steadyElectionMs}\n`,
+    (text) =>
+      `${text.replace('http:\n', proxied)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
     ['--no-restart'],
   );
   t.after(() => cluster.remove());
@@ -54,7 +71,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
     writeFileSync(path, prefix + text);
     return path;
   };
-  const balancers: Record<string, () => ChildProcess> = {
+  const balancers = {
     HAProxy: () =>
       spawn('haproxy', ['-db', '-f', localCopy('haproxy/haproxy.cfg')], { stdio: 'ignore' }),
     nginx: () => {
@@ -66,35 +83,38 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
     },
   };
 
-  for (const [name, start] of Object.entries(balancers)) {
-    await t.test(`${name}: every acknowledged write is stored once`, async (subtest) => {
-      const balancer = start();
-      const agent = new Agent({ ca: readFileSync(ca), keepAlive: true });
-      subtest.after(() => killAndWait(balancer, 'SIGTERM'));
-      await eventually('the load balancer forwards', async () => {
-        assert.equal(balancer.exitCode, null);
-        const response = await sendRequest(agent, port, '/readyz', {}).catch(() => undefined);
-        return response?.status === 200;
-      });
+  const startBalancer = async (context: TestContext, name: keyof typeof balancers) => {
+    const balancer = balancers[name]();
+    context.after(() => killAndWait(balancer, 'SIGTERM'));
+    const agent = new Agent({ ca: readFileSync(ca) });
+    await eventually('the load balancer forwards', async () => {
+      assert.equal(balancer.exitCode, null);
+      const response = await sendRequest(agent, port, '/readyz', {}).catch(() => undefined);
+      return response?.status === 200;
+    });
+  };
+  const token = application.bearer.slice('Bearer '.length);
 
-      const user = { name: 'admin', password: cluster.password };
-      const acknowledged: string[] = [];
-      const failures: string[] = [];
-      const stop = new AbortController();
-      // Each returns why it failed, or an empty string.
-      const writeByRequest = async (key: string): Promise<string> => {
-        const body = JSON.stringify([['INSERT INTO t VALUES (?)', key]]);
-        const text = await sendRequest(agent, port, '/db/execute', { body, user }).then(
-          (response) => response.text,
-          String,
-        );
-        return text.includes('"rows_affected":1') ? '' : text;
-      };
+  for (const name of ['HAProxy', 'nginx'] as const) {
+    await t.test(`${name}: no HTTPS call fails, and each write is stored once`, async (subtest) => {
+      await startBalancer(subtest, name);
+      const calls: Call[] = [];
+      const busy = spawn(
+        process.execPath,
+        ['busy.mjs', `https://127.0.0.1:${port}`, name, isFullSize ? '5' : '100'],
+        {
+          cwd: clients,
+          env: { NODE_EXTRA_CA_CERTS: ca, DATABASE_TOKEN: token },
+          stdio: ['pipe', 'pipe', 'inherit'],
+        },
+      );
+      const exited = once(busy, 'close');
+      createInterface(busy.stdout).on('line', (line) => calls.push(JSON.parse(line)));
       let socket: SocketClient | undefined;
       const writeBySocket = async (key: string): Promise<string> => {
         if (socket === undefined || socket.socket.readyState > socket.socket.OPEN) {
           socket = new SocketClient(port, { ca: readFileSync(ca) });
-          await socket.hello(application.bearer.slice('Bearer '.length));
+          await socket.hello(token);
         }
         const transaction = ['BEGIN', `INSERT INTO t VALUES ('${key}')`, 'COMMIT'];
         const results = await socket.send(
@@ -105,48 +125,102 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
         );
         return codesOf(results).find((code) => code !== 'ok') ?? '';
       };
-      const ways = [writeBySocket, writeByRequest, writeByRequest];
-      const writers = ways.map(async (write, client) => {
-        for (let row = 0; !stop.signal.aborted; row++) {
-          const key = `${name} ${client} ${row}`;
-          const failure = await write(key);
-          if (failure === '') acknowledged.push(key);
-          else failures.push(failure);
+      const writing = (async () => {
+        for (let row = 0; busy.stdin.writable; row++) {
+          const key = `${name} socket ${row}`;
+          calls.push({ kind: 'socket', key, error: await writeBySocket(key), ms: 0 });
           await setTimeout(writeIntervalMs);
         }
-      });
-      const waitForWrites = (start = acknowledged.length) =>
-        eventually('every client writes', async () =>
-          ways.every(
-            (_, client) =>
-              acknowledged.slice(start).filter((key) => key.startsWith(`${name} ${client} `))
-                .length >= 3,
-          ),
-        );
+      })();
+      const waitForWrites = (start = calls.length) =>
+        eventually('every client writes', async () => {
+          assert.equal(busy.exitCode, null);
+          const recent = calls
+            .slice(start)
+            .filter(({ kind, error }) => kind !== 'socket' || !error);
+          return new Set(recent.map(({ kind }) => kind)).size === callKinds;
+        });
+      let longestStopMs = 0;
+      const rounds = isFullSize && name === 'HAProxy' ? 10 : 1;
       try {
-        for (const [at, { config, pid }] of nodes.entries()) {
-          await waitForWrites();
-          await killPid(running[at]?.pid ?? pid, 'SIGTERM');
-          await waitForWrites();
-          running[at] = startNode(t, config);
-          await waitUntilReady(at);
+        for (let round = 0; round < rounds; round++) {
+          for (const [at, { config, pid }] of nodes.entries()) {
+            await waitForWrites();
+            cluster.disconnect();
+            const startMs = performance.now();
+            await killPid(running[at]?.pid ?? pid, 'SIGTERM');
+            longestStopMs = Math.max(longestStopMs, performance.now() - startMs);
+            await waitForWrites();
+            running[at] = startNode(t, config);
+            await waitUntilReady(at);
+          }
+          for (const { data } of nodes.slice(1)) {
+            await withLocalNode(data, (node) => node.transfer(''));
+            await waitForWrites();
+          }
         }
       } finally {
-        stop.abort();
-        await Promise.all(writers);
-        agent.destroy();
+        busy.stdin.end();
+        await Promise.all([writing, exited]);
         socket?.socket.terminate();
       }
 
-      subtest.diagnostic(`${acknowledged.length} acknowledged, ${failures.length} failed`);
-      for (const failure of new Set(failures)) subtest.diagnostic(failure);
-      const stored = (await cluster.query(0, 'SELECT key FROM t', 'strong')).flat();
-      assert.equal(new Set(stored).size, stored.length);
+      const failures = calls.filter(({ error }) => error !== '');
+      const longestMs = calls.reduce((longest, { ms }) => Math.max(longest, ms), 0);
+      subtest.diagnostic(
+        `${rounds} rolling restarts, ${2 * rounds} transfers, ${calls.length} calls, ${failures.length} failed; ` +
+          `longest wait ${longestMs.toFixed(0)} ms, longest stop ${longestStopMs.toFixed(0)} ms`,
+      );
+      for (const { kind, error } of failures) subtest.diagnostic(`${kind}: ${error}`);
+      // A request may cross the close of a WebSocket or, without health checks, that of the port.
+      const crossesClose = ({ kind, error }: Call): boolean =>
+        kind === 'socket' || (name === 'nginx' && /before secure TLS|ECONNRESET/.test(error));
       assert.deepEqual(
-        acknowledged.filter((key) => !stored.includes(key)),
+        failures.filter((call) => !crossesClose(call)),
+        [],
+      );
+      const stored = (await cluster.query(0, 'SELECT key FROM t', 'strong')).flat();
+      const keys = new Set(stored);
+      assert.equal(keys.size, stored.length);
+      assert.deepEqual(
+        calls.filter(({ key, error }) => error === '' && !keys.has(key)),
         [],
       );
     });
   }
+
+  await t.test(
+    'HAProxy cuts off a silent node, but not one that has no leader or drains',
+    async (subtest) => {
+      await startBalancer(subtest, 'HAProxy');
+      const user = { name: 'admin', password: cluster.password };
+      /** Opens an idle connection to a node. */
+      const connectTo = (name: string) =>
+        eventually(`a connection reaches ${name}`, async () => {
+          const agent = new Agent({ ca: readFileSync(ca), keepAlive: true });
+          const { json } = await sendRequest(agent, port, '/status?key=store.node_id', { user });
+          return json === name && Object.values(agent.freeSockets)[0]?.[0];
+        });
+      const [kept, cut] = [await connectTo('n1'), await connectTo('n2')];
+      const silent = running.slice(1).flatMap(({ pid }) => processTreeOf(pid ?? assert.fail()));
+      const signalAll = (signal: string) =>
+        spawnSync('sh', ['-c', `kill -${signal} ${silent.join(' ')}`]);
+      subtest.after(() => signalAll('CONT'));
+      signalAll('STOP');
+      let startMs = performance.now();
+      await eventually('the client is freed', async () => cut.destroyed);
+      subtest.diagnostic(`freed after ${(performance.now() - startMs).toFixed(0)} ms`);
+
+      await eventually(
+        'n1 has no leader',
+        async () => (await cluster.request(0, '/readyz')).status === 503,
+      );
+      await eventually('new clients reach it', () => connectTo('n1').catch(() => undefined));
+      startMs = performance.now();
+      running[0]?.kill('SIGTERM');
+      await eventually('the idle connection is closed', async () => kept.destroyed);
+      assert.ok(performance.now() - startMs >= 7000, 'it lasts for the notice and the drain');
+    },
+  );
   await Promise.all(running.map((node) => killAndWait(node, 'SIGKILL')));
 });

@@ -80,7 +80,7 @@ test('an upgrade of the data format loses no write, user or denial', options, as
       return (await cluster.request(at, '/readyz').catch(() => undefined))?.status === 200;
     });
   };
-  const stop = (at: number) => killPid(pids[at] ?? assert.fail(), 'SIGTERM');
+  const stop = (at: number) => killPid(pids[at] ?? assert.fail(), 'SIGINT');
   /** Starts a stopped node, which needs a snapshot from `leader` with a new user and denial. */
   const startBehind = async (at: number, program: string, leader: number): Promise<void> => {
     const generation = generationOf(at);

@@ -123,6 +123,8 @@ test('during a rolling restart no write needs more than one retry, and none is l
   context.after(() => nodes.remove());
   // Prevent spurious elections on a busy machine.
   const args = [...nodes.join([0, 1, 2]), '--raft.electionMs', String(steadyElectionMs)];
+  // These clients have no load balancer.
+  args.push('--node.stopNoticeMs', '0');
   const runs = [0, 1, 2].map((at) => nodes.run(at, 3, args));
   for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
   await nodes.request(0, '/db/execute', '["CREATE TABLE t (a TEXT PRIMARY KEY)"]');

@@ -28,7 +28,7 @@ test('a cluster under load is upgraded node by node, and loses no acknowledged w
   const { nodes } = cluster.file;
   for (const [at, { name, pid, config, data }] of nodes.entries()) {
     await load.waitForProgress(`${name} is old`, 20);
-    await killPid(pid, 'SIGTERM');
+    await killPid(pid, 'SIGINT');
     await load.waitForProgress(`${name} is down`, 20);
     startNode(t, config);
     await waitUntilReady(cluster, at);

@@ -91,7 +91,7 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
   await t.test(
     'the two lost nodes return and elect a leader, but stop on learning of the new epoch',
     async () => {
-      if (survivor !== undefined) await killAndWait(survivor, 'SIGTERM');
+      if (survivor !== undefined) await killAndWait(survivor, 'SIGINT');
       const others = nodes.slice(1).map(({ config }) => {
         const child = startNode(t, config, 'pipe');
         let log = '';
@@ -128,7 +128,7 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
   );
 
   await t.test('peers.json triggers the same recovery once, at startup', async () => {
-    if (survivor !== undefined) await killAndWait(survivor, 'SIGTERM');
+    if (survivor !== undefined) await killAndWait(survivor, 'SIGINT');
     // Use a different address: an unchanged membership needs no recovery.
     const address = n1.peer.replace('127.0.0.1', 'localhost');
     const peers = JSON.stringify([{ id: 'n1', address, non_voter: false }]);

@@ -129,7 +129,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       String(index),
     ]);
     assert.equal(busy.code, 5, busy.stderr);
-    await Promise.all([0, 1, 2].map((at) => stop(at, 'SIGTERM')));
+    await Promise.all([0, 1, 2].map((at) => stop(at, 'SIGINT')));
     // The killed node's writer is stuck, and exits because its parent is gone.
     await eventually('the directories are unlocked', async () => {
       const list = await stockade(['recover', ...nodes.map(({ data }) => data)]);

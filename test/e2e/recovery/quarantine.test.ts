@@ -79,7 +79,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   const third = (leader + 2) % 3;
   const name = `n${diverged + 1}`;
   const { pid, config, data } = cluster.file.nodes[diverged] ?? { pid: 0, config: '', data: '' };
-  let stop = (): Promise<void> => killPid(pid, 'SIGTERM');
+  let stop = (): Promise<void> => killPid(pid, 'SIGINT');
 
   const fetchReport = async (at: number, method: 'GET' | 'POST'): Promise<Report> => {
     const response = await cluster.request(at, '/consistency?timeout=25s', { method });
@@ -104,7 +104,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   };
   const start = (): void => {
     const child = startNode(t, config);
-    stop = () => killAndWait(child, 'SIGTERM');
+    stop = () => killAndWait(child, 'SIGINT');
   };
   const restart = async (sql: string): Promise<void> => {
     await stop();

@@ -67,7 +67,7 @@ after(async () => {
 
 test('a node with a rolled-back directory is not ready, and both it and the leader report why', async () => {
   const { pid, data } = nodeAt(2);
-  await killPid(pid, 'SIGTERM');
+  await killPid(pid, 'SIGINT');
   const rollBack = saveDirectory(2, 'old');
   const run = start(2);
   await run.waitForOutput(/"msg":"serving"/);

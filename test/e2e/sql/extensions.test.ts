@@ -50,7 +50,7 @@ test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
   const rowsOn = (at: number, sql: string) => cluster.queryReplica(at, sql);
   const neighboursOn = (at: number) => Promise.all(searches.map((sql) => rowsOn(at, sql)));
 
-  await Promise.all(everyNode.map((at) => restart(at, 'SIGTERM')));
+  await Promise.all(everyNode.map((at) => restart(at, 'SIGINT')));
 
   await t.test(
     'random vector writes leave all nodes equal, although leaders are killed',
@@ -95,7 +95,7 @@ test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
   const sample = compileSample(join(cluster.directory, '..'));
   const addExtension = async (at: number): Promise<void> => {
     appendFileSync(configOf(at), `db:\n  extensions:\n    - ${JSON.stringify(sample)}\n`);
-    await restart(at, 'SIGTERM');
+    await restart(at, 'SIGINT');
   };
 
   await t.test('an extension is added node by node, and the others get snapshots', async () => {

@@ -2,7 +2,7 @@
 // Legitimate writes succeed. Endless ones are stopped before they are logged and do no harm.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import type { HttpResponse } from '#test/e2e/support/request.ts';
 import { addUsers, assertReplicasMatch, login, writerPid } from '#test/e2e/support/writes.ts';
 
@@ -13,7 +13,9 @@ let cluster: Cluster;
 let leader = 0;
 
 before(async () => {
-  cluster = await Cluster.startSteady();
+  cluster = await Cluster.startWith(
+    `raft.electionMs: ${steadyElectionMs}\ndb.transactionBlockMs: 100\n`,
+  );
   await cluster.execute(0, ['CREATE TABLE a(v)', 'CREATE TABLE b(g)']);
   await addUsers(cluster, [
     ...['app', 'endless', 'hungry', 'impatient', 'retrying', 'killed', 'deposed'].map(

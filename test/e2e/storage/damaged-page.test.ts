@@ -36,7 +36,7 @@ test('a replica with a damaged page', async (t) => {
   const { nodes } = cluster.file;
   const pids = nodes.map(({ pid }) => pid);
   const dataOf = (at: number): string => nodes[at]?.data ?? assert.fail();
-  const stop = (at: number) => killPid(pids[at] ?? assert.fail(), 'SIGTERM');
+  const stop = (at: number) => killPid(pids[at] ?? assert.fail(), 'SIGINT');
   const start = (at: number): void => {
     pids[at] = startNode(t, nodes[at]?.config ?? '').pid ?? assert.fail();
   };

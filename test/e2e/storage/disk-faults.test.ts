@@ -60,7 +60,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
     });
     return started;
   };
-  await killPid(pid, 'SIGTERM');
+  await killPid(pid, 'SIGINT');
   let child = start();
   let written = 0;
   const write = async (node: number): Promise<void> => {

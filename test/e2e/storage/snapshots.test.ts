@@ -215,7 +215,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
 
   await t.test('a node that lost its stored state does not start and is sent nothing', async () => {
     // Not killed: its children would still be closing files while they are copied.
-    if (running !== undefined) await killAndWait(running, 'SIGTERM');
+    if (running !== undefined) await killAndWait(running, 'SIGINT');
     const [data, savedCopy] = [node.data, join(cluster.directory, 'kept')];
     cpSync(data, savedCopy, { recursive: true });
     const startWithout = async (removedPaths: readonly string[]): Promise<string> => {

@@ -408,6 +408,11 @@ export class Cluster {
     });
   }
 
+  /** Closes the connections of `request`, for which a draining node would wait. */
+  disconnect(): void {
+    this.#agent.destroy();
+  }
+
   /** Signals `stockade up` itself. While it is stopped, it restarts no node. */
   signal(name: 'SIGSTOP' | 'SIGCONT'): void {
     this.#up?.kill(name);

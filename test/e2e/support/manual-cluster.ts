@@ -25,7 +25,7 @@ export const prepareManualCluster = async (t: TestContext, settings = '') => {
   const { nodes } = cluster.file;
   const processes: ChildProcess[] = [];
   const nodeAt = (at: number) => nodes[at] ?? assert.fail(`there is no node ${at}`);
-  const stop = async (at: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> => {
+  const stop = async (at: number, signal: NodeJS.Signals = 'SIGINT'): Promise<void> => {
     if (processes[at] !== undefined) await killAndWait(processes[at], signal);
   };
   t.after(async () => {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { idleConnectionMs } from '#http/limits.ts';
+import { withTimeout } from '#io/timers.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 test('a connection that was idle at shutdown is served one last request', async (context) => {
@@ -35,3 +36,32 @@ test('an API server with only idle connections stops before its grace period end
   // The grace period exceeds the test timeout.
   await apiServer.close(1_000_000);
 });
+
+test('an API server without clients waits neither for a load balancer nor for its checks', async (context) => {
+  const { apiServer, send } = await openTestApiServer(context);
+  await send('GET', '/readyz?linger');
+  await apiServer.giveNotice(1_000_000);
+  await apiServer.drain(1_000_000);
+});
+
+for (const query of ['noleader', 'linger']) {
+  test(`a drain serves an idle connection once more, after checks with ?${query}`, async (context) => {
+    const { apiServer, send } = await openTestApiServer(context);
+    const user = 'admin';
+    const check = async () => {
+      const { status, headers } = await send('GET', `/readyz?${query}`, { user });
+      return `${status} ${headers.connection}`;
+    };
+    assert.equal(await check(), '200 keep-alive');
+    await apiServer.giveNotice(0);
+    assert.deepEqual([await check(), await check()], ['503 close', '503 keep-alive']);
+    const drained = apiServer.drain(1_000_000);
+    assert.equal(await withTimeout(drained, 2 * idleConnectionMs, 'waiting'), 'waiting');
+    const body = '["CREATE TABLE drained (a)"]';
+    const last = await send('POST', '/db/execute?queue&wait', { user, body });
+    assert.deepEqual([last.status, last.headers.connection], [200, 'close']);
+    await drained;
+    if (query === 'linger') assert.equal(await check(), '503 close');
+    else await assert.rejects(check(), { code: 'ECONNREFUSED' });
+  });
+}

@@ -262,6 +262,16 @@ test('a lost response aborts a step, is looked up for COMMIT, and is reported fo
   assert.equal(await db.value(ids), '1,3,4');
 });
 
+test('the error of a lost step does not doubt that nothing was committed', async (context) => {
+  const { follower } = await open(context);
+  const { forward } = follower.backend;
+  const lost = refused('unreachable', 'lost; whether a write was applied is not known');
+  follower.backend.forward = async (request) =>
+    request.kind === 'transaction-run' ? { ...lost, applied: 'unknown' } : forward(request);
+  const [, step] = await new HranaClient([follower]).send(execute('BEGIN'), execute(insert(2)));
+  assert.match(step?.error?.message ?? '', /^Nothing of this transaction was committed.*\(lost\)$/);
+});
+
 test('a transaction whose client exited while BEGIN waited is rolled back at once', async (context) => {
   const { db, leader } = await open(context);
   const accepted = once(leader.apiServer.server, 'secureConnection');

@@ -396,3 +396,14 @@ test('at shutdown a socket takes no new streams, and closes after its transactio
   assert.equal(await db.closed, '1001 The node is stopping');
   await stopped;
 });
+
+test('in a drain a socket takes new streams, and closes as soon as it has none', async (context) => {
+  const { server, db } = await open(context);
+  await db.send(0, execute('BEGIN'));
+  const drained = server.apiServer.drain(600_000);
+  assert.equal(await codes(db.send(1, openStream, ids, closeStream)), 'ok ok ok');
+  await db.send(0, closeStream);
+  assert.notEqual(await codes(db.send(1, openStream)), 'ok');
+  assert.equal(await db.closed, '1001 The node is stopping');
+  await drained;
+});

@@ -350,13 +350,15 @@ test('AZ-05 a follower’s batches hold one user each, and the leader decides wh
   assert.match(rows.text, /"values":\[\[1\],\[3\]\]/);
 });
 
-test('closing drains the queue and refuses new writes', async (context) => {
+test('closing drains the queue and takes a last write from an open connection', async (context) => {
   const { apiServer, queue, backend } = await queueApiServer(context, { timeoutMs: 60_000 });
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
   const before = backend.view.appliedIndex;
-  await apiServer.close(60_000);
-  assert.equal(backend.view.appliedIndex, before + 1);
+  const closed = apiServer.close(60_000);
+  await queue('["INSERT INTO t VALUES(3)"]');
+  await closed;
+  assert.equal(backend.view.appliedIndex, before + 2);
 });
 
 test('writes left after the grace period are reported as lost', async (context) => {

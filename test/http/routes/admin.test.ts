@@ -99,7 +99,7 @@ test("/readyz shows rqlite's details only to authorized users", async (context) 
   backend.leaderSilenceMs = 5001;
   assert.match(
     (await ready()).join(),
-    /^503,\[\+]node ok\n\[\+]leader not contactable: .*,not ready$/,
+    /^503,\[\+]node ok\n\[\+]leader not contactable: .*,not ready: node is silent$/,
   );
 });
 

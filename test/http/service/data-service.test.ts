@@ -166,6 +166,19 @@ test('a request that finds no leader waits for the next one', async (context) =>
   assert.equal((await response).text, oneResult);
 });
 
+test('a write goes on to the next leader, however long two others kept it waiting', async (context) => {
+  let nowMs = 0;
+  const { send, backend } = await openTestApiServer(context, { apiServer: { nowMs: () => nowMs } });
+  const { propose } = backend;
+  backend.propose = async (proposal) => {
+    if (nowMs === 80_000) return propose(proposal);
+    nowMs += 40_000;
+    return { kind: 'refused', code: 'not_leader', message: 'it stepped down', applied: 'no' };
+  };
+  const { text } = await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
+  assert.equal(text, '{"results":[{}]}');
+});
+
 const transferRefusal: BackendRefusal = {
   kind: 'refused',
   code: 'no_leader',

@@ -85,7 +85,7 @@ export class WritePathClients implements Workload {
 
   start(): void {
     for (const user of users) this.#next(user);
-    this.#injectFaults(this.#world.random.pick([60, 300, 3000]));
+    this.#injectFaults(this.#world.random.pick([40, 200, 2000]));
   }
 
   stop(): void {
@@ -216,14 +216,15 @@ export class WritePathClients implements Workload {
     return respond;
   }
 
-  /** Crashes writers and cancels requests until the faults stop. */
+  /** Crashes writers, cancels requests and plans transfers until the faults stop. */
   #injectFaults(everyMs: number): void {
     const world = this.#world;
     world.queue.schedule(world.random.below(2 * everyMs), () => {
       if (world.profile === noFaults) return;
       runOnNode(world, this.#target(), (incarnation) => {
         const writer = this.#writerOf(incarnation);
-        if (world.random.chance(0.3)) {
+        if (world.random.chance(1 / 3)) writer.planTransfer(world.random.pick(world.nodes));
+        else if (world.random.chance(0.3)) {
           const id = `r${this.#requests - world.random.below(3)}`;
           writer.sequencer.cancel(id, refused('timeout', 'cancelled'));
         } else {

@@ -31,6 +31,7 @@ import {
 import { type StoredValues, storesEngineValue } from './stored-values.ts';
 
 const residentBytesMax = 1000;
+const blockMsMax = 30;
 const tickMs = 10;
 
 interface Transaction {
@@ -79,6 +80,7 @@ export class ModelWriter implements SequencedWriter {
   #marker = 0;
   #extraDelayMs = 0;
   #targetIndex = 0;
+  #isTransferPlanned = false;
   #waking = false;
   #ticking = false;
   /** The entries that Raft has committed on this node. A snapshot replaces the array. */
@@ -97,7 +99,7 @@ export class ModelWriter implements SequencedWriter {
       wake: () => this.#wake(),
       fingerprint: ({ requestId }) => requestId,
       residentBytesMax,
-      blockMsMax: 30,
+      blockMsMax,
     });
     this.#restore(Math.min(installation.appliedIndex, this.#log.length));
     installation.values.truncateAfter(this.appliedIndex);
@@ -137,6 +139,35 @@ export class ModelWriter implements SequencedWriter {
     );
   }
 
+  /** A planned transfer, with the steps of `Leadership`. If it fails, writes go on. */
+  planTransfer(to: SimNode): void {
+    if (this.#isTransferPlanned) return;
+    const { sequencer } = this;
+    const { queue, counts, random } = this.#world;
+    const limitMs = queue.now + blockMsMax;
+    const poll = (): void => {
+      const isOverdue = queue.now >= limitMs;
+      if (!sequencer.mayTransfer) {
+        if (isOverdue) this.#fail('delays a transfer beyond the limit');
+        this.later(tickMs, poll);
+        return;
+      }
+      if (sequencer.state !== 'following') {
+        if (!isOverdue) this.#fail('has its transaction cut short by a transfer');
+        counts.overdueTransfers += 1;
+      }
+      this.#incarnation.node.raft.transferLeadership(to.id);
+      this.later(random.below(40), () => {
+        this.#isTransferPlanned = false;
+        sequencer.resume();
+      });
+    };
+    if (sequencer.state === 'holding') counts.waitingTransfers += 1;
+    this.#isTransferPlanned = true;
+    sequencer.pause();
+    poll();
+  }
+
   applyThrough(index: LogIndex): void {
     if (index <= this.#targetIndex) return;
     this.#targetIndex = index;
@@ -144,6 +175,7 @@ export class ModelWriter implements SequencedWriter {
   }
 
   execute(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+    if (this.#isTransferPlanned) this.#fail('begins a batch during a transfer');
     this.#call((process) => {
       const transaction = this.#begin(process);
       if (batch.firstIndex !== this.appliedIndex + 1) this.#fail('executes ahead of its database');
@@ -160,6 +192,7 @@ export class ModelWriter implements SequencedWriter {
   }
 
   begin(_request: WriteRequest, done: StepDone): void {
+    if (this.#isTransferPlanned) this.#fail('begins a transaction during a transfer');
     this.#call((process) => {
       this.#begin(process);
       this.#reply(() => done({ kind: 'outcome', index: 0, outcome: outcomeOf('') }));

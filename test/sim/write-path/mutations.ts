@@ -23,5 +23,11 @@ export const sequencerMutations: Readonly<Record<string, readonly [string, strin
     'this.#writer.commit(state.entries);',
     'this.#proposed.applied(state.entries, []); this.#writer.commit(state.entries);',
   ],
+  'beginning a write during a transfer': [' || this.#pausedSinceMs !== undefined', ''],
+  'transferring without waiting': ['this.#pausedMs >= this.#options.blockMsMax', 'true'],
+  'waiting for a transaction without a limit': [
+    'this.#pausedMs >= this.#options.blockMsMax',
+    'false',
+  ],
   'blaming the wrong request': ['ticket - state.firstTicket', '0'],
 };

@@ -1,0 +1,97 @@
+// Planned changes of leader, and the steps of a stop. The limits are longer than a test may wait.
+import assert from 'node:assert/strict';
+import { appendFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { withLocalNode } from '#cli/cluster/admin-client.ts';
+import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
+
+const settings = `node.drainMs: 600000
+node.stopNoticeMs: 0
+db.writeTimeoutMs: 600000
+db.transactionIdleMs: 600000
+raft.electionMs: ${steadyElectionMs}
+`;
+const endless = `INSERT INTO t WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x FROM c)
+  SELECT count(*) FROM c`;
+
+test('planned changes of leader', async (t) => {
+  const { cluster, nodeAt, restart, stop, makeLeader } = await prepareManualCluster(t, settings);
+  for (const [at, blockMs] of [120_000, 120_000, 300].entries()) {
+    appendFileSync(nodeAt(at).config, `db.transactionBlockMs: ${blockMs}\n`);
+    await restart(at);
+  }
+  for (const at of [0, 1, 2]) await waitUntilReady(cluster, at);
+  await cluster.execute(0, ['CREATE TABLE t (a)']);
+  const send = (at: number, path: string, sql?: string) =>
+    cluster.request(at, path, { method: 'POST', ...(sql && { body: JSON.stringify([sql]) }) });
+  const succeed = async (at: number, path: string, sql?: string) => {
+    const { status, text, json } = await send(at, path, sql);
+    assert.ok(status < 300 && !text.includes('"error"'), text);
+    return json;
+  };
+  const begin = async (at: number, kind = '') =>
+    `/db/transaction/${((await succeed(at, `/db/transaction${kind}`)) as { id: string }).id}`;
+  const waitForRequests = (at: number, count: number) =>
+    eventually('the requests are with the leader', async () => {
+      return (
+        (await cluster.request(at, '/queries')).text.split(/proposed|executing/).length > count
+      );
+    });
+
+  await t.test('a transaction that is idle or runs endless SQL ends at the limit', async () => {
+    for (const sql of ['INSERT INTO t VALUES (0)', endless]) {
+      await makeLeader(2);
+      const transaction = await begin(2);
+      const step = send(2, transaction, sql);
+      await (sql === endless ? waitForRequests(2, 1) : step);
+      await withLocalNode(nodeAt(0).data, (node) => node.transfer('n1'));
+      await step;
+      assert.match((await send(0, `${transaction}/commit`)).text, /transaction_ended/);
+    }
+  });
+
+  await t.test('the open transaction commits, and waiting ones go to the next leader', async () => {
+    const transaction = await begin(0);
+    assert.equal((await cluster.request(0, '/leader', { body: '{"id":"n2"}' })).status, 200);
+    const waiting = [
+      succeed(2, '/db/execute', 'INSERT INTO t VALUES (2)'),
+      begin(0).then(async (next) => {
+        assert.equal(await cluster.leader(), 1);
+        await succeed(0, `${next}/commit`);
+      }),
+    ];
+    await waitForRequests(0, 2);
+    await succeed(0, transaction, 'INSERT INTO t VALUES (1)');
+    await succeed(0, `${transaction}/commit`);
+    await Promise.all(waiting);
+    assert.deepEqual(await cluster.query(0, 'SELECT a FROM t'), [[1], [2]]);
+  });
+
+  await t.test(
+    'a stopping leader is not ready, and lets both kinds of transaction end',
+    async () => {
+      const [transaction, snapshot] = [await begin(0), await begin(0, '/read-only')];
+      const stopped = stop(1, 'SIGTERM');
+      const readiness = async () =>
+        (await cluster.request(1, '/readyz').catch(() => undefined))?.status;
+      await eventually('it is not ready', async () => (await readiness()) === 503);
+      await succeed(1, transaction, 'INSERT INTO t VALUES (3)');
+      await succeed(2, `${transaction}/commit`);
+      await eventually('its port is closed', async () => (await readiness()) === undefined);
+      assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t'), [[3]]);
+      assert.match((await send(0, snapshot, 'SELECT count(*) FROM t')).text, /\[\[2\]\]/);
+      await succeed(2, `${snapshot}/commit`);
+      await stopped;
+    },
+  );
+
+  await t.test(
+    'Ctrl-C does not wait for idle connections, nor SIGTERM without clients',
+    async () => {
+      await stop(0, 'SIGINT');
+      cluster.disconnect();
+      await stop(2, 'SIGTERM');
+    },
+  );
+});

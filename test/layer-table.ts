@@ -158,7 +158,7 @@ export const moduleRules: readonly ModuleRule[] = [
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['cli/', 'certs-tool/'] },
   { module: 'node:os', only: ['io/', 'cli/', 'server/'] },
-  { module: 'node:v8', only: ['io/'] },
+  { module: 'node:v8', only: ['io/', 'workers/reader/authorization-json.ts'] },
   { module: 'node:vm', only: ['io/garbage-collector.ts'] },
   { module: 'node:readline', only: ['cli/', 'certs-tool/'] },
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },

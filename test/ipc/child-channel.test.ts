@@ -171,7 +171,7 @@ test('IPC-01 a call that breaks its handler, or whose replies pile up, costs the
 test('IPC-02 a reply of the right shape that cannot belong to its request costs the child', () => {
   const rows = { json: hex(''), hasMore: false, appliedIndex: 1, schemaIndex: 1, microseconds: 0 };
   const read = { ...rows, costs: [], intact: true };
-  const authorize = { request: '{"texts":["a","b"]}' };
+  const authorize = { request: { textCount: 2 } };
   const authorized = (indexes: string, result = '{"kind":"error","message":"","instead":""}') =>
     `[{"schemaIndex":1,"indexLiterals":[]},[${indexes}],[${result}]]`;
   for (const [checks, method, request, possible, impossible] of [

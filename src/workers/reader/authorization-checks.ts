@@ -1,7 +1,6 @@
 // Checks the JSON text in which a reader sends authorizations; see authorization-json.ts.
 import { shapeOf } from '#json/message-shape.ts';
 import { messageValuesMax, resultFrameBytesMax } from '#limits.ts';
-import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import { replySchema } from '#protocol/authorization-schema.ts';
 
 const replyShape = shapeOf(replySchema);
@@ -36,13 +35,13 @@ const replacedCharacters = (
 ): number => indexes.reduce((sum, index) => sum + (distinct[index]?.instead?.length ?? 0), 0);
 
 /** Whether `decodeAuthorizations` gives one well-formed result for each text of the request. */
-export const fitsAuthorizations = (reply: string, request: string): boolean => {
+export const fitsAuthorizations = (reply: string, textCount: number): boolean => {
   const parts = parse(reply);
   if (!Array.isArray(parts)) return false;
   const [rest, indexes, distinct] = parts;
   if (!Array.isArray(indexes) || !Array.isArray(distinct)) return false;
   return (
-    indexes.length === (JSON.parse(request) as AuthorizeRequest).texts.length &&
+    indexes.length === textCount &&
     indexes.every((index) => Number.isInteger(index) && index >= 0 && index < distinct.length) &&
     typeof rest === 'object' &&
     replyShape.faultOf(Object.assign(rest ?? {}, { authorizations: distinct })) === undefined &&

@@ -1,7 +1,16 @@
-// Authorization crosses the channel as JSON text, which preserves every SQL text and name exactly.
+// Authorization crosses the channel in forms that preserve every SQL text and name exactly.
 // MessagePack would replace a lone surrogate, and drop a leading byte order mark.
 
-import type { AuthorizeReply } from '#protocol/authorization.ts';
+import { deserialize, serialize } from 'node:v8';
+import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
+
+/** V8's format copies a text without scanning it. Replies are not trusted, so they are JSON. */
+export const encodeRequest = (request: AuthorizeRequest) => ({
+  textCount: request.texts.length,
+  bytes: serialize(request),
+});
+
+export const decodeRequest: (bytes: Uint8Array) => AuthorizeRequest = deserialize;
 
 /** Deduplicates results. A dump has one per row, each ten times the size of the row. */
 export const encodeAuthorizations = ({ authorizations, ...rest }: AuthorizeReply): string => {

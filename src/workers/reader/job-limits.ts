@@ -10,6 +10,8 @@ import type { Job, PooledReader } from './reader-jobs.ts';
  * schema for each DDL statement, and an INSERT of 1,000 rows compiles to 10,000 instructions.
  */
 const authorizeMs = { base: 2000, perText: 5, perDdl: 250, perKiB: 10 };
+/** Longer SQL is not searched for DDL, and only the deadline limits its CPU time. */
+const searchedLengthMax = 256 * 1024;
 
 /** A job that nothing waits for may run as long as a start takes, or longer to save snapshots. */
 const abandonedMs = { plain: 250, withSnapshots: 2000 };
@@ -31,6 +33,7 @@ const stalled = refused(
 export const authorizeCpuMsFor = (texts: readonly string[]): number => {
   const { base, perText, perDdl, perKiB } = authorizeMs;
   const length = texts.reduce((sum, text) => sum + text.length, 0);
+  if (length > searchedLengthMax) return Infinity;
   const ddl = texts.flatMap((text) => text.match(/\b(?:alter|create|drop|rollback)\s/gi) ?? []);
   return base + ddl.length * perDdl + texts.length * perText + (length / 1024) * perKiB;
 };

@@ -33,7 +33,8 @@ export const readerChecks: ChildChecks<ReaderService, ReaderEvents> = {
     hashContent: shapeOf(contentHashSchema),
   },
   fits: {
-    authorize: (reply, { request }) => reply === 'declined' || fitsAuthorizations(reply, request),
+    authorize: (reply, { request }) =>
+      reply === 'declined' || fitsAuthorizations(reply, request.textCount),
     read: fitsSnapshot,
     readMore: fitsSnapshot,
   },

@@ -14,11 +14,10 @@ import { Channel, type IncomingCall } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
-import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { ChangesRange } from '#protocol/changes.ts';
 import type { Sql } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { encodeAuthorizations } from './authorization-json.ts';
+import { decodeRequest, encodeAuthorizations, type encodeRequest } from './authorization-json.ts';
 import { FastStatements } from './fast-statements.ts';
 import { JobRunner } from './job-runner.ts';
 
@@ -87,9 +86,10 @@ const service = {
   },
 
   /** Authorizes texts that the API server has not cached. See authorization-json.ts. */
-  authorize: (call: JobCall<string>) => {
+  authorize: (call: JobCall<ReturnType<typeof encodeRequest>>) => {
     if (!admits(call)) return 'declined';
-    const request = { doubleQuotedStrings, ...(JSON.parse(call.request) as AuthorizeRequest) };
+    const request = { ...decodeRequest(call.request.bytes) };
+    request.doubleQuotedStrings ??= doubleQuotedStrings;
     const reply = database()
       .find(call.snapshot || undefined)
       ?.authorize(request);

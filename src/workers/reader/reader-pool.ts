@@ -17,7 +17,7 @@ import type { BackendRefusal, JobSignal, ReaderJob } from '#protocol/backend.ts'
 import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { decodeAuthorizations } from './authorization-json.ts';
+import { decodeAuthorizations, encodeRequest } from './authorization-json.ts';
 import { authorizeCpuMsFor, timeoutOf } from './job-limits.ts';
 import { ReadSnapshots, type SnapshotLimits, snapshotEnded } from './read-snapshots.ts';
 import {
@@ -126,8 +126,8 @@ export class ReaderPool {
   ): Promise<AuthorizeReply | BackendRefusal> {
     const texts = [...(request.prefix ?? []), ...request.texts];
     const cpuMs = Math.min(authorizeCpuMsFor(texts), deadlineMs);
-    const json = JSON.stringify(request);
-    const reply = await this.#submit<string>('authorize', requester, json, deadlineMs, cpuMs);
+    const encoded = encodeRequest(request);
+    const reply = await this.#submit<string>('authorize', requester, encoded, deadlineMs, cpuMs);
     return typeof reply === 'string' ? decodeAuthorizations(reply) : reply;
   }
 
@@ -425,7 +425,8 @@ export class ReaderPool {
     if (refusal.code === 'timeout' || refusal === overMemoryLimit) this.killed += 1;
     if (job !== undefined) recordLostReader(job.user, this.#options.now());
     // Another user may have left the memory behind, so the job gets a second try.
-    const isInDoubt = refusal === overMemoryLimit && reader.hasServedSeveralUsers && !reader.holder;
+    const isForMemory = refusal === overMemoryLimit || refusal === overBudget;
+    const isInDoubt = isForMemory && reader.hasServedSeveralUsers && !reader.holder;
     if (isInDoubt && job?.call.isSuspect === false) job.call.isSuspect = true;
     else if (job?.place === reader) this.#queues.finish(job, refusal);
     this.#remove(reader, ofSnapshots);
@@ -492,8 +493,9 @@ export class ReaderPool {
     this.#options.log.warn({ pid, reason }, 'a reader exited unexpectedly');
     const job = runningJobOf(reader);
     if (job !== undefined) recordLostReader(job.user, this.#options.now());
-    // Unsent replies die with the reader. If that leaves a doubt, the job runs again as a suspect.
-    const isCertain = reader.jobs.length === 1 || job?.call.isSuspect || job?.call.snapshot !== '';
+    // Unsent replies, or what another user left behind, leave a doubt: the job then runs again.
+    const wasAlone = reader.jobs.length === 1 && !reader.hasServedSeveralUsers;
+    const isCertain = wasAlone || job?.call.isSuspect || job?.call.snapshot !== '';
     for (const { user, call } of reader.jobs) call.isSuspect ||= user === job?.user;
     if (job?.place === reader && isCertain) {
       this.#queues.move(job, 'done');

@@ -437,6 +437,19 @@ test("memory that one user leaves in a shared reader does not fail another's rea
   assert.equal(pool.killed, 1);
 });
 
+test("a shared reader that the node kills for its budget does not fail another user's read", async (t) => {
+  // The notice from the node and the exit can arrive in either order.
+  for (const isNoticeFirst of [true, false]) {
+    const pool = openPool(t, 2);
+    await query(pool, 'team/eve', 'SELECT 1');
+    const pid = pool.pids()[0] ?? assert.fail();
+    const read = query(pool, 'team/bob', 'SELECT 1');
+    process.kill(pid, 'SIGKILL');
+    if (isNoticeFirst) pool.endForBudget(pid);
+    assert.equal(rowsOf(await read), selectOneResult);
+  }
+});
+
 test('a user who always has reads in flight lets others take their turn', async (t) => {
   const pool = openPool(t, 1, undefined, [], 1);
   let isDone = false;

@@ -156,7 +156,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       running.check();
       return connections.closeRevoked(reload);
     },
-    isQuiet: () => services.memory.requestBytes < quietBytesMax,
+    isQuiet: () => services.memory.requestBytes + services.queue.bytes < quietBytesMax,
     sweepCertificates: (all = false) => certificates?.sweep(all),
     queries: () => running.list(),
     kill: (id) => {

@@ -7,16 +7,11 @@ const [quote, colon] = [0x22, 0x3a];
 /** A quick test for numbers that need a placeholder. A match inside a string only costs time. */
 const lossyNumberHint = /\d(?:[\d.]{15}|\.0|[eE])/;
 const lossyNumber = /^.{16}|\.0+$|[eE]/;
+const numberRun = /[-+./\deE]+/y;
 const jsonNumber = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 
 /** The first placeholder. Every actual number this large has been replaced. */
 export const firstPlaceholder = 1e15;
-
-/** JSON with placeholders, and the source text of the numbers that they replace. */
-export interface ExactJson {
-  readonly text: string;
-  readonly numbers: readonly string[];
-}
 
 /** Digits, signs, the point, `e` and `E`. */
 const isNumberCharacter = (code: number): boolean =>
@@ -26,14 +21,16 @@ const isNumberCharacter = (code: number): boolean =>
  * Replaces the numbers that JSON.parse would change: long ones (beyond 2^53) and integers written
  * as reals (`1.0`, `1e3`). A reviver would cost 3 µs for every value. Invalid JSON stays invalid.
  *
- * @param numbers those of earlier pieces of the same text, to which it adds
+ * @param numbers the source texts of the numbers replaced so far, to which it adds
  */
-export const withPlaceholders = (source: string, numbers: string[] = []): ExactJson => {
-  if (!lossyNumberHint.test(source)) return { text: source, numbers };
+export const withPlaceholders = (source: string, numbers: string[]): string => {
+  if (!lossyNumberHint.test(source)) return source;
   let [text, copiedLength] = ['', 0];
   for (let at = 0; at < source.length; at += 1) {
     const from = at;
-    while (isNumberCharacter(source.charCodeAt(at))) at += 1;
+    numberRun.lastIndex = at;
+    if (isNumberCharacter(source.charCodeAt(at)) && numberRun.test(source))
+      at = numberRun.lastIndex;
     const literal = at - from > 2 ? source.slice(from, at) : undefined;
     if (literal !== undefined && lossyNumber.test(literal) && jsonNumber.test(literal)) {
       text += `${source.slice(copiedLength, from)}${firstPlaceholder + numbers.length}`;
@@ -42,7 +39,7 @@ export const withPlaceholders = (source: string, numbers: string[] = []): ExactJ
     }
     if (source.charCodeAt(at) === quote) at = findClosingQuote(source, at);
   }
-  return { text: text + source.slice(copiedLength), numbers };
+  return text + source.slice(copiedLength);
 };
 
 /** Counts the keys in valid JSON, including duplicates. */

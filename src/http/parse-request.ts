@@ -56,7 +56,7 @@ export function* statementsFromJson(
     const state: ParseState = { numbers: [], keys: 0 };
     let scannedKeys = 0;
     const parsed = yield* parseJsonSliced(source, {
-      parsePiece: (piece) => JSON.parse(withPlaceholders(piece, state.numbers).text),
+      parsePiece: (piece) => JSON.parse(withPlaceholders(piece, state.numbers)),
       onKey: () => {
         scannedKeys += 1;
       },

@@ -36,6 +36,7 @@ export function* parseJsonSliced(source: string, options: JsonOptions = {}): Sli
   const scanner = new Scanner(source, options);
   do yield;
   while (scanner.scanPiece());
+  yield;
   return scanner.finish();
 }
 
@@ -55,7 +56,7 @@ export const findClosingQuote = (source: string, open: number): number => {
 interface LongValue {
   readonly start: number;
   readonly end: number;
-  readonly value: unknown;
+  value: unknown;
 }
 
 /** An array or object whose end has not been reached. */
@@ -86,6 +87,9 @@ const containerAt = (start: number, isArray: boolean, parent?: Container): Conta
   long: undefined,
 });
 
+/** Up to 256 Ki characters of a string, which do not end within an escape sequence. */
+const stringPiece = /(?:\\u.{4}|\\.|[^"\\]{1,64}){1,4096}/y;
+
 const invalid = (): SyntaxError => new SyntaxError('invalid JSON');
 
 class Scanner {
@@ -96,6 +100,8 @@ class Scanner {
   /** The whole text counts as the only member of an array. */
   #container = containerAt(-1, true);
   #at = 0;
+  /** How far a long string has been parsed, or 0. The scan pauses at its end meanwhile. */
+  #stringAt = 0;
   #depth = 0;
   #containers = 0;
 
@@ -108,6 +114,8 @@ class Scanner {
 
   /** Returns whether text remains. */
   scanPiece(): boolean {
+    const { long } = this.#container;
+    if (long !== undefined && this.#stringAt > 0) return this.#parseStringPiece(long);
     const source = this.#source;
     const end = Math.min(source.length, this.#at + jsonPieceLength);
     let at = this.#at;
@@ -120,7 +128,7 @@ class Scanner {
       else if ((code | braceBit) === closing) this.#close(at, code !== closing);
     }
     this.#at = at;
-    return at < source.length;
+    return at < source.length || this.#stringAt > 0;
   }
 
   finish(): unknown {
@@ -132,9 +140,20 @@ class Scanner {
   #skipString(start: number): number {
     const end = findClosingQuote(this.#source, start) + 1;
     const { isArray, colonAt, memberStart } = this.#container;
-    if (end - start > jsonPieceLength && (isArray || colonAt > memberStart))
-      this.#setLong({ start, end, value: JSON.parse(this.#source.slice(start, end)) });
+    if (end - start > jsonPieceLength && (isArray || colonAt > memberStart)) {
+      this.#setLong({ start, end, value: '' });
+      this.#stringAt = start + 1;
+    }
     return end - 1;
+  }
+
+  #parseStringPiece(long: LongValue): true {
+    stringPiece.lastIndex = this.#stringAt;
+    const piece = stringPiece.exec(this.#source)?.[0];
+    if (piece === undefined) throw invalid();
+    long.value += JSON.parse(`"${piece}"`);
+    this.#stringAt = this.#source[stringPiece.lastIndex] === '"' ? 0 : stringPiece.lastIndex;
+    return true;
   }
 
   #endKey(at: number): void {

@@ -1,6 +1,7 @@
 // Shares the event loop between long pieces of work and everything else. In each turn of the loop,
 // all such work together gets one slice, and users take turns at it. The state is global, because a
 // process has one event loop.
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { RoundRobin } from '#io/round-robin.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 
@@ -58,13 +59,17 @@ const finishAfter = async <Result>(
   work: Sliced<Result>,
 ): Promise<Result> => {
   await previous;
+  // The first step may have been long, and may have run before the end of its turn.
+  await nextTurn();
+  await nextTurn();
   for (;;) {
     await nextSlice(user);
     const endMs = performance.now() + sliceMs;
-    do {
-      const step = work.next();
-      // What the caller does with the result may take a slice too.
-      if (step.done === true) return nextSlice(user).then(() => step.value);
-    } while (performance.now() < endMs);
+    let step = work.next();
+    while (step.done !== true && performance.now() < endMs) step = work.next();
+    // Requests that arrived during a long step are handled at the end of the next turn.
+    if (performance.now() > endMs + sliceMs) await nextTurn();
+    // What the caller does with the result may take a slice too.
+    if (step.done === true) return nextSlice(user).then(() => step.value);
   }
 };

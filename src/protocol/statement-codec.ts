@@ -6,7 +6,7 @@ import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.
 import type { Sql, Statement, Value } from './command.ts';
 import { Statements_Kind as Kind, type Naming, type Statements } from './generated/command_pb.js';
 import { type ListLimits, malformedMessage, tooMany } from './protobuf.ts';
-import { itemsPerSlice, mapSliced, Pace, type Sliced } from './sliced.ts';
+import { itemsOfText, itemsPerSlice, mapSliced, Pace, type Sliced } from './sliced.ts';
 
 /** The parameters of all statements together. A body of 8 MiB cannot hold many more. */
 const valuesMax = 4 * 1024 * 1024;
@@ -120,13 +120,15 @@ const storeValue = (message: Statements, value: Value): number => {
  *   wider than 64 bits, or a lone surrogate
  */
 export function* statementsMessage({ texts, statements }: Sql): Sliced<Statements> {
+  if (texts.length > itemsPerSlice) yield;
   checkCounts(statements.length, texts);
   const message = emptyMessage(texts.map(wellFormed));
   const pace = new Pace();
   for (const statement of statements) {
     checkStatement(statement, texts.length);
     storeStatement(message, statement);
-    if (pace.isDue(1 + statement.positional.length + statement.named.length)) yield;
+    const values = statement.positional.length + statement.named.length;
+    if (pace.isDue(itemsOfText(texts[statement.text] ?? '') + values)) yield;
   }
   if (message.kinds.length > valuesMax) throw tooMany('parameters', valuesMax);
   return message;

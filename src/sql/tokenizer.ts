@@ -41,32 +41,33 @@ const isNameCode = (code: number): boolean =>
 const isSpace = (code: number): boolean =>
   code === 0x20 || code === 0xfeff || (code >= 0x09 && code <= 0x0d && code !== 0x0b);
 
+const namePattern = /[\w$\x80-\uffff]*/y;
+
 const nameEnd = (text: string, from: number): number => {
+  namePattern.lastIndex = from;
+  return namePattern.test(text) ? namePattern.lastIndex : from;
+};
+
+/**
+ * The offset after all consecutive matches of a sticky pattern. Over megabytes that is several
+ * times faster than a loop. A pattern must bound its repetitions, because each takes stack.
+ */
+const skipMatches = (pattern: RegExp, text: string, from: number): number => {
   let at = from;
-  while (at < text.length && isNameCode(text.charCodeAt(at))) at += 1;
+  pattern.lastIndex = from;
+  while (pattern.test(text)) at = pattern.lastIndex;
   return at;
 };
 
-/** Like `indexOf`, whose call takes much longer than a match within a few characters. */
-const indexOfCharacter = (text: string, character: string, from: number): number => {
-  const code = character.charCodeAt(0);
-  const nearEnd = Math.min(text.length, from + 4);
-  for (let at = from; at < nearEnd; at += 1) if (text.charCodeAt(at) === code) return at;
-  return text.indexOf(character, nearEnd);
+const quotedContent = {
+  "'": /(?:''|[^']+){1,1024}/y,
+  '"': /(?:""|[^"]+){1,1024}/y,
+  '`': /(?:``|[^`]+){1,1024}/y,
 };
 
-/** The offset after the closing `quote`, doubled ones skipped; -1 when there is none. */
-const quotedEnd = (text: string, start: number, quote: string): number => {
-  for (let at = start + 1; ; at += 2) {
-    at = indexOfCharacter(text, quote, at);
-    if (at < 0) return -1;
-    if (text.charCodeAt(at + 1) !== text.charCodeAt(at)) return at + 1;
-  }
-};
-
-const quotedToken = (text: string, start: number, quote: string, kind: TokenKind): Token => {
-  const end = quotedEnd(text, start, quote);
-  return end < 0 ? { kind: 'illegal', start, end: text.length } : { kind, start, end };
+const quotedToken = (text: string, start: number, content: RegExp, kind: TokenKind): Token => {
+  const end = skipMatches(content, text, start + 1) + 1;
+  return end > text.length ? { kind: 'illegal', start, end: text.length } : { kind, start, end };
 };
 
 const numberPattern =
@@ -121,39 +122,22 @@ const otherToken = (text: string, start: number): Token => {
   return { kind, start, end: start + 1 };
 };
 
-const [minus, slash, star] = [0x2d, 0x2f, 0x2a];
-
-/** The offset after the end of a comment; -1 when there is none. */
-const commentEnd = (text: string, from: number): number => {
-  for (let at = from + 1; at < text.length; at += 1) {
-    if (text.charCodeAt(at) === slash && text.charCodeAt(at - 1) === star) return at + 1;
-  }
-  return -1;
-};
+const blankPattern = /(?:\/\*.*?\*\/|--[^\n]*|[ \t\n\f\r\ufeff]+){1,1024}/sy;
 
 /** The offset of the next token at or after `from`, skipping white space and comments. */
 const skipBlank = (text: string, from: number): number => {
   let at = from;
-  for (;;) {
-    while (at < text.length && isSpace(text.charCodeAt(at))) at += 1;
-    const first = text.charCodeAt(at);
-    const second = text.charCodeAt(at + 1);
-    if (first === minus && second === minus) {
-      const end = indexOfCharacter(text, '\n', at + 2);
-      at = end < 0 ? text.length : end + 1;
-    } else {
-      const end = first === slash && second === star ? commentEnd(text, at + 2) : -1;
-      if (end < 0) return at;
-      at = end;
-    }
-  }
+  while (at < text.length && isSpace(text.charCodeAt(at))) at += 1;
+  const next = text.charAt(at);
+  return next === '-' || next === '/' ? skipMatches(blankPattern, text, at) : at;
 };
 
 const tokenAt = (text: string, start: number): Token => {
   const character = text.charAt(start);
   const code = text.charCodeAt(start);
-  if (character === "'") return quotedToken(text, start, "'", 'string');
-  if (character === '"' || character === '`') return quotedToken(text, start, character, 'name');
+  if (character === "'") return quotedToken(text, start, quotedContent[character], 'string');
+  if (character === '"' || character === '`')
+    return quotedToken(text, start, quotedContent[character], 'name');
   if (character === '[') {
     const end = text.indexOf(']', start);
     return end < 0

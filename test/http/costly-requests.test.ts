@@ -45,7 +45,8 @@ test('number placeholders preserve the validity and meaning of JSON', () => {
   );
   fc.assert(
     fc.property(texts, (source) => {
-      const { text, numbers } = withPlaceholders(source);
+      const numbers: string[] = [];
+      const text = withPlaceholders(source, numbers);
       assert.deepEqual(parse(text, numbers), parse(source));
     }),
     { numRuns: 10_000 },

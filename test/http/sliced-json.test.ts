@@ -73,3 +73,13 @@ test('a long body keeps its exact numbers, and a repeated key is still refused',
   assert.ok('statements' in keysOf('b'));
   assert.deepEqual(keysOf('a'), { fault: 'invalid JSON body: a key is given twice' });
 });
+
+test('DOS-12 a long string is parsed in many steps, which split no escape sequence', () => {
+  const content = String.raw`\"é😀\ud83d\ude00\\u\n`.repeat(20_000);
+  for (const text of [`"${content}"`, `{"a":["${content}","x${content}"]}`]) {
+    assert.deepEqual(atOnce(parseJsonSliced(text)), JSON.parse(text));
+    assert.ok([...parseJsonSliced(text)].length > 20);
+  }
+  for (const end of ['', '\\', '\\"', '\\u12"', '\\u12","a"', '\\x"', '\n"', '\\\n"'])
+    assert.throws(() => atOnce(parseJsonSliced(`"${content}${end}`)), SyntaxError);
+});

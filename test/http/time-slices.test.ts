@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { inSlices } from '#http/time-slices.ts';
+import { inSlices, sliceMs } from '#http/time-slices.ts';
 import { mapSliced, type Sliced } from '#protocol/sliced.ts';
 
 test('small work is done at once', () => {
@@ -23,4 +23,19 @@ test("DOS-12 endless work delays only its own user's long work", async () => {
   isStopped = true;
   await assert.rejects(first, /stopped/);
   assert.equal((await second).length, 5000);
+});
+
+test('DOS-12 a request that arrives during a long step is handled before the next step', async () => {
+  const events: string[] = [];
+  function* longSteps(): Sliced<void> {
+    for (let step = 0; step < 3; step++) {
+      events.push('step');
+      // Like a request, it is noticed in the next turn and handled at the end of that.
+      setTimeout(() => setImmediate(() => events.push('request')));
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3 * sliceMs);
+      yield;
+    }
+  }
+  await inSlices('mallory', longSteps());
+  assert.deepEqual(events, ['step', 'request', 'step', 'request', 'step', 'request']);
 });

@@ -502,7 +502,7 @@ async function* batchField(
   stepCount: number,
   outputs: AsyncIterable<StepOutput>,
 ): AsyncGenerator<Result> {
-  const errors = Array<Failure | null>(stepCount).fill(null);
+  const errors = Array<string>(stepCount).fill('null');
   let interruption: Failure | undefined;
   let begunSteps = 0;
   const elementsBefore = (step: number): string => 'null,'.repeat(step - begunSteps);
@@ -510,7 +510,7 @@ async function* batchField(
   for await (const [step, output] of outputs) {
     const hasBegun = step < begunSteps;
     if (output instanceof Failure) {
-      errors[step] = output;
+      errors[step] = JSON.stringify(output);
       if (!hasBegun) continue;
       interruption ??= output;
       yield ']}';
@@ -521,6 +521,6 @@ async function* batchField(
     }
   }
   const lastElements = ',null'.repeat(stepCount - begunSteps).slice(begunSteps > 0 ? 0 : 1);
-  yield `${lastElements}],"step_errors":${JSON.stringify(errors)}}`;
+  yield `${lastElements}],"step_errors":[${errors.join()}]}`;
   if (interruption !== undefined) yield interruption;
 }

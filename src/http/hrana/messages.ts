@@ -139,7 +139,8 @@ export const socketRequest = taggedUnion([
 export const socketMessage = taggedUnion([
   Type.Object({
     type: Type.Literal('hello'),
-    jwt: optional(Type.String({ maxLength: headerBytesMax })),
+    // `maxLength` would count all characters of a longer string.
+    jwt: optional(Type.String({ pattern: `^[^]{0,${headerBytesMax}}$`, title: 'a shorter token' })),
   }),
   Type.Object({
     type: Type.Literal('request'),

@@ -1,10 +1,10 @@
 // Queued writes, and how those of one user are merged into a single data request.
 import type { Applied, ErrorCode } from '#errors.ts';
 import type { Caller } from '#http/service/caller.ts';
-import type { SqlRequest } from '#http/service/data-request.ts';
+import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { invariant } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
-import type { Sql, Statement } from '#protocol/command.ts';
+import type { Sql } from '#protocol/command.ts';
 
 /** Why a queued write failed, wholly or in part. */
 export interface QueueFault {
@@ -55,8 +55,8 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
     bytes += write.bytes;
     statements += write.statements.length;
     const exceedsLimits = bytes > limits.bytes || statements > statementsMax;
-    if (length > 0 && (exceedsLimits || length === limits.writes)) break;
-    if (needsOwnRequest(write)) return Math.max(length, 1);
+    if (exceedsLimits || length === limits.writes || needsOwnRequest(write))
+      return Math.max(length, 1);
     if (write.caller.user !== first?.caller.user) break;
     length += 1;
     // A failed schema change would stop the statements after it.
@@ -65,25 +65,24 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
   return length;
 };
 
+const mergeWrites = (batch: readonly NumberedWrite[]): Sql => {
+  const table = new TextTable();
+  const statements = batch.flatMap(({ write }) =>
+    write.statements.map((one) => ({ ...one, text: table.indexOf(write.texts[one.text] ?? '') })),
+  );
+  return { texts: table.texts, statements };
+};
+
 /** All statements of a batch as one request; each text is held once. */
 export const createBatchRequest = (
   batch: readonly NumberedWrite[],
   transaction: boolean,
 ): SqlRequest => {
   const [first] = batch;
-  const textIndexes = new Map<string, number>();
-  const statements: Statement[] = [];
-  for (const { write } of batch) {
-    for (const statement of write.statements) {
-      const text = write.texts[statement.text] ?? '';
-      const textIndex = textIndexes.get(text) ?? textIndexes.size;
-      textIndexes.set(text, textIndex);
-      statements.push({ ...statement, text: textIndex });
-    }
-  }
+  const { texts, statements } = first && batch.length === 1 ? first.write : mergeWrites(batch);
   return {
     kind: 'execute',
-    texts: [...textIndexes.keys()],
+    texts,
     statements,
     // Allows a safe retry after a leader change.
     idempotencyKey: `queue-${first?.sequence}-${batch.length}-${first?.write.caller.requestId}`,

@@ -68,7 +68,6 @@ export class WriteQueue {
   #waiters: Waiter[] = [];
   /** The rest of the batch that is being written. */
   #running: readonly NumberedWrite[] = [];
-  #bytes = 0;
   #nextSequence: bigint;
   #writtenSequence = 0n;
   #failures: QueueFailure[] = [];
@@ -81,6 +80,8 @@ export class WriteQueue {
   #retryNow: (() => void) | undefined;
   /** Resolves when the queue is empty again. */
   #draining: Promise<void> = Promise.resolve();
+  /** The size of the bodies that are queued or being written. */
+  bytes = 0;
   failuresTotal = 0;
 
   constructor(options: WriteQueueOptions) {
@@ -137,14 +138,14 @@ export class WriteQueue {
 
   #fits({ bytes }: QueuedWrite): boolean {
     if (this.size === 0) return true;
-    return this.size < this.settings.depth && this.#bytes + bytes <= queueBytesMax;
+    return this.size < this.settings.depth && this.bytes + bytes <= queueBytesMax;
   }
 
   #enqueue(write: QueuedWrite): Enqueued {
     const sequence = this.#nextSequence;
     const { promise: written, resolve: done } = Promise.withResolvers<QueueFault | undefined>();
     this.#nextSequence += 1n;
-    this.#bytes += write.bytes;
+    this.bytes += write.bytes;
     this.#pendingWrites.push({ sequence, write, done });
     this.#maybeFlush();
     return { sequence, written };
@@ -241,7 +242,7 @@ export class WriteQueue {
   }
 
   #completeWrite({ sequence, write, done }: NumberedWrite, fault: QueueFault | undefined): void {
-    this.#bytes -= write.bytes;
+    this.bytes -= write.bytes;
     if (sequence > this.#writtenSequence) this.#writtenSequence = sequence;
     if (fault !== undefined) {
       const failure = { sequence, ...fault };

@@ -2,7 +2,12 @@
 // that has a statement executed records it, so a forwarded request counts once.
 import { LRUCache } from 'lru-cache';
 import type { ErrorCode } from '#errors.ts';
-import { CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
+import {
+  CostMeter,
+  furtherTexts,
+  measuredTextsMax,
+  type StatementCost,
+} from '#protocol/statement-cost.ts';
 import {
   otherStatements,
   StatementStatistics,
@@ -128,7 +133,7 @@ export class StatementRecorder {
     let clockMs = 0;
     const meter = new CostMeter(() => clockMs);
     for (const { text } of sql.statements) {
-      meter.start(text).errors += 1;
+      meter.start(text < measuredTextsMax ? text : furtherTexts).errors += 1;
       clockMs += shareMs;
     }
     meter.pause();

@@ -11,6 +11,7 @@ import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import type { Sliced } from '#protocol/sliced.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
 import type { AuthorizedSql } from './authorize.ts';
@@ -25,6 +26,8 @@ import {
 import type { RunningRequest, RunningSql } from './running-requests.ts';
 import type { StatementRecorder } from './statement-recorder.ts';
 
+const hashedBytesPerStep = 256 * 1024;
+
 const unorderedLimitWarning =
   'limit_unordered: LIMIT without ORDER BY on a unique key; which rows it takes may change with the query plan';
 
@@ -36,7 +39,8 @@ export const write = async (
 ): Promise<DataResult> => {
   const { request, caller } = running;
   const key = request.idempotencyKey;
-  const idempotency = key === undefined ? undefined : await idempotencyOf(running, key);
+  const idempotency =
+    key === undefined ? undefined : await inSlices(caller.user, idempotencyOf(running, key));
   const encoding = commandOf(caller, sql, request, idempotency);
   const command = encoding instanceof Promise ? await encoding : encoding;
   const { long, userTimeoutMs, dbTimeoutMs } = timeoutsOf(running, sql, running.enter('proposed'));
@@ -173,13 +177,10 @@ const resultLost = (message: string): CodedError =>
  *
  * @throws CodedError `bad_request` as `encodeCommand` does
  */
-const idempotencyOf = async (
-  { request, options, caller }: RunningSql,
-  key: string,
-): Promise<Idempotency> => {
+function* idempotencyOf({ request, options }: RunningSql, key: string): Sliced<Idempotency> {
   const { kind, texts, statements, transaction = false } = request;
   const render = options.render & ~renderBits.timings;
-  const encoding = encodeCommandSliced({
+  const command = yield* encodeCommandSliced({
     texts,
     statements,
     transaction,
@@ -188,7 +189,10 @@ const idempotencyOf = async (
     user: '',
     requestId: '',
   });
-  const command = await inSlices(caller.user, encoding);
-  const digest = createHash('sha256').update(`${kind} ${render} `).update(command).digest();
-  return { key, digest, render };
-};
+  const hash = createHash('sha256').update(`${kind} ${render} `);
+  for (let at = 0; at < command.length; at += hashedBytesPerStep) {
+    if (at > 0) yield;
+    hash.update(command.subarray(at, at + hashedBytesPerStep));
+  }
+  return { key, digest: hash.digest(), render };
+}

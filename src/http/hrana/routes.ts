@@ -1,6 +1,7 @@
 // The fastify plugin for Hrana over HTTP, in JSON: the protocol of libSQL's clients and of the
 // ORMs that use them. See docs/guides/orms.md.
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply } from 'fastify';
 import * as Type from 'typebox';
@@ -259,12 +260,15 @@ const sendPieces = async (
     return true;
   }
   let isComplete = false;
-  const handOver = (text: string): Buffer => {
+  const handOver = async (text: string): Promise<Buffer> => {
+    // Building a row of megabytes took long. Requests that arrived meanwhile need two turns.
+    if (text.length > firstChunkBytes) await nextTurn().then(() => client.yieldTurn());
     client.release(text.length);
     return Buffer.from(text);
   };
   async function* chunks(): AsyncGenerator<Buffer> {
-    yield handOver(head.splice(0).join(''));
+    yield handOver(head.splice(0, head.length - 1).join(''));
+    yield handOver(head.pop() ?? '');
     for await (const piece of pieces) yield handOver(piece);
     isComplete = true;
   }

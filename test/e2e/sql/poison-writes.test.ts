@@ -72,7 +72,12 @@ const poison: readonly (readonly [caseName: string, ...statements: readonly stri
     'more memory than SQLite asks for',
     `INSERT INTO sink VALUES (concat(1${', zeroblob(500000000)'.repeat(5)}))`,
   ],
-  ['views upon views', ...nestedViews, 'INSERT INTO sink SELECT n FROM v13'],
+  [
+    // SQLite gives up on each after expanding the views, which a fast machine does within the limit.
+    'views upon views',
+    ...nestedViews,
+    ...Array.from({ length: 200 }, (_, at) => `INSERT INTO sink SELECT n AS n${at} FROM v13`),
+  ],
   ['unions upon unions', ...unionViews, 'INSERT INTO sink SELECT count(*) FROM w14'],
   [
     'a very large sort',

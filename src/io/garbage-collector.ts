@@ -3,7 +3,7 @@
 // Flags are set at run time, because on the command line they make Node recompile its modules.
 
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+import { measureMemory, runInNewContext } from 'node:vm';
 import { trimAllocator } from './system-call.ts';
 
 const mib = 1024 * 1024;
@@ -25,6 +25,12 @@ const collector = (): Collect => {
 
 /** Collects all garbage now. */
 export const collectGarbage = (): void => collector()();
+
+/**
+ * Starts an ordinary collection of all garbage. A forced one also drops the shapes of objects that
+ * live only during a request, and with them the optimized code of the request's whole path.
+ */
+const startCollection = (): void => void measureMemory({ execution: 'eager' });
 
 /** Only this flavor compacts the heap and releases its pages. It takes about 40 ms. */
 const shrinkHeap = (): void => collector()({ type: 'major', flavor: 'last-resort' });
@@ -158,7 +164,7 @@ export const collectRegularly = (intervalMs = 30_000): void => {
   let since = performance.eventLoopUtilization();
   const timer = setInterval(() => {
     const isIdle = performance.eventLoopUtilization(since).utilization <= idleUtilizationMax;
-    if (!isIdle || heapBytes() < shrunkBytes + 8 * mib) return collectGarbage();
+    if (!isIdle || heapBytes() < shrunkBytes + 8 * mib) return startCollection();
     shrinkHeap();
     shrunkBytes = heapBytes();
   }, intervalMs).unref();

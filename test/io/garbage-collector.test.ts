@@ -4,6 +4,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInThisContext } from 'node:vm';
 import { collectRegularly } from '#io/garbage-collector.ts';
 import { Link } from '#ipc/link.ts';
 
@@ -26,15 +28,26 @@ test('the buffers that a link has carried do not pile up, even if they were kept
   assert.ok(peakBytes < 44 * mib, `${peakBytes / mib} MiB`);
 });
 
-test('garbage is collected again and again in a process that allocates nothing', async () => {
+test('garbage is collected again and again in a quiet process, and optimized code stays', async () => {
   const finalized = new EventTarget();
   const registry = new FinalizationRegistry(() => finalized.dispatchEvent(new Event('object')));
   // The collector's timer does not keep a process alive.
   using _alive = setInterval(() => undefined, 1000);
+  setFlagsFromString('--allow-natives-syntax');
+  const { serve, isOptimized } = runInThisContext(`{
+    const serve = (id) => { const request = {}; request.shortLived = id; return request; };
+    %PrepareFunctionForOptimization(serve);
+    ({
+      serve: () => { serve(1); serve(2); %OptimizeFunctionOnNextCall(serve); serve(3); },
+      isOptimized: () => %ActiveTierIsTurbofan(serve),
+    })
+  }`);
   collectRegularly(20);
   // V8 collects a few times by itself after startup.
   for (let count = 0; count < 10; count++) {
+    if (count === 9) serve();
     registry.register({}, undefined);
     await once(finalized, 'object', { signal: AbortSignal.timeout(60_000) });
   }
+  assert.ok(isOptimized());
 });

@@ -78,6 +78,8 @@ export class ConsistencyChecker {
   readonly #verifier: Verifier;
   /** Quarantine orders up to this index are ignored, because that data has been repaired. */
   #repairedThroughIndex = -1;
+  /** What the last note since the last tick has reported. */
+  #notedState = '';
 
   constructor(options: ConsistencyCheckerOptions) {
     const { self, directory, raft, raftLog, driver, feed, members, calls } = options;
@@ -246,6 +248,7 @@ export class ConsistencyChecker {
 
   /** Call it every `tickMs`. */
   tick(): void {
+    this.#notedState = '';
     const { raft, feed, effects } = this.#options;
     const { role, leader } = raft.softState;
     this.#stall.tick(role === 'leader' ? undefined : leader);
@@ -316,16 +319,17 @@ export class ConsistencyChecker {
     own.add({ index: appliedIndex, chain: hex(outcomeChain) });
   }
 
-  /** Adds this replica's outcome note to a heartbeat reply. */
+  /** Adds this replica's outcome note to a heartbeat reply, if it is new or a tick has passed. */
   #withNote(message: Message): Message {
     if (message.kind !== 'heartbeat-reply') return message;
-    const note = encodeNote({
-      appliedIndex: this.outcomes.index,
-      marks: this.#comparison.own.reported,
-      quarantined: this.quarantine.mark !== undefined,
-      verified: this.#verifier.isVerified,
-    });
-    return { ...message, note };
+    const appliedIndex = this.outcomes.index;
+    const quarantined = this.quarantine.mark !== undefined;
+    const verified = this.#verifier.isVerified;
+    const state = `${message.term} ${appliedIndex} ${quarantined} ${verified}`;
+    if (state === this.#notedState) return message;
+    this.#notedState = state;
+    const marks = this.#comparison.own.reported;
+    return { ...message, note: encodeNote({ appliedIndex, marks, quarantined, verified }) };
   }
 
   #collectNotes(messages: readonly Message[]): void {

@@ -178,8 +178,6 @@ export type RunningQuery = Message<typeof runningQuerySchema>;
 export interface BackendRead extends ReaderJob {
   /** The client accepts data of any age. */
   readonly mayBeStale: boolean;
-  /** The SQL texts in `command`. */
-  readonly texts: readonly string[];
   readonly command: Uint8Array;
   readonly render: number;
   readonly rowsMax: number;

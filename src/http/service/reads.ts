@@ -142,7 +142,6 @@ export class Reads {
         rights: running.checkAccess().rights,
         requestId: caller.requestId,
         mayBeStale: options.level === 'none' && options.freshnessMs === 0,
-        texts: sql.texts,
         command,
         render: options.render,
         rowsMax: this.#limits.rowsMax,

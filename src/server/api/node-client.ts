@@ -57,6 +57,8 @@ interface IndexWaiter {
   readonly resolve: (applied: boolean) => void;
 }
 
+type NodeReply<Method extends keyof NodeService> = Awaited<ReturnType<NodeService[Method]>>;
+
 /** A call that only the node's reply or its silence ends. */
 interface NodeCall {
   readonly sinceMs: number;
@@ -68,6 +70,7 @@ export class ApiServerBackend implements Backend {
   view: NodeView;
   readonly holder: Holder;
   readonly electionMs: number;
+  readonly #channel: Channel;
   readonly #node: Remote<NodeService>;
   readonly #notify: Notifier<NodeService>;
   readonly #readers: ReaderPool;
@@ -92,6 +95,7 @@ export class ApiServerBackend implements Backend {
     this.electionMs = config.raft.electionMs;
     this.#directory = config.node.data;
     this.#capturesChanges = config.cdc.enabled;
+    this.#channel = channel;
     this.#node = channel.remote();
     this.#notify = channel.notifier();
     this.#readers = readers;
@@ -135,13 +139,13 @@ export class ApiServerBackend implements Backend {
   propose: Backend['propose'] = (proposal) =>
     proposal.command.length > payloadBytesMax
       ? Promise.resolve(tooLarge)
-      : this.#whileNodeResponds(this.#node.propose(proposal), 'unknown');
+      : this.#whileNodeResponds('propose', proposal, 'unknown');
 
   transact: Backend['transact'] = async (step) => {
     if (step.kind === 'run' && step.command.length > payloadBytesMax) return tooLarge;
     // Only a commit step can have changed data.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
-    return this.#whileNodeResponds(this.#node.transact(step), applied);
+    return this.#whileNodeResponds('transact', step, applied);
   };
 
   readIndex: Backend['readIndex'] = (kind, deadlineMs) =>
@@ -195,15 +199,11 @@ export class ApiServerBackend implements Backend {
     // A cancellation that was sent during the encoding has found nothing at the other node.
     if (isCancelled?.() === true) return refused('killed', 'The request was cancelled');
     const holder = holderOf(request.transactionId);
-    const call = this.#node.forward({
-      deadlineMs: timeoutMs,
-      request: encoded,
-      ...(holder && { holder }),
-    });
+    const call = { deadlineMs: timeoutMs, request: encoded, ...(holder && { holder }) };
     // Only the leader determines whether a `request` is read-only.
     const applied = isReadOnly(request) ? 'no' : 'unknown';
     const reply = await withTimeout(
-      this.#whileNodeResponds(call, applied),
+      this.#whileNodeResponds('forward', call, applied),
       timeoutMs,
       timedOut(applied),
     );
@@ -285,19 +285,20 @@ export class ApiServerBackend implements Backend {
   }
 
   /** For calls whose deadline the node enforces. Times out only if the node hangs. */
-  #whileNodeResponds<Reply>(
-    call: Promise<Reply>,
+  #whileNodeResponds<Method extends keyof NodeService>(
+    method: Method,
+    request: Parameters<NodeService[Method]>[0],
     applied: Applied,
-  ): Promise<Reply | BackendRefusal> {
+  ): Promise<NodeReply<Method> | BackendRefusal> {
     this.#silenceTimer ??= setTimeout(this.#checkSilence, silenceCheckMs).unref();
     return new Promise((resolve) => {
       const pending = { sinceMs: this.#nowMs(), applied, resolve };
       this.#nodeCalls.add(pending);
-      const settle = (reply: Reply | BackendRefusal): void => {
+      const settle = (reply: unknown): void => {
         this.#nodeCalls.delete(pending);
-        resolve(reply);
+        resolve(reply as NodeReply<Method>);
       };
-      call.then(settle, () => settle(nodeLost()));
+      this.#channel.call(method, request, settle, () => settle(nodeLost()));
     });
   }
 

@@ -10,7 +10,7 @@ import {
 import { CommandSchema, type Interactive as InteractiveMessage } from './generated/command_pb.js';
 import {
   checkFormat,
-  decodeProto,
+  decodeProtoFields,
   encodeProto,
   encodeProtoSliced,
   formatVersion,
@@ -80,7 +80,7 @@ export const decodeCommandHeader = (
  * @throws CodedError `bad_request` for malformed input
  */
 export const decodeCommand = (input: Uint8Array): Command => {
-  const message = decodeProto(CommandSchema, input, limits);
+  const message = decodeProtoFields(CommandSchema, input, limits);
   checkFormat('command', message.format);
   const { idempotency, interactive, foreignKeys } = message;
   const { texts, statements } = statementTableFrom(message.statements);

@@ -1,6 +1,6 @@
 // Builds the data of a `command` entry. The node does this from the request that it sent to its
 // writer and from the writer's findings, so a hijacked writer cannot choose the SQL, the user,
-// the time or the kind of an entry. The writer builds the same bytes for its own use.
+// the time or the kind of an entry. The writer builds the same proposal for its own use.
 import { payloadBytesMax } from '#limits.ts';
 import type { Command, Idempotency } from './command.ts';
 import { decodeLoadStep, isLoadStep } from './load-step.ts';

@@ -4,7 +4,7 @@ import { invariant } from '#invariant.ts';
 import { type Execution as ExecutionMessage, ProposalSchema } from './generated/proposal_pb.js';
 import {
   checkFormat,
-  decodeProto,
+  decodeProtoFields,
   encodeProto,
   formatVersion,
   type Mutable,
@@ -84,7 +84,7 @@ export const encodeProposal = (proposal: Proposal): Buffer => {
  */
 export const decodeProposal = (input: Uint8Array): Proposal => {
   const { format, timeMs, clusterTimeMs, seed, engine, digestsRows, execution, command } =
-    decodeProto(ProposalSchema, input, limits);
+    decodeProtoFields(ProposalSchema, input, limits);
   checkFormat('proposal', format);
   if (seed.length !== seedBytes) throw malformedMessage(`a seed of ${seed.length} bytes`);
   const proposal: Mutable<Proposal> = { timeMs, clusterTimeMs, seed, command };
@@ -95,8 +95,14 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
 };
 
 const executionFrom = (message: ExecutionMessage): Execution => {
-  const { digest, cpuMs, foreignKeys, failures, rowsDigest } = message;
-  const stored = message.stored ? { results: undefined, ...message.stored } : undefined;
+  const { digest, cpuMs, foreignKeys, rowsDigest, stored: outcome } = message;
+  const failures = message.failures.map(failureFrom);
+  const stored = outcome ? { error: outcome.error, results: outcome.results } : undefined;
   const execution = { digest, cpuMs, foreignKeys, failures, stored };
   return rowsDigest === undefined ? execution : { ...execution, rowsDigest };
 };
+
+const failureFrom = ({ statement, code, message, unprepared }: RecordedFailure): RecordedFailure =>
+  unprepared === undefined
+    ? { statement, code, message }
+    : { statement, code, message, unprepared };

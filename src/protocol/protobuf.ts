@@ -61,13 +61,26 @@ export const decodeProto = <Message>(
   input: Uint8Array,
   limits: ListLimits = noLimits,
 ): Message => {
+  const message = decodeProtoFields(schema, input, limits) as protobuf.Message;
+  return codecOf(schema).type.toObject(message, withNumbers) as Message;
+};
+
+/**
+ * {@link decodeProto} without the copy into plain objects. Absent fields are inherited, so a message
+ * must be read field by field, and never spread or passed on.
+ */
+export const decodeProtoFields = <Message>(
+  schema: Schema<Message>,
+  input: Uint8Array,
+  limits: ListLimits = noLimits,
+): Message => {
   const { type, rules } = codecOf(schema);
   const bytes = bufferOf(input);
   try {
     const reader = new ExactReader(bytes);
     checkFields(rules, reader, bytes.length, limits);
     reader.pos = 0;
-    return type.toObject(type.decode(reader), withNumbers) as Message;
+    return type.decode(reader) as Message;
   } catch (error) {
     throw error instanceof CodedError ? error : malformedMessage(`an invalid ${type.name}`);
   }
@@ -212,6 +225,12 @@ protobuf.wrappers['.stockade.v1.Statements'] = {
 };
 
 class ExactReader extends protobuf.BufferReader {
+  /** `checkFields` has limited it to 53 bits. */
+  override uint64() {
+    const { low, high } = super.uint64();
+    return (high * 2 ** 32 + (low >>> 0)) as unknown as protobuf.Long;
+  }
+
   /** The parameters of statements are the only integers that need all 64 bits. */
   override sint64() {
     const { low, high } = super.sint64();
@@ -289,9 +308,19 @@ const codecOf = (schema: Schema<unknown>) => {
   const root = roots.get(schema.descriptor) ?? protobuf.Root.fromJSON(schema.descriptor);
   roots.set(schema.descriptor, root);
   const type = root.lookupType(schema.name);
+  setDefaults(type);
   const codec = { type, rules: rulesOf(type) };
   codecs.set(schema, codec);
   return codec;
+};
+
+/** Makes absent fields inherit the values that `toObject` gives them. */
+const setDefaults = (type: Type): void => {
+  const defaults = type.toObject(type.create(), withNumbers);
+  for (const { name, repeated, resolvedType } of type.fieldsArray) {
+    if (!repeated) type.ctor.prototype[name] = defaults[name];
+    if (resolvedType instanceof protobuf.Type) setDefaults(resolvedType);
+  }
 };
 
 /** A uint64 is limited to the exact range of a JavaScript number. */

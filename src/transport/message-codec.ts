@@ -4,7 +4,7 @@
 
 import { unreachable } from '#invariant.ts';
 import * as proto from '#protocol/generated/peer_pb.js';
-import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
+import { decodeProtoFields, encodeProto } from '#protocol/protobuf.ts';
 import { type EntryKind, logIndex, nodeId, term } from '#raft/types.ts';
 import { messageFrameKind, type PeerMessage } from './frame-kind.ts';
 import { appendEntriesMax } from './limits.ts';
@@ -46,21 +46,23 @@ export const decodeMessage = (frameKind: number, payload: Buffer): Decoded<PeerM
   tryDecode(() => {
     switch (frameKind) {
       case messageFrameKind.append:
-        return appendFrom(decodeProto(proto.AppendSchema, payload, { entries: appendEntriesMax }));
+        return appendFrom(
+          decodeProtoFields(proto.AppendSchema, payload, { entries: appendEntriesMax }),
+        );
       case messageFrameKind['append-reply']:
-        return appendReplyFrom(decodeProto(proto.AppendReplySchema, payload));
+        return appendReplyFrom(decodeProtoFields(proto.AppendReplySchema, payload));
       case messageFrameKind['vote-request']:
-        return voteRequestFrom(decodeProto(proto.VoteRequestSchema, payload));
+        return voteRequestFrom(decodeProtoFields(proto.VoteRequestSchema, payload));
       case messageFrameKind['vote-reply']:
-        return voteReplyFrom(decodeProto(proto.VoteReplySchema, payload));
+        return voteReplyFrom(decodeProtoFields(proto.VoteReplySchema, payload));
       case messageFrameKind.heartbeat:
-        return heartbeatFrom(decodeProto(proto.HeartbeatSchema, payload));
+        return heartbeatFrom(decodeProtoFields(proto.HeartbeatSchema, payload));
       case messageFrameKind['heartbeat-reply']:
-        return heartbeatReplyFrom(decodeProto(proto.HeartbeatReplySchema, payload));
+        return heartbeatReplyFrom(decodeProtoFields(proto.HeartbeatReplySchema, payload));
       case messageFrameKind['timeout-now']:
         return {
           kind: 'timeout-now',
-          ...envelopeWithTerm(decodeProto(proto.TimeoutNowSchema, payload)),
+          ...envelopeWithTerm(decodeProtoFields(proto.TimeoutNowSchema, payload)),
         };
       default:
         throw decodeError(`frame kind ${frameKind}`);

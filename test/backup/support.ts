@@ -25,6 +25,7 @@ import { writerWithEverything } from '#test/db/backup/support.ts';
 import {
   type CleanupScope,
   type CommandOptions,
+  dataOf,
   effects,
   requestOf,
   type TestStatement,
@@ -147,7 +148,7 @@ export class ArchivedDatabase {
     const [result] = this.#writer.execute({ term: 1, firstIndex: index, requests: [request] });
     assert.ok(result?.kind === 'executed', JSON.stringify(result));
     this.#writer.commit();
-    this.pending.push({ index, term: term(1), kind: 'command', data: result.data });
+    this.pending.push({ index, term: term(1), kind: 'command', data: dataOf(result) });
     return index;
   }
 

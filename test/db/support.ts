@@ -8,7 +8,13 @@ import { join } from 'node:path';
 import type { Reader, ReadRequest } from '#db/reader/reader.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
-import type { CommittedEntry, RequestResult, WriteRequest, Writer } from '#db/writer/writer.ts';
+import type {
+  CommittedEntry,
+  ExecutedRequest,
+  RequestResult,
+  WriteRequest,
+  Writer,
+} from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { type Clock, systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -272,3 +278,7 @@ export const authorizeText = (reader: Reader, text: string): AuthorizationResult
   assert.ok(result);
   return result;
 };
+
+/** The data of the entry that a node would build for an executed request. */
+export const dataOf = ({ proposal }: ExecutedRequest): Uint8Array =>
+  proposal === undefined ? Buffer.alloc(0) : encodeProposal(proposal);

@@ -116,7 +116,7 @@ export class Leader {
       results.push({ ...result, wallMs: Math.round(endedMs - startedMs) });
       if (result.kind === 'executed') {
         entries.push(entryOf(entry, result, request.render));
-        entryBytes += result.data.length;
+        entryBytes += entryBytesOf(result.proposal);
         outcomeBytes += outcomeBytesOf(result.outcome);
         if (!this.#machine.acceptsMoreEntries) break;
       }
@@ -180,7 +180,7 @@ export class Leader {
           ? transaction.finish(entry, proposal, command)
           : machine.execute(entry, proposal, command, 0);
       invariant(executed.kind === 'executed', 'a known command runs no statement');
-      return this.#encode(proposal, executed, startedCpuMs);
+      return this.#complete(proposal, executed, startedCpuMs);
     });
     if (result.kind === 'executed') {
       this.#state = { kind: 'replicating', entries: [entryOf(entry, result, 0)] };
@@ -196,14 +196,16 @@ export class Leader {
     const machine = this.#machine;
     if (request.command.length === 0) {
       machine.record({ ...entry, kind: 'barrier', data: noBytes, render: 0 });
-      return { kind: 'executed', data: noBytes, findings: {} };
+      return { kind: 'executed', proposal: undefined, findings: {} };
     }
-    const inputs = { ...request, ...this.#timeAndEngine(batch) };
+    const { timeMs, seed } = request;
+    const { clusterTimeMs, engine } = this.#timeAndEngine(batch);
+    const inputs = { timeMs, clusterTimeMs, seed, engine, command: request.command };
     const proposal = proposalOf(inputs, batch.digestsRows === true);
     if (!isSql(request.command)) {
       // Maintenance and loads cannot be rolled back, so they run when their entry is committed.
       if (machine.hasOpenEntries) return postponed;
-      return { kind: 'executed', data: encodeProposal(proposal), findings: {} };
+      return { kind: 'executed', proposal, findings: {} };
     }
     const startedCpuMs = this.#clock.cpuMs();
     const command = decodeCommand(request.command);
@@ -212,7 +214,7 @@ export class Leader {
     const executed = machine.execute(entry, proposal, command, request.render);
     if (executed.kind === 'needs-own-transaction') return postponed;
     if (executed.kind === 'mixed-foreign-keys') return mixedForeignKeys;
-    const result = this.#encode(proposal, executed, startedCpuMs);
+    const result = this.#complete(proposal, executed, startedCpuMs);
     if (result.kind === 'refused') machine.discardFrom(entry.index);
     return result;
   }
@@ -239,17 +241,17 @@ export class Leader {
     return { clusterTimeMs, engine: this.#machine.options.engineId };
   }
 
-  /** Encodes the proposal together with what its execution found. */
-  #encode(
-    proposal: Proposal,
+  /** Adds to the proposal what its execution found. */
+  #complete(
+    inputs: Proposal,
     executed: Executed,
     startedCpuMs: number,
   ): ExecutedRequest | RefusedRequest {
     const cpuMs = Math.round(this.#clock.cpuMs() - startedCpuMs);
     const execution = { ...executed.execution, cpuMs };
-    const data = encodeProposal({ ...proposal, execution });
-    if (data.length > entryBytesMax) return tooLarge;
-    return { kind: 'executed', data, findings: { execution }, outcome: executed.outcome };
+    const proposal = { execution, ...inputs };
+    if (entryBytesOf(proposal) > entryBytesMax) return tooLarge;
+    return { kind: 'executed', proposal, findings: { execution }, outcome: executed.outcome };
   }
 
   /** Runs a call of the interactive transaction. A refusal ends the transaction. */
@@ -304,15 +306,27 @@ export class Leader {
   }
 }
 
+/** More than the times, seed, engine and digests of a proposal take. */
+const headerBytesMax = 256;
+
+/** At least the size of the entry's data. Only failures and stored outcomes need to be measured. */
+const entryBytesOf = (proposal: Proposal | undefined): number => {
+  if (proposal === undefined) return 0;
+  const { execution, command } = proposal;
+  const hasTexts = execution?.stored !== undefined || execution?.failures[0] !== undefined;
+  return hasTexts ? encodeProposal(proposal).length : command.length + headerBytesMax;
+};
+
 /** An entry that has no outcome yet gets it at the commit, in the format `render`. */
 const entryOf = (
   { index, term }: EntryId,
-  { data, outcome }: ExecutedRequest,
+  { proposal, outcome }: ExecutedRequest,
   render: number,
 ): CommittedEntry => ({
   index,
   term,
-  kind: data.length === 0 ? 'barrier' : 'command',
-  data,
+  kind: proposal === undefined ? 'barrier' : 'command',
+  data: noBytes,
+  proposal,
   render: outcome === undefined ? render : 0,
 });

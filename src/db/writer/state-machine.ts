@@ -356,7 +356,7 @@ export class StateMachine {
   }
 
   #applyProposal(entry: CommittedEntry): Outcome | undefined {
-    const proposal = decodeProposal(entry.data);
+    const proposal = entry.proposal ?? decodeProposal(entry.data);
     const { engineId } = this.options;
     // Such members cannot be in one cluster, so their entries have no digest of rows.
     if (!haveSameArithmetic(proposal.engine ?? engineId, engineId)) {

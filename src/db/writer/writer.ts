@@ -8,6 +8,7 @@ import type { CaptureMetrics } from '#db/changes/open-capture.ts';
 import type { Message } from '#json/message-shape.ts';
 import type { Findings, TransactionCommit, TransactionStart } from '#protocol/entry-data.ts';
 import type { Outcome } from '#protocol/outcome.ts';
+import type { Proposal } from '#protocol/proposal.ts';
 import type { EntryKind } from '#raft/types.ts';
 import type * as results from './result-schemas.ts';
 
@@ -17,6 +18,8 @@ export interface CommittedEntry {
   readonly term: number;
   readonly kind: EntryKind;
   readonly data: Uint8Array;
+  /** Replaces `data` in the writer's own entries, which it never encodes. */
+  readonly proposal?: Proposal | undefined;
   /** `renderBits` of the outcome; 0 if no client of this node waits for it. */
   readonly render: number;
 }
@@ -66,8 +69,8 @@ export type RefusedRequest = Message<typeof results.refused>;
 /** The request finished. Only such requests take an index. */
 export interface ExecutedRequest {
   readonly kind: 'executed';
-  /** `data` of the entry; empty for a barrier. The node builds its own from `findings`. */
-  readonly data: Uint8Array;
+  /** Undefined for a barrier. The node builds its own from `findings`. */
+  readonly proposal: Proposal | undefined;
   readonly findings: Findings;
   /**
    * To be sent after `commit`. It is absent for a barrier, and for work that cannot be rolled back

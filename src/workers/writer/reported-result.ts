@@ -1,13 +1,13 @@
-// The result of a request as the writer reports it to the node: without the data of its entry,
+// The result of a request as the writer reports it to the node: without its proposal,
 // which the node builds itself.
 import type { ExecutedRequest, RefusedRequest, StaleRequest } from '#db/writer/writer.ts';
 
-export type ReportedExecution = Omit<ExecutedRequest, 'data'>;
+export type ReportedExecution = Omit<ExecutedRequest, 'proposal'>;
 
 export type ReportedResult = ReportedExecution | StaleRequest | RefusedRequest;
 
-/** Drops the data of an executed request. */
-export const withoutData = <Result extends ExecutedRequest>({
-  data: _data,
+/** Drops the proposal of an executed request. */
+export const withoutProposal = <Result extends ExecutedRequest>({
+  proposal: _proposal,
   ...reported
-}: Result): Omit<Result, 'data'> => reported;
+}: Result): Omit<Result, 'proposal'> => reported;

@@ -31,7 +31,7 @@ import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import { createBackgroundCheckpointer } from './background-checkpoint.ts';
-import { type ReportedExecution, type ReportedResult, withoutData } from './reported-result.ts';
+import { type ReportedExecution, type ReportedResult, withoutProposal } from './reported-result.ts';
 import { captureSamples, maintenanceSamples, WriterMetrics } from './writer-metrics.ts';
 
 /** What a writer needs to open the database. */
@@ -108,7 +108,7 @@ const service = {
   execute: (batch: WriteBatch): readonly (ReportedResult & { readonly wallMs: number })[] =>
     metrics
       .execute(() => database().execute(batch))
-      .map((result) => (result.kind === 'executed' ? withoutData(result) : result)),
+      .map((result) => (result.kind === 'executed' ? withoutProposal(result) : result)),
   commit: () => measureCommit(() => database().commit()),
   rollback: () => database().rollback(),
 
@@ -116,7 +116,7 @@ const service = {
   stepHeld: (step: HeldStep) => database().stepHeld(step),
   finishHeld: (finish: HeldFinish): ReportedExecution | RefusedRequest => {
     const result = database().finishHeld(finish);
-    return result.kind === 'executed' ? withoutData(result) : result;
+    return result.kind === 'executed' ? withoutProposal(result) : result;
   },
 
   noteVerified: (index: number) => database().noteVerified(index),

@@ -9,6 +9,7 @@ import type { CommittedEntry, ExecutedRequest, Writer } from '#db/writer/writer.
 import { type Outcome, renderBits } from '#protocol/outcome.ts';
 import {
   type CommandOptions,
+  dataOf,
   effects,
   entryTimeMs,
   interactiveOf,
@@ -129,7 +130,7 @@ export const authorizeLog = (
           index,
           term: 1,
           kind: 'command',
-          data: result.data,
+          data: dataOf(result),
           render: renderBits.wanted,
         });
         outcomes.set(index, result.outcome ?? assert.fail('no outcome'));

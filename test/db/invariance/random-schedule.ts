@@ -9,7 +9,7 @@ import type { Clock } from '#io/clock.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { type Outcome, renderBits } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
-import { effects, interactiveOf } from '#test/db/support.ts';
+import { dataOf, effects, interactiveOf } from '#test/db/support.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
 import type { Draw } from './draw.ts';
 
@@ -85,7 +85,7 @@ const executeAsLeader = (writer: Writer, entries: readonly CommittedEntry[]): Ap
   const outcomes = writer.execute({ term: 1, firstIndex, requests }).map((result, at) => {
     const entry = entries[at];
     assert.ok(result.kind === 'executed' && entry !== undefined, result.kind);
-    assert.deepEqual(executionOf(result.data), executionOf(entry.data));
+    assert.deepEqual(executionOf(dataOf(result)), executionOf(entry.data));
     return { index: entry.index, outcome: result.outcome ?? assert.fail('no outcome') };
   });
   return { ...writer.commit(), outcomes };

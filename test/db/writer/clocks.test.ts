@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { idempotencyRetentionMs } from '#limits.ts';
 import { encodeLoadStep, loadExpiryMs } from '#protocol/load-step.ts';
 import {
+  dataOf,
   entryTimeMs,
   execute,
   executeJson,
@@ -57,7 +58,7 @@ test('a key is kept for an hour, also by a new leader that has been running for 
   const [result] = leader.execute({ term: 1, firstIndex: 1, requests });
   assert.equal(result?.kind, 'executed');
   clock.advance(yearMs);
-  successor.apply([{ index: 1, term: 1, kind: 'command', data: result.data, render: 0 }]);
+  successor.apply([{ index: 1, term: 1, kind: 'command', data: dataOf(result), render: 0 }]);
   const retry = () => execute(successor, statements, { key: 'k' }).kind;
   clock.advance(idempotencyRetentionMs);
   assert.equal(retry(), 'repeated');

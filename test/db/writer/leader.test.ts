@@ -9,6 +9,7 @@ import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
+  dataOf,
   effects,
   executeJson,
   outcomeOf,
@@ -42,7 +43,7 @@ test('OR ROLLBACK is recorded in its entry, and the rest of the batch commits', 
   db.commit(results);
   assert.deepEqual(
     results.map(
-      (result) => result.kind === 'executed' && decodeProposal(result.data).execution?.failures,
+      (result) => result.kind === 'executed' && decodeProposal(dataOf(result)).execution?.failures,
     ),
     [
       [],
@@ -108,7 +109,7 @@ test("a follower whose outcome differs from the leader's reports the index and c
   new Database(databaseIn(db.directory)).exec('INSERT INTO t VALUES (5)').close();
   const entries = db.execute([['DELETE FROM t'], [insert(1)]]).map((result, at) => {
     assert.ok(result.kind === 'executed');
-    return { index: 2 + at, term: 1, kind: 'command' as const, data: result.data, render: 0 };
+    return { index: 2 + at, term: 1, kind: 'command' as const, data: dataOf(result), render: 0 };
   });
   const { appliedIndex, mismatches } = db.follower.apply(entries);
   assert.deepEqual([appliedIndex, mismatches], [3, [2]]);
@@ -124,7 +125,7 @@ for (const [difference, engine, blockedIndex] of [
     const batch = [['SELECT 1'], [insert(1), 'DELETE FROM t WHERE rowid = 5'], [insert(2)]];
     const entries = db.execute(batch).map((result, at) => {
       assert.ok(result.kind === 'executed');
-      const proposal = decodeProposal(result.data);
+      const proposal = decodeProposal(dataOf(result));
       const data = encodeProposal({ ...proposal, engine: engine(proposal.engine ?? '') });
       return { index: 2 + at, term: 1, kind: 'command' as const, data, render: 0 };
     });

@@ -10,6 +10,7 @@ import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
+  dataOf,
   entryTimeMs,
   outcomeOf,
   requestOf,
@@ -59,7 +60,7 @@ class Log {
   #commit(result: RequestResult): void {
     assert.ok(result.kind === 'executed', JSON.stringify(result));
     const index = this.entries.length + 1;
-    this.entries.push({ index, term: 1, kind: 'command', data: result.data, render: 0 });
+    this.entries.push({ index, term: 1, kind: 'command', data: dataOf(result), render: 0 });
     this.writer.commit();
   }
 }

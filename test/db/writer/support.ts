@@ -6,6 +6,7 @@ import { contentIn } from '../invariance/database-content.ts';
 import {
   type CleanupScope,
   type CommandOptions,
+  dataOf,
   effects,
   entryTimeMs,
   outcomeOf,
@@ -61,11 +62,11 @@ export class Replicas {
     const first = this.leader.state.appliedIndex + 1;
     const entries = results
       .filter((result) => result.kind === 'executed')
-      .map(({ data }, at) => ({
+      .map((result, at) => ({
         index: first + at,
         term: 1,
         kind: 'command' as const,
-        data,
+        data: dataOf(result),
         render: 0,
       }));
     const committed = this.leader.commit();

@@ -34,18 +34,19 @@ test('garbage is collected again and again in a quiet process, and optimized cod
   // The collector's timer does not keep a process alive.
   using _alive = setInterval(() => undefined, 1000);
   setFlagsFromString('--allow-natives-syntax');
-  const { serve, isOptimized } = runInThisContext(`{
-    const serve = (id) => { const request = {}; request.shortLived = id; return request; };
+  // The optimized code depends on the shape of objects of which none is left.
+  const isOptimized = runInThisContext(`{
+    class Request { constructor(id) { this.id = id; } }
+    const serve = (request) => request.id;
     %PrepareFunctionForOptimization(serve);
-    ({
-      serve: () => { serve(1); serve(2); %OptimizeFunctionOnNextCall(serve); serve(3); },
-      isOptimized: () => %ActiveTierIsTurbofan(serve),
-    })
+    serve(new Request(1));
+    %OptimizeFunctionOnNextCall(serve);
+    serve(new Request(2));
+    () => Request && %ActiveTierIsTurbofan(serve);
   }`);
   collectRegularly(20);
   // V8 collects a few times by itself after startup.
   for (let count = 0; count < 10; count++) {
-    if (count === 9) serve();
     registry.register({}, undefined);
     await once(finalized, 'object', { signal: AbortSignal.timeout(60_000) });
   }

@@ -274,6 +274,7 @@ export class ApiServerBackend implements Backend {
     const isGranted = await this.#node.acquirePermit(kind);
     if (!isGranted) throw new CodedError('queue_full', busyMessage, { applied: 'no' });
     const release = (): void => this.#notify.releasePermit(kind);
+    this.#readers.makeRoom();
     try {
       const job = await open();
       void job.exited.then(release);

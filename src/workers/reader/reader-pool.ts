@@ -174,6 +174,11 @@ export class ReaderPool {
     this.#dispatch();
   }
 
+  /** Ends idle readers if the memory budget does not fit a load or backup beside them. */
+  makeRoom(): void {
+    for (const reader of this.#scheduler.displacedByBulkJob()) this.#remove(reader);
+  }
+
   /** The age of the oldest snapshot or running job of a slow user, if there is one. */
   oldestSlowMs(): number | undefined {
     const now = this.#options.now();

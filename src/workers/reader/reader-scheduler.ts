@@ -29,6 +29,8 @@ const sampleWeight = 0.25;
 
 /** Readers that may work beyond `readersMax`, for users who occupy none. */
 const extraReadersMax = 8;
+/** A load or backup, with its chunks in other processes, takes the memory of this many readers. */
+const readersPerBulkJob = 6;
 /** More starts at once would leave no CPU time for running jobs. */
 const startsMax = 6;
 /** A reader works for this long before it makes room for another. */
@@ -154,6 +156,15 @@ export class ReaderScheduler {
   isUnused(reader: PooledReader, now: number): boolean {
     if (occupantOf(reader) !== undefined || this.starting.has(reader)) return false;
     return now - reader.sinceMs > (this.#readersWith(reader)[0] === reader ? 3 : 1) * idleMs;
+  }
+
+  /** The idle readers that must exit for a load or backup to fit, least recently used first. */
+  displacedByBulkJob(): readonly PooledReader[] {
+    const staying = Math.max(1, this.#limits.processesMax - readersPerBulkJob);
+    return [...this.readers]
+      .filter((reader) => occupantOf(reader) === undefined && !this.starting.has(reader))
+      .sort((left, right) => left.sinceMs - right.sinceMs)
+      .slice(0, Math.max(0, this.readers.size - staying));
   }
 
   get #isFull(): boolean {

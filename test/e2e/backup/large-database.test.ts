@@ -40,6 +40,10 @@ const sizesMb = (process.env['STOCKADE_DATABASE_MB'] ?? (isFullSize ? '60,600' :
 const peakMibMax = 440;
 const lastIdPath = '/db/query?q=SELECT+max(id)+FROM+t';
 const reader = newUser('reader', { perms: ['query'] });
+/** Their rights differ, so they leave as many idle readers as the budget allows. */
+const earlierUsers = Array.from({ length: 8 }, (_, at) =>
+  newUser(`earlier${at}`, { perms: ['query'], tables: { read: ['t', `t${at}`] } }),
+);
 
 /** Three nodes that run as under systemd, archive to `store`, and start from it. */
 const startNodes = async (t: TestContext, store: string, running: ChildProcess[]) => {
@@ -151,10 +155,10 @@ const passThrough = async (t: TestContext, sizeMb: number): Promise<number> => {
   const { at: leader } = await cluster.waitForLeader();
   await cluster.execute(leader, ['CREATE TABLE t AS SELECT 0 AS id']);
   await whenAllHave(t, cluster, 0);
-  await setUsers(cluster, [reader.entry]);
+  await setUsers(cluster, [reader, ...earlierUsers].map(({ entry }) => entry));
 
-  const read = async (): Promise<void> => {
-    const options = { user: undefined, headers: { authorization: reader.bearer } };
+  const read = async ({ bearer } = reader): Promise<void> => {
+    const options = { user: undefined, headers: { authorization: bearer } };
     const { text } = await retryUntilReady(() => cluster.request(leader, lastIdPath, options));
     assert.match(text, /"values"/);
   };
@@ -169,6 +173,7 @@ const passThrough = async (t: TestContext, sizeMb: number): Promise<number> => {
     await transfer(cluster, leader, '/db/load?replace', file);
     await whenAllHave(t, cluster, rows);
   };
+  for (const user of earlierUsers) await read(user);
   await measure('load of a file', meanwhile(load(), read));
   for (const [name, query] of Object.entries({ backup: '', dump: '?fmt=sql' })) {
     await measure(name, meanwhile(transfer(cluster, leader, `/db/backup${query}`, file), read));

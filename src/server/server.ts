@@ -242,13 +242,13 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       state.publish();
       certificates.stop();
       await admin.close();
+      const { term } = node.raft.softState;
       await Promise.all([
         node.leadership.handOver(),
         drains && apiServers.giveNotice(stopNoticeMs),
       ]);
       // Release this process's copy of the socket, or clients could connect to an unserved port.
       handle.close();
-      const { term } = node.raft.softState;
       const endMs = effects.clock.monotonicMs() + drainMs;
       if (drains) await apiServers.drain(drainMs);
       // It may have been elected meanwhile.

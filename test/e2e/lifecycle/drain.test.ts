@@ -1,6 +1,6 @@
 // Planned changes of leader, and the steps of a stop. The limits are longer than a test may wait.
 import assert from 'node:assert/strict';
-import { appendFileSync } from 'node:fs';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
@@ -32,6 +32,8 @@ test('planned changes of leader', async (t) => {
   };
   const begin = async (at: number, kind = '') =>
     `/db/transaction/${((await succeed(at, `/db/transaction${kind}`)) as { id: string }).id}`;
+  const readiness = async () =>
+    (await cluster.request(1, '/readyz').catch(() => undefined))?.status;
   const waitForRequests = (at: number, count: number) =>
     eventually('the requests are with the leader', async () => {
       return (
@@ -73,8 +75,6 @@ test('planned changes of leader', async (t) => {
     async () => {
       const [transaction, snapshot] = [await begin(0), await begin(0, '/read-only')];
       const stopped = stop(1, 'SIGTERM');
-      const readiness = async () =>
-        (await cluster.request(1, '/readyz').catch(() => undefined))?.status;
       await eventually('it is not ready', async () => (await readiness()) === 503);
       await succeed(1, transaction, 'INSERT INTO t VALUES (3)');
       await succeed(2, `${transaction}/commit`);
@@ -85,6 +85,23 @@ test('planned changes of leader', async (t) => {
       await stopped;
     },
   );
+
+  await t.test('a node that is elected during its notice waits for the transaction', async () => {
+    const { config } = nodeAt(1);
+    writeFileSync(config, readFileSync(config, 'utf8').replace('NoticeMs: 0', 'NoticeMs: 1000'));
+    await restart(1);
+    // This leaves an idle connection, so the drain lasts until `disconnect`.
+    await waitUntilReady(cluster, 1);
+    const stopped = stop(1, 'SIGTERM');
+    await withLocalNode(nodeAt(0).data, (node) => node.transfer('n2'));
+    const transaction = await begin(0);
+    cluster.disconnect();
+    await eventually('its port is closed', async () => (await readiness()) === undefined);
+    cluster.disconnect();
+    for (let step = 0; step < 100; step++) await succeed(0, transaction, 'DELETE FROM t');
+    await succeed(0, `${transaction}/commit`);
+    await stopped;
+  });
 
   await t.test(
     'Ctrl-C does not wait for idle connections, nor SIGTERM without clients',

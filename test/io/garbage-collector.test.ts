@@ -1,11 +1,10 @@
 // The collections that the process starts itself.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
-import { setFlagsFromString } from 'node:v8';
-import { runInThisContext } from 'node:vm';
 import { collectRegularly } from '#io/garbage-collector.ts';
 import { Link } from '#ipc/link.ts';
 
@@ -28,27 +27,43 @@ test('the buffers that a link has carried do not pile up, even if they were kept
   assert.ok(peakBytes < 44 * mib, `${peakBytes / mib} MiB`);
 });
 
-test('garbage is collected again and again in a quiet process, and optimized code stays', async () => {
+test('garbage is collected again and again in a process that allocates nothing', async () => {
   const finalized = new EventTarget();
   const registry = new FinalizationRegistry(() => finalized.dispatchEvent(new Event('object')));
   // The collector's timer does not keep a process alive.
   using _alive = setInterval(() => undefined, 1000);
-  setFlagsFromString('--allow-natives-syntax');
-  // The optimized code depends on the shape of objects of which none is left.
-  const isOptimized = runInThisContext(`{
-    class Request { constructor(id) { this.id = id; } }
-    const serve = (request) => request.id;
-    %PrepareFunctionForOptimization(serve);
-    serve(new Request(1));
-    %OptimizeFunctionOnNextCall(serve);
-    serve(new Request(2));
-    () => Request && %ActiveTierIsTurbofan(serve);
-  }`);
   collectRegularly(20);
   // V8 collects a few times by itself after startup.
   for (let count = 0; count < 10; count++) {
     registry.register({}, undefined);
     await once(finalized, 'object', { signal: AbortSignal.timeout(60_000) });
   }
-  assert.ok(isOptimized());
+});
+
+test('the regular collection keeps code that was optimized for short-lived objects', () => {
+  const script = `
+    import { collectRegularly } from '${import.meta.resolve('#io/garbage-collector.ts')}';
+    class Request { constructor(id) { this.id = id; } }
+    const serve = (request) => request.id;
+    const send = () => serve(new Request(1));
+    const registry = new FinalizationRegistry(() => {
+      console.log(%ActiveTierIsTurbofan(serve), send());
+      process.exit();
+    });
+    // It keeps the process and the registry alive.
+    setInterval(() => registry, 1000);
+    gc();
+    %PrepareFunctionForOptimization(serve);
+    send();
+    %OptimizeFunctionOnNextCall(serve);
+    send();
+    registry.register({});
+    // One collection, so that none is cut short by the next.
+    globalThis.setInterval = (collect) => ({ unref: () => ({ refresh() {}, due: setImmediate(collect) }) });
+    collectRegularly();`;
+  const options = ['--allow-natives-syntax', '--expose-gc', '--no-memory-reducer', '--no-warnings'];
+  const output = execFileSync(process.execPath, [...options, '--input-type=module'], {
+    input: script,
+  });
+  assert.equal(output.toString(), 'true 1\n');
 });

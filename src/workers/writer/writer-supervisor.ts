@@ -250,10 +250,12 @@ export class WriterSupervisor {
     this.#stopped = true;
     clearTimeout(this.#timer);
     this.dropSpare();
+    // A request that is still running can no longer be committed, and may never end.
+    const isInRequest = (this.#marker?.read() ?? 0) !== 0;
     this.#marker?.close();
     this.#marker = undefined;
     await this.#previousExit;
-    await this.#writer?.stop(graceMs);
+    await this.#writer?.stop(isInRequest ? 0 : graceMs);
   }
 
   get #bounds(): PositionBounds {

@@ -121,3 +121,17 @@ test('replacing a damaged database clears its disk error', async (t) => {
   await supervisor.install('i0t0');
   assert.equal(supervisor.diskError, '');
 });
+
+test('a stop does not wait for a request that is still running', async (t) => {
+  const start = { directory: temporaryDirectory(t), cluster: 'c', changeBytes: 0 };
+  const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
+  const { supervisor, writer } = await WriterSupervisor.open(start, log);
+  t.after(() => writer.kill());
+  const endless =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x FROM c) SELECT max(x) FROM c';
+  const requests = [requestOf(1, [endless])];
+  const ended = assert.rejects(writer.calls.execute({ term: 1, firstIndex: 1, requests }));
+  await until('it is running', () => supervisor.usage().ticket !== 0);
+  await supervisor.stop(3_600_000);
+  await ended;
+});

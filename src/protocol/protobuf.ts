@@ -66,8 +66,8 @@ export const decodeProto = <Message>(
 };
 
 /**
- * {@link decodeProto} without the copy into plain objects. Absent fields are inherited, so a message
- * must be read field by field, and never spread or passed on.
+ * {@link decodeProto} without the copy into plain objects. Absent fields are inherited, so a
+ * message must be read field by field, and never spread or passed on.
  */
 export const decodeProtoFields = <Message>(
   schema: Schema<Message>,

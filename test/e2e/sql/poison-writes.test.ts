@@ -73,7 +73,7 @@ const poison: readonly (readonly [caseName: string, ...statements: readonly stri
     `INSERT INTO sink VALUES (concat(1${', zeroblob(500000000)'.repeat(5)}))`,
   ],
   [
-    // SQLite gives up on each after expanding the views, which a fast machine does within the limit.
+    // SQLite gives up on each after expanding the views, which may take less than the limit.
     'views upon views',
     ...nestedViews,
     ...Array.from({ length: 200 }, (_, at) => `INSERT INTO sink SELECT n AS n${at} FROM v13`),

@@ -5,15 +5,16 @@ import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { serveThread } from '#ipc/thread.ts';
 import type { AuditEvent } from './audit-event.ts';
-import { type AuditPosition, AuditWriter, describeWriteError } from './audit-writer.ts';
+import {
+  type AuditPosition,
+  AuditWriter,
+  type AuditWriterOptions,
+  describeWriteError,
+} from './audit-writer.ts';
 import type { ChainHead } from './chain.ts';
 
 /** The `workerData` of the thread. */
-export interface AuditThreadOptions {
-  readonly path: string;
-  readonly node: string;
-  readonly fileBytes: number;
-  readonly filesMax: number;
+export interface AuditThreadOptions extends Omit<AuditWriterOptions, 'files' | 'clock'> {
   /** The final state of the previous thread, if there was one. */
   readonly previous?: { readonly position: AuditPosition | undefined; readonly lost: number };
 }

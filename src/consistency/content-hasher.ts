@@ -2,7 +2,7 @@
 // entry, apply pauses until the reader has opened a read transaction, then continues while it
 // hashes.
 
-import type { ContentHash } from '#db/reader/reader.ts';
+import type { ContentHash } from '#db/reader/reply-schemas.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import { messageOf } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';

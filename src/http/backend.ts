@@ -3,6 +3,7 @@
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
+import type { BackupRequest } from '#backup/backup-main.ts';
 import type { runningQuerySchema } from '#http/service/query-schema.ts';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type { Message } from '#json/message-shape.ts';
@@ -19,6 +20,7 @@ import type {
 } from '#protocol/backend.ts';
 import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
 import type { ForwardReply, ForwardRequest, Holder } from '#protocol/forward.ts';
+import type { MemberRecord } from '#protocol/member.ts';
 import type { StatementCost } from '#protocol/statement-cost.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
@@ -158,12 +160,7 @@ export interface NodeView {
 }
 
 /** The leader's name and addresses. */
-export interface LeaderView {
-  readonly name: string;
-  readonly apiUrl: string;
-  /** host:port of its peer port. */
-  readonly peerAddress: string;
-}
+export type LeaderView = Pick<MemberRecord, 'name' | 'apiUrl' | 'peerAddress'>;
 
 /** A write for the leader to execute and replicate. */
 export interface BackendProposal extends SubmittedWrite {
@@ -231,16 +228,7 @@ export type ReapReply =
   | BackendRefusal;
 
 /** The options of a backup. */
-export interface BackendBackup {
-  /** A database file or SQL text. */
-  readonly format: 'file' | 'sql';
-  /** For `file`: omit free pages. */
-  readonly vacuum: boolean;
-  /** For `sql`: the tables to dump; empty for all. */
-  readonly tables: readonly string[];
-  /** Compress the output with gzip. */
-  readonly compress: boolean;
-}
+export type BackendBackup = Omit<BackupRequest, 'directory' | 'temporary'>;
 
 /** A stream that is produced on demand. On failure `chunks` throws; it never just ends early. */
 export interface ByteSource {

@@ -2,14 +2,12 @@
 // its CA and the deny list are checked on every request.
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import type { CertificateId } from '#tls/deny-list.ts';
 import type { ConnectionTable } from './connections/connection-table.ts';
 
-interface ValidCertificate {
+interface ValidCertificate extends CertificateId {
   /** End of validity, milliseconds since 1970. */
   readonly notAfterMs: number;
-  /** The serial number and issuer, in the format of the deny list. */
-  readonly serial: string;
-  readonly issuer: string;
 }
 
 /** An `unnamed` certificate is valid but names no user. A `refused` one is not acceptable. */

@@ -1,7 +1,7 @@
 // What the CLI and a local node exchange over the admin socket. Only the owner of the data
 // directory can connect, so there is no further authentication.
 
-import type { DeniedRecord } from '#protocol/member.ts';
+import type { DeniedRecord, MemberRecord } from '#protocol/member.ts';
 
 /** Large enough for a 1 MiB auth file. */
 export const adminFrameBytesMax = 4 * 1024 * 1024;
@@ -104,11 +104,7 @@ export interface AdminDeny {
 }
 
 /** A joining node whose certificate the operator issued offline. */
-export interface AdminOfflineJoin {
-  readonly name: string;
-  readonly storeId: string;
-  readonly peerAddress: string;
-  readonly apiUrl: string;
+export interface AdminOfflineJoin extends Omit<MemberRecord, 'keyPin'> {
   /** PEM. */
   readonly peerCertificate: string;
   readonly readReplica: boolean;

@@ -1,12 +1,13 @@
 // The log thread's message handler. It processes messages synchronously and in order.
 import { CodedError } from '#errors.ts';
 import { InvariantError, unreachable } from '#invariant.ts';
+import type { NodeEffects } from '#io/effects.ts';
 import type { Timers } from '#io/timers.ts';
 import type { Entry } from '#raft/types.ts';
 import type { DurableLogOptions } from './durable-log.ts';
 import { fullDiskRetryMs } from './limits.ts';
 import { encodeBatch } from './log-record.ts';
-import { SegmentedLog, type SegmentedLogEffects } from './segmented-log.ts';
+import { SegmentedLog } from './segmented-log.ts';
 import {
   type FromLogThread,
   serializeError,
@@ -15,7 +16,7 @@ import {
 } from './thread-message.ts';
 
 /** Injected dependencies. */
-export interface LogServiceEffects extends SegmentedLogEffects {
+export interface LogServiceEffects extends NodeEffects {
   readonly timers: Timers;
 }
 

@@ -2,14 +2,10 @@
 import { indexAfter, type LogIndex } from '#raft/types.ts';
 import { positionSpacingBytes } from './limits.ts';
 import type { LogRecord } from './log-record.ts';
+import type { SegmentHeader } from './segment-header.ts';
 
 /** One segment. */
-export interface Segment {
-  readonly number: number;
-  readonly bytes: number;
-  readonly salt: Uint8Array;
-  readonly firstFrame: number;
-}
+export type Segment = Pick<SegmentHeader, 'number' | 'bytes' | 'salt' | 'firstFrame'>;
 
 interface SegmentRange {
   readonly segment: Segment;

@@ -5,11 +5,10 @@
 import { dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
+import type { NodeEffects } from '#io/effects.ts';
 import { type FileSystem, isDiskFull, type OpenFile } from '#io/file-system.ts';
 import { DroppedFiles } from '#io/large-file.ts';
 import { requirePrivate } from '#io/private-path.ts';
-import type { Random } from '#io/random.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import type { DurableLogOptions, RecoveredLog } from './durable-log.ts';
 import { crcSeedOf, encodeFrameHeader, frameBytesOf } from './frame.ts';
@@ -24,13 +23,6 @@ import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
 import { writeMarker } from './segment-marker.ts';
 import { SpareSegments } from './spare-segments.ts';
 
-/** Injected dependencies. */
-export interface SegmentedLogEffects {
-  readonly files: FileSystem;
-  readonly random: Random;
-  readonly clock: Clock;
-}
-
 /** The segment being written. */
 interface ActiveSegment {
   readonly segment: Segment;
@@ -44,7 +36,7 @@ interface ActiveSegment {
 export class SegmentedLog {
   readonly recovered: RecoveredLog;
   readonly #options: DurableLogOptions;
-  readonly #effects: SegmentedLogEffects;
+  readonly #effects: NodeEffects;
   readonly #state: LogState;
   readonly #segments: SegmentList;
   readonly #positions: PositionIndex;
@@ -62,7 +54,7 @@ export class SegmentedLog {
    * @throws a system error, or CodedError `log_damaged`, `data_directory_foreign`,
    *   `file_permissions` or `disk_full`
    */
-  constructor(options: DurableLogOptions, effects: SegmentedLogEffects) {
+  constructor(options: DurableLogOptions, effects: NodeEffects) {
     this.#options = options;
     this.#effects = effects;
     const { files } = effects;

@@ -3,23 +3,11 @@
 // flight.
 import { invariant } from '#invariant.ts';
 import type { LogView } from './log-view.ts';
-import {
-  type Entry,
-  type HardState,
-  indexAfter,
-  indexZero,
-  type LogIndex,
-  type Term,
-} from './types.ts';
+import type { Ready } from './ready.ts';
+import { type HardState, indexAfter, indexZero, type LogIndex, type Term } from './types.ts';
 
 /** State for the driver to write, in this order, with one sync. */
-export interface Batch {
-  readonly sequence: number;
-  readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
-  readonly truncateFrom: LogIndex | undefined;
-  readonly entries: readonly Entry[];
-  readonly hardState: HardState | undefined;
-}
+export type Batch = Pick<Ready, 'sequence' | 'snapshot' | 'truncateFrom' | 'entries' | 'hardState'>;
 
 interface PendingBatch {
   readonly sequence: number;

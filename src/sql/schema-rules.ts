@@ -71,16 +71,20 @@ export const tableConstraints: ReadonlySet<string> = new Set([
 export const argumentsOf = (
   tokens: readonly Token[],
   open: number,
-): readonly (readonly Token[])[] => {
-  const items: Token[][] = [[]];
+): readonly (readonly Token[])[] =>
+  splitAtCommas(tokens.slice(open + 1, closingParenIndex(tokens, open)));
+
+/** Splits tokens at top-level commas. */
+export const splitAtCommas = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
+  const list: Token[][] = [[]];
   let depth = 0;
-  for (const token of tokens.slice(open + 1, closingParenIndex(tokens, open))) {
+  for (const token of tokens) {
     if (token.kind === 'open') depth += 1;
     if (token.kind === 'close') depth -= 1;
-    if (token.kind === 'comma' && depth === 0) items.push([]);
-    else items.at(-1)?.push(token);
+    if (token.kind === 'comma' && depth === 0) list.push([]);
+    else list.at(-1)?.push(token);
   }
-  return items;
+  return list;
 };
 
 /** Index of the AS in CREATE TABLE ... AS; -1 when there is none. */

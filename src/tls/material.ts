@@ -13,11 +13,7 @@ import type { HttpsMaterial, PeerMaterial } from './tls-options.ts';
 export type ReadFile = (path: string) => string;
 
 /** Paths of the peer port's files. */
-export interface PeerPaths {
-  readonly certificate: string;
-  readonly key: string;
-  readonly ca: string;
-}
+export type PeerPaths = Readonly<Record<keyof PeerMaterial, string>>;
 
 /** Paths of the API's files. */
 export interface HttpsPaths {

@@ -2,6 +2,7 @@
 // Heartbeats travel on a connection of their own per peer, apart from entries and calls.
 
 import type { TLSSocket } from 'node:tls';
+import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import type { ClusterId, NodeName, StoreId } from '#identity/names.ts';
 import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
@@ -11,18 +12,9 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { FrameName, PeerMessage } from './frame-kind.ts';
 
 /** A peer's identity from its certificate and its hello. */
-export interface PeerIdentity {
-  readonly name: NodeName;
-  /** SHA-256 of the certificate's public key (SPKI), hexadecimal. */
-  readonly keyPin: string;
+export interface PeerIdentity extends Omit<AuthenticatedNode, 'kind' | 'chain' | 'verifiedBy'> {
   /** Whether the hello proves that this key replaced the key with another pin. */
   readonly isSuccessorOf?: (keyPin: string) => boolean;
-  /** The certificate's serial number in upper-case hexadecimal. */
-  readonly serial: string;
-  /** The authority key identifier, or empty if absent. */
-  readonly issuer: string;
-  /** End of the certificate's validity, milliseconds since 1970. */
-  readonly notAfterMs: number;
   readonly storeId: StoreId;
   /** The SQLite engine fingerprint. Opaque here, and may be empty. */
   readonly engine: string;
@@ -55,18 +47,10 @@ export interface PeerPolicy {
 }
 
 /** The metadata sent before a snapshot's content. */
-export interface SnapshotAnnouncement {
+export interface SnapshotAnnouncement extends SnapshotOffer {
   readonly formatVersion: number;
   /** The sender's term when it offered the snapshot. */
   readonly senderTerm: number;
-  /** The last entry that the snapshot holds. */
-  readonly index: number;
-  readonly term: number;
-  /** The compressed and uncompressed sizes. */
-  readonly bytes: number;
-  readonly rawBytes: number;
-  /** SHA-256 of the compressed snapshot, in hexadecimal. */
-  readonly digest: string;
   /** In version 2, the encoded configuration at `index`. It has password hashes: never log it. */
   readonly configuration?: Uint8Array;
 }

@@ -5,8 +5,7 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Reader, ReadRequest } from '#db/reader/reader.ts';
-import { openReader } from '#db/reader/sqlite-reader.ts';
+import { openReader, type Reader, type ReadRequest } from '#db/reader/sqlite-reader.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type {
   CommittedEntry,

@@ -133,13 +133,7 @@ const runsOf = (items: (Backup | Segment)[]): readonly Run[] => {
 };
 
 /** The database can be restored as it was after any of these entries, or at any of these times. */
-export interface Range extends TimelineId {
-  readonly firstIndex: number;
-  readonly lastIndex: number;
-  /** Milliseconds since the Unix epoch. */
-  readonly fromMs: number;
-  readonly toMs: number;
-}
+export type Range = Omit<Segment, 'name' | 'lastTerm' | 'lastDigest'>;
 
 /** The part of a run from its first backup on. Undefined if it has none. */
 export const rangeOf = (run: Run): Range | undefined => {

@@ -1,21 +1,14 @@
 // Finds objects that are missing from a store or corrupt. This needs no private key.
 import { checkSegment } from '#backup/archive/segments.ts';
 import { verifyChunks } from '#backup/fetch-backup.ts';
+import type { StoreFindings } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
 import type { BackupStore } from './backup-store.ts';
 import { type Catalog, readCatalog } from './catalog.ts';
 import { type Backup, readManifest, type Segment } from './object-names.ts';
 
 /** Something that the store should have and does not. */
-export interface Damage {
-  readonly kind: 'missing' | 'corrupt';
-  /** The object, or a description of the missing entries. */
-  readonly name: string;
-  readonly message: string;
-  readonly timeline: number;
-  /** The last entry that it held. */
-  readonly index: number;
-}
+export type Damage = Readonly<StoreFindings['damage'][number]>;
 
 export const missingBackup = ({ name, timeline, index }: Backup): Damage => ({
   kind: 'missing',

@@ -14,15 +14,10 @@ import { type Backup, backupFrom, readManifest, type Segment } from '#backup/sto
 /** Bounds the status. The newest are kept. */
 const damageMax = 200;
 
-export interface KnownDamage extends Damage {
-  /** The newest intact backup when the damage was found, or empty. */
-  readonly newestBackup?: string;
-}
-
 /** What earlier inspections and drills have found. */
 export interface Expectation extends Pick<ArchiveIdentity, 'record'> {
   readonly backups: readonly Backup[];
-  readonly damage: readonly KnownDamage[];
+  readonly damage: readonly Damage[];
   /** Retention may delete what precedes a backup older than this, in ms since the Unix epoch. */
   readonly keptFromMs: number;
 }
@@ -30,9 +25,9 @@ export interface Expectation extends Pick<ArchiveIdentity, 'record'> {
 export interface Inspection extends LineageState {
   readonly backups: readonly Backup[];
   /** Oldest first. */
-  readonly damage: readonly KnownDamage[];
+  readonly damage: readonly Damage[];
   /** The part of `damage` after whose discovery no backup was stored. */
-  readonly openDamage: readonly KnownDamage[];
+  readonly openDamage: readonly Damage[];
   /** They leave out the corrupt objects. */
   readonly ranges: readonly Range[];
   /** Whether the newest state depends on something that is missing or corrupt. */

@@ -19,13 +19,13 @@ import {
   writeIdentity,
 } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import type { ClusterId, NodeName, StoreId } from '#identity/names.ts';
+import type { StoreId } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
 import { publicFileMode, systemErrorCode } from '#io/file-system.ts';
 import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
-import { checkHttpsMaterial, checkPeerMaterial } from '#tls/material.ts';
+import { checkHttpsMaterial, checkPeerMaterial, type ExpectedNode } from '#tls/material.ts';
 import { listDirectory, type NodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { formatMemberConfig } from './prepare-first-node.ts';
 
@@ -48,7 +48,7 @@ const keyPath = (directory: NodeDirectory, name: 'peer' | 'https'): string =>
  */
 export const openJoiningDirectory = (
   root: string,
-  joiningNode: JoiningNodeName,
+  joiningNode: ExpectedNode,
   effects: FileEffects,
 ): JoiningDirectory => {
   const names = listDirectory(root, effects.files);
@@ -78,7 +78,7 @@ export const openJoiningDirectory = (
 
 const populateDirectory = (
   directory: NodeDirectory,
-  joiningNode: JoiningNodeName,
+  joiningNode: ExpectedNode,
   effects: FileEffects,
 ): void => {
   const { files, random } = effects;
@@ -96,7 +96,7 @@ const populateDirectory = (
 /** Writes the certificates, users and voters from the join response, and then the configuration. */
 export const completeJoiningDirectory = (
   directory: NodeDirectory,
-  joiningNode: JoiningNodeName,
+  joiningNode: ExpectedNode,
   addresses: NodeAddresses,
   response: JoinResponse,
   effects: FileEffects,
@@ -130,14 +130,9 @@ export const completeJoiningDirectory = (
   }
 };
 
-export interface JoiningNodeName {
-  readonly name: NodeName;
-  readonly cluster: ClusterId;
-}
-
 /** Creates the CSRs (PKCS#10, PEM) for the peer port and the API. */
 export const createJoinCsrs = (
-  { name, cluster }: JoiningNodeName,
+  { name, cluster }: ExpectedNode,
   { host, peerHosts, httpsHosts }: NodeAddresses,
   { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): { readonly peerRequest: string; readonly httpsRequest: string } => ({
@@ -152,7 +147,7 @@ export const createJoinCsrs = (
  */
 export const validateIssuedCertificates = (
   response: Omit<JoinResponse, 'authFile' | 'clusterRecord'>,
-  expected: JoiningNodeName,
+  expected: ExpectedNode,
   { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): void => {
   const nowMs = systemClock.wallMs();

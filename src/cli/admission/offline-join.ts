@@ -20,13 +20,13 @@ import { publicFileMode } from '#io/file-system.ts';
 import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { publicKeyPinOf } from '#tls/certificate.ts';
+import type { ExpectedNode } from '#tls/material.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
   createJoinCsrs,
   type JoiningDirectory,
-  type JoiningNodeName,
   openJoiningDirectory,
   validateIssuedCertificates,
 } from './joining-node.ts';
@@ -44,7 +44,7 @@ const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(createPu
  */
 export const prepareOfflineJoin = (
   root: string,
-  joiningNode: JoiningNodeName,
+  joiningNode: ExpectedNode,
   addresses: NodeAddresses,
   effects: FileEffects,
 ): void => {

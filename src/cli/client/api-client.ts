@@ -16,7 +16,6 @@ import {
 /** A response whose body has not been read yet. */
 export interface ApiResponse {
   readonly status: number;
-  readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>;
   readonly body: Readable;
 }
 
@@ -79,7 +78,7 @@ export class ApiClient {
     return new Promise((resolve, reject) => {
       const fail = (error: Error): void => reject(connectionError(url, error));
       const onResponse = (response: IncomingMessage): void =>
-        resolve({ status: response.statusCode ?? 0, headers: response.headers, body: response });
+        resolve({ status: response.statusCode ?? 0, body: response });
       const target = new URL(path, url);
       const outgoing =
         url.protocol === 'https:'

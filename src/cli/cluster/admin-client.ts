@@ -11,8 +11,6 @@ import { resolveDataDirectory } from './node-directory.ts';
 
 export interface AdminClient extends Disposable {
   readonly channel: Channel;
-  /** Resolves when either side closes the connection. */
-  readonly closed: Promise<void>;
   /** Calls reject with the node's CodedError, or with `unreachable` if the connection is lost. */
   readonly node: Remote<AdminService>;
   close(): void;
@@ -43,16 +41,15 @@ export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
       );
     });
     socket.once('connect', () => {
-      const closed = Promise.withResolvers<void>();
       const channel = new Channel(socket, {
         frameBytesMax: adminFrameBytesMax,
         isPortable: true,
         closedError: () => notRunningError(dataDirectory),
-        onClose: () => closed.resolve(),
+        onClose: () => undefined,
       });
       const node = channel.remote<AdminService>();
       const close = (): void => channel.close();
-      resolve({ channel, closed: closed.promise, node, close, [Symbol.dispose]: close });
+      resolve({ channel, node, close, [Symbol.dispose]: close });
     });
   });
 

@@ -1,5 +1,5 @@
 // The messages of /db/pipeline, which are those of libSQL's protocol, Hrana.
-import type { SqlValue } from '#db/sqlite/connection.ts';
+import type { SqlError, SqlValue } from '#db/sqlite/connection.ts';
 import type { TransactionStatus } from '#http/hrana/stream.ts';
 import type { StatementResult } from './results.ts';
 
@@ -9,11 +9,6 @@ type HranaValue =
   | { readonly type: 'float'; readonly value: number }
   | { readonly type: 'blob'; readonly base64: string };
 
-interface HranaError {
-  readonly code: string;
-  readonly message: string;
-}
-
 interface HranaResult {
   readonly cols: readonly { readonly name: string; readonly decltype: string | null }[];
   readonly rows: readonly (readonly HranaValue[])[];
@@ -22,7 +17,7 @@ interface HranaResult {
 
 interface BatchResult {
   readonly step_results: readonly (HranaResult | null)[];
-  readonly step_errors: readonly (HranaError | null)[];
+  readonly step_errors: readonly (SqlError | null)[];
 }
 
 export interface PipelineResponse {
@@ -31,7 +26,7 @@ export interface PipelineResponse {
   readonly transaction: TransactionStatus;
   readonly results: readonly (
     | { readonly type: 'ok'; readonly response: { readonly result: HranaResult | BatchResult } }
-    | { readonly type: 'error'; readonly error: HranaError }
+    | { readonly type: 'error'; readonly error: SqlError }
   )[];
 }
 

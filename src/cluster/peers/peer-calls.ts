@@ -92,10 +92,13 @@ const storeFindings = Type.Object({
   damage: list(
     Type.Object({
       kind: Type.Enum(['missing', 'corrupt']),
+      /** The object, or a description of the missing entries. */
       name: Type.String(),
       message: Type.String(),
       timeline: count(),
+      /** The last entry that it held. */
       index: count(),
+      /** The newest intact backup when the damage was found, or empty. */
       newestBackup: Type.Optional(Type.String()),
     }),
     1000,

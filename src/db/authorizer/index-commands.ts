@@ -1,7 +1,7 @@
 // Settings of FTS5 indexes (`INSERT INTO ft(ft, rank) VALUES('pgsz', 4072)`), read from tokens.
 // Some values damage the index or make replicas differ, so a setting must be a literal. A trigger
 // on the table of settings cannot check them: SQLite would recurse without end.
-import { closingParenIndex } from '#sql/schema-rules.ts';
+import { closingParenIndex, splitAtCommas } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 import { isRankRefused } from './extension-rules.ts';
@@ -20,19 +20,6 @@ const settingsMax: ReadonlyMap<string, number> = new Map([
 /** Index of the token after the parenthesis that closes the one at `open`. */
 const afterClose = (tokens: readonly Token[], open: number): number =>
   Math.min(closingParenIndex(tokens, open) + 1, tokens.length);
-
-/** Splits tokens at top-level commas. */
-const splitAtCommas = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
-  const list: Token[][] = [[]];
-  let depth = 0;
-  for (const token of tokens) {
-    if (token.kind === 'open') depth += 1;
-    if (token.kind === 'close') depth -= 1;
-    if (token.kind === 'comma' && depth === 0) list.push([]);
-    else list.at(-1)?.push(token);
-  }
-  return list;
-};
 
 /** The items of the parenthesised list that starts at `open`. */
 const listAt = (tokens: readonly Token[], open: number): readonly (readonly Token[])[] =>

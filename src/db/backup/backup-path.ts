@@ -3,13 +3,11 @@ import { join } from 'node:path';
 import { ensureDirectory } from '#db/storage/database-files.ts';
 import { backupsDirectory } from '#db/storage/generations.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import type { Random } from '#io/random.ts';
+import type { FileEffects } from '#io/write-file-atomically.ts';
 
 /** The data directory to back up. */
-export interface BackupSource {
+export interface BackupSource extends FileEffects {
   readonly dataDirectory: string;
-  readonly files: FileSystem;
-  readonly random: Random;
   /** For temporary files. By default the directory of all backups. */
   readonly directory?: string;
 }

@@ -73,12 +73,10 @@ export const writeBackup = async (
 export const createBackup = async (
   source: BackupSource,
   vacuum: boolean,
-  inspect?: (snapshot: Engine) => void,
-  forReplay = false,
 ): Promise<UnlinkedFile> => {
   const path = newBackupPath(source);
   try {
-    await writeBackup(source, path, vacuum, inspect, forReplay);
+    await writeBackup(source, path, vacuum);
     return openUnlinked(path, source.files);
   } finally {
     removeBackupFile(path, source.files);

@@ -2,7 +2,7 @@
 // database, without using the writer's connection.
 
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
-import { tablesAmong } from '#db/sqlite/schema-objects.ts';
+import { type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
 import type { PageReader } from './page-versions.ts';
@@ -46,11 +46,8 @@ export const schemaRoot = 1;
 
 const internalName = /^(?:sqlite_|_stockade_)/i;
 
-interface SchemaRow {
-  readonly type: string;
-  readonly name: string;
+interface SchemaRow extends SchemaObject {
   readonly root: number;
-  readonly sql: string;
 }
 
 const schemaRows = (reader: PageReader): readonly SchemaRow[] => {

@@ -11,18 +11,16 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { ensureEmptyDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import type { OpenFile } from '#io/file-system.ts';
 import { dropFile, readChunks, withPeriodicSync } from '#io/large-file.ts';
-import type { Random } from '#io/random.ts';
+import type { FileEffects } from '#io/write-file-atomically.ts';
 import { type ConvertedFile, convertFile, dropInternalTables } from './convert-file.ts';
 import { planScript, type ScriptPlan } from './plan-script.ts';
 import { readScript, type ScriptStatement } from './read-script.ts';
 import { runScript } from './run-script.ts';
 
-export interface UploadOptions {
+export interface UploadOptions extends FileEffects {
   readonly dataDirectory: string;
-  readonly files: FileSystem;
-  readonly random: Random;
 }
 
 /** How the input is loaded; see docs/internals/formats/load.md. */

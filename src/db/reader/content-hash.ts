@@ -16,25 +16,13 @@ import { CodedError } from '#errors.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';
+import type { ContentHash } from './reply-schemas.ts';
 
 /** The digest of one table. */
-export interface TableHash {
-  readonly name: string;
-  readonly rows: number;
-  /** SHA-256, hexadecimal. */
-  readonly digest: string;
-}
+export type TableHash = ContentHash['tables'][number];
 
 /** The digests of a database. */
-export interface Content {
-  /** SHA-256 over schema and tables, hexadecimal. */
-  readonly digest: string;
-  /** SHA-256 of the schema, hexadecimal. */
-  readonly schemaDigest: string;
-  readonly rows: number;
-  /** Sorted by the UTF-8 bytes of the name. */
-  readonly tables: readonly TableHash[];
-}
+export type Content = Pick<ContentHash, 'digest' | 'schemaDigest' | 'rows' | 'tables'>;
 
 const version = 'stockade content 1';
 

@@ -3,8 +3,13 @@
 // next read.
 
 import { randomUUID } from 'node:crypto';
-import type { Reader, ReadReply, ReadRequest } from './reader.ts';
-import { openReader, type ReaderOptions } from './sqlite-reader.ts';
+import {
+  openReader,
+  type Reader,
+  type ReaderOptions,
+  type ReadReply,
+  type ReadRequest,
+} from './sqlite-reader.ts';
 
 /** A chunk of results. `snapshot` is set for as long as its connection is held. */
 export type ReadChunk = ReadReply & { readonly snapshot?: string };

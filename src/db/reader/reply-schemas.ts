@@ -27,12 +27,17 @@ export type ReaderRows = Message<typeof rowsSchema>;
 const digest = hexDigits(64);
 
 export const contentHashSchema = fields({
+  /** SHA-256 over schema and tables. */
   digest,
   schemaDigest: digest,
   rows: count(),
+  /** Sorted by the UTF-8 bytes of the name. */
   tables: Type.Array(fields({ name: text, rows: count(), digest })),
   appliedIndex: count(),
   appliedTerm: count(),
   schemaIndex: count(),
   outcomeChain: digest,
 });
+
+/** The content digests and the outcome chain at one position in the log, all hexadecimal. */
+export type ContentHash = Message<typeof contentHashSchema>;

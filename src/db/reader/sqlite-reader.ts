@@ -1,4 +1,4 @@
-// Implements `Reader` on a connection to the current database generation. Its defences are
+// A reader on a connection to the current database generation. Its defences are
 // independent: token classification, occupied ATTACH slots, query_only and a read-only file.
 // A statement that changes anything is an error here, as it is in rqlite.
 
@@ -29,14 +29,27 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { firstChunkBytes, laterChunkBytes, rowBytesMax } from '#limits.ts';
 import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
-import type { Statement } from '#protocol/command.ts';
+import type { Sql, Statement } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { hashContent } from './content-hash.ts';
 import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
-import type { ContentHash, Reader, ReadReply, ReadRequest } from './reader.ts';
+import type { ContentHash, ReaderRows } from './reply-schemas.ts';
+
+/** Reads to run in one snapshot. */
+export interface ReadRequest extends Sql {
+  /** `renderBits`. */
+  readonly render: number;
+  readonly rowsMax: number;
+  readonly bytesMax: number;
+  /** Keeps the snapshot for later reads, until `release`. */
+  readonly beginsTransaction?: boolean;
+}
+
+/** A chunk of a read. */
+export type ReadReply = Omit<ReaderRows, 'snapshot' | 'intact'>;
 
 export interface ReaderOptions {
   /** The writer must already have created the database in this directory. */
@@ -150,7 +163,11 @@ const messageFrom = (thrown: unknown): string => {
   return error.code.startsWith('SQLITE_READONLY') ? writeInQueryMessage : error.message;
 };
 
-class SqliteReader implements Reader {
+/**
+ * An open reader, which authorizes statements and runs queries. All methods are synchronous;
+ * deadlines are enforced by killing the reader process.
+ */
+export class Reader {
   readonly #connection: QueryConnection;
   readonly #options: ReaderOptions;
   readonly #store: PositionStore;
@@ -188,6 +205,7 @@ class SqliteReader implements Reader {
     });
   }
 
+  /** Returns the first chunk. This and `authorize` discard the rest of an earlier read. */
   read(request: ReadRequest): ReadReply {
     this.#discardRead();
     this.#isInTransaction ||= request.beginsTransaction === true;
@@ -226,16 +244,22 @@ class SqliteReader implements Reader {
     }
   }
 
+  /** Whether a transaction or an unfinished read keeps the snapshot. Some errors end it. */
   get isHeld(): boolean {
     return this.#isInTransaction || this.#unfinishedRead !== undefined;
   }
 
+  /** Ends both. */
   release(): void {
     this.#discardRead();
     this.#isInTransaction = false;
     this.#endUnlessHeld();
   }
 
+  /**
+   * Lets the reads in `work` share a read transaction, which costs more than a lookup by key. All
+   * of them must have arrived before this call, so that each sees every earlier commit.
+   */
   withSharedSnapshot(work: () => void): void {
     this.#isSharing = true;
     try {
@@ -246,6 +270,12 @@ class SqliteReader implements Reader {
     }
   }
 
+  /**
+   * Hashes all rows, at about 500 per millisecond. `onSnapshot` receives the applied index once the
+   * read transaction is open; later writes do not affect the result.
+   *
+   * @throws CodedError `storage_failed`
+   */
   contentHash(onSnapshot: (appliedIndex: number) => void = () => undefined): ContentHash {
     const { engine } = this.#connection;
     return this.#inSnapshot(({ schemaIndex, appliedIndex }) => {
@@ -261,6 +291,7 @@ class SqliteReader implements Reader {
     });
   }
 
+  /** False if a request changed the connection's state. The reader must then be replaced. */
   isIntact(): boolean {
     // Only a newly prepared statement can have changed the connection.
     const { preparations } = this.#texts;
@@ -272,10 +303,12 @@ class SqliteReader implements Reader {
     return true;
   }
 
+  /** The cluster's setting. */
   enforcesForeignKeys(): boolean {
     return this.#connection.engine.value('PRAGMA foreign_keys') === 1;
   }
 
+  /** Drops prepared statements and compiled patterns. */
   emptyCaches(): void {
     this.#texts.invalidatePrepared();
     forgetPatterns();
@@ -495,7 +528,7 @@ export const openReader = (options: ReaderOptions): Reader => {
   const { database } = currentDatabaseFiles(options.dataDirectory, options.files);
   const connection = openQueryConnection(database, options.random, options.cacheKib);
   try {
-    return new SqliteReader(connection, options);
+    return new Reader(connection, options);
   } catch (thrown) {
     connection.engine.close();
     throw thrown;

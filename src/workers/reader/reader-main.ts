@@ -2,9 +2,9 @@
 // state, so the pool can kill and replace it at any time.
 
 import { ChangeReader } from '#db/changes/read-changes.ts';
-import type { ContentHash, ReadRequest } from '#db/reader/reader.ts';
 import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections.ts';
-import type { ReaderRows } from '#db/reader/reply-schemas.ts';
+import type { ContentHash, ReaderRows } from '#db/reader/reply-schemas.ts';
+import type { ReadRequest } from '#db/reader/sqlite-reader.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';

@@ -9,7 +9,7 @@ import type { ReapResult } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { processCpuMs, residentBytesOf } from '#io/proc.ts';
-import { backoffMs } from '#io/timers.ts';
+import { backoffMs, withTimeout } from '#io/timers.ts';
 import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -169,12 +169,7 @@ export class WriterSupervisor {
       },
       () => undefined,
     );
-    let timer: NodeJS.Timeout | undefined;
-    const timeout = new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, samplesWaitMs);
-    });
-    await Promise.race([pending, timeout]);
-    clearTimeout(timer);
+    await withTimeout(pending, samplesWaitMs, undefined);
     return this.#samples;
   }
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
-import type { Reader } from '#db/reader/reader.ts';
+import type { Reader } from '#db/reader/sqlite-reader.ts';
 import {
   authorizeText,
   executeJson,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
-import type { Reader } from '#db/reader/reader.ts';
+import type { Reader } from '#db/reader/sqlite-reader.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import { executeJson, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';

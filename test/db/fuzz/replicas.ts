@@ -4,7 +4,7 @@ import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { createBackup } from '#db/backup/create-backup.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
-import type { Reader } from '#db/reader/reader.ts';
+import type { Reader } from '#db/reader/sqlite-reader.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';

@@ -3,8 +3,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Reader } from '#db/reader/reader.ts';
-import { openReader } from '#db/reader/sqlite-reader.ts';
+import { openReader, type Reader } from '#db/reader/sqlite-reader.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { drawFrom } from '../invariance/draw.ts';

@@ -2,8 +2,7 @@
 // and committed alone. Refused commands are left out.
 
 import assert from 'node:assert/strict';
-import type { Reader } from '#db/reader/reader.ts';
-import { openReader } from '#db/reader/sqlite-reader.ts';
+import { openReader, type Reader } from '#db/reader/sqlite-reader.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { CommittedEntry, ExecutedRequest, Writer } from '#db/writer/writer.ts';
 import { type Outcome, renderBits } from '#protocol/outcome.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
-import type { ContentHash } from '#db/reader/reader.ts';
+import type { ContentHash } from '#db/reader/reply-schemas.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import {
   commandEntry,

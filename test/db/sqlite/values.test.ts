@@ -1,7 +1,7 @@
 // Round trips of every kind of value, in rqlite's JSON format.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { Reader } from '#db/reader/reader.ts';
+import type { Reader } from '#db/reader/sqlite-reader.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import {

@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import type { ContentHash } from '#db/reader/reader.ts';
+import type { ContentHash } from '#db/reader/reply-schemas.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';

@@ -121,6 +121,8 @@ export class Charge {
   move(): Charge {
     const moved = new Charge(this.#account, this.#owner);
     moved.setInTransit(this.#bytes);
+    // The parsed request lives on, so the API server must not take it for garbage.
+    moved.cover(this.#requestBytes);
     this.end();
     return moved;
   }

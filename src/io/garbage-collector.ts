@@ -32,7 +32,7 @@ export const collectGarbage = (): void => collector()();
  */
 const startCollection = (): void => void measureMemory({ execution: 'eager' });
 
-/** Only this flavor compacts the heap and releases its pages. It takes about 40 ms. */
+/** Only this flavor compacts the heap and releases its pages. It takes about 100 ms. */
 const shrinkHeap = (): void => collector()({ type: 'major', flavor: 'last-resort' });
 
 /** Above the size of a chunk, so that few survive two collections and become old. */

@@ -112,3 +112,13 @@ test('a user who holds all that it can still gets small requests', () => {
   account.add('ada', 28 * mib);
   assert.deepEqual([account.fits('ada', 0, mib), account.fits('ada', 0, 1024)], [false, true]);
 });
+
+test('a request that a cursor keeps counts as a request until the cursor ends', () => {
+  const account = new MemoryAccount(4_000_000);
+  const charge = new Charge(account, { user: 'ada' });
+  assert.ok(charge.cover(3_000_000));
+  const cursor = charge.move();
+  assert.equal(account.requestBytes, 3_000_000);
+  cursor.end();
+  assert.equal(account.requestBytes, 0);
+});

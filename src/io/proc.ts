@@ -72,7 +72,16 @@ const childrenPath = (pid: number): string => `/proc/${pid}/task/${pid}/children
 export const canListChildren = (files: FileSystem): boolean =>
   readProcFile(childrenPath(process.pid), files) !== '';
 
-/** A process and the descendants that their main threads have started. */
+/** PF_FORKNOEXEC, in the flags of /proc/PID/stat. */
+const forkedFlag = 0x40;
+
+const hasOwnProgram = (pid: number, files: FileSystem): boolean =>
+  (Number(statFieldsOf(pid, files)[6]) & forkedFlag) === 0;
+
+/**
+ * A process and the descendants that their main threads have started. A child counts once it runs
+ * its own program: until then, Linux reports all of its parent's memory as its own.
+ */
 export const treeMemoryOf = (
   pid: number,
   files: FileSystem,
@@ -80,7 +89,7 @@ export const treeMemoryOf = (
 ): readonly ProcessMemory[] => {
   const status = readProcFile(`/proc/${pid}/status`, files);
   const bytesOf = (field: RegExp): number => 1024 * Number(field.exec(status)?.[1] ?? 0);
-  const children = readProcFile(childrenPath(pid), files).match(/\d+/g) ?? [];
+  const children = readProcFile(childrenPath(pid), files).match(/\d+/g)?.map(Number) ?? [];
   return [
     {
       pid,
@@ -88,7 +97,9 @@ export const treeMemoryOf = (
       anonymousBytes: bytesOf(/^RssAnon:\s*(\d+)/m),
       fileBytes: bytesOf(/^RssFile:\s*(\d+)/m),
     },
-    ...children.flatMap((child) => treeMemoryOf(Number(child), files, [pid, ...ancestors])),
+    ...children
+      .filter((child) => hasOwnProgram(child, files))
+      .flatMap((child) => treeMemoryOf(child, files, [pid, ...ancestors])),
   ];
 };
 

@@ -4,7 +4,7 @@ import { exitCodes } from '#command-line/exit-code.ts';
 import { formatAddress, type NodeConfig, unknownVariables } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { systemEffects } from '#io/effects.ts';
-import { collectRegularly, setHeapGrowth } from '#io/garbage-collector.ts';
+import { collectRegularly, disablePretenuring, setHeapGrowth } from '#io/garbage-collector.ts';
 import { reportChildOutput } from '#ipc/child-output.ts';
 import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
 import { apiServerTitle } from '#server/api/api-servers.ts';
@@ -64,6 +64,7 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
     );
     setHeapGrowth(50);
     collectRegularly();
+    disablePretenuring();
   });
   reload = () => void node.reload();
   if (isReloadPending) reload();

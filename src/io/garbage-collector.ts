@@ -174,6 +174,14 @@ export const collectRegularly = (intervalMs = 30_000): void => {
   });
 };
 
+/**
+ * Call it before the first request. When many wait at once, as for a first login, V8 concludes that
+ * their objects live long. It would then create them in the old generation, where each keeps its
+ * whole request alive until a full collection.
+ */
+export const disablePretenuring = (): void =>
+  setFlagsFromString('--no-allocation-site-pretenuring');
+
 /** Delays the flag change until startup has loaded its modules. */
 const startupMs = 4000;
 

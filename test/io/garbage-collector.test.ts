@@ -8,6 +8,14 @@ import { test } from 'node:test';
 import { collectRegularly } from '#io/garbage-collector.ts';
 import { Link } from '#ipc/link.ts';
 
+/** Runs a module that may use V8's test functions. */
+const outputOf = (input: string, ...extra: readonly string[]): string => {
+  const options = ['--allow-natives-syntax', '--expose-gc', '--no-memory-reducer', '--no-warnings'];
+  return execFileSync(process.execPath, [...options, ...extra, '--input-type=module'], {
+    input,
+  }).toString();
+};
+
 test('the buffers that a link has carried do not pile up, even if they were kept a while', async () => {
   const mib = 2 ** 20;
   let received = Promise.withResolvers<Buffer>();
@@ -61,9 +69,17 @@ test('the regular collection keeps code that was optimized for short-lived objec
     // One collection, so that none is cut short by the next.
     globalThis.setInterval = (collect) => ({ unref: () => ({ refresh() {}, due: setImmediate(collect) }) });
     collectRegularly();`;
-  const options = ['--allow-natives-syntax', '--expose-gc', '--no-memory-reducer', '--no-warnings'];
-  const output = execFileSync(process.execPath, [...options, '--input-type=module'], {
-    input: script,
-  });
-  assert.equal(output.toString(), 'true 1\n');
+  assert.equal(outputOf(script), 'true 1\n');
+});
+
+test('after many requests have waited at once, new ones still start in the young generation', () => {
+  const script = `
+    import { disablePretenuring } from '${import.meta.resolve('#io/garbage-collector.ts')}';
+    disablePretenuring();
+    const receive = (id) => ({ id });
+    %PrepareFunctionForOptimization(receive);
+    const waiting = Array.from({ length: 200_000 }, (_, id) => receive(id));
+    %OptimizeFunctionOnNextCall(receive);
+    console.log(%InYoungGeneration(receive(waiting.length)));`;
+  assert.equal(outputOf(script, '--max-semi-space-size=1'), 'true\n');
 });

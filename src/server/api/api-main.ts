@@ -14,7 +14,12 @@ import { clusterIdFrom } from '#identity/names.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
-import { collectRegularly, Leftovers, setHeapGrowth } from '#io/garbage-collector.ts';
+import {
+  collectRegularly,
+  disablePretenuring,
+  Leftovers,
+  setHeapGrowth,
+} from '#io/garbage-collector.ts';
 import { openFilesMax, residentBytesOf } from '#io/proc.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
@@ -65,6 +70,7 @@ const openApiServer = async (
 ): Promise<RunningApiServer> => {
   setHeapGrowth(100);
   collectRegularly();
+  disablePretenuring();
   const { name: nodeName, log: logging } = start.config.node;
   // The node reads these lines, and writes them in the configured format.
   const log = createLogger(logging.level, 'json', { node: nodeName, part: 'api' });

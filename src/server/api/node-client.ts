@@ -6,6 +6,7 @@ import { type Applied, CodedError } from '#errors.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { inSlices } from '#http/time-slices.ts';
 import { singleFlight } from '#io/single-flight.ts';
+import { Slab } from '#io/slab.ts';
 import { withTimeout } from '#io/timers.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { payloadBytesMax } from '#limits.ts';
@@ -77,7 +78,7 @@ export class ApiServerBackend implements Backend {
   readonly #gate = new ReadGate();
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
-  readonly #nodeCalls = new Set<NodeCall>();
+  readonly #nodeCalls = new Slab<NodeCall>();
   /** Runs while there are such calls. */
   #silenceTimer: NodeJS.Timeout | undefined;
   /** When the view was produced, by this process's clock. */
@@ -294,9 +295,9 @@ export class ApiServerBackend implements Backend {
     this.#silenceTimer ??= setTimeout(this.#checkSilence, silenceCheckMs).unref();
     return new Promise((resolve) => {
       const pending = { sinceMs: this.#nowMs(), applied, resolve };
-      this.#nodeCalls.add(pending);
+      const slot = this.#nodeCalls.put(pending);
       const settle = (reply: unknown): void => {
-        this.#nodeCalls.delete(pending);
+        this.#nodeCalls.take(slot);
         resolve(reply as NodeReply<Method>);
       };
       this.#channel.call(method, request, settle, () => settle(nodeLost()));
@@ -305,11 +306,9 @@ export class ApiServerBackend implements Backend {
 
   readonly #checkSilence = (): void => {
     const isSilent = this.viewAgeMs() > nodeSilenceMs / 2;
-    for (const pending of isSilent ? this.#nodeCalls : []) {
-      if (this.#nowMs() - pending.sinceMs < nodeSilenceMs) break;
-      this.#nodeCalls.delete(pending);
-      pending.resolve(timedOut(pending.applied));
-    }
+    this.#nodeCalls.forEach(({ sinceMs, applied, resolve }) => {
+      if (isSilent && this.#nowMs() - sinceMs >= nodeSilenceMs) resolve(timedOut(applied));
+    });
     if (this.#nodeCalls.size > 0) this.#silenceTimer?.refresh();
     else this.#silenceTimer = undefined;
   };

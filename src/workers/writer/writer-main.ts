@@ -23,7 +23,7 @@ import { invariant } from '#invariant.ts';
 import type { Awaitable } from '#io/awaitable.ts';
 import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
-import { collectRegularly, Leftovers } from '#io/garbage-collector.ts';
+import { collectRegularly, disablePretenuring, Leftovers } from '#io/garbage-collector.ts';
 import { AdaptiveTimer } from '#io/timers.ts';
 import { Channel, type IncomingCall } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
@@ -82,6 +82,7 @@ const service = {
   /** The first call. */
   open: (start: WriterStart): OpenWriter => {
     collectRegularly();
+    disablePretenuring();
     writer = openWriter({
       dataDirectory: start.directory,
       cluster: start.cluster,

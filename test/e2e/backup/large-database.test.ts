@@ -155,7 +155,10 @@ const passThrough = async (t: TestContext, sizeMb: number): Promise<number> => {
   const { at: leader } = await cluster.waitForLeader();
   await cluster.execute(leader, ['CREATE TABLE t AS SELECT 0 AS id']);
   await whenAllHave(t, cluster, 0);
-  await setUsers(cluster, [reader, ...earlierUsers].map(({ entry }) => entry));
+  await setUsers(
+    cluster,
+    [reader, ...earlierUsers].map(({ entry }) => entry),
+  );
 
   const read = async ({ bearer } = reader): Promise<void> => {
     const options = { user: undefined, headers: { authorization: bearer } };

@@ -110,7 +110,7 @@ export class ConsistencyChecker {
     this.quarantine = quarantine;
     this.#policy = policy;
     this.#hasher = hasher;
-    this.#history = new LostHistory({ self, raft, alarms, members, storedState: quarantine });
+    this.#history = new LostHistory({ self, raft, alarms, storedState: quarantine });
     this.#stall = new StallDetector({
       raft,
       feed,

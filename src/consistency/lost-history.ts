@@ -2,16 +2,15 @@
 // Raft detects this; here it raises an alarm and stops the affected node from serving. Repair is
 // manual, because only an operator knows which history clients rely on.
 
-import type { Members } from '#cluster/membership/members.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarm as CoreAlarm } from '#raft/ready.ts';
+import type { NodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 
 export interface LostHistoryOptions {
   readonly self: string;
-  readonly raft: Pick<Raft, 'softState' | 'commitIndex'>;
+  readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'hasLostLog'>;
   readonly alarms: Alarms;
-  readonly members: Pick<Members, 'all'>;
   /** Kept on disk, because a leader with a compacted log would not reveal the conflict again. */
   readonly storedState: { missingIndex: number };
 }
@@ -25,7 +24,7 @@ export class LostHistory {
   /** The commit index at which this node has recovered. */
   #missingIndex: number | undefined;
   /** Followers that have lost entries; tracked while this node is the leader. */
-  readonly #affectedFollowers = new Set<string>();
+  readonly #affectedFollowers = new Set<NodeId>();
 
   constructor(options: LostHistoryOptions) {
     this.#options = options;
@@ -70,14 +69,13 @@ export class LostHistory {
 
   /** Clears the alarm once its cause is gone. Called once a second. */
   tick(): void {
-    const { raft, alarms, members } = this.#options;
+    const { raft, alarms } = this.#options;
     const isLeader = raft.softState.role === 'leader';
     // A leader's history is authoritative, and nothing could commit unless it serves.
     if (isLeader || raft.commitIndex >= (this.#missingIndex ?? 0)) this.#missingIndex = undefined;
     if (this.#missingIndex === undefined) this.#options.storedState.missingIndex = 0;
-    const names = isLeader ? members.all.map(({ name }) => name) : [];
     for (const name of this.#affectedFollowers)
-      if (!names.includes(name)) this.#affectedFollowers.delete(name);
+      if (!raft.hasLostLog(name)) this.#affectedFollowers.delete(name);
     if (this.#missingIndex === undefined && this.#affectedFollowers.size === 0)
       alarms.clear('history_lost');
   }

@@ -47,7 +47,7 @@ export interface Progress {
   matchAtHeartbeat: LogIndex;
   /** The latest read-index round that the follower confirmed (6.4). */
   readRound: number;
-  /** The follower lost entries that it had acknowledged; the alarm was raised. */
+  /** The follower lost acknowledged entries, and has not shown that it has them again. */
   hasLostLog: boolean;
   /** The follower has stopped applying its log, so leadership must not be transferred to it. */
   isStalled: boolean;

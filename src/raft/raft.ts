@@ -79,6 +79,8 @@ export interface Raft {
   transferLeadership(to: NodeId): Refusal | undefined;
   /** A follower's match index. Undefined unless this node is replicating to it. */
   matchOf(node: NodeId): LogIndex | undefined;
+  /** Whether this node leads a follower that still lacks entries that it had acknowledged. */
+  hasLostLog(node: NodeId): boolean;
   /** Starts a PreVote immediately, if this node may campaign. */
   campaign(): void;
   /** A message to the node could not be delivered. */
@@ -156,6 +158,8 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     transferLeadership: (to) => transferLeadership(state, to),
     matchOf: (node) =>
       state.role.kind === 'leader' ? state.role.progress.get(node)?.match : undefined,
+    hasLostLog: (node) =>
+      state.role.kind === 'leader' && state.role.progress.get(node)?.hasLostLog === true,
     campaign: () => campaign(state),
     reportUnreachable: (node) => reportUnreachable(state, node),
     reportStalled: (node, isStalled) => reportStalled(state, node, isStalled),

@@ -13,14 +13,15 @@ const createNode = (
 ) => {
   const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => 0);
-  const raft = { softState: { role: role as string }, commitIndex };
-  const members = ['n1', 'n2', 'n3'].map((name) => ({ name }));
-  const options = { self: 'n1', raft, alarms, storedState, members: { all: members } };
+  const lostLogs = new Set(['n3']);
+  const hasLostLog = (name: string) => lostLogs.has(name);
+  const raft = { softState: { role: role as string }, commitIndex, hasLostLog };
+  const options = { self: 'n1', raft, alarms, storedState };
   const history = new LostHistory(options as unknown as LostHistoryOptions);
   return {
     history,
     raft,
-    members,
+    lostLogs,
     alarmMessages: () => alarms.active.map(({ message }) => message),
   };
 };
@@ -56,8 +57,8 @@ test('a node that lost entries serves if it is elected, since its history become
   assert.deepEqual(alarmMessages(), []);
 });
 
-test('the leader reports a follower that lost entries until it is removed, and keeps serving', () => {
-  const { history, members, alarmMessages } = createNode('leader', 9);
+test('the leader reports a follower for as long as it lacks entries, and keeps serving', () => {
+  const { history, lostLogs, alarmMessages } = createNode('leader', 9);
   history.onAlarm(lostEntriesAlarm('n3'));
   history.tick();
   assert.equal(history.affectsThisNode, false);
@@ -65,7 +66,7 @@ test('the leader reports a follower that lost entries until it is removed, and k
     alarmMessages()[0] ?? '',
     /^n3 acknowledged entries up to 9 .* replication to it has stopped/,
   );
-  members.pop();
+  lostLogs.clear();
   history.tick();
   assert.deepEqual(alarmMessages(), []);
 });

@@ -33,6 +33,7 @@ const handleAcceptance = (
     raiseAlarm(state.outbox, { kind: 'malformed-message', node: from, reason });
     return;
   }
+  if (matchIndex >= progress.match) progress.hasLostLog = false;
   const matchAdvanced = acknowledge(progress, matchIndex);
   // Only the response to the probe ends probing. If stale responses did, each would trigger a burst
   // of appends, whose responses would trigger more.

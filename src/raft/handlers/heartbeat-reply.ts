@@ -17,6 +17,8 @@ export const receiveHeartbeatReply = (state: RaftState, message: HeartbeatReply)
   if (progress.state === 'replicate' && matchUnchanged && progress.next > progress.match + 1) {
     progress.emptyAppendDue = true;
   }
+  // Only an accepted append shows that the entries are back, and an idle leader would send none.
+  if (progress.state === 'replicate' && progress.hasLostLog) progress.emptyAppendDue = true;
   progress.matchAtHeartbeat = progress.match;
   const { lastRound } = role.reads;
   if (message.readContext > lastRound || message.readContext <= progress.readRound) return;

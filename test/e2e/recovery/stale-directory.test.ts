@@ -86,9 +86,21 @@ test('a node with a rolled-back directory is not ready, and both it and the lead
   assert.equal(ready.code, 4);
   assert.match(ready.stderr, /history_lost: .*docs\/guides\/recovery\.md$/m);
   assert.match(await statusWith(leader, 'history_lost'), /^ALARM +history_lost: n3 acknowledged/m);
-  await cluster.execute(0, ['INSERT INTO u VALUES (2)']);
+
+  // The original returns to an idle cluster. Then the same happens again, with a write.
   await stale.stop();
+  const rollBackAgain = saveDirectory(2, 'old');
   repair();
+  const original = start(2);
+  await eventually('the alarm is cleared', async () => !(await hasAlarm(leader, 'history_lost')));
+  await original.stop();
+  const repairAgain = saveDirectory(2, 'new');
+  rollBackAgain();
+  const staleAgain = start(2);
+  await eventually('the alarm returns', () => hasAlarm(leader, 'history_lost'));
+  await cluster.execute(0, ['INSERT INTO u VALUES (2)']);
+  await staleAgain.stop();
+  repairAgain();
 });
 
 test('the only node with entries that the others lost is not overwritten by their longer log', async () => {

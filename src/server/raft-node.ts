@@ -232,7 +232,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     driver,
     sequencer,
     leadership,
-    quota: new Quota({ bytesMax: config.db.quotaBytes, usedBytes, log }),
+    quota: new Quota({ bytesMax: config.db.quotaBytes, usedBytes, alarms }),
     segmentBytes: config.raft.segmentBytes,
     reusableBytes: () => supervisor.current?.calls.reusableBytes(),
     whenWritable: (done) => whenWritable(directory, done),

@@ -9,6 +9,7 @@ export const alarmNames = [
   'apply_blocked',
   'log_stalled',
   'disk_full',
+  'quota_exceeded',
   'memory_low',
   'readers_failed',
   'snapshot_failed',

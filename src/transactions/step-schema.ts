@@ -42,6 +42,8 @@ export const transactionStepSchema = kinds([
     foreignKeys: maybe(flag),
     /** An encoded, authorized Command. With `transaction`, a failure undoes the whole step. */
     command: bytes,
+    /** The command adds no data, so it is accepted on a nearly full disk. */
+    frees: maybe(flag),
     /** `renderBits`. */
     render: count(),
   }),

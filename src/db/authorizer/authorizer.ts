@@ -331,7 +331,7 @@ const combineResults = (results: readonly Allowed[]): Allowed => {
     parameters: results.reduce((sum, { parameters }) => sum + parameters, 0),
     reads: [...new Set(results.flatMap(({ reads }) => reads))],
     writes: [...new Set(results.flatMap(({ writes }) => writes))],
-    frees: results.every(({ frees }) => frees),
+    frees: results.every(({ frees, access }) => frees || access === 'read'),
     unordered: results.some(({ unordered }) => unordered),
     vacuum: results.some(({ vacuum }) => vacuum),
     ofRequest: results.some(({ ofRequest }) => ofRequest),

@@ -42,7 +42,7 @@ export interface AuthorizedSql extends Sql {
   readonly schemaIndex: number;
   /** The widest access of any statement. */
   readonly access: 'read' | 'write' | 'schema';
-  /** Every statement only removes data. */
+  /** Every statement only reads or removes data. */
   readonly frees: boolean;
   /** Some statement selects rows by LIMIT in no fixed order. */
   readonly unordered: boolean;
@@ -272,7 +272,7 @@ const combineResults = ({ texts, statements, schemaIndex, results }: Analysis): 
     statements,
     schemaIndex,
     access: allowed.every(({ access }) => access === 'read') ? 'read' : widest,
-    frees: allowed.every(({ frees }) => frees),
+    frees: allowed.every(({ frees, access }) => frees || access === 'read'),
     unordered: allowed.some(({ unordered }) => unordered),
     vacuum: allowed.some(({ vacuum }) => vacuum),
     hasPrepareError: allowed.length < results.length,

@@ -93,6 +93,7 @@ const run = async (
     foreignKeys: request.foreignKeys,
     // In Hrana a failed statement undoes only what it would undo in SQLite.
     command: await commandOf(caller, sql, { transaction: !isHrana(options) }),
+    frees: sql.frees,
     render: options.render,
     ...timeoutsOf(running, sql, running.checkAccess()),
   };

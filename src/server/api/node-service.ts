@@ -56,8 +56,10 @@ export const createNodeService = (
   /** Runs a step of an interactive transaction. */
   transact: (step: TransactionStep) =>
     new Promise<TransactionReply>((reply) => {
+      // Only statements add data. Refusing BEGIN or COMMIT would keep an ORM from deleting rows.
+      const frees = step.kind !== 'run' || step.frees === true;
       const refusal =
-        step.kind === 'rollback' || 'baton' in step ? undefined : node.state.writeRefusal(false);
+        step.kind === 'rollback' || 'baton' in step ? undefined : node.state.writeRefusal(frees);
       if (!node.leadership.isLeader) reply(notLeader);
       else if (refusal === undefined) node.transactions.transact(step, reply);
       else reply(refusal);

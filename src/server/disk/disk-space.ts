@@ -6,7 +6,7 @@ import { syncPath } from '#io/file-streams.ts';
 import type { FileSystem, FileSystemSpace, OpenFile } from '#io/file-system.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { Logger } from '#telemetry/logger.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
 
 const mib = 1024 * 1024;
 
@@ -167,7 +167,7 @@ export interface QuotaOptions {
   readonly bytesMax: number;
   /** Undefined, or rejected, while there is no writer. */
   readonly usedBytes: () => Promise<number> | undefined;
-  readonly log: Pick<Logger, 'warn'>;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
 }
 
 /**
@@ -185,25 +185,23 @@ export class Quota {
 
   /** Requests the size from the writer, unless a request is pending. Called once a second. */
   async poll(): Promise<void> {
-    const { bytesMax, usedBytes, log } = this.#options;
+    const { bytesMax, usedBytes, alarms } = this.#options;
     if (bytesMax === 0 || this.#isQuerying) return;
     this.#isQuerying = true;
     const used = await usedBytes()?.catch(() => undefined);
     this.#isQuerying = false;
     if (used === undefined || used > bytesMax === this.#isExceeded) return;
     this.#isExceeded = used > bytesMax;
-    const status = this.#isExceeded
-      ? 'beyond db.quotaBytes: writes are refused'
-      : 'within its quota';
-    log.warn({ usedBytes: used, quotaBytes: bytesMax }, `the database is ${status}`);
+    if (this.#isExceeded) alarms.raise('quota_exceeded', describeExceeded(bytesMax));
+    else alarms.clear('quota_exceeded');
   }
 
   /** The refusal for writes that may add data, while the quota is exceeded. */
   get writeRefusal(): BackendRefusal | undefined {
     if (!this.#isExceeded) return undefined;
-    return refused(
-      'disk_full',
-      `the database holds more than db.quotaBytes (${this.#options.bytesMax}): raise that, or delete rows`,
-    );
+    return refused('disk_full', describeExceeded(this.#options.bytesMax));
   }
 }
+
+const describeExceeded = (bytesMax: number): string =>
+  `the database holds more than db.quotaBytes (${bytesMax}), so writes that can add data are refused: raise that, or delete rows`;

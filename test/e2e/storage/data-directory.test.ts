@@ -12,6 +12,9 @@ test('a single node and its data directory', async (t) => {
   const node = cluster.file.nodes[0] ?? assert.fail();
   const write = (...statements: readonly unknown[]) =>
     retryUntilReady(() => cluster.request(0, '/db/execute', { body: JSON.stringify(statements) }));
+  const post = (path: string, body: unknown) =>
+    cluster.request(0, path, { body: JSON.stringify(body) });
+  const alarms = async () => (await cluster.request(0, '/status?key=alarms')).text;
 
   await t.test('all tables of a migration are usable despite concurrent reads', async () => {
     const tables = Array.from({ length: 40 }, (_, at) => `m${at}`);
@@ -37,8 +40,31 @@ test('a single node and its data directory', async (t) => {
     assert.equal(refused.status, 507);
     assert.match(refused.text, /db\.quotaBytes.*"code":"disk_full".*"applied":"no"/);
     assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM m0'), [[3]]);
-    assert.equal((await write('DELETE FROM m0')).status, 200);
-    await eventually('the write is accepted', async () => (await write(row)).status === 200);
+    assert.match(await alarms(), /quota_exceeded/);
+  });
+
+  await t.test('above its quota a transaction can read and delete, but not insert', async () => {
+    const { id } = (await post('/db/transaction', {})).json as { id: string };
+    const step = async (sql: string) => (await post(`/db/transaction/${id}`, [sql])).status;
+    assert.equal(await step('SELECT * FROM m39'), 200);
+    assert.equal(await step('INSERT INTO m39 VALUES (2)'), 507);
+    assert.equal(await step('DELETE FROM m39 WHERE a = 1'), 200);
+    assert.equal((await post(`/db/transaction/${id}/commit`, {})).status, 200);
+    assert.deepEqual(await cluster.query(0, 'SELECT * FROM m39'), []);
+
+    assert.equal((await write('DELETE FROM m0 WHERE 0')).status, 200);
+    const statements = [
+      'BEGIN',
+      'SAVEPOINT s',
+      'SELECT 1',
+      'DELETE FROM m0',
+      'RELEASE s',
+      'COMMIT',
+    ];
+    const requests = statements.map((sql) => ({ type: 'execute', stmt: { sql } }));
+    assert.doesNotMatch((await post('/v2/pipeline', { requests })).text, /error/);
+    await eventually('the alarm is cleared', async () => !/quota_exceeded/.test(await alarms()));
+    assert.equal((await write('INSERT INTO m39 VALUES (1)')).status, 200);
   });
 
   await t.test(

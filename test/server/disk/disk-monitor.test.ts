@@ -109,11 +109,12 @@ const createMonitor = (
   options: Partial<DiskMonitorOptions> & Pick<DiskMonitorOptions, 'files' | 'directory'>,
 ): DiskMonitor => {
   const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
+  const alarms = new Alarms(log, () => 0);
   return new DiskMonitor({
     log,
-    alarms: new Alarms(log, () => 0),
+    alarms,
     raftLog: { hold: () => undefined },
-    quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, log }),
+    quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, alarms }),
     segmentBytes: 16 * mib,
     reusableBytes: () => undefined,
     logEvents: new EventEmitter(),

@@ -66,6 +66,7 @@ import {
   waitForValidityPeriod,
   warnOfGroupAccess,
 } from './startup-checks.ts';
+import { waitForListenAddresses } from './wait-for-addresses.ts';
 
 /** How long the writer may take to close the database. */
 const writerStopMs = 10_000;
@@ -113,6 +114,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   if (missing.length > 0 && config.node.confinement === 'on') {
     log.warn({ missing, hint: missingProtectionsHint }, 'child processes are not fully confined');
   }
+  await waitForListenAddresses(config, effects.clock, log);
   await waitForValidityPeriod(config, effects, log);
   if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
   const identity = readIdentity(config.node.data, config.node.name, files);

@@ -1,4 +1,6 @@
-# One node of a cluster. Copy to /etc/stockade/node.yaml, owner root, group stockade, mode 0640.
+# One node of a cluster. Copy to /var/lib/stockade/node/node.yaml, where the systemd unit expects it.
+# The node renews its certificates and updates its auth file, so the user stockade must own them
+# and their directories.
 # `stockade init` and `stockade join` write such a file; `stockade check --config FILE` reads it
 # without starting anything. Unknown keys are errors. Relative paths are relative to this file.
 # Lines that begin with "# " and a key show a default. All keys: docs/reference/configuration.md.
@@ -6,8 +8,8 @@
 node:
   # The name is permanent and must match the node's certificate.
   name: n1
-  # Keep the name "data": commands find this node with `--data /var/lib/stockade`.
-  data: /var/lib/stockade/data
+  # Keep the name "data": commands find this node with `--data /var/lib/stockade/node`.
+  data: data
   # log:
   #   level: info
   #   format: auto
@@ -16,10 +18,10 @@ http:
   # The address for clients. The default is loopback only.
   listen: 0.0.0.0:4001
   advertise: n1.db.example:4001
-  certificate: /etc/stockade/tls/https.crt
-  key: /etc/stockade/tls/https.key
+  certificate: certs/https.crt
+  key: certs/https.key
   # Accept client certificates from this CA, in addition to passwords.
-  clientCa: /etc/stockade/tls/client-ca.crt
+  clientCa: certs/client-ca.crt
   # allowOrigins: ''
   # allowHosts: ''
   # proxyProtocolFrom: ''
@@ -28,12 +30,12 @@ peer:
   # The address for other nodes. Mutual TLS is always required.
   listen: 0.0.0.0:4002
   advertise: n1.db.example:4002
-  certificate: /etc/stockade/tls/node.crt
-  key: /etc/stockade/tls/node.key
-  ca: /etc/stockade/tls/peer-ca.crt
+  certificate: certs/node.crt
+  key: certs/node.key
+  ca: certs/peer-ca.crt
 
 auth:
-  file: /etc/stockade/auth.json
+  file: auth.json
 
 cluster:
   # Use the same list on every node. The cluster forms when all three are connected.
@@ -49,5 +51,5 @@ cluster:
 
 audit:
   # The record of logins, denials and administration.
-  file: /var/lib/stockade/data/audit/audit.log
+  file: data/audit/audit.log
   onFailure: refuse

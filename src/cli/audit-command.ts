@@ -71,7 +71,7 @@ auditCommand
   )
   .addOption(jsonOption)
   .addOption(dataOption)
-  .addHelpText('after', '\nExample: stockade audit verify --data /srv/stockade')
+  .addHelpText('after', '\nExample: stockade audit verify --data /var/lib/stockade/node')
   .action((file, options) => {
     const path = file ?? join(resolveDataDirectory(options.data), 'audit', 'audit.log');
     verify(resolve(path), options);

@@ -58,7 +58,7 @@ export const recoverCommand = new Command('recover')
     'with --neutralize: the hash that another machine printed for the entry',
   )
   .option('--apply', 'make the changes; the default is a dry run')
-  .addHelpText('after', '\nExample: stockade recover /var/lib/stockade/data --voters n1,n3')
+  .addHelpText('after', '\nExample: stockade recover /var/lib/stockade/node/data --voters n1,n3')
   .action(async (directories, options) => {
     const nodes: StoppedNode[] = [];
     try {

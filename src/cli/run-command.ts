@@ -13,7 +13,7 @@ export const runCommand = new Command('run')
   .requiredOption('--config <FILE>', 'the configuration file')
   .option('--supervised', 'stop when the supervising process closes standard input')
   .option('--nodes-on-machine <N>', 'divide the default memory budget by N', integerIn(1, 1000))
-  .addHelpText('after', '\nExample: stockade run --config /etc/stockade/node.yaml')
+  .addHelpText('after', '\nExample: stockade run --config /var/lib/stockade/node/node.yaml')
   .action(async (options) => {
     requireSafeEnvironment(processEnvironment());
     // Keeps the files that SQLite and child processes create private.

@@ -43,7 +43,7 @@ test('config/node.yaml is valid, also with its defaults uncommented', () => {
     parseConfig({
       flags: new Map(),
       environment: {},
-      file: { path: '/etc/stockade/node.yaml', text: yaml },
+      file: { path: '/var/lib/stockade/node/node.yaml', text: yaml },
     }),
   );
   assert.notEqual(uncommented, text);

@@ -2,8 +2,9 @@
 // and renamed.
 import { join } from 'node:path';
 import { CodedError, messageOf } from '#errors.ts';
-import { type FileSystem, isDiskFull } from '#io/file-system.ts';
+import { type FileSystem, isDiskFull, systemErrorCode } from '#io/file-system.ts';
 import { readChunks } from '#io/large-file.ts';
+import { writeAccessHint } from '#io/write-access.ts';
 import type { BackupStore, UploadSource } from './backup-store.ts';
 
 const chunkBytes = 1024 * 1024;
@@ -45,7 +46,8 @@ export const openDirectoryStore = (directory: string, files: FileSystem): Backup
       if (files.status(directory)?.kind !== 'directory') throw new Error('no such directory');
       return work();
     } catch (error) {
-      throw storeError(directory, error);
+      const isReadOnly = systemErrorCode(error) === 'EROFS';
+      throw storeError(directory, error, isReadOnly ? writeAccessHint : directoryHint);
     }
   };
   const removeIfExists = (path: string): void => {

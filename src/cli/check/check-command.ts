@@ -23,7 +23,7 @@ export const checkCommand = new Command('check')
   .description('validate a node before starting it, and show its security posture')
   .option('--config <FILE>', 'the configuration file', join(defaultDirectory, 'node.yaml'))
   .addOption(jsonOption)
-  .addHelpText('after', '\nExample: stockade check --config /etc/stockade/node.yaml')
+  .addHelpText('after', '\nExample: stockade check --config /var/lib/stockade/node/node.yaml')
   .action(async (options) => {
     const config = readNodeConfig(options.config, options);
     const { lines, users } = await checkNode({

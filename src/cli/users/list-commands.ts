@@ -66,7 +66,7 @@ const list = userCommand('list')
 
 const check = userCommand('check')
   .description('validate the auth file')
-  .addHelpText('after', '\nExample: stockade user check --config /etc/stockade/node.yaml')
+  .addHelpText('after', '\nExample: stockade user check --config /var/lib/stockade/node/node.yaml')
   .action((options) => {
     const { path, rules = defaultRules } = resolveAuthFile(options);
     const users = [...parseAuthFile(readPrivateText(path, systemEffects.files), rules).values()];

@@ -6,6 +6,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
+import { describeReadOnly } from './own-certificates.ts';
 import { dueCertificates, type RenewalJob, type RenewalService } from './renewal-messages.ts';
 
 const program = new URL('../../../certs-tool/renewal-main.ts', import.meta.url);
@@ -50,8 +51,10 @@ export class AutomaticRenewal implements Disposable {
     const { settings, alarms } = this.#options;
     const check = async (): Promise<void> => {
       try {
-        this.#schedule(directory, await this.#check(directory));
-        alarms.clear('renewal_failed');
+        const { nextMs, obstacle } = await this.#check(directory);
+        this.#schedule(directory, nextMs);
+        if (obstacle === undefined) alarms.clear('renewal_failed');
+        else alarms.raise('renewal_failed', `the next renewal will fail: ${obstacle}`);
       } catch (error) {
         if (this.#isStopped) return;
         const { message, details } = toCodedError(error);
@@ -64,11 +67,11 @@ export class AutomaticRenewal implements Disposable {
     this.#timer = setTimeout(() => void check(), waitMs);
   }
 
-  /** Returns the delay before the next check. */
-  async #check(directory: string): Promise<number> {
+  /** Returns the delay before the next check, and what would prevent a later renewal. */
+  async #check(directory: string): Promise<{ nextMs: number; obstacle?: string | undefined }> {
     const { service, files, log } = this.#options;
     // The operator has taken the CA offline. The expiry alarm says when it is needed.
-    if (files.status(directory) === undefined) return idleMs;
+    if (files.status(directory) === undefined) return { nextMs: idleMs };
     const { reports, missing, lifetimeMs, hasQuorum } = await service.surveyCertificates();
     const isDue = reports.some(([, one]) => dueCertificates(one, lifetimeMs).length > 0);
     if (isDue && !this.#isStopped) {
@@ -83,6 +86,9 @@ export class AutomaticRenewal implements Disposable {
       );
       for (const line of await job.calls.renew(directory).finally(job.release)) log.info(line);
     }
-    return missing.length > 0 || !hasQuorum ? memberMissingMs : idleMs;
+    const [obstacle] = reports.flatMap(([name, { readOnlyDirectory }]) =>
+      readOnlyDirectory === undefined ? [] : [describeReadOnly(name, readOnlyDirectory)],
+    );
+    return { nextMs: missing.length > 0 || !hasQuorum ? memberMissingMs : idleMs, obstacle };
   }
 }

@@ -1,11 +1,13 @@
 // A node's side of renewal: it reports its certificates, makes its next keys, and installs what a
 // CA that it already trusts has signed. Certificates and CAs of another PKI are left alone.
 import { createPublicKey, verify, X509Certificate } from 'node:crypto';
+import { dirname } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { type FileSystem, publicFileMode } from '#io/file-system.ts';
+import { canWriteTo, writeAccessHint } from '#io/write-access.ts';
 import { type AtomicWrite, pendingPathOf, replaceFiles } from '#io/write-file-atomically.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
@@ -46,12 +48,20 @@ export class OwnCertificates {
     if (this.#next !== undefined && clock.monotonicMs() - this.#next.madeMs > nextKeysMsMax) {
       this.#next = undefined;
     }
+    const certificates = { peer: this.#builtInLeaf('peer'), https: this.#builtInLeaf('https') };
+    const readOnlyDirectory = findReadOnlyDirectory(
+      leafNames
+        .filter((leaf) => certificates[leaf] !== '')
+        .map((leaf) => leafPathsOf(this.#paths, leaf))
+        .flatMap(({ certificate, key }) => [certificate, key]),
+    );
     return {
       wallMs: Math.round(clock.wallMs()),
-      certificates: { peer: this.#builtInLeaf('peer'), https: this.#builtInLeaf('https') },
+      certificates,
       nextKeys: this.#nextPublicKeys(),
       trust: { peer: this.#builtInCas('peer'), client: this.#builtInCas('client') },
       linkIssuers: [...new Set(linkIssuers)],
+      ...(readOnlyDirectory !== undefined && { readOnlyDirectory }),
     };
   }
 
@@ -79,6 +89,8 @@ export class OwnCertificates {
     }
     try {
       const writes = change.trust ? this.#trustFile(change.trust) : this.#leafFiles(change);
+      const readOnly = findReadOnlyDirectory(writes.map(({ path }) => path));
+      if (readOnly !== undefined) throw new Error(describeReadOnly(this.#self.name, readOnly));
       replaceFiles(writes, this.#effects.files);
       this.#log.info({ audit: 'certificates', files: writes.map(({ path }) => path) }, 'renewed');
     } catch (error) {
@@ -153,6 +165,13 @@ export class OwnCertificates {
     return readPublicText(path, this.#effects.files);
   }
 }
+
+const findReadOnlyDirectory = (paths: readonly string[]): string | undefined =>
+  paths.map(dirname).find((directory) => !canWriteTo(directory));
+
+/** Why a member cannot install certificates, and what to do. */
+export const describeReadOnly = (member: string, directory: string): string =>
+  `${member} cannot write to ${directory}. ${writeAccessHint}`;
 
 const leafPathsOf = ({ peer, http }: CertificatePaths, leaf: LeafName) =>
   leaf === 'peer' ? peer : http;

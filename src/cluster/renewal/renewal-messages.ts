@@ -23,6 +23,8 @@ export const reportSchema = Type.Object({
   trust: Type.Object({ peer: pem, client: pem }),
   /** The authority key identifiers of the certificates that voters have connected with. */
   linkIssuers: Type.Array(Type.String({ maxLength: 128 }), { maxItems: 64 }),
+  /** A directory in which the node could not replace a built-in certificate or its key. */
+  readOnlyDirectory: Type.Optional(Type.String({ maxLength: 4096 })),
 });
 
 export type Report = Type.Static<typeof reportSchema>;

@@ -20,6 +20,8 @@ export type NodeConfig = Settings & {
   readonly peer: { readonly advertise: Address };
   readonly join: { readonly listen: Address };
   readonly audit: { readonly file: string };
+  /** What the operator wrote for each setting that is set, by key. A URL may hold a secret. */
+  readonly givenTexts: Readonly<Record<string, string>>;
 };
 
 /** Configuration sources, highest precedence first. */
@@ -59,10 +61,10 @@ export const parseConfig = (sources: ConfigSources): NodeConfig => {
   const { http, peer } = config;
   requireDistinctAddresses({ http: http.listen, peer: peer.listen, join: config.join.listen });
   refuseConflicts(config);
-  return config;
+  return { ...config, givenTexts: Object.fromEntries(texts) };
 };
 
-const withDependentDefaults = (given: Settings): NodeConfig => {
+const withDependentDefaults = (given: Settings): Omit<NodeConfig, 'givenTexts'> => {
   const { http, peer, audit } = given;
   const node = { ...given.node, data: followLink(given.node.data) };
   return {

@@ -1,6 +1,7 @@
 // Every setting of a node. One entry here defines the key in node.yaml, the flag, the environment
 // variable, the help text, the field of `NodeConfig`, the published schema and the reference page.
-// Rules that involve several settings are in conflicts.ts.
+// Rules that involve several settings are in conflicts.ts. scopes.ts says which settings belong to
+// the cluster.
 
 import { isIPv6 } from 'node:net';
 import { parseAddressRange } from '#auth/addresses.ts';

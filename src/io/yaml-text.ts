@@ -1,6 +1,6 @@
 // YAML 1.2 for settings, without aliases (which allow expansion attacks), custom tags or multiple
 // documents.
-import { load, YAMLException } from 'js-yaml';
+import { dump, load, YAMLException } from 'js-yaml';
 
 /** Matches a document with only whitespace and comments. */
 const emptyText = /^\uFEFF?(?:[ \t\r\n]|#[^\r\n]*(?:[\r\n]|$))*$/;
@@ -15,4 +15,27 @@ export const parseYaml = (text: string): unknown => {
     const { reason, mark } = error;
     throw new Error(mark === undefined ? reason : `${reason} (line ${mark.line + 1})`);
   }
+};
+
+type Mapping = Record<string, unknown>;
+
+/**
+ * Sets values in a document by their dotted keys, which must be trusted. Of its comments, only
+ * those at the top are kept.
+ */
+export const withYamlValues = (text: string, values: ReadonlyMap<string, unknown>): string => {
+  if (values.size === 0) return text;
+  const document = parseYaml(text) as Mapping;
+  for (const [key, value] of values) {
+    const sections = key.split('.');
+    const name = sections.pop() ?? key;
+    let mapping = document;
+    for (const section of sections) {
+      mapping[section] ??= {};
+      mapping = mapping[section] as Mapping;
+    }
+    mapping[name] = value;
+  }
+  const [header = ''] = /^(?:#.*\n)*/.exec(text) ?? [];
+  return header + dump(document);
 };

@@ -80,6 +80,8 @@ export interface ClusterRecord {
   readonly origin?: ArchiveOrigin;
   /** The data format that all members switch to. Absent: the oldest. */
   readonly dataFormat?: number;
+  /** Only in the copy that a joining voter gets: `JoinSettings` as JSON. */
+  readonly joinSettings?: string;
 }
 
 /** The record before the first configuration entry. */

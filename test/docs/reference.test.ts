@@ -5,6 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import type { CommandUnknownOpts } from '@commander-js/extra-typings';
 import { commands } from '#cli/commands.ts';
+import { belongsToCluster } from '#config/scopes.ts';
 import type { Setting } from '#config/setting.ts';
 import { sections, settings } from '#config/settings.ts';
 import type { Keywords } from '#json/schema.ts';
@@ -47,11 +48,12 @@ const settingRow = ([key, { schema }]: [string, Setting<unknown>]): Row => [
   schema.default === undefined ? 'required' : code(String(schema.default)),
   schema.description ?? '',
   valuesOf(schema),
+  belongsToCluster(key) ? 'cluster' : 'node',
 ];
 
 const settingsSection = (name: string): string => {
   const rows = [...settings].filter(([key]) => key.startsWith(`${name}.`)).map(settingRow);
-  return `## ${name}\n\n${table(['Setting', 'Default', 'Description', 'Values'], rows)}`;
+  return `## ${name}\n\n${table(['Setting', 'Default', 'Description', 'Values', 'Scope'], rows)}`;
 };
 
 const commandRows = (command: CommandUnknownOpts, parents = ''): readonly Row[] => {

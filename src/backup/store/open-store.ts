@@ -105,8 +105,7 @@ export const credentialEnvironment = (
  * @throws CodedError `config_invalid`, or `file_permissions` if the file is not private
  */
 export const readStoreSettings = (path: string, files: FileSystem): StoreSettings => {
-  const text = readText(path, () => readPrivateFile(path, storeFileBytesMax, files));
-  const file = parseJsonFile(storeFile, text, (reason) => invalidFile(path, reason)).value;
+  const file = readStoreFile(path, files);
   const { recipients, identityFile } = file;
   return {
     ...(file.type === 's3'
@@ -115,6 +114,12 @@ export const readStoreSettings = (path: string, files: FileSystem): StoreSetting
     ...(recipients !== undefined && { recipients }),
     ...(identityFile !== '' && { identityFile: resolve(dirname(path), identityFile) }),
   };
+};
+
+/** The keys of a store file as they are written. @throws as {@link readStoreSettings} */
+export const readStoreFile = (path: string, files: FileSystem): Type.Static<typeof storeFile> => {
+  const text = readText(path, () => readPrivateFile(path, storeFileBytesMax, files));
+  return parseJsonFile(storeFile, text, (reason) => invalidFile(path, reason)).value;
 };
 
 /**

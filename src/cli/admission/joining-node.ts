@@ -11,6 +11,7 @@ import {
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
+import { report } from '#command-line/process-io.ts';
 import { readForeignKeysSetting } from '#config/config.ts';
 import { formatMemberList, newIdentity, seedsFileName } from '#data-directory/identity-file.ts';
 import {
@@ -26,6 +27,7 @@ import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
 import { checkHttpsMaterial, checkPeerMaterial, type ExpectedNode } from '#tls/material.ts';
+import { adoptSettings } from './adopt-settings.ts';
 import { listDirectory, type NodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { formatMemberConfig } from './prepare-first-node.ts';
 
@@ -109,7 +111,7 @@ export const completeJoiningDirectory = (
     write(join(directory.certs, 'https.crt'), response.httpsCertificate, publicFileMode);
     write(join(directory.certs, 'client-ca.crt'), response.clientCa, publicFileMode);
     write(directory.auth, response.authFile);
-    const { members, dataFormat } = decodeClusterRecord(response.clusterRecord);
+    const { members, dataFormat, joinSettings } = decodeClusterRecord(response.clusterRecord);
     if (dataFormat !== undefined) {
       // Otherwise the entries from before the switch would bring users into the database.
       const identity = readDirectoryIdentity(directory.data, effects.files);
@@ -118,10 +120,15 @@ export const completeJoiningDirectory = (
     const voters = members.filter(({ readReplica }) => readReplica !== true);
     write(join(directory.data, seedsFileName), formatMemberList(voters));
     const foreignKeys = readForeignKeysSetting(response.clusterRecord);
-    write(
-      directory.config,
-      formatMemberConfig('stockade join', joiningNode.name, addresses, foreignKeys),
-    );
+    const ownConfig = formatMemberConfig('stockade join', joiningNode.name, addresses, foreignKeys);
+    if (!voters.some(({ name }) => name === joiningNode.name)) {
+      write(directory.config, ownConfig);
+      return;
+    }
+    const { config, files, notes } = adoptSettings(ownConfig, joinSettings);
+    for (const [name, text] of files) write(join(directory.root, name), text);
+    write(directory.config, config);
+    for (const note of notes) report(note);
   } catch (cause) {
     throw new CodedError('storage_failed', `${directory.root} could not be completed`, {
       cause,

@@ -35,6 +35,7 @@ import type { NodePort } from '#transport/node-port.ts';
 import { verifyGrantSignature } from './grant-key.ts';
 import { type JoinAttempt, openJoinListener } from './join-listener.ts';
 import { type JoinResponse, joinProofDigest } from './join-messages.ts';
+import type { JoinSettings } from './join-settings.ts';
 import { requireReachable } from './reachability-check.ts';
 
 /** How often to check whether the join listener can be closed. */
@@ -48,6 +49,8 @@ export interface AdmissionContext {
   readonly membership: MembershipChanges;
   /** Returns the current text of the auth file. */
   readonly authFile: () => string;
+  /** Returns the settings for a new voter. */
+  readonly settings: () => JoinSettings;
   readonly log: Logger;
   readonly refusals: ThrottledLog;
   readonly wallMs: () => number;
@@ -119,7 +122,7 @@ export class Admission {
    * @throws CodedError `bad_request`, `certificate_invalid`, or as MembershipChanges.request
    */
   async admitOffline(request: AdminOfflineJoin): Promise<AdminOfflineJoinResult> {
-    const { cluster, members, membership, log, authFile, material } = this.#context;
+    const { cluster, membership, log, authFile, material } = this.#context;
     const { peerCertificate, readReplica } = request;
     const keyPin = keyPinOf(parseCertificate(peerCertificate));
     const joiningNode = joiningNodeOf(request, keyPin);
@@ -132,7 +135,7 @@ export class Admission {
     const users = authFile();
     await membership.request({ type: 'admit-offline', member: joiningNode, readReplica });
     log.info({ audit: 'joined', name: joiningNode.name, from: 'a file', keyPin }, 'a node joined');
-    const record = Buffer.from(encodeClusterRecord({ ...members.committed, users: '' }));
+    const record = this.#recordFor(joiningNode.name);
     return { authFile: users, clusterRecord: record.toString('base64') };
   }
 
@@ -241,8 +244,16 @@ export class Admission {
     return {
       ...certificates,
       authFile: users,
-      clusterRecord: encodeClusterRecord({ ...members.committed, users: '' }),
+      clusterRecord: this.#recordFor(joiningNode.name),
     };
+  }
+
+  /** The cluster record for a new member. A read replica never leads: it gets no settings. */
+  #recordFor(name: string): Buffer {
+    const { members, settings } = this.#context;
+    const isVoter = members.record(name)?.readReplica !== true;
+    const joinSettings = isVoter ? JSON.stringify(settings()) : '';
+    return encodeClusterRecord({ ...members.committed, users: '', joinSettings });
   }
 
   /** Returns the public key of the grant that signed the request for this connection. */

@@ -65,6 +65,7 @@ export interface ClusterRecord {
   users: string;
   origin: ArchiveOrigin | null;
   dataFormat: number;
+  joinSettings: string;
 }
 
 export declare const ClusterRecordSchema: Schema<ClusterRecord>;

@@ -200,6 +200,11 @@ const descriptor = {
          "type": "uint32",
          "id": 9,
          "protoName": "data_format"
+        },
+        "joinSettings": {
+         "type": "string",
+         "id": 10,
+         "protoName": "join_settings"
         }
        }
       },

@@ -5,6 +5,7 @@ import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
 import { toCodedError } from '#errors.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
+import { offeredSettings } from '#server/voters/offered-settings.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
@@ -36,6 +37,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
     members,
     membership,
     authFile: () => users.text,
+    settings: () => offeredSettings(config, effects.files),
     log,
     refusals: new ThrottledLog(log, () => effects.clock.monotonicMs()),
     wallMs: () => effects.clock.wallMs(),

@@ -1,0 +1,93 @@
+// A voter that has joined goes on with the cluster's backups when it leads.
+import assert from 'node:assert/strict';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { type TestContext, test } from 'node:test';
+import { startEncryptedStore } from '#test/e2e/infrastructure/encrypted-store.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
+import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+
+const succeed = async (...args: readonly string[]): Promise<string> => {
+  const { code, stdout, stderr } = await stockade(args);
+  assert.equal(code, 0, stdout + stderr);
+  return stdout + stderr;
+};
+
+const readJson = (path: string) => JSON.parse(readFileSync(path, 'utf8'));
+const writeJson = (path: string, value: object): void =>
+  writeFileSync(path, JSON.stringify(value), { mode: 0o600 });
+
+const prepare = async (t: TestContext): Promise<FormedCluster> => {
+  const cluster = await FormedCluster.prepare();
+  t.after(() => cluster.remove());
+  return cluster;
+};
+
+const backupsTo = (store: string) => ['--backup.auto.store', store, '--backup.auto.interval', '6h'];
+
+/** Lets n2 lead and take a write, and waits until a restore from n1's store has it. */
+const assertSecondArchives = async (cluster: FormedCluster, storeFile: string): Promise<void> => {
+  await eventually('n2 leads', async () => {
+    await stockade(['transfer', 'n2', '--data', cluster.data(0)]);
+    return (await cluster.status(0)).store.leader.node_id === 'n2';
+  });
+  await cluster.execute(1, 'CREATE TABLE late (id)');
+  const output = join(cluster.directory, 'restored.sqlite');
+  await eventually('a restore has the write', async () => {
+    rmSync(output, { force: true });
+    const { code } = await stockade(['restore', '--store', storeFile, '--output', output]);
+    if (code !== 0) return false;
+    using database = new DatabaseSync(output);
+    return database.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'late'").get() !== undefined;
+  });
+};
+
+test('a voter that joins with a token archives to the directory of the cluster', async (t) => {
+  const cluster = await prepare(t);
+  const storeFile = join(cluster.directory, 'store.json');
+  mkdirSync(join(cluster.directory, 'store'));
+  writeJson(storeFile, { type: 'directory', path: 'store' });
+  await cluster.runFirst(...backupsTo(storeFile));
+  const { tokens } = await cluster.admit(0, ['n2']);
+  await cluster.runVoter(1, tokens[0] ?? '');
+  await assertSecondArchives(cluster, storeFile);
+
+  await t.test('a read replica learns nothing of the store', async () => {
+    const { tokens } = await cluster.admit(0, ['n3'], ['--read-replica']);
+    const joining = cluster.join(2, tokens[0] ?? '', ['--no-start']);
+    assert.equal(await joining.waitForExit(), 0, joining.stderr);
+    assert.doesNotMatch(joining.stderr, /copied/);
+    assert.ok(!existsSync(join(cluster.data(2), 'backups.json')));
+  });
+});
+
+test(
+  'a voter that joins with files archives to S3, once it has what join has named',
+  requires('weed', 'age-keygen'),
+  async (t) => {
+    const cluster = await prepare(t);
+    const { storeFile, key } = await startEncryptedStore(t);
+    const original = { ...readJson(storeFile), identityFile: key };
+    writeJson(storeFile, original);
+    await cluster.runFirst(...backupsTo(storeFile));
+
+    const id = readJson(join(cluster.data(0), 'data/identity.json')).cluster;
+    const request = join(cluster.data(1), 'n2.request');
+    const admission = join(cluster.directory, 'n2.admission');
+    const location = ['--advertise', '127.0.0.1', ...cluster.options(1)];
+    await succeed('join', '--prepare', 'n2', '--cluster', id, ...location);
+    await succeed('admit', '--request', request, '--out', admission, '--data', cluster.data(0));
+    const record = Buffer.from(readJson(admission).clusterRecord, 'base64');
+    assert.ok(record.includes('bucket') && !record.includes(original.secretAccessKey));
+    const output = await succeed('join', '--certificate', admission, '--no-start', ...location);
+    const missing = /NOT copied to backups.json: ([^.]+)/.exec(output)?.[1]?.split(', ') ?? [];
+    await cluster.runNode(1).waitForOutput(/"msg":"serving"/);
+
+    const copy = join(cluster.data(1), 'backups.json');
+    const added = Object.fromEntries(missing.map((name) => [name, original[name]]));
+    writeJson(copy, { ...readJson(copy), ...added });
+    await assertSecondArchives(cluster, storeFile);
+  },
+);

@@ -24,6 +24,27 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
 };
 
 /**
+ * Turns the `sql` of a row of sqlite_schema into exactly one statement of a script, with a
+ * semicolon and a line break. If a shell saw its end elsewhere, the author of the schema could make
+ * it run text as a dot command.
+ */
+export const scriptStatementOf = (stored: string): string => {
+  // Nothing after a NUL or the first statement is part of the definition.
+  const sql = splitSql(stored.replace(/\0.*/s, ''))[0]?.text ?? '';
+  // A comment at the end, even an unterminated one, would swallow the semicolon.
+  const tokens = tokensOf(sql).filter(({ start }) => !sql.startsWith('/*', start));
+  const parts = tokens.map(({ start, end }, at) => {
+    const before = sql.slice(tokens[at - 1]?.end ?? start, start);
+    const after = sql.slice(end, tokens[at + 1]?.start ?? end);
+    const text = sql.slice(start, end);
+    // sqlite3 takes a line with only "go" or "/" for a semicolon, unless a comment comes first.
+    const isTerminator = /^(?:go|\/)$/i.test(text) && before.includes('\n') && after.includes('\n');
+    return `${before}${isTerminator ? '/**/' : ''}${text}`;
+  });
+  return `${parts.join('')};\n`;
+};
+
+/**
  * Reduces whole lines to the few tokens that decide where their last statement ends. Lines that
  * follow can be appended to the outline in place of the text, so each is scanned only once.
  *

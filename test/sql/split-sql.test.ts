@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { outlineOf, splitSql } from '#sql/split-sql.ts';
+import { outlineOf, scriptStatementOf, splitSql } from '#sql/split-sql.ts';
 
 const textsOf = (sql: string): readonly string[] => splitSql(sql).map(({ text }) => text);
 
@@ -88,4 +88,9 @@ test('the outline of an unfinished statement stays short, so its lines are scann
     }
     assert.equal(outlineOf(`${outline}${last}\n`), '', first);
   }
+});
+
+test('a stored definition ends with its first statement', () => {
+  const trigger = 'CREATE TRIGGER x DELETE ON t BEGIN /* kept */ SELECT 4\n/ 2; END';
+  assert.equal(scriptStatementOf(`${trigger};\n.once file`), `${trigger};\n`);
 });

@@ -14,18 +14,14 @@ import {
 } from '#db/sqlite/schema-objects.ts';
 import { CodedError } from '#errors.ts';
 import { foldCase, quoteName, quoteString } from '#sql/names.ts';
+import { scriptStatementOf } from '#sql/split-sql.ts';
 import { isInternalName } from '#sql/statement-class.ts';
-import { tokensOf } from '#sql/tokenizer.ts';
 import type { VirtualTable } from '#sql/virtual-tables.ts';
 
 type Table = SchemaObject & TableKind;
 
 const byName = (left: Table, right: Table): number =>
   Buffer.compare(Buffer.from(left.name), Buffer.from(right.name));
-
-/** A comment at its end would swallow the semicolon. */
-const statementOf = ({ sql }: SchemaObject): string =>
-  `${sql.slice(0, tokensOf(sql).at(-1)?.end)};\n`;
 
 const canRead = (engine: Engine, table: string, columns: readonly string[]): boolean => {
   const counts = columns.map((column) => `count(${quoteName(column)})`).join(', ');
@@ -252,7 +248,7 @@ export function* dumpSql(engine: Engine, tableNames: readonly string[]): Generat
   for (const table of dumpedTables) requireDumpable(engine, table);
   yield 'PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n';
   for (const table of dumpedTables) {
-    yield statementOf(table);
+    yield scriptStatementOf(table.sql);
     if (table.virtual === undefined) yield* dumpTableRows(engine, table.name);
   }
   const ordinary = new Set(
@@ -268,7 +264,7 @@ export function* dumpSql(engine: Engine, tableNames: readonly string[]): Generat
   yield* schema
     .filter(({ type, table }) => type !== 'table' && isRequested(table))
     .filter(({ table }) => requestedNames.size === 0 || !views.has(foldCase(table)))
-    .map(statementOf);
+    .map(({ sql }) => scriptStatementOf(sql));
   yield 'COMMIT;\n';
   if (requestedNames.size > 0) return;
   // After COMMIT, because reading a view may fail or never finish.
@@ -331,13 +327,25 @@ function* textOfBytes(bytes: Uint8Array): Generator<string> {
   yield ' AS TEXT)';
 }
 
+/** Stands for a carriage return, as in sqlite3's dumps. */
+const returnMarker = String.raw`\r`;
+
+/** sqlite3 drops a carriage return at the end of a line of its input, even inside a string. */
+function* textWithCrLf(value: string): Generator<string> {
+  if (value.includes(returnMarker)) return yield* textOfBytes(Buffer.from(value));
+  yield 'replace(';
+  yield* textLiteral(value.replaceAll('\r', returnMarker));
+  yield `,'${returnMarker}',char(13))`;
+}
+
 /** A literal that evaluates to exactly this value, in chunks. */
 function* literalOf(value: SqlValue): Generator<string> {
   if (value === null) yield 'NULL';
   else if (typeof value === 'bigint') yield value.toString();
   else if (typeof value === 'number') yield realLiteral(value);
   else if (value instanceof Uint8Array) yield* hexLiteral(value);
-  else if (!value.includes('\0')) yield* textLiteral(value);
   // SQL text ends at a NUL.
-  else yield* textOfBytes(Buffer.from(value));
+  else if (value.includes('\0')) yield* textOfBytes(Buffer.from(value));
+  else if (value.includes('\r\n')) yield* textWithCrLf(value);
+  else yield* textLiteral(value);
 }

@@ -8,7 +8,7 @@ import { crisisMergeMax, indexPageBytesMax } from '#db/authorizer/index-commands
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { rowidLimit } from '#db/determinism/rowid-space.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
-import { findPageDamage } from '#db/snapshot/find-damage.ts';
+import { findPageDamage, isTreeCorruption } from '#db/snapshot/find-damage.ts';
 import { checkHeader } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, MachineError } from '#db/sqlite/machine-errors.ts';
@@ -69,8 +69,7 @@ const checkContent = (engine: Engine): void => {
   if (encoding !== 'UTF-8') throw invalidFileError(`its encoding is ${encoding}, not UTF-8`);
   // The schema is authorized, so its expressions may now run as they will in the writer.
   using _functions = defineDeterministicFunctions(engine);
-  const damage = findPageDamage(engine);
-  if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
+  checkPages(engine);
   const table = findExhaustedTable(engine);
   if (table !== undefined) throw invalidFileError(`the rowids of its table ${table} are used up`);
   const index = findFullIndex(engine);
@@ -79,6 +78,24 @@ const checkContent = (engine: Engine): void => {
       `its full-text index ${index} is out of segments, or has unsupported settings`,
     );
   checkCounters(engine);
+};
+
+/** libSQL keeps such an index in a shadow table and leaves its b-tree empty. Ours have no table. */
+const libsqlIndexesSql = `SELECT name FROM sqlite_schema
+  WHERE type = 'index' AND instr(lower(sql), 'libsql_vector_idx')
+    AND name || '_shadow' IN (SELECT name FROM sqlite_schema WHERE type = 'table')`;
+
+/** @throws CodedError `bad_request` if a page is damaged, or an index lacks entries */
+export const checkPages = (engine: Engine): void => {
+  const damage = findPageDamage(engine);
+  if (damage === undefined) return;
+  const indexes = engine.prepare(libsqlIndexesSql).all(noBindings, false);
+  if (indexes.length === 0 || isTreeCorruption(damage))
+    throw invalidFileError(`it is damaged: ${damage}`);
+  const drops = indexes.map(([name]) => `DROP INDEX ${quoteName(String(name))};`).join(' ');
+  throw invalidFileError(
+    `only libSQL can read its vector indexes. Drop them with libSQL, and create them again after the load: ${drops}`,
+  );
 };
 
 const sequenceSql = 'CREATE TABLE sqlite_sequence(name,seq)';

@@ -6,7 +6,7 @@ import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
-import { checkTable, checkTables, findPageDamage } from '#db/snapshot/find-damage.ts';
+import { checkTable, checkTables } from '#db/snapshot/find-damage.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import {
   columnsOf,
@@ -24,7 +24,13 @@ import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { readChunks } from '#io/large-file.ts';
 import { quoteName, quoteString } from '#sql/names.ts';
-import { checkFile, checkSchemaRows, invalidFileError, withFileErrors } from './check-file.ts';
+import {
+  checkFile,
+  checkPages,
+  checkSchemaRows,
+  invalidFileError,
+  withFileErrors,
+} from './check-file.ts';
 import { createCounters, declareVirtualTables } from './run-script.ts';
 
 const headerBytes = 100;
@@ -108,8 +114,7 @@ const convertEncoding = (path: string, temporary: string, files: FileSystem): vo
   applySettings(source, readerSettings);
   if (source.value('PRAGMA encoding') === 'UTF-8') return;
   checkSchema(source, invalidFileError);
-  const damage = findPageDamage(source);
-  if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
+  checkPages(source);
   files.create(temporary).close();
   withFunctions(temporary, false, (target) => copyContent(source, target));
   files.rename(temporary, path);
@@ -160,8 +165,7 @@ const validateAndVacuum = (from: string, to: string): void => {
     applySettings(engine, readerSettings);
     checkSchema(engine, invalidFileError);
     checkSchemaRows(engine);
-    const damage = findPageDamage(engine);
-    if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
+    checkPages(engine);
     engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
     compactCopy(engine, to);
   });

@@ -1,12 +1,18 @@
 // Loading a SQL dump into an empty database reproduces the content, including full-text indexes.
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { createDump, type SqlDump } from '#db/backup/create-dump.ts';
+import { dumpSql } from '#db/backup/dump-sql.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
+import { splitSql } from '#sql/split-sql.ts';
+import { fileOf } from '#test/db/load/support.ts';
 import { effects, execute, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { assertSameContent, secretStoreId, writerWithEverything } from './support.ts';
 
 const textOf = (dump: SqlDump): string => {
@@ -129,5 +135,52 @@ test('invalid UTF-8 keeps its bytes, so distinct keys stay distinct', async (t) 
       "FE text 'b'",
       "FF text X'FF'",
     ]);
+  }
+});
+
+const dumpOfFile = (path: string): string => {
+  using engine = openEngine(path, { readonly: true });
+  return [...dumpSql(engine, [])].join('');
+};
+
+const runSqlite3 = (input: string): string => execFileSync('sqlite3', { input, encoding: 'utf8' });
+
+test(
+  'carriage returns in values survive a dump that is piped into sqlite3',
+  requires('sqlite3'),
+  (t) => {
+    const values = ["it's\r\nb", '\r\r\n\n\r', 'a\rb', 'C:\\reports\r\n', '\\\r\nr', '\0\r\n'];
+    const path = fileOf(t, (database) => {
+      database.exec('CREATE TABLE t(a)');
+      for (const value of values) database.prepare('INSERT INTO t VALUES(?)').run(value);
+    });
+    assert.equal(
+      runSqlite3(`${dumpOfFile(path)}SELECT typeof(a), lower(hex(a)) FROM t;`),
+      values.map((value) => `text|${Buffer.from(value).toString('hex')}\n`).join(''),
+    );
+  },
+);
+
+test('no part of a schema becomes a dot command in a dump', requires('sqlite3'), (t) => {
+  const endings = [
+    '1 /* open',
+    '1 -- comment',
+    "1 --\0\n'",
+    '\n GO -- comment\n.print injected\nFROM go',
+    '4\n/\n.5',
+  ];
+  for (const ending of endings) {
+    const path = fileOf(t, (database) => {
+      database.exec(`CREATE TABLE go(print); CREATE VIEW a AS SELECT 1;
+        CREATE VIEW b AS SELECT '*/;\n.print injected\n'; PRAGMA writable_schema = ON`);
+      database
+        .prepare("UPDATE sqlite_schema SET sql = ? WHERE name = 'a'")
+        .run(`CREATE VIEW a AS SELECT ${ending}`);
+    });
+    const dump = dumpOfFile(path);
+    assert.equal(runSqlite3(`${dump}SELECT name FROM sqlite_schema;`), 'go\na\nb\n', ending);
+    // Stockade's shell finds the same statements.
+    const keywords = splitSql(dump).map(({ text }) => text.split(' ')[0]);
+    assert.deepEqual(keywords, ['PRAGMA', 'BEGIN', 'CREATE', 'CREATE', 'CREATE', 'COMMIT'], ending);
   }
 });

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { gunzipSync } from 'node:zlib';
 import Database from 'better-sqlite3';
 import { convertFile } from '#db/load/convert-file.ts';
 import { CodedError } from '#errors.ts';
@@ -385,4 +386,16 @@ test('an unconverted file with a reserved table name is refused when it is appli
   const bytes = readFileSync(fileOf(t, 'CREATE TABLE _stockade_meta(a)'));
   const writer = writerIn(t, temporaryDirectory(t));
   assert.match(applySteps(writer, stepsOf(bytes)), /_stockade_meta is reserved/);
+});
+
+test('a libSQL file with a vector index is refused with the statement that makes it load', (t) => {
+  // Made by the package libsql 0.5.29: the table `article` with two rows, and its index.
+  const archive = new URL('../../data/libsql-vector-index.sqlite.gz', import.meta.url);
+  const path = fileWith(t, gunzipSync(readFileSync(archive)));
+  assert.throws(() => convertedBytes(t, path), {
+    code: 'bad_request',
+    message: /refused: only libSQL can read its vector indexes.*: DROP INDEX "article_v";$/,
+  });
+  new Database(path).exec('DROP INDEX "article_v";').close();
+  assert.doesNotThrow(() => convertedBytes(t, path));
 });

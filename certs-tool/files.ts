@@ -2,7 +2,9 @@
 import { join } from 'node:path';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
+import { systemEffects } from '#io/effects.ts';
 import { createDirectories, systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { type FileEffects, writeNewFile } from '#io/write-file-atomically.ts';
 import { type Holder, profiles } from './pki/holder.ts';
 
 /** The paths of `node.crt`, `https.crt` or `user.NAME.crt` and the related files. */
@@ -39,13 +41,21 @@ export const entriesOf = (path: string): string[] | undefined => {
 export const isWritableByOthers = (path: string): boolean =>
   ((systemFiles.status(path)?.mode ?? 0) & 0o022) !== 0;
 
+/** Keeps `git add` from taking the keys in a new directory, which may be inside a project. */
+export const hideFromGit = (directory: string, effects: FileEffects): void =>
+  writeNewFile({ path: join(directory, '.gitignore'), content: '*\n' }, effects);
+
 /**
  * Creates a directory for keys, with mode 0700, if it is missing.
  *
  * @throws CodedError `file_permissions` if other users can write to it, or it is a symbolic link
  */
 export const ensureDirectory = (path: string): void => {
-  createDirectories(path, systemFiles);
+  // A directory that exists may hold files that Git should see.
+  if (!exists(path)) {
+    createDirectories(path, systemFiles);
+    hideFromGit(path, systemEffects);
+  }
   if (systemFiles.status(path)?.kind === 'directory' && !isWritableByOthers(path)) return;
   throw new CodedError(
     'file_permissions',

@@ -40,6 +40,8 @@ export interface AuthorityState {
   readonly latest: number;
   /** From the creation of a new generation until all members have dropped the old one. */
   readonly isRotating?: boolean;
+  /** The name constraints of all generations, if any. */
+  readonly permittedHosts?: readonly string[] | undefined;
 }
 
 /** The content of authority.json. */
@@ -51,6 +53,8 @@ export interface NewAuthorities {
   /** Defaults to the directory's existing cluster ID, or else a random one. */
   readonly cluster?: ClusterId | undefined;
   readonly days?: number | undefined;
+  /** Limits the client CA to these hosts. See name-constraints.ts. */
+  readonly clientHosts?: readonly string[];
   /** Encrypts the keys. */
   readonly passphrase?: string | undefined;
 }
@@ -109,7 +113,11 @@ export class AuthorityDirectory {
       options.cluster ?? existing ?? clusterIdFromBytes(randomBytes(16)),
     );
     const directory = new AuthorityDirectory(path, cluster, passphrase);
-    const created = kinds.map((kind) => ({ kind, ca: directory.#newGeneration(kind, 1, days) }));
+    const created = kinds.map((kind) => {
+      const permittedHosts = kind === 'client' ? options.clientHosts : undefined;
+      const state = { issuing: 1, trusted: [1], latest: 1, permittedHosts };
+      return { kind, state, ca: directory.#newGeneration(kind, state, days) };
+    });
     ensureDirectory(path);
     directory.withLock(() => {
       const file = readStateFile(path) ?? { cluster };
@@ -119,8 +127,7 @@ export class AuthorityDirectory {
         });
       }
       for (const { kind, ca } of created) directory.#writeGeneration(kind, 1, ca);
-      const state = { issuing: 1, trusted: [1], latest: 1 };
-      directory.saveStates(Object.fromEntries(kinds.map((kind) => [kind, state])));
+      directory.saveStates(Object.fromEntries(created.map(({ kind, state }) => [kind, state])));
     });
     return directory;
   }
@@ -220,10 +227,10 @@ export class AuthorityDirectory {
    */
   issue(holder: Holder, publicKey: KeyObject, { node, ...options }: IssueOptions): string {
     const kind = profiles[holder.kind].ca;
-    const generation = this.state(kind).issuing;
+    const { issuing: generation, permittedHosts } = this.state(kind);
     const pem = issueCertificate(
       { certificate: this.certificate(kind, generation), key: this.key(kind, generation) },
-      { cluster: this.cluster, holder, publicKey, nowMs: Date.now(), ...options },
+      { cluster: this.cluster, holder, publicKey, permittedHosts, nowMs: Date.now(), ...options },
     );
     const certificate = parseCertificate(pem);
     this.issued.append({
@@ -248,12 +255,19 @@ export class AuthorityDirectory {
   /** Creates successors that are trusted but do not issue yet. The caller must hold the lock. */
   addGenerations(kinds: readonly AuthorityKind[]): void {
     const states = kinds.map((kind) => {
-      const { issuing, latest: previous } = this.state(kind);
+      const { issuing, latest: previous, permittedHosts } = this.state(kind);
       const latest = previous + 1;
+      const state = {
+        issuing,
+        trusted: [issuing, latest],
+        latest,
+        isRotating: true,
+        permittedHosts,
+      };
       // The new key inherits the passphrase. Decrypting the old key proves that it is right.
       this.key(kind);
-      this.#writeGeneration(kind, latest, this.#newGeneration(kind, latest));
-      return [kind, { issuing, trusted: [issuing, latest], latest, isRotating: true }] as const;
+      this.#writeGeneration(kind, latest, this.#newGeneration(kind, state));
+      return [kind, state] as const;
     });
     this.saveStates(Object.fromEntries(states));
   }
@@ -282,9 +296,13 @@ export class AuthorityDirectory {
     }
   }
 
-  #newGeneration(kind: AuthorityKind, generation: number, days?: number): KeyedCertificate {
-    const identity = { kind, cluster: this.cluster, generation };
-    const { certificate, key } = createAuthority(identity, { nowMs: Date.now(), days });
+  #newGeneration(kind: AuthorityKind, state: AuthorityState, days?: number): KeyedCertificate {
+    const identity = { kind, cluster: this.cluster, generation: state.latest };
+    const { certificate, key } = createAuthority(
+      identity,
+      { nowMs: Date.now(), days },
+      state.permittedHosts,
+    );
     if (this.#passphrase === undefined) return { certificate, key };
     const sealed = sealKey(key, this.#passphrase);
     this.#unsealed.set(sealed, key);

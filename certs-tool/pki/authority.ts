@@ -13,8 +13,9 @@ import type { ClusterId } from '#identity/names.ts';
 import { buildCertificate, type Name, newPrivateKey } from '#tls/build-certificate.ts';
 import { type AuthorityIdentity, backdateMs, builtInAuthorityOf } from '#tls/certificate.ts';
 import { dayMs } from '#tls/certificate-expiry.ts';
-import { altNamesExtension, type Holder, profiles } from './holder.ts';
+import { altNamesExtension, formatHolder, type Holder, profiles } from './holder.ts';
 import { parseHosts } from './host.ts';
+import { constraintExtensions, requirePermitted } from './name-constraints.ts';
 import { parseCertificate, parsePrivateKey } from './parse.ts';
 
 /** A certificate and its private key, both as PEM. */
@@ -54,11 +55,13 @@ const authorityName = ({ kind, cluster, generation }: AuthorityIdentity): Name =
 /**
  * Creates a self-signed CA.
  *
+ * @param permittedHosts become its name constraints
  * @throws CodedError `config_invalid` if the lifetime is out of range
  */
 export const createAuthority = (
   identity: AuthorityIdentity,
   validity: Validity,
+  permittedHosts?: readonly string[],
 ): KeyedCertificate => {
   const key = newPrivateKey();
   const certificate = buildCertificate(
@@ -71,6 +74,7 @@ export const createAuthority = (
         // Path length 0 forbids intermediate CAs.
         { name: 'basicConstraints', critical: true, cA: true, pathLenConstraint: 0 },
         { name: 'keyUsage', critical: true, keyCertSign: true, cRLSign: true },
+        ...(permittedHosts === undefined ? [] : constraintExtensions(permittedHosts)),
       ],
     },
     createPrivateKey(key),
@@ -84,10 +88,20 @@ export interface IssueRequest extends Validity {
   /** The DNS names and IP addresses that others connect to. Ignored for a user. */
   readonly hosts: readonly string[];
   readonly publicKey: KeyObject;
+  /** The CA's name constraints, if it has any. */
+  readonly permittedHosts?: readonly string[] | undefined;
 }
 
 /** RFC 5280 A.1: ub-common-name. */
 const commonNameMax = 64;
+
+/** The common name is not used for authentication. */
+const commonNameOf = ({ holder, permittedHosts }: IssueRequest): string => {
+  // OpenSSL would take "ada.lovelace" or "127.0.0.1" for a DNS name outside the constraints.
+  const needsPrefix = permittedHosts !== undefined && holder.name.includes('.');
+  const name = needsPrefix ? formatHolder(holder) : holder.name;
+  return name.length <= commonNameMax ? name : holder.kind;
+};
 
 /**
  * Issues a certificate, as PEM. It expires no later than the CA.
@@ -96,17 +110,17 @@ const commonNameMax = 64;
  *   or lifetime
  */
 export const issueCertificate = (authority: KeyedCertificate, request: IssueRequest): string => {
-  const { cluster, holder, publicKey } = request;
+  const { cluster, holder, publicKey, permittedHosts } = request;
   const profile = profiles[holder.kind];
   const issuer = parseCertificate(authority.certificate);
   const issuerKey = parsePrivateKey(authority.key);
   const identity = requireUsableAuthority(issuer, issuerKey, request);
   const hosts = holder.kind === 'user' ? [] : parseHosts(request.hosts);
+  if (permittedHosts !== undefined) requirePermitted(hosts, permittedHosts);
   const { notBeforeMs, notAfterMs } = periodOf(profile, request);
   return buildCertificate(
     {
-      // The common name is not used for authentication.
-      subject: { CN: holder.name.length <= commonNameMax ? holder.name : holder.kind },
+      subject: { CN: commonNameOf(request) },
       issuer: authorityName(identity),
       notBeforeMs,
       notAfterMs: Math.min(notAfterMs, issuer.validToDate.getTime()),

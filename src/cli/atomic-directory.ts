@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto';
 import { hostname } from 'node:os';
 import { basename, dirname, join } from 'node:path';
+import { hideFromGit } from '#certs-tool/files.ts';
 import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import {
@@ -28,7 +29,7 @@ export const createTextWriter =
 
 /**
  * Creates `root`, which must be missing or empty. `populate` fills the temporary directory, and
- * its result is returned.
+ * its result is returned. Git ignores the directory.
  *
  * @throws CodedError `file_permissions`, `disk_full`, `already_exists`, or the error of `populate`
  */
@@ -44,6 +45,7 @@ export const createDirectoryAtomically = <Result>(
     const result = withSignalsDeferred(() => {
       files.createDirectory(temporary);
       try {
+        hideFromGit(temporary, { files, random });
         const populated = populate(temporary);
         files.rename(temporary, root);
         return populated;

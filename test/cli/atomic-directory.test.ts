@@ -130,7 +130,7 @@ test('Ctrl-C takes effect after the directory is complete', async (t) => {
   writeFileSync(`${root}.go`, '');
   assert.deepEqual(await exit, [null, 'SIGINT']);
   assert.deepEqual(readdirSync(parent), ['n1', 'n1.go']);
-  assert.deepEqual(readdirSync(root), ['ca.key']);
+  assert.deepEqual(readdirSync(root), ['.gitignore', 'ca.key']);
 });
 
 test('a directory of uncertain origin is kept', async (t) => {

@@ -48,7 +48,8 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
   const write = createTextWriter(options);
 
   progress('creating two certificate authorities');
-  const authority = AuthorityDirectory.create(layout.authority, {});
+  // People import this CA into their browsers, and its key is not encrypted.
+  const authority = AuthorityDirectory.create(layout.authority, { clientHosts: loopbackHosts });
   const { cluster } = authority;
   write(layout.peerCa, authority.trust('peer'), publicFileMode);
   write(layout.httpsCa, authority.trust('client'), publicFileMode);

@@ -138,9 +138,9 @@ test('a certificate is due after two thirds of its lifetime, not counting the ba
 
 test("ROLL-04 a member that reports another's certificates gets its own name and hosts", async (t) => {
   const { authority, renewal, node } = setUp(t);
-  const hosts = ['victim.example'];
+  const hosts = ['victim.localhost'];
   const victim = authority.issueWithKey(
-    { kind: 'https', name: 'victim.example' },
+    { kind: 'https', name: 'victim.localhost' },
     { hosts, node: 'n1' },
   );
   const before = [node('n2').leaf('peer'), node('n2').leaf('https')];

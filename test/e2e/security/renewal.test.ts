@@ -28,14 +28,14 @@ after(() => cluster.remove());
 const issued = (): string => readFileSync(join(cluster.root, 'authority', 'issued.jsonl'), 'utf8');
 
 test('--hosts changes the hosts that clients can verify, and later renewals keep them', async () => {
-  assert.equal((await cluster.servedCertificate(1)).checkHost('new.example'), undefined);
-  await cluster.expect(0, 'renew', 'n2', '--hosts', 'new.example');
+  assert.equal((await cluster.servedCertificate(1)).checkHost('new.localhost'), undefined);
+  await cluster.expect(0, 'renew', 'n2', '--hosts', 'new.localhost');
   const first = await cluster.servedCertificate(1);
   await cluster.expect(0, 'renew');
   const second = await cluster.servedCertificate(1);
   assert.notEqual(first.serialNumber, second.serialNumber);
-  assert.ok(first.checkHost('new.example') && second.checkHost('new.example'));
-  assert.equal((await cluster.servedCertificate(2)).checkHost('new.example'), undefined);
+  assert.ok(first.checkHost('new.localhost') && second.checkHost('new.localhost'));
+  assert.equal((await cluster.servedCertificate(2)).checkHost('new.localhost'), undefined);
 });
 
 test('ROLL-06 a command with a wrong clock issues nothing', () => {

@@ -70,6 +70,17 @@ test('DOS-15 TLS contexts are made in tls/secure-context.ts, and servers are beh
   ]);
 });
 
+test('code that moves the cursor uses `unescaped`, or its sequences would be printed as text', () => {
+  const movesCursor = /\\(?:u001b|x1b)\[|from 'node:readline.*\boutput:|\bstyleText\(/s;
+  const escaped = productFiles.filter(
+    ({ text }) => movesCursor.test(text) && !text.includes('unescaped('),
+  );
+  assert.deepEqual(
+    escaped.map(({ path }) => path),
+    [],
+  );
+});
+
 const testFiles = allFiles.filter(({ path }) => path.startsWith('test/'));
 
 test('tests skip only through e2e/infrastructure/programs.ts, which fails them in CI', () => {

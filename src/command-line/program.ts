@@ -2,6 +2,7 @@
 // exit codes. An action that fails throws a CodedError, or sets `process.exitCode`.
 import { CommanderError, type CommandUnknownOpts } from '@commander-js/extra-typings';
 import { CodedError } from '#errors.ts';
+import { escapeOutput } from './escaped-output.ts';
 import { exitCodeOf, exitCodes } from './exit-code.ts';
 import { handleOutputErrors } from './process-io.ts';
 
@@ -15,6 +16,8 @@ export const runProgram = async (
   printError = (error: CodedError): void => printErrorText(program.name(), error),
 ): Promise<void> => {
   handleOutputErrors();
+  escapeOutput(process.stdout);
+  escapeOutput(process.stderr);
   const failUnfinished = (): void => {
     process.exitCode = exitCodes.failed;
   };

@@ -1,6 +1,7 @@
 // Passes a child's standard output and error to its parent's log. A hijacked child must not be able
 // to forge a line of another process, or to fill the disk.
 import type { Readable } from 'node:stream';
+import { escapeForTerminal } from '#text/escape.ts';
 
 /** One line, without its end. It may contain any other character. */
 export interface OutputLine {
@@ -39,15 +40,8 @@ export const createOutputBudget = (onSpent: () => void): ((length: number) => bo
   };
 };
 
-/** Escapes the characters that could start a line or control a terminal. */
-export const escapeControls = (text: string): string =>
-  text.replace(
-    /[\p{Cc}\u2028\u2029]/gu,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
-
 let report = ({ child, pid, text }: OutputLine): void =>
-  void process.stderr.write(`${child}[${pid}]: ${escapeControls(text)}\n`);
+  void process.stderr.write(`${child}[${pid}]: ${escapeForTerminal(text)}\n`);
 
 /** Sets where the output of all children goes. By default that is standard error. */
 export const reportChildOutput = (destination: (line: OutputLine) => void): void => {

@@ -1,6 +1,7 @@
 // Logging: JSON lines, or readable lines on a terminal. Never log secrets, SQL text or parameters.
 import { type DestinationStream, type Logger as PinoLogger, pino } from 'pino';
-import { escapeControls, lineLengthMax } from '#ipc/child-output.ts';
+import { lineLengthMax } from '#ipc/child-output.ts';
+import { escapeForTerminal } from '#text/escape.ts';
 
 /** Writes log lines: `log.info({ field }, 'message')`. */
 export type Logger = PinoLogger;
@@ -35,7 +36,7 @@ const formatPrettyLine = (line: string): string => {
   const time = String(fields['time']).slice(11, 23);
   const source = `${String(fields['node'])}/${String(fields['part'])}`;
   const text = `${String(fields['msg'])}${rest === '' ? '' : ` ${rest}`}`;
-  return `${time} ${level.padEnd(5)} ${source} ${escapeControls(text)}\n`;
+  return `${time} ${level.padEnd(5)} ${source} ${escapeForTerminal(text)}\n`;
 };
 
 const prettyDestination: DestinationStream = {

@@ -1,9 +1,13 @@
 // Plain-text tables for command output.
 
+import { escapeForTerminal } from './escape.ts';
+
 type Rows = readonly (readonly string[])[];
 
 /** One line per row, with left-aligned columns two spaces apart and no trailing spaces. */
-export const formatTableLines = (rows: Rows): string[] => {
+export const formatTableLines = (cells: Rows): string[] => {
+  // A line break in a cell could forge a row.
+  const rows = cells.map((row) => row.map((cell) => escapeForTerminal(cell)));
   const widths: number[] = [];
   for (const row of rows) {
     for (const [column, cell] of row.entries())

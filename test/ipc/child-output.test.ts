@@ -4,8 +4,9 @@ import { once } from 'node:events';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { pino } from 'pino';
-import { escapeControls, relayOutput, reportChildOutput } from '#ipc/child-output.ts';
+import { relayOutput, reportChildOutput } from '#ipc/child-output.ts';
 import { relayLogLine } from '#telemetry/child-log.ts';
+import { escapeForTerminal } from '#text/escape.ts';
 
 const origin = { child: 'stockade-api-server', pid: 7 };
 
@@ -39,5 +40,5 @@ test('CONF-04 an API server cannot log as the node', () => {
   const forged = { level: 40, part: 'node', time: 1, hash: 'x', msg: '%s\n{}' };
   relayLogLine(log, { ...origin, text: JSON.stringify(forged) });
   assert.deepEqual(lines, ['{"level":40,"part":"api","hash":"x","msg":"%s\\n{}"}\n']);
-  assert.equal(escapeControls('a\r\n\u001b'), 'a\\u000d\\u000a\\u001b');
+  assert.equal(escapeForTerminal('a\r\n\u001b'), 'a\\r\\n\\u001b');
 });

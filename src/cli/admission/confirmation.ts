@@ -1,6 +1,7 @@
 // Lets the operator verify a joining node's key by comparing fingerprints on two screens.
 
 import { createInterface } from 'node:readline/promises';
+import { unescaped } from '#command-line/escaped-output.ts';
 import { CodedError } from '#errors.ts';
 
 /** @throws CodedError `permission_denied` unless the operator enters "yes" */
@@ -12,7 +13,7 @@ export const confirmFingerprint = async ({
   /** SHA-256 of the key, hexadecimal. */
   readonly keyPin: string;
 }): Promise<void> => {
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  const terminal = createInterface({ input: process.stdin, output: unescaped(process.stderr) });
   const question = `Does the screen of ${name} show this fingerprint?\n  ${fingerprintOf(keyPin)}\nyes or no: `;
   // End of input counts as "no".
   const endOfInput = new Promise<string>((resolve) => terminal.once('close', () => resolve('no')));

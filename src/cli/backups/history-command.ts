@@ -9,12 +9,12 @@ import { findLosses } from '#backup/store/damage.ts';
 import type { TimelineId } from '#backup/store/object-names.ts';
 import { readIdentities, withStore } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
-import { escapeForTerminal } from '#cli/shell/render.ts';
 import { isOutputClosed, report } from '#command-line/process-io.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { formatTime } from '#io/time-text.ts';
 import type { Value } from '#protocol/command.ts';
 import { quoteString } from '#sql/names.ts';
+import { escapeForTerminal } from '#text/escape.ts';
 import {
   clusterOption,
   identityOption,

@@ -5,6 +5,7 @@ import { startFetchJob } from '#backup/restore/fetch-process.ts';
 import { describeOtherEngines } from '#backup/restore/other-engines.ts';
 import { ProgressReporter } from '#backup/restore/progress.ts';
 import type { RestoredDatabase } from '#backup/restore/replay.ts';
+import { unescaped } from '#command-line/escaped-output.ts';
 import { formatTime } from '#io/time-text.ts';
 import type { Remote } from '#ipc/channel.ts';
 import { withTemporaryFile } from './verified-download.ts';
@@ -15,12 +16,13 @@ const clearLine = '\r\u001b[K';
 /** A terminal gets a bar, and a log gets a line every second. */
 const createProgressBar = () => {
   const { isTTY } = process.stderr;
-  const reporter = new ProgressReporter(isTTY ? 100 : 1000, (line) =>
-    process.stderr.write(isTTY ? clearLine + line : `${line}\n`),
-  );
   const clear = (): void => {
-    if (isTTY) process.stderr.write(clearLine);
+    if (isTTY) unescaped(process.stderr).write(clearLine);
   };
+  const reporter = new ProgressReporter(isTTY ? 100 : 1000, (line) => {
+    clear();
+    process.stderr.write(isTTY ? line : `${line}\n`);
+  });
   const stop = (): void => {
     reporter[Symbol.dispose]();
     clear();

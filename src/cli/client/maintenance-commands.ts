@@ -78,24 +78,26 @@ const parseRunningRequests = (text: string): RequestList => {
   });
 };
 
-/** Removes control characters, because the SQL comes from other users. */
-const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
-
 const formatRequests = (requests: RequestList['queries']): string => {
   if (requests.length === 0) return 'no requests are running\n';
   const rows = [
     ['id', 'node', 'user', 'from', 'state', 'seconds', 'statements', 'text'],
     ...requests.map(({ id, node, user, address, state, ms, statements, text }) => [
-      ...[id, node, user, address, state, (ms / 1000).toFixed(1), String(statements), text].map(
-        printable,
-      ),
+      id,
+      node,
+      user,
+      address,
+      state,
+      (ms / 1000).toFixed(1),
+      String(statements),
+      text,
     ]),
   ];
   return formatTable(rows);
 };
 
 const formatList = ({ queries, unanswered }: RequestList): string => {
-  const names = printable(unanswered.join(', '));
+  const names = unanswered.join(', ');
   const note =
     names === '' ? '' : `\nnot included, because they did not report to this node: ${names}\n`;
   return formatRequests(queries) + note;

@@ -24,9 +24,6 @@ const measures: Readonly<Record<(typeof orders)[number], (statement: ListedState
 const shownMax = 20;
 const shownCharactersMax = 200;
 
-/** Removes control characters, because the SQL comes from other users. */
-const printable = (text: string): string => text.replaceAll(/\p{C}/gu, ' ');
-
 const shorten = (text: string): string =>
   text.length > shownCharactersMax ? `${text.slice(0, shownCharactersMax)}…` : text;
 
@@ -50,12 +47,13 @@ const formatStatements = (statements: readonly ListedStatement[]): string => {
       statement.longest_ms.toFixed(1),
       statement.writer_ms.toFixed(1),
       ...[statement.calls, statement.errors, statement.rows].map(String),
-      ...[statement.user, shorten(statement.text)].map(printable),
+      statement.user,
+      shorten(statement.text),
     ]),
   ]);
 };
 
-const namesOf = (members: StatementList['unanswered']): string => printable(members.join(', '));
+const namesOf = (members: StatementList['unanswered']): string => members.join(', ');
 
 const reset = async (client: ApiClient, asJson: boolean): Promise<void> => {
   const text = await client.request({ method: 'DELETE', path: '/statements' });

@@ -1,11 +1,13 @@
 // `stockade status`, `nodes` and `ready`: the local node's view of itself and of the cluster.
 import { Command } from '@commander-js/extra-typings';
 import { dataOption, jsonOption } from '#cli/options.ts';
+import { unescaped } from '#command-line/escaped-output.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { isOutputClosed, listenForStop } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { withTimeout } from '#io/timers.ts';
 import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
+import { escapeForTerminal } from '#text/escape.ts';
 import { formatTable } from '#text/table.ts';
 import { type AdminClient, withLocalNode } from './admin-client.ts';
 
@@ -39,13 +41,18 @@ const statusView = (
 const watch = async (render: () => Promise<string>, isJson: boolean): Promise<void> => {
   const stop = listenForStop();
   const redraws = process.stdout.isTTY && !isJson;
-  if (redraws) process.stdout.write(clearScreen);
+  const control = (sequence: string): void => {
+    if (redraws) unescaped(process.stdout).write(sequence);
+  };
+  control(clearScreen);
   while (!stop.isRequested() && !isOutputClosed()) {
     const text = await render().catch((error: unknown) => {
       if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
       return isJson ? '' : `${error.message}; waiting for it\n`;
     });
-    process.stdout.write(redraws ? `${cursorHome}${text}${clearBelow}` : text);
+    control(cursorHome);
+    process.stdout.write(text);
+    control(clearBelow);
     if (!redraws && !isJson) process.stdout.write('\n');
     await withTimeout(stop.requested, watchIntervalMs, undefined);
   }
@@ -81,11 +88,11 @@ const formatNodes = ({ members, leader }: AdminStatus): string =>
     ]),
   ]);
 
-/** Other members wrote their alarms, so control characters are removed. */
+/** Other members wrote their alarms, so each is kept to one line. */
 const formatCluster = (status: AdminStatus): string => {
   const { members } = status;
   const notes = members.flatMap(({ name, alarms = [] }) =>
-    alarms.map((alarm) => `ALARM on ${name}: ${alarm.replaceAll(/\p{Cc}/gu, ' ')}\n`),
+    alarms.map((alarm) => `ALARM on ${name}: ${escapeForTerminal(alarm)}\n`),
   );
   const missing = members.filter(({ answered }) => answered === false).map(({ name }) => name);
   const isReplica = members.some(

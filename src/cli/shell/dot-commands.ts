@@ -7,10 +7,11 @@ import { inform } from '#command-line/process-io.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import { quoteString } from '#sql/names.ts';
+import { scriptStatementOf } from '#sql/split-sql.ts';
 import { formatTable } from '#text/table.ts';
 import { levels } from './connection.ts';
 import { importCsv } from './import-csv.ts';
-import { escapeForTerminal, modes, setMode } from './render.ts';
+import { modes, setMode } from './render.ts';
 import type { RunCommand, Session } from './session.ts';
 
 type Run = (session: Session, ...args: readonly string[]) => unknown;
@@ -81,7 +82,9 @@ const schema: Run = async (session, pattern = '%') => {
   if (pattern.startsWith('-')) throw invalidArguments;
   const where = `sql NOT NULL AND tbl_name ${/[*?[]/.test(pattern) ? 'GLOB' : 'LIKE'} ${quoteString(pattern)}`;
   for (const sql of await fromSchema(session, 'sql', where))
-    await session.write(`${sql.replace(/^CREATE TABLE (?=["'])/, '$&IF NOT EXISTS ')};\n`);
+    await session.write(
+      scriptStatementOf(sql).replace(/^CREATE TABLE (?=["'])/, '$&IF NOT EXISTS '),
+    );
 };
 
 const get = async (session: Session, path: string): Promise<void> =>
@@ -134,9 +137,7 @@ const exit: Run = (session, code = '0') => {
 const show: Run = (session) => {
   const settings = { server: session.client.connection.url, ...session.format, ...session.state };
   return session.write(
-    formatTable(
-      Object.entries(settings).map(([name, value]) => [name, escapeForTerminal(String(value))]),
-    ),
+    formatTable(Object.entries(settings).map(([name, value]) => [name, String(value)])),
   );
 };
 

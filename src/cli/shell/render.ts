@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { encodeValue } from '#db/sqlite/results.ts';
 import { quoteName, quoteString } from '#sql/names.ts';
+import { escapeForTerminal } from '#text/escape.ts';
 import type { RowsResult } from './results.ts';
 
 /** An abbreviation stands for the first one that it matches. */
@@ -80,16 +81,6 @@ export const formatRows = (result: RowsResult, format: Format): string => {
       return formatGrid(result, format, mode);
   }
 };
-
-/** Control characters, line separators and bidirectional formatting characters. */
-const unsafeCharacters = /\r\n|[\p{Cc}\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
-
-/** Escapes untrusted text, so that it cannot control a terminal. @param keepsLines and tabs */
-export const escapeForTerminal = (text: string, keepsLines = false): string =>
-  text.replace(unsafeCharacters, (found) => {
-    if (/[\t\n]/.test(found)) return keepsLines ? found : JSON.stringify(found).slice(1, -1);
-    return `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`;
-  });
 
 /** Keywords need quotes too, but the only one that is likely here is the default table's name. */
 const quoteIfNeeded = (name: string): string =>

@@ -13,7 +13,7 @@ import {
   type TransactionLimits,
   transactionLost,
 } from './connection.ts';
-import { escapeForTerminal, type Format, formatRows } from './render.ts';
+import { type Format, formatRows } from './render.ts';
 import type { StatementResult } from './results.ts';
 import {
   beginsTransaction,
@@ -195,8 +195,8 @@ export class Session {
   async write(text: string | Buffer, flag: 'a' | 'w' = 'a'): Promise<void> {
     const file = this.#output?.file;
     if (file === undefined || file === 'stderr') {
-      const stream = process[file ?? 'stdout'];
-      stream.write(stream.isTTY ? escapeForTerminal(String(text), true) : text);
+      // As bytes, results reach a pipe unescaped.
+      process[file ?? 'stdout'].write(Buffer.from(text));
     } else if (file !== 'off') {
       await writeContent(file, text, flag).catch((error: unknown) => {
         throw new CodedError('usage', `${file} cannot be written: ${messageOf(error)}`);
@@ -312,7 +312,7 @@ export class Session {
   #fail(message: string): void {
     this.failures += 1;
     if (this.state.bail) this.#suspendReason ??= 'error';
-    inform(`Error: ${escapeForTerminal(message, true)}${this.#mayBeDump ? dumpMessage : ''}`);
+    inform(`Error: ${message}${this.#mayBeDump ? dumpMessage : ''}`);
     this.#mayBeDump = false;
   }
 }

@@ -3,9 +3,11 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline/promises';
+import { unescaped } from '#command-line/escaped-output.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { inform } from '#command-line/process-io.ts';
 import { readTextFile, writePrivateText } from '#io/file-streams.ts';
+import { escapeForTerminal } from '#text/escape.ts';
 import type { TransactionState } from './connection.ts';
 import { dotCommands, nameOfCommand } from './dot-commands.ts';
 import { modes } from './render.ts';
@@ -33,7 +35,7 @@ export const runTerminal = async (session: Session): Promise<void> => {
   const completion = new Completion(session);
   const terminal = createInterface({
     input: process.stdin,
-    output: process.stdout,
+    output: unescaped(process.stdout),
     terminal: true,
     history: saved.match(/.+/g)?.slice(-historyLinesMax).reverse() ?? [],
     historySize: historyLinesMax,
@@ -149,7 +151,9 @@ class Completion {
       const connection = new SingleStatements(client, '/db/query');
       const result = await connection.run(namesQuery, { level: state.level });
       if (result.kind === 'rows') {
-        this.#names = result.rows.flatMap(([name]) => (typeof name === 'string' ? [name] : []));
+        this.#names = result.rows.flatMap(([name]) =>
+          typeof name === 'string' ? [escapeForTerminal(name)] : [],
+        );
       }
     } catch {
       // The next statement will report the error.

@@ -1,0 +1,57 @@
+// Nothing that a server sends can control the operator's terminal.
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { promisify } from 'node:util';
+import { cluster } from '#test/certs-tool/fixture.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { requires } from '#test/e2e/infrastructure/programs.ts';
+import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockadeProgram } from '#test/programs.ts';
+import { createAuthority, issueHttps } from '#test/tls/test-pki.ts';
+
+const hostile = 'a\u001b]0;title\u0007\u009b2J\u202e\rz';
+const escaped = String.raw`a\u001b]0;title\u0007\u009b2J\u202e\u000dz`;
+
+/** Starts a server that always gives this response. Returns the options that connect to it. */
+const serve = async (t: TestContext, status: number, body: string): Promise<string[]> => {
+  const authority = createAuthority({ kind: 'client', cluster });
+  const { certificate, key } = issueHttps({ authority, cluster, hosts: ['127.0.0.1'] });
+  const server = createServer({ cert: certificate, key }, (_, response) =>
+    response.writeHead(status).end(body),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const directory = temporaryDirectory(t);
+  const [ca, token] = [join(directory, 'ca.crt'), join(directory, 'token')];
+  writeFileSync(ca, authority.certificate);
+  writeFileSync(token, 'token', { mode: 0o600 });
+  const { port } = server.address() as AddressInfo;
+  return ['--server', `https://127.0.0.1:${port}`, '--ca', ca, '--token-file', token];
+};
+
+test("a server's error is escaped", async (t) => {
+  const options = await serve(
+    t,
+    400,
+    JSON.stringify({ error: hostile, code: 'bad_request', hint: hostile }),
+  );
+  for (const command of [['shell', 'SELECT 1'], ['top']]) {
+    const { stderr } = await stockade([...command, ...options]);
+    assert.ok(stderr.includes(escaped), JSON.stringify(stderr));
+    assert.doesNotMatch(stderr.replaceAll('\n', ''), /\p{C}/u);
+  }
+});
+
+test('a dump is escaped on a terminal, and exact in a pipe', requires('script'), async (t) => {
+  const args = ['dump', '-', ...(await serve(t, 200, hostile))];
+  assert.equal((await stockade(args)).stdout, hostile);
+  const command = [process.execPath, stockadeProgram, ...args].join(' ');
+  const { stdout } = await promisify(execFile)('script', ['-qfec', command, '/dev/null']);
+  assert.equal(stdout, escaped);
+});

@@ -5,9 +5,12 @@ import { Command, InvalidArgumentError } from '@commander-js/extra-typings';
 import { auditFiles, changedFiles, firstSequenceOf } from '#audit/audit-writer.ts';
 import { type ChainHead, verifyAudit } from '#audit/chain.ts';
 import { resolveDataDirectory } from '#cli/cluster/node-directory.ts';
+import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { dataOption, jsonOption } from './options.ts';
+import { readNodeConfig } from './node-config.ts';
+import { jsonOption } from './options.ts';
+import { findTarget, type Target, targetCommand } from './target.ts';
 
 const parseExpectedHead = (text: string): ChainHead => {
   const [, sequence, hash] = /^(\d{1,15}):([0-9a-f]{64})$/.exec(text) ?? [];
@@ -58,10 +61,12 @@ const verify = (path: string, options: { expect?: ChainHead; json?: true }): voi
   }
 };
 
-export const auditCommand = new Command('audit').description('work with the audit log');
+const auditLogOf = ({ configFile, nodes }: Target): string =>
+  configFile === undefined
+    ? join(resolveDataDirectory(nodes[0]), 'audit', 'audit.log')
+    : readNodeConfig(configFile).audit.file;
 
-auditCommand
-  .command('verify')
+const verifyCommand = targetCommand('verify')
   .description('verify that the audit log has not been modified')
   .argument('[FILE]', "the current audit log file (default: the node's)")
   .option(
@@ -70,9 +75,15 @@ auditCommand
     parseExpectedHead,
   )
   .addOption(jsonOption)
-  .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade audit verify --data /var/lib/stockade/node')
   .action((file, options) => {
-    const path = file ?? join(resolveDataDirectory(options.data), 'audit', 'audit.log');
-    verify(resolve(path), options);
+    if (file !== undefined) return verify(resolve(file), options);
+    const target = findTarget(options);
+    const path = auditLogOf(target);
+    if (target.nodes.length > 1) inform(`each node has its own audit log; this is ${path}`);
+    verify(path, options);
   });
+
+export const auditCommand = new Command('audit')
+  .description('work with the audit log')
+  .addCommand(verifyCommand);

@@ -1,6 +1,7 @@
 // `stockade renew`, `rotate-ca` and `trust-ca`.
-import { dirname, join, resolve } from 'node:path';
-import { Command, Option } from '@commander-js/extra-typings';
+
+import { dirname, resolve } from 'node:path';
+import { Option } from '@commander-js/extra-typings';
 import { ClusterRenewal, namesIn, throwIfAny } from '#certs-tool/ca/cluster-renewal.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import {
@@ -22,20 +23,19 @@ import { builtInAuthorityOf } from '#tls/certificate.ts';
 import { findAdmissionPaths } from './admission/admit-command.ts';
 import { hostsOption, loopbackHosts } from './admission/certified-hosts.ts';
 import { withLocalNode } from './cluster/admin-client.ts';
-import { defaultDirectory } from './cluster/node-directory.ts';
 import { readNodeConfig } from './node-config.ts';
-import { dataOption, parseNodeName } from './options.ts';
+import { parseNodeName } from './options.ts';
+import { configFileOf, findTarget, targetCommand } from './target.ts';
 import { copyTrustFiles } from './up/trust-files.ts';
 
 /** A command that uses the CA keys and the local voter. */
 const authorityCommand = (name: string) =>
-  new Command(name)
-    .addOption(dataOption)
+  targetCommand(name)
     .option('--authority <DIR>', 'the directory of the CA keys (default: authority in --data)')
     .addOption(passphraseOption);
 
-const openRenewal = (options: ReturnType<ReturnType<typeof authorityCommand>['opts']>) => {
-  const paths = findAdmissionPaths(resolve(options.data), systemFiles);
+const openRenewal = async (options: ReturnType<ReturnType<typeof authorityCommand>['opts']>) => {
+  const paths = await findAdmissionPaths(options);
   const path = resolve(options.authority ?? paths.authority);
   const authority = AuthorityDirectory.open(path, readPassphrase(options.passphraseFile));
   // Reports a missing or wrong passphrase before anything changes.
@@ -59,7 +59,7 @@ const renew = authorityCommand('renew')
   .action(async (members, options, command) => {
     if (options.hosts !== undefined && members.length !== 1)
       command.error('--hosts needs one NAME');
-    const { renewal } = openRenewal(options);
+    const { renewal } = await openRenewal(options);
     const survey = await renewal.survey();
     const all = namesIn(survey.reports, survey.missing);
     const names = members.length === 0 ? all : members.map(parseNodeName);
@@ -92,7 +92,7 @@ const rotateCa = authorityCommand('rotate-ca')
   .option('--force', 'continue even if members or user certificates will be locked out')
   .option('--expired', 'replace CAs that have already expired; the nodes need not be running')
   .action(async (options) => {
-    const { authority, renewal } = openRenewal(options);
+    const { authority, renewal } = await openRenewal(options);
     if (options.expired) return replaceExpired(authority);
     await rotateAuthorities(authority, renewal, {
       kinds: options.kind === undefined ? authority.kinds() : [options.kind],
@@ -104,12 +104,11 @@ const rotateCa = authorityCommand('rotate-ca')
     print(`The rotation is complete. Back up ${authority.path} again: it has new keys.`);
   });
 
-const trustCa = new Command('trust-ca')
+const trustCa = targetCommand('trust-ca')
   .description('make this node trust a new CA, after the old one has expired or its keys were lost')
   .argument('<FILE...>', 'peer-ca.crt and client-ca.crt from the authority directory')
-  .option('--config <FILE>', 'the configuration file', join(defaultDirectory, 'node.yaml'))
   .action((files, options) => {
-    const config = readNodeConfig(options.config);
+    const config = readNodeConfig(configFileOf(findTarget(options)));
     const { cluster } = readDirectoryIdentity(config.node.data, systemFiles);
     for (const ca of files.flatMap((file) =>
       parseCertificates(readPublicText(file, systemFiles)),

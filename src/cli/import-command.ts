@@ -5,12 +5,12 @@ import { resolve } from 'node:path';
 import { withClient } from '#cli/client/api-client.ts';
 import { type ConnectionOptions, clientCommand } from '#cli/client/connection-options.ts';
 import { loadFile } from '#cli/client/transfer.ts';
-import { authConfigOption, authFileOption } from '#cli/users/auth-file-edit.ts';
+import { authFileOption } from '#cli/users/auth-file-edit.ts';
 import { importUsersFrom } from '#cli/users/import-command.ts';
 import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { dataOption } from './options.ts';
+import { isUrl } from './target.ts';
 
 const importDatabase = async (
   file: string,
@@ -38,15 +38,17 @@ export const importCommand = clientCommand('import')
   .description('import users and data from rqlite')
   .option('--auth <FILE>', "rqlite's auth file; passwords are hashed on import")
   .addOption(authFileOption)
-  .addOption(authConfigOption)
-  .addOption(dataOption)
   .option('--replace', 'replace users of the same name')
   .option('--database <FILE>', 'a backup of rqlite: an SQLite file or SQL, gzipped or not')
   .option('--force', 'confirm that the current data may be replaced')
   .addHelpText('after', '\nExample: stockade import --auth auth.json --database backup.db --force')
   .action(async (options, command) => {
-    const { auth, database } = options;
+    // The users go to a local node, while the database may go to a URL.
+    const { auth, database, data, config, server, ...rest } = options;
+    const serverPath = server === undefined || isUrl(server) ? undefined : server;
     if ((auth ?? database) === undefined) command.error('specify --auth, --database or both');
-    if (auth !== undefined) await importUsersFrom(resolve(auth), options);
-    if (database !== undefined) await importDatabase(resolve(database), options);
+    if (auth !== undefined)
+      await importUsersFrom(resolve(auth), { ...rest, data: config ?? data ?? serverPath });
+    if (database !== undefined)
+      await importDatabase(resolve(database), { ...rest, server: server ?? config ?? data });
   });

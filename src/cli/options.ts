@@ -1,14 +1,8 @@
 // Options and argument parsers that several commands share.
 import { Option } from '@commander-js/extra-typings';
-import { defaultDirectory } from '#cli/cluster/node-directory.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
-
-export const dataOption = new Option(
-  '--data <DIR>',
-  "the directory of this machine's node",
-).default(defaultDirectory);
 
 export const jsonOption = new Option('--json', 'print JSON');
 

@@ -1,9 +1,7 @@
 // `stockade recover`: offline repair of the data directories of stopped nodes. It is a dry run
 // unless --apply is given.
 
-import { resolve } from 'node:path';
-import { Command, Option } from '@commander-js/extra-typings';
-import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { Option } from '@commander-js/extra-typings';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { integerIn, splitList } from '#command-line/parsers.ts';
 import { print } from '#command-line/process-io.ts';
@@ -23,11 +21,17 @@ import {
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
 import { formatTable } from '#text/table.ts';
+import { dataDirectoriesOf, findTarget, type TargetOptions, targetCommand } from './target.ts';
 
-/** Accepts a data directory or, like other commands, the node directory that contains it. */
-const dataDirectoryOf = (argument: string): string => {
-  const { root, config, data } = nodeDirectory(resolve(argument));
-  return systemEffects.files.status(config) === undefined ? root : data;
+/** The data directories that the arguments and the options name, or else those of the default. */
+const findDataDirectories = async (
+  paths: readonly string[],
+  options: TargetOptions,
+): Promise<readonly string[]> => {
+  const targets = paths.map((data) => findTarget({ data }));
+  const hasOption = (options.data ?? options.config ?? options.server) !== undefined;
+  if (hasOption || paths.length === 0) targets.push(findTarget(options));
+  return (await Promise.all(targets.map(dataDirectoriesOf))).flat();
 };
 
 /** Opening an unused directory would create a log and a database without the node's settings. */
@@ -39,9 +43,9 @@ const requireStarted = (directory: string): void => {
   });
 };
 
-export const recoverCommand = new Command('recover')
+export const recoverCommand = targetCommand('recover')
   .description('repair stopped nodes after a lost quorum or an entry that cannot be applied')
-  .argument('<DIR...>', 'the data directories')
+  .argument('[DIR...]', 'the directories of several nodes, each as in --data')
   .option(
     '--voters <NAMES>',
     'after a permanent loss of quorum, start a new epoch with these voters',
@@ -62,8 +66,7 @@ export const recoverCommand = new Command('recover')
   .action(async (directories, options) => {
     const nodes: StoppedNode[] = [];
     try {
-      for (const argument of directories) {
-        const directory = dataDirectoryOf(argument);
+      for (const directory of await findDataDirectories(directories, options)) {
         finishRewrite(directory, systemEffects.files);
         requireStarted(directory);
         nodes.push(await openStoppedNode(directory, systemEffects, inspectDatabase));

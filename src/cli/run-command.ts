@@ -1,16 +1,15 @@
 // `stockade run`: one node in the foreground, for systemd, containers and `stockade up`.
 
-import { Command } from '@commander-js/extra-typings';
 import { integerIn } from '#command-line/parsers.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { addSettingOptions, readNodeConfig } from './node-config.ts';
+import { configFileOf, findTarget, targetCommand } from './target.ts';
 
 const ownerOnlyUmask = 0o077;
 
-export const runCommand = new Command('run')
+export const runCommand = targetCommand('run')
   .description('run one node in the foreground')
-  .requiredOption('--config <FILE>', 'the configuration file')
   .option('--supervised', 'stop when the supervising process closes standard input')
   .option('--nodes-on-machine <N>', 'divide the default memory budget by N', integerIn(1, 1000))
   .addHelpText('after', '\nExample: stockade run --config /var/lib/stockade/node/node.yaml')
@@ -22,7 +21,11 @@ export const runCommand = new Command('run')
     process.on('SIGHUP', () => {});
     // Imported here so that other commands do not load the server.
     const { runNode } = await import('./run-node.ts');
-    const config = readNodeConfig(options.config, options, options.nodesOnMachine);
+    const config = readNodeConfig(
+      configFileOf(findTarget(options)),
+      options,
+      options.nodesOnMachine,
+    );
     await runNode(config, options.supervised === true);
   });
 addSettingOptions(runCommand);

@@ -1,9 +1,11 @@
 // Runs a commander program, `stockade` or `stockade-certs`, and turns its errors into messages and
 // exit codes. An action that fails throws a CodedError, or sets `process.exitCode`.
+
 import { CommanderError, type CommandUnknownOpts } from '@commander-js/extra-typings';
 import { CodedError } from '#errors.ts';
 import { escapeOutput } from './escaped-output.ts';
 import { exitCodeOf, exitCodes } from './exit-code.ts';
+import { hintOf } from './hints.ts';
 import { handleOutputErrors } from './process-io.ts';
 
 const exitCodesHelp = `
@@ -90,7 +92,7 @@ export const toCodedError = (error: unknown): CodedError => {
   return new CodedError('internal', `internal error; please report it\n${text}`);
 };
 
-const printErrorText = (name: string, { message, details }: CodedError): void => {
-  const hint = details.hint === undefined ? '' : `\n  ${details.hint}`;
-  process.stderr.write(`${name}: ${message}${hint}\n`);
+const printErrorText = (name: string, error: CodedError): void => {
+  const hint = hintOf(error);
+  process.stderr.write(`${name}: ${error.message}${hint === undefined ? '' : `\n  ${hint}`}\n`);
 };

@@ -10,6 +10,7 @@ import { describeSchema, matches } from '#json/schema.ts';
 import { refuseConflicts } from './conflicts.ts';
 import { withMemoryBudget } from './node-memory.ts';
 import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';
+import { targetVariable } from './process-environment.ts';
 import { configError, invalidValue, type Section, Setting } from './setting.ts';
 import { environmentNameOf, type Settings, sections, settings } from './settings.ts';
 import { closestName } from './spelling.ts';
@@ -136,6 +137,7 @@ export const unknownVariables = (environment: Environment): readonly string[] =>
   Object.entries(environment)
     .filter(([name, value]) => value !== undefined && !isServiceLink(name, value))
     .map(([name]) => name)
+    .filter((name) => name !== targetVariable)
     .filter((name) => name.startsWith('STOCKADE_') && !keysByVariable.has(name));
 
 const environmentValues = (environment: Environment): [string, string][] => {

@@ -13,3 +13,6 @@ export const proxyEnvironment = (): Readonly<Record<string, string | undefined>>
   Object.fromEntries(
     Object.entries(process.env).filter(([name]) => /^(https|no)_proxy$/i.test(name)),
   );
+
+/** Names the node or cluster for commands that are given none. It is not a setting of a node. */
+export const targetVariable = 'STOCKADE_DATA';

@@ -23,6 +23,7 @@ import type { Denial } from './plugins/auth.ts';
 import { RequestBodies } from './plugins/bodies.ts';
 import type { Services } from './plugins/context.ts';
 import { type QueueFailure, WriteQueue } from './queue/write-queue.ts';
+import { notReadyReason } from './routes/status.ts';
 import { RequestAuthorizer } from './service/authorize.ts';
 import { ChangeStreams } from './service/change-streams.ts';
 import { DataService } from './service/data-service.ts';
@@ -99,6 +100,8 @@ export interface ApiServer {
   sweepCertificates(all?: boolean): void;
   /** Whether the requests in progress are too small to make a garbage collection long. */
   isQuiet(): boolean;
+  /** Why /readyz would respond with 503, or an empty string. */
+  notReadyReason(): Promise<string>;
   queries(): readonly RunningQuery[];
   /** Cancels a request of this API server, unless it was already proposed or forwarded. */
   kill(id: string): KillResult;
@@ -158,6 +161,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     },
     isQuiet: () => services.memory.requestBytes + services.queue.bytes < quietBytesMax,
     sweepCertificates: (all = false) => certificates?.sweep(all),
+    notReadyReason: () => notReadyReason(services),
     queries: () => running.list(),
     kill: (id) => {
       const wasDecoding = forwarded.cancelDecoding(id);

@@ -43,7 +43,10 @@ export interface AdminStatus {
   readonly commitIndex: number;
   readonly appliedIndex: number;
   readonly leader: string;
+  /** Whether /readyz would respond with 200. */
   readonly ready: boolean;
+  /** The check of /readyz that fails. Nodes before 1.3 do not say. */
+  readonly notReadyReason?: string;
   /** Absent unless backups are configured. */
   readonly archive?: { readonly archivedIndex: number; readonly lagSeconds: number };
   /** Messages of the active alarms. */

@@ -108,6 +108,8 @@ const withShortError = (message: Call | Reply): Call | Reply => {
 
 /** One end of an IPC channel. */
 export class Channel {
+  /** The reply to a call of a method that is not served. */
+  unservedError = (): CodedError => new CodedError('not_ready', 'this call is not served now');
   readonly #link: Link;
   readonly #codec: MessageCodec;
   readonly #guard: Guard | undefined;
@@ -263,7 +265,7 @@ export class Channel {
     if ('method' in message) {
       const handler = this.#handlers.get(message.method);
       if (handler !== undefined) handler(message);
-      else this.#sendError(message.id, new CodedError('not_ready', 'this call is not served now'));
+      else this.#sendError(message.id, this.unservedError());
       return;
     }
     const call = this.#pending.take(message.id);

@@ -35,6 +35,7 @@ import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import { createAuditedRunner } from '#server/admin/admin-socket.ts';
 import { openAdmin } from '#server/admin/open-admin.ts';
+import { openStartingSocket, type StartingSocket } from '#server/admin/starting-socket.ts';
 import { ApiServers, spawnApiServer } from '#server/api/api-servers.ts';
 import { ForwardedWrites } from '#server/api/forwarded-writes.ts';
 import { bindAddress } from '#server/api/listening-handle.ts';
@@ -118,16 +119,17 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   await waitForValidityPeriod(config, effects, log);
   if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
   const identity = readIdentity(config.node.data, config.node.name, files);
-  await waitForRenewal(config, identity, effects, log);
   if (freeReserveForStart(files, config.node.data)) {
     log.error('the disk is full: the reserve was freed for this start');
   }
+  acquireDataLock('node', config.node.data, files);
+  await using starting = await openStartingSocket(config.node, files, log);
+  await waitForRenewal(config, identity, effects, log);
   const peerFiles = openPeerMaterial(config.peer, identity, effects);
   const material = (): PeerMaterial => peerFiles.current();
   refuseAuthorityKeys(config, files);
   // Validate the auth file now: a node that cannot serve must not win an election first.
   parseAuthFile(readPrivateText(config.auth.file, files), authFileRulesOf(config));
-  acquireDataLock('node', config.node.data, files);
   // The writer changes the database as it opens it, which is before the log is opened.
   refuseNewerLog(files, join(config.node.data, 'raft'));
 
@@ -138,7 +140,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   // It loads its code while the writer and Raft start.
   const spawned = spawnApiServer(config.node.data);
   onFailure.defer(() => spawned.kill());
-  const node = await startRaftNode(options, identity, material, discovery, onFailure);
+  const node = await startRaftNode(options, identity, material, discovery, starting, onFailure);
   const { members, peers, state } = node;
   // The API servers start during this check, but listen only after it has passed.
   const selfTest = verifyPeerPort(node, material(), log);
@@ -217,8 +219,10 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   const runAudited = createAuditedRunner(audit, config.audit.onFailure === 'refuse');
   const certificates = openCertificates({ node, peerFiles, apiServers, runAudited, log });
   onFailure.defer(() => certificates.stop());
+  await starting.close();
   const admin = await openAdmin({
     node,
+    notReadyReason: () => apiServers.notReadyReason(),
     overview: singleFlight(() => collectOverview(node, apiServers)),
     material,
     runAudited,
@@ -277,6 +281,7 @@ const startRaftNode = async (
   identity: DirectoryIdentity,
   material: () => PeerMaterial,
   discovery: Discovery,
+  starting: StartingSocket,
   onFailure: AsyncDisposableStack,
 ): Promise<RaftNode> => {
   const { config, effects, log } = options;
@@ -311,7 +316,10 @@ const startRaftNode = async (
       certificates: peerExpiries(material()),
       openAudit: () => openAudit(config, log),
     });
-    const onWaiting = (reason: string): void => api.setReason(reason);
+    const onWaiting = (reason: string): void => {
+      api.setReason(reason);
+      starting.reason = reason;
+    };
     bootstrap = await formCluster({
       config,
       effects,
@@ -321,6 +329,7 @@ const startRaftNode = async (
       discovery,
       onWaiting,
     });
+    starting.reason = undefined;
   }
   const createsCluster = bootstrap !== undefined && isEmpty;
   const rebuild =

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, openSync } from 'node:fs';
 import { test } from 'node:test';
-import { Command } from '@commander-js/extra-typings';
+import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
 import { commands } from '#cli/commands.ts';
 import { throwUsageErrors } from '#command-line/program.ts';
 import { CodedError } from '#errors.ts';
@@ -29,6 +29,32 @@ test('unexpected arguments are rejected, so `ready n2` cannot report on the wron
       message: /too many arguments/,
     });
   }
+});
+
+const leavesOf = (command: CommandUnknownOpts): readonly CommandUnknownOpts[] =>
+  command.commands.length === 0 ? [command] : command.commands.flatMap(leavesOf);
+
+test('every command names its node through cli/target.ts', () => {
+  for (const command of leavesOf(program)) {
+    const name = `${command.parent?.name()} ${command.name()}`;
+    assert.match(command.helpInformation(), /\$STOCKADE_DATA/, name);
+    const createsDirectory = ['up', 'init', 'join'].includes(command.name());
+    for (const long of createsDirectory ? ['--data'] : ['--data', '--config', '--server']) {
+      const option = command.options.find((one) => one.long === long);
+      assert.equal(option?.mandatory, false, `${name} ${long}`);
+    }
+  }
+});
+
+test('a local command refuses a URL, and two names for its node', async () => {
+  await assert.rejects(dispatch(['nodes', '--server', 'https://n1:4001', '--ca', 'ca.crt']), {
+    code: 'usage',
+    message: /own machine, not through a URL/,
+  });
+  await assert.rejects(dispatch(['remove', 'n3', '--data', 'one', '--config', 'other']), {
+    code: 'usage',
+    message: /all name the node/,
+  });
 });
 
 test('an invalid node name is a usage error', async () => {

@@ -1,22 +1,27 @@
 // `stockade admit`: admits new nodes. Runs on the machine that has the CA keys, until all nodes
 // have joined or their tokens expire.
 
-import { dirname, join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { withLocalNode } from '#cli/cluster/admin-client.ts';
-import { nodeDirectory, resolveDataDirectory } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { readNodeConfig } from '#cli/node-config.ts';
 import { parseNodeName } from '#cli/options.ts';
+import {
+  dataDirectoryOf,
+  findTarget,
+  type TargetOptions,
+  targetCommand,
+  withTargetNode,
+} from '#cli/target.ts';
 import { parseMemberArgument } from '#cluster/bootstrap/introduction.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { listenForStop, report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
-import { type FileSystem, followLink, systemFiles } from '#io/file-system.ts';
-import { adminSocketName } from '#ipc/admin-rpc.ts';
+import { systemFiles } from '#io/file-system.ts';
 import { readPassphraseOption } from './authority.ts';
-import { listDirectory } from './node-location.ts';
 import { admitOffline } from './offline-admit.ts';
-import { admissionCommand, admitJoiningNodes } from './online-admit.ts';
+import { admitJoiningNodes, withAdmissionOptions } from './online-admit.ts';
 
 const parseMember = (text: string) => {
   const member = parseMemberArgument(text);
@@ -26,7 +31,7 @@ const parseMember = (text: string) => {
   );
 };
 
-export const admitCommand = admissionCommand('admit')
+export const admitCommand = withAdmissionOptions(targetCommand('admit'))
   .description('admit new nodes; run it on the machine that has the CA keys')
   .usage('NAME... | --request FILE | --node TEXT [options]')
   .argument('[NAME...]', 'the nodes to print join tokens for')
@@ -47,11 +52,11 @@ export const admitCommand = admissionCommand('admit')
     }
     const readReplica = options.readReplica === true;
     if (member !== undefined) {
-      await withLocalNode(options.data, (node) => node.admitNode({ member, readReplica }));
+      await withTargetNode(options, (node) => node.admitNode({ member, readReplica }));
       process.stdout.write(`${member.name} is admitted; start it again\n`);
       return;
     }
-    const paths = findAdmissionPaths(followLink(resolve(options.data)), systemFiles);
+    const paths = await findAdmissionPaths(options);
     const authority = resolve(options.authority ?? paths.authority);
     const passphrase = readPassphraseOption(options);
     if (request !== undefined) {
@@ -90,38 +95,22 @@ export interface AdmissionPaths {
   readonly authority: string;
 }
 
-/** Marks a directory created by `stockade up`. */
-const upManifestName = 'up.json';
-
 /**
- * Finds the node and the CA keys. `root` may be a node directory, the directory of `stockade up`,
- * or a node directory inside it.
+ * Finds the node and the CA keys.
  *
- * @throws CodedError `config_invalid` if `root` does not exist
+ * @throws CodedError `config_invalid` if the directory does not exist
  */
-export const findAdmissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
-  if (files.status(root) === undefined) {
+export const findAdmissionPaths = async (options: TargetOptions): Promise<AdmissionPaths> => {
+  const target = findTarget(options);
+  const { root, shared, configFile } = target;
+  if (systemFiles.status(root) === undefined) {
     throw new CodedError('config_invalid', `there is no directory ${root}`, {
       hint: "Name the directory of this machine's node with --data DIR.",
     });
   }
-  const directory = nodeDirectory(root);
-  const parent = dirname(root);
-  if (files.status(join(root, upManifestName)) !== undefined) {
-    const nodes = listDirectory(root, files)
-      .filter(
-        (name) => /^n[1-9]$/.test(name) && files.status(join(root, name))?.kind === 'directory',
-      )
-      .sort()
-      .map((name) => nodeDirectory(join(root, name)));
-    const runningNode = nodes.find(
-      ({ data }) => files.status(join(data, adminSocketName)) !== undefined,
-    );
-    return { data: (runningNode ?? nodes[0] ?? directory).data, authority: directory.authority };
-  }
-  const isInsideUpDirectory = files.status(join(parent, upManifestName)) !== undefined;
+  const configured = configFile === undefined ? undefined : readNodeConfig(configFile).ca.directory;
   return {
-    data: resolveDataDirectory(root),
-    authority: isInsideUpDirectory ? nodeDirectory(parent).authority : directory.authority,
+    data: await dataDirectoryOf(target),
+    authority: configured ?? nodeDirectory(shared).authority,
   };
 };

@@ -2,9 +2,11 @@
 // prints a join command for each name, and issues their certificates.
 
 import { resolve } from 'node:path';
+import { Command } from '@commander-js/extra-typings';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
+import { newDirectoryOption, requirePath } from '#cli/target.ts';
 import { splitList } from '#command-line/parsers.ts';
 import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
@@ -14,10 +16,11 @@ import type { AdminStatus } from '#ipc/admin-rpc.ts';
 import { readPassphraseOption } from './authority.ts';
 import { nodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { runNodeProcess } from './node-process.ts';
-import { admissionCommand, admitJoiningNodes } from './online-admit.ts';
+import { admitJoiningNodes, withAdmissionOptions } from './online-admit.ts';
 import { prepareFirstNode } from './prepare-first-node.ts';
 
-export const initCommand = admissionCommand('init')
+export const initCommand = withAdmissionOptions(new Command('init'))
+  .addOption(newDirectoryOption('node', "the directory of this machine's node"))
   .description('prepare this machine as the first node of a new cluster')
   .requiredOption('--name <NAME>', 'the name of this node', parseNodeName)
   .requiredOption(
@@ -38,7 +41,7 @@ export const initCommand = admissionCommand('init')
       });
     }
     const addresses = nodeAddresses(host, options.httpPort, options.peerPort);
-    const directory = nodeDirectory(resolve(options.data));
+    const directory = nodeDirectory(resolve(requirePath(options.data)));
     requireFreeDirectory(directory.root, systemFiles);
     const effects = { files: systemFiles, random: cryptoRandom };
     const passphrase = readPassphraseOption(options);

@@ -5,7 +5,8 @@ import { createPublicKey } from 'node:crypto';
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { Command } from '@commander-js/extra-typings';
-import { dataOption, httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
+import { httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
+import { newDirectoryOption, requirePath } from '#cli/target.ts';
 import { type JoinResult, joinCluster } from '#cluster/join/join-client.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, parseJoinToken, requireUnexpired } from '#cluster/join/token.ts';
@@ -58,12 +59,12 @@ export const joinCommand = new Command('join')
     '--certificate <FILE>',
     'finish an offline join with the file from `stockade admit --request`',
   )
-  .addOption(dataOption)
+  .addOption(newDirectoryOption('node', "the directory of this machine's node"))
   .addOption(httpPortOption)
   .addOption(peerPortOption)
   .addHelpText('after', '\nExample: stockade join - < token.txt')
   .action(async (argument, options, command) => {
-    const root = followLink(resolve(options.data));
+    const root = followLink(resolve(requirePath(options.data)));
     if (options.prepare !== undefined) {
       const cluster = options.cluster ?? command.error('--cluster is missing');
       const host = options.advertise ?? command.error('--advertise is missing');

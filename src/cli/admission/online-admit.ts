@@ -2,12 +2,11 @@
 // new node, and signs the CSRs that the local node forwards over its admin socket.
 
 import { randomBytes } from 'node:crypto';
-import { Command, Option } from '@commander-js/extra-typings';
+import { type Command, Option, type OptionValues } from '@commander-js/extra-typings';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { passphraseOption } from '#certs-tool/commands/options.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import { type AdminClient, openAdminClient, unlessStopped } from '#cli/cluster/admin-client.ts';
-import { dataOption } from '#cli/options.ts';
 import { deriveGrantKey } from '#cluster/join/grant-key.ts';
 import { formatJoinToken } from '#cluster/join/token.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
@@ -32,10 +31,9 @@ const pollIntervalMs = 300;
 
 const parseTtlMs = durationIn(`${tokenTtlMsMin / 1000}s`, `${tokenTtlMsMax / 60_000}m`);
 
-/** A command with the options of admission. */
-export const admissionCommand = (name: string) =>
-  new Command(name)
-    .addOption(dataOption)
+/** Adds the options of admission. */
+export const withAdmissionOptions = <Options extends OptionValues>(command: Command<[], Options>) =>
+  command
     .addOption(hostsOption('hosts to add to the certificates, separated by commas'))
     .addOption(passphraseOption)
     .addOption(

@@ -1,6 +1,6 @@
 // `stockade backups`: shows what a store can restore, and verifies it.
 
-import { Argument, Command } from '@commander-js/extra-typings';
+import { Argument } from '@commander-js/extra-typings';
 import { discardedObjects } from '#backup/lineage/retention.ts';
 import type { StoreOrigin } from '#backup/restore/fetch-main.ts';
 import type { RestoredDatabase } from '#backup/restore/replay.ts';
@@ -12,6 +12,7 @@ import { describeFork, headsOf } from '#backup/store/lineage.ts';
 import { shortClusterId } from '#backup/store/object-names.ts';
 import { withStore } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
+import { targetCommand } from '#cli/target.ts';
 import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { formatTime } from '#io/time-text.ts';
@@ -19,19 +20,18 @@ import { formatTable } from '#text/table.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
 import {
   clusterOption,
-  configOption,
+  findStore,
   identityOption,
-  settingsFrom,
   storeOption,
   timelineOption,
   useExtensionsOf,
 } from './store-options.ts';
 
-export const backupsCommand = new Command('backups')
+export const backupsCommand = targetCommand('backups')
   .description(
     'show the ranges and backups that a store can restore, verify them, or discard a cluster',
   )
-  .usage('[list|verify|discard] --store FILE [options]')
+  .usage('[list|verify|discard] [options]')
   .addArgument(new Argument('[ACTION]').choices(['list', 'verify', 'discard']))
   .addOption(storeOption)
   .addOption(identityOption)
@@ -39,12 +39,13 @@ export const backupsCommand = new Command('backups')
   .addOption(timelineOption)
   .option('--name <NAME>', 'verify only this backup, without replaying')
   .option('--force', 'confirm that discard deletes all backups and writes of the cluster')
-  .addOption(configOption)
   .addOption(jsonOption)
   .addHelpText('after', '\nExample: stockade backups --store backups.json')
-  .action((action, { store: file, identity, config, force, json = false, ...target }, command) => {
-    useExtensionsOf(config);
-    const store = settingsFrom(file ?? command.error('--store is missing'), identity);
+  .action((action, options, command) => {
+    const { force, json = false } = options;
+    const target = { cluster: options.cluster, timeline: options.timeline, name: options.name };
+    useExtensionsOf(options);
+    const store = findStore(options);
     if (action === 'discard') {
       const { cluster = command.error('--cluster is missing'), timeline, name } = target;
       if ((timeline ?? name) !== undefined) command.error('only a whole cluster can be discarded');

@@ -1,6 +1,5 @@
 // `stockade history`: lists the writes in a store's archive.
 
-import { Command } from '@commander-js/extra-typings';
 import { type ArchivedStatement, type ArchivedWrite, writeIn } from '#backup/archive/history.ts';
 import { readEntries } from '#backup/archive/segments.ts';
 import { selectRuns } from '#backup/restore/target.ts';
@@ -9,6 +8,7 @@ import { findLosses } from '#backup/store/damage.ts';
 import type { TimelineId } from '#backup/store/object-names.ts';
 import { readIdentities, withStore } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
+import { targetCommand } from '#cli/target.ts';
 import { isOutputClosed, report } from '#command-line/process-io.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { formatTime } from '#io/time-text.ts';
@@ -17,9 +17,9 @@ import { quoteString } from '#sql/names.ts';
 import { escapeForTerminal } from '#text/escape.ts';
 import {
   clusterOption,
+  findStore,
   identityOption,
   parseMoment,
-  settingsFrom,
   storeOption,
   timelineOption,
 } from './store-options.ts';
@@ -27,9 +27,8 @@ import {
 /** Longer values are cut, except in JSON. */
 const valueCharactersMax = 200;
 
-export const historyCommand = new Command('history')
+export const historyCommand = targetCommand('history')
   .description('list the archived writes, with their index, time, user and SQL')
-  .usage('--store FILE [options]')
   .addOption(storeOption)
   .option('--since <TIME>', 'only from this time, or this long ago', parseMoment)
   .option('--until <TIME>', 'only up to this time, or this long ago', parseMoment)
@@ -43,10 +42,9 @@ export const historyCommand = new Command('history')
     'after',
     '\nExample: stockade history --store backups.json --since 1h --text "drop table"',
   )
-  .action((options, command) => {
+  .action((options) => {
     const { since = 0, until = Number.POSITIVE_INFINITY, user, text = '', json } = options;
-    const file = options.store ?? command.error('--store is missing');
-    const settings = settingsFrom(file, options.identity);
+    const settings = findStore(options);
     const identities = readIdentities(settings.identityFile, systemFiles);
     const select = (write: ArchivedWrite | undefined): ArchivedWrite | readonly [] => {
       if (write === undefined || write.timeMs < since || write.timeMs > until) return [];

@@ -5,19 +5,20 @@ import { Option } from '@commander-js/extra-typings';
 import type { StoreOrigin } from '#backup/restore/fetch-main.ts';
 import { readIdentities } from '#backup/store/open-store.ts';
 import { withClient } from '#cli/client/api-client.ts';
-import { clientCommand } from '#cli/client/connection-options.ts';
+import { clientCommand, findServer } from '#cli/client/connection-options.ts';
 import { loadFile, saveFile } from '#cli/client/transfer.ts';
+import { findTarget, namedTarget } from '#cli/target.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
+import { invariant } from '#invariant.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
 import {
   clusterOption,
-  configOption,
+  findStore,
   identityOption,
   parseMoment,
-  settingsFrom,
   storeOption,
   timelineOption,
   useExtensionsOf,
@@ -49,23 +50,36 @@ export const restoreCommand = clientCommand('restore')
   .addOption(timelineOption)
   .option('--output <FILE>', 'write a SQLite file, and change no cluster')
   .addOption(identityOption)
-  .addOption(configOption)
   .addHelpText(
     'after',
-    '\nExample: stockade restore --store backups.json --before 812 --output old.sqlite',
+    '\nWith a file or --store, --config names the db.extensions to use. Name the cluster with --data.\n' +
+      '\nExample: stockade restore --store backups.json --before 812 --output old.sqlite',
   )
-  .action((argument, options, command) => {
+  .action((file, options, command) => {
     const { store, identity, output, force, to, before, name, cluster, timeline } = options;
     const target = { to, before, name, cluster, timeline };
-    const file = store ?? argument ?? command.error('specify a file, or --store');
-    if (store === undefined) {
-      const [stray] =
-        Object.entries({ ...target, output }).find(([, one]) => one !== undefined) ?? [];
-      if (stray !== undefined) command.error(`--${stray} needs --store`);
-    } else if (argument !== undefined) command.error('specify a file or --store, not both');
-    useExtensionsOf(options.config);
+    const [storeOnly] =
+      Object.entries({ store, ...target, output }).find(([, one]) => one !== undefined) ?? [];
+    // A forgotten file must not silently become a restore from the node's store.
+    if ((file ?? storeOnly) === undefined)
+      command.error('specify a file, or --store, --to or --before');
+    if (file !== undefined && storeOnly !== undefined) {
+      command.error(
+        store === undefined
+          ? `--${storeOnly} needs --store`
+          : 'specify a file or --store, not both',
+      );
+    }
+    const { data, server: named, config, ...credentials } = options;
+    const usesOwnStore = (file ?? store) === undefined;
+    // Beside a file or --store, --config has always named only the extensions, and not the cluster.
+    const server = usesOwnStore
+      ? (namedTarget(options) ?? findTarget({}).root)
+      : (findServer({ data, server: named }) ?? config);
+    const node = usesOwnStore ? { data: server } : { config: config ?? data };
+    if (file === undefined || config !== undefined) useExtensionsOf({ ...node, store });
     const origin =
-      store === undefined ? undefined : { store: settingsFrom(store, identity), target };
+      file === undefined ? { store: findStore({ ...node, store, identity }), target } : undefined;
     if (origin !== undefined && output !== undefined) {
       requireUnused(resolve(output), force === true);
       return restoreFrom(origin, (path) => saveFile(path, resolve(output)), `saved to ${output}`);
@@ -79,9 +93,10 @@ export const restoreCommand = clientCommand('restore')
         },
       );
     }
-    return withClient(options, async (client) => {
+    return withClient({ ...credentials, server }, async (client) => {
       const load = (path: string) => loadFile(client, path);
       if (origin !== undefined) return restoreFrom(origin, load, 'loaded');
+      invariant(file !== undefined, 'a restore has a file or an origin');
       if (identity === undefined) await loadFile(client, file, options.replace);
       else await withUncompressed(file, readIdentities(resolve(identity), systemFiles), load);
       inform(`${file} is loaded`);

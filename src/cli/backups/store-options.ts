@@ -5,17 +5,24 @@ import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import { readNodeConfig } from '#cli/node-config.ts';
+import { configFileOf, findTarget, type TargetOptions } from '#cli/target.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { applyConfinement } from '#confinement/protections.ts';
+import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
 import { useExtensions } from '#io/extension-list.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { followLink, systemFiles } from '#io/file-system.ts';
 import { parseTimeMs, timeFormat } from '#io/time-text.ts';
 import { parseDurationMs } from '#text/duration.ts';
 
+type StoreOptions = TargetOptions & {
+  readonly store?: string | undefined;
+  readonly identity?: string | undefined;
+};
+
 export const storeOption = new Option(
-  '--store <FILE>',
-  'configuration file of the backup store (docs/guides/backups.md)',
+  '--store <PATH>',
+  "a store file (docs/guides/backups.md), or a directory of backups (default: the node's store)",
 );
 export const identityOption = new Option(
   '--identity <FILE>',
@@ -29,15 +36,12 @@ export const timelineOption = new Option('--timeline <N>', 'only this timeline')
   integerIn(1),
 );
 
-export const configOption = new Option(
-  '--config <FILE>',
-  'a node.yaml with the db.extensions that the database uses',
-);
-
 /** Makes replay use the extensions and the confinement of a node, if one is named. */
-export const useExtensionsOf = (config: string | undefined): void => {
-  if (config === undefined) return;
-  const { db, node } = readNodeConfig(resolve(config));
+export const useExtensionsOf = (options: StoreOptions): void => {
+  // With --store alone, the command may run on a machine that has no node.
+  const isNamed = (options.data ?? options.config ?? options.server) !== undefined;
+  if (options.store !== undefined && !isNamed) return;
+  const { db, node } = readTargetConfig(options);
   useExtensions(db.extensions);
   applyConfinement(node.confinement, []);
 };
@@ -50,8 +54,30 @@ export const parseMoment = (text: string): number => {
   throw new InvalidArgumentError(`Use ${timeFormat}, or how long ago, as in 10m.`);
 };
 
-/** Reads a store file. `identity` overrides its key file. @throws CodedError `config_invalid` */
-export const settingsFrom = (storeFile: string, identity: string | undefined): StoreSettings => ({
-  ...readStoreSettings(resolve(storeFile), systemFiles),
-  ...(identity !== undefined && { identityFile: resolve(identity) }),
-});
+/**
+ * The store of `--store`, or else that of the node. `--identity` overrides its key file.
+ *
+ * @throws CodedError `config_invalid`, or `usage` if there is no store
+ */
+export const findStore = (options: StoreOptions): StoreSettings => {
+  const { store = readTargetConfig(options).backup.auto.store, identity } = options;
+  if (store === undefined) throw noStoreError('the node has no backup.auto.store');
+  const path = followLink(resolve(store));
+  const settings: StoreSettings =
+    systemFiles.status(path)?.kind === 'directory'
+      ? { kind: 'directory', path }
+      : readStoreSettings(resolve(store), systemFiles);
+  return { ...settings, ...(identity !== undefined && { identityFile: resolve(identity) }) };
+};
+
+const readTargetConfig = (options: StoreOptions) => {
+  const path = configFileOf(findTarget(options));
+  if (options.store === undefined && systemFiles.status(path) === undefined)
+    throw noStoreError(`there is no ${path}`);
+  return readNodeConfig(path);
+};
+
+const noStoreError = (reason: string): CodedError =>
+  new CodedError('usage', `--store is missing, and ${reason}`, {
+    hint: 'Give --store FILE, or name a node that has backups with --data DIR.',
+  });

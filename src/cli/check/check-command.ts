@@ -2,13 +2,11 @@
 // security posture.
 
 import { isIP } from 'node:net';
-import { join } from 'node:path';
-import { Command } from '@commander-js/extra-typings';
 import { anonymousName, type FileUser } from '#auth/auth-file.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { defaultDirectory } from '#cli/cluster/node-directory.ts';
 import { addSettingOptions, readNodeConfig } from '#cli/node-config.ts';
 import { jsonOption } from '#cli/options.ts';
+import { configFileOf, findTarget, targetCommand } from '#cli/target.ts';
 import { tryListen } from '#cli/up/layout.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
@@ -19,13 +17,13 @@ import { isLoopback } from '#identity/loopback.ts';
 import { systemEffects } from '#io/effects.ts';
 import { type CheckLine, checkNode } from './check-node.ts';
 
-export const checkCommand = new Command('check')
+export const checkCommand = targetCommand('check')
   .description('validate a node before starting it, and show its security posture')
-  .option('--config <FILE>', 'the configuration file', join(defaultDirectory, 'node.yaml'))
   .addOption(jsonOption)
   .addHelpText('after', '\nExample: stockade check --config /var/lib/stockade/node/node.yaml')
   .action(async (options) => {
-    const config = readNodeConfig(options.config, options);
+    const path = configFileOf(findTarget(options));
+    const config = readNodeConfig(path, options);
     const { lines, users } = await checkNode({
       config,
       effects: systemEffects,
@@ -38,7 +36,7 @@ export const checkCommand = new Command('check')
     process.stdout.write(
       options.json
         ? `${JSON.stringify({ ok, checks: lines, posture })}\n`
-        : formatReport(options.config, lines, posture),
+        : formatReport(path, lines, posture),
     );
     if (!ok) process.exitCode = exitCodes.configuration;
   });

@@ -1,13 +1,22 @@
 // Resolves the server and credentials of a client command from a URL, a `cluster.json`, or a
 // directory created by `up`, `init` or `join`.
+
 import { join, resolve } from 'node:path';
-import { Command } from '@commander-js/extra-typings';
 import * as Type from 'typebox';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import {
+  defaultDirectories,
+  findTarget,
+  isUrl,
+  namedTarget,
+  type TargetOptions,
+  targetCommand,
+} from '#cli/target.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from '#cli/users/secret-input.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { isProcessAlive } from '#io/proc.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { parseMessage } from '#json/schema.ts';
 
@@ -26,11 +35,7 @@ export interface ServerConnection {
 
 /** A command with the options that select a server and the credentials for it. */
 export const clientCommand = (name: string) =>
-  new Command(name)
-    .option(
-      '--server <SERVER>',
-      'https://host:port, a cluster.json, or the directory of up, init or join',
-    )
+  targetCommand(name, 'https')
     .option('--ca <FILE>', 'CA certificate used to verify the server')
     .option('--user <NAME>', 'user name; prompts for the password unless --password-file is given')
     .option('--password-file <FILE>', 'file with the password (mode 0600), - for standard input')
@@ -38,10 +43,8 @@ export const clientCommand = (name: string) =>
     .option('--certificate <FILE>', 'client certificate, with --key, in place of a password')
     .option('--key <FILE>', 'key of the client certificate');
 
-export type ConnectionOptions = ReturnType<ReturnType<typeof clientCommand>['opts']>;
-
-/** Searched when `--server` is not given. */
-const defaultTargets = ['./stockade-data', './stockade'] as const;
+export type ConnectionOptions = TargetOptions &
+  Omit<ReturnType<ReturnType<typeof clientCommand>['opts']>, keyof TargetOptions>;
 
 interface ServerDefaults {
   readonly url: string;
@@ -55,7 +58,9 @@ const exists = (path: string): boolean => systemFiles.status(path) !== undefined
 const clusterFile = Type.Object({
   ca: Type.String(),
   admin: Type.Object({ user: Type.String(), passwordFile: Type.String() }),
-  nodes: Type.Array(Type.Object({ url: Type.String() }), { minItems: 1 }),
+  nodes: Type.Array(Type.Object({ url: Type.String(), pid: Type.Optional(Type.Unknown()) }), {
+    minItems: 1,
+  }),
 });
 
 /** Undefined if it cannot be read, or belongs to another program. */
@@ -75,31 +80,34 @@ const readClusterFile = (path: string): ServerDefaults => {
     });
   }
   const { ca, admin, nodes } = file;
-  return { url: nodes[0]?.url ?? '', ca, user: admin.user, passwordFile: admin.passwordFile };
+  const running = nodes.find(({ pid }) => typeof pid === 'number' && isProcessAlive(pid));
+  return {
+    url: (running ?? nodes[0])?.url ?? '',
+    ca,
+    user: admin.user,
+    passwordFile: admin.passwordFile,
+  };
 };
 
-const readNodeDirectory = (root: string): ServerDefaults => {
+const readNodeDirectory = (root: string, configFile: string): ServerDefaults => {
   const directory = nodeDirectory(root);
-  const config = parseYaml(readPublicText(directory.config, systemFiles)) as {
+  const config = parseYaml(readPublicText(configFile, systemFiles)) as {
     http?: { listen?: unknown; advertise?: unknown };
   } | null;
   // http.advertise defaults to http.listen.
   const advertise = config?.http?.advertise ?? config?.http?.listen;
   if (typeof advertise !== 'string') {
-    throw new CodedError(
-      'usage',
-      `${directory.config} has neither http.advertise nor http.listen`,
-      {
-        hint: 'Give the URL of the server with --server https://host:port.',
-      },
-    );
+    throw new CodedError('usage', `${configFile} has neither http.advertise nor http.listen`, {
+      hint: 'Give the URL of the server with --server https://host:port.',
+    });
   }
   const url = `https://${advertise}`;
   const hasAdmin = exists(directory.adminPassword);
   const { user, passwordFile } = hasAdmin
     ? { user: 'admin', passwordFile: directory.adminPassword }
     : localClusterAdmin(join(root, '..', 'cluster.json'), url);
-  return { url, ca: join(directory.certs, 'client-ca.crt'), user, passwordFile };
+  const ca = join(directory.certs, 'client-ca.crt');
+  return { url, ca: exists(ca) ? ca : undefined, user, passwordFile };
 };
 
 /** The nodes of `up` share an administrator. For any other node, both fields are empty. */
@@ -108,28 +116,32 @@ const localClusterAdmin = (path: string, url: string) => {
   return file?.nodes.some((node) => node.url === url) ? file.admin : { user: '', passwordFile: '' };
 };
 
-const isUrl = (target: string): boolean => /^https?:\/\//.test(target);
-
-const resolveTarget = (target: string): ServerDefaults => {
-  if (isUrl(target)) return { url: target, ca: undefined, user: '', passwordFile: '' };
-  const path = resolve(target);
-  if (exists(join(path, 'cluster.json'))) return readClusterFile(join(path, 'cluster.json'));
-  if (exists(join(path, 'node.yaml'))) return readNodeDirectory(path);
-  if (exists(path) && path.endsWith('.json')) return readClusterFile(path);
-  throw new CodedError('usage', `${target} is not a URL, a cluster.json or a node directory`, {
+const resolveTarget = (named: string | undefined): ServerDefaults => {
+  if (named === undefined) {
+    throw new CodedError('usage', 'no server was specified, and none was found in this directory', {
+      hint: 'Give --data DIR, or --server https://host:port --ca FILE --user NAME, or run stockade up.',
+    });
+  }
+  if (isUrl(named)) return { url: named, ca: undefined, user: '', passwordFile: '' };
+  const { root, configFile } = findTarget({ data: named });
+  if (configFile?.endsWith('.json')) return readClusterFile(configFile);
+  if (configFile !== undefined) return readNodeDirectory(root, configFile);
+  if (exists(join(root, 'cluster.json'))) return readClusterFile(join(root, 'cluster.json'));
+  if (exists(join(root, 'node.yaml'))) return readNodeDirectory(root, join(root, 'node.yaml'));
+  throw new CodedError('usage', `${named} is not a URL, a cluster.json or a node directory`, {
     hint: 'cluster.json exists only while stockade up runs. Otherwise use --server https://host:port.',
   });
 };
 
-const defaultTarget = (): string => {
-  const target = defaultTargets.find(
+/**
+ * The path or URL that a client command connects to, if there is any. Unlike the other commands,
+ * these have always preferred a running cluster of `up` to the node in ./stockade.
+ */
+export const findServer = (options: TargetOptions): string | undefined =>
+  namedTarget(options) ??
+  [defaultDirectories.up, defaultDirectories.node].find(
     (directory) => exists(join(directory, 'cluster.json')) || exists(join(directory, 'node.yaml')),
   );
-  if (target !== undefined) return target;
-  throw new CodedError('usage', 'no server was specified, and none was found in this directory', {
-    hint: 'Give --server https://host:port --ca FILE --user NAME, or run stockade up.',
-  });
-};
 
 /**
  * Reads the password file, or prompts.
@@ -178,7 +190,7 @@ const credentialsHintOf = (
 
 /** @throws CodedError `usage`, `file_permissions` */
 export const resolveConnection = async (options: ConnectionOptions): Promise<ServerConnection> => {
-  const defaults = resolveTarget(options.server ?? defaultTarget());
+  const defaults = resolveTarget(findServer(options));
   const url = new URL(defaults.url);
   const loopback = ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
   if (url.protocol !== 'https:' && !loopback) {

@@ -7,7 +7,6 @@ import { systemErrorCode } from '#io/file-system.ts';
 import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel, type Remote } from '#ipc/channel.ts';
 import type { AdminService } from '#server/admin/admin-service.ts';
-import { resolveDataDirectory } from './node-directory.ts';
 
 export interface AdminClient extends Disposable {
   readonly channel: Channel;
@@ -19,7 +18,7 @@ export interface AdminClient extends Disposable {
 const notRunningError = (directory: string, cause?: unknown): CodedError =>
   new CodedError('unreachable', `the node of ${directory} is not running`, {
     cause,
-    hint: `Start it (stockade run --config ...), or name its directory with --data DIR.`,
+    hint: 'Start it (stockade run, or stockade up), or name another with --data DIR or STOCKADE_DATA.',
   });
 
 /**
@@ -54,7 +53,7 @@ export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
   });
 
 /**
- * Calls the node of `--data` over a connection of its own.
+ * Calls the node of a data directory over a connection of its own.
  *
  * @throws CodedError the node's error, or as {@link openAdminClient}
  */
@@ -62,7 +61,7 @@ export const withLocalNode = async <Value>(
   data: string,
   call: (node: Remote<AdminService>) => Promise<Value>,
 ): Promise<Value> => {
-  using client = await openAdminClient(resolveDataDirectory(data));
+  using client = await openAdminClient(data);
   return await call(client.node);
 };
 
@@ -72,3 +71,9 @@ export const unlessStopped = <Value>(call: Promise<Value>): Promise<Value | unde
     if (error instanceof CodedError && error.code === 'unreachable') return undefined;
     throw error;
   });
+
+/** Whether a node listens on the admin socket. @throws CodedError `file_permissions` */
+export const isNodeRunning = async (dataDirectory: string): Promise<boolean> => {
+  using client = await unlessStopped(openAdminClient(dataDirectory));
+  return client !== undefined;
+};

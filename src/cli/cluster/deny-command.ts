@@ -3,8 +3,9 @@
 
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
-import { Command, InvalidArgumentError } from '@commander-js/extra-typings';
-import { dataOption, parseNodeName } from '#cli/options.ts';
+import { InvalidArgumentError } from '@commander-js/extra-typings';
+import { parseNodeName } from '#cli/options.ts';
+import { dataDirectoryOf, findTarget, targetCommand } from '#cli/target.ts';
 import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/names.ts';
@@ -14,7 +15,6 @@ import type { DeniedRecord } from '#protocol/member.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, certificateIdOf } from '#tls/deny-list.ts';
 import { withLocalNode } from './admin-client.ts';
-import { resolveDataDirectory } from './node-directory.ts';
 
 /** Kept small, because every later configuration entry repeats the reason. */
 const reasonBytesMax = 200;
@@ -36,7 +36,7 @@ const serialTarget = (text: string): DenyTarget => {
 };
 
 const certificateTarget = (path: string, data: string): DenyTarget => {
-  const { cluster } = readDirectoryIdentity(resolveDataDirectory(data), systemFiles);
+  const { cluster } = readDirectoryIdentity(data, systemFiles);
   const text = readPublicText(path, systemFiles);
   try {
     return toDenyTarget(new X509Certificate(text), path, cluster);
@@ -94,7 +94,7 @@ const formatDenial = (denial: DeniedRecord): string =>
     .join('  ')
     .trimEnd();
 
-export const denyCommand = new Command('deny')
+export const denyCommand = targetCommand('deny')
   .description('block a node or a certificate immediately')
   .argument('[NAME...]', 'the nodes')
   .option(
@@ -110,9 +110,10 @@ export const denyCommand = new Command('deny')
   )
   .option('--lift', 'remove the entry from the deny list')
   .option('--list', 'show the deny list')
-  .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade deny n3 --reason "disk stolen"')
-  .action(async (names, { serial, certificate, reason = '', lift = false, list = false, data }) => {
+  .action(async (names, options) => {
+    const { serial, certificate, reason = '', lift = false, list = false } = options;
+    const data = await dataDirectoryOf(findTarget(options));
     const targets = names.map(nodeTarget);
     if (serial !== undefined) targets.push(serial);
     if (certificate !== undefined) targets.push(certificateTarget(resolve(certificate), data));

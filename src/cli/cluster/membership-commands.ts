@@ -1,36 +1,33 @@
 // `stockade promote`, `transfer` and `remove`. They use the admin socket of the local node, which
 // takes over leadership if a membership change requires it.
-import { Command } from '@commander-js/extra-typings';
-import { dataOption, parseNodeName } from '#cli/options.ts';
-import { withLocalNode } from './admin-client.ts';
 
-const promote = new Command('promote')
+import { parseNodeName } from '#cli/options.ts';
+import { targetCommand, withTargetNode } from '#cli/target.ts';
+
+const promote = targetCommand('promote')
   .description('make a read replica a voter; run it on a voter')
   .argument('<NAME>', 'the read replica', parseNodeName)
-  .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade promote r1')
-  .action(async (name, { data }) => {
-    await withLocalNode(data, (node) => node.promote(name));
+  .action(async (name, target) => {
+    await withTargetNode(target, (node) => node.promote(name));
     process.stdout.write(`${name} is now a voter\n`);
   });
 
-const transfer = new Command('transfer')
+const transfer = targetCommand('transfer')
   .description('transfer leadership to another voter')
   .argument('[NAME]', 'the new leader', parseNodeName)
-  .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade transfer n2')
-  .action(async (name, { data }) => {
-    const leader = await withLocalNode(data, (node) => node.transfer(name ?? ''));
+  .action(async (name, target) => {
+    const leader = await withTargetNode(target, (node) => node.transfer(name ?? ''));
     process.stdout.write(`${leader} is the leader\n`);
   });
 
-const remove = new Command('remove')
+const remove = targetCommand('remove')
   .description('remove a member permanently; run it on another member')
   .argument('<NAME>', 'the member', parseNodeName)
-  .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade remove n3')
-  .action(async (name, { data }) => {
-    await withLocalNode(data, (node) => node.remove(name));
+  .action(async (name, target) => {
+    await withTargetNode(target, (node) => node.remove(name));
     process.stdout.write(
       `${name} is removed: its votes do not count and its key is refused permanently\n`,
     );

@@ -6,9 +6,6 @@ import { followLink, systemFiles } from '#io/file-system.ts';
 /** The authority and administrator files exist only on the first node. */
 export type NodeDirectory = Readonly<ReturnType<typeof nodeDirectory>>;
 
-/** The default of `--data`. */
-export const defaultDirectory = './stockade';
-
 export const nodeDirectory = (root: string) => ({
   root: followLink(root),
   config: join(root, 'node.yaml'),

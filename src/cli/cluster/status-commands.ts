@@ -1,15 +1,17 @@
 // `stockade status`, `nodes` and `ready`: the local node's view of itself and of the cluster.
-import { Command } from '@commander-js/extra-typings';
-import { dataOption, jsonOption } from '#cli/options.ts';
+
+import { jsonOption } from '#cli/options.ts';
+import { targetCommand, withTargetNode } from '#cli/target.ts';
 import { unescaped } from '#command-line/escaped-output.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
+import { noLeaderHint } from '#command-line/hints.ts';
 import { isOutputClosed, listenForStop } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { withTimeout } from '#io/timers.ts';
 import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
 import { escapeForTerminal } from '#text/escape.ts';
 import { formatTable } from '#text/table.ts';
-import { type AdminClient, withLocalNode } from './admin-client.ts';
+import type { AdminClient } from './admin-client.ts';
 
 const watchIntervalMs = 1000;
 /** ANSI escape sequences for redrawing the screen. */
@@ -24,13 +26,12 @@ const statusView = (
   toText: (status: AdminStatus) => string,
   toJson: (status: AdminStatus) => unknown,
 ) =>
-  new Command(name)
+  targetCommand(name)
     .addOption(jsonOption)
     .option('--watch', 'refresh every second until Ctrl-C')
-    .addOption(dataOption)
     .action(async (options) => {
       const render = async (): Promise<string> => {
-        const status = await withLocalNode(options.data, read);
+        const status = await withTargetNode(options, read);
         return options.json ? `${JSON.stringify(toJson(status))}\n` : toText(status);
       };
       if (options.watch) await watch(render, options.json === true);
@@ -101,6 +102,7 @@ const formatCluster = (status: AdminStatus): string => {
   const reason = isReplica ? 'this is a read replica' : 'they did not respond';
   if (missing.length > 0)
     notes.push(`alarms not known, because ${reason}: ${missing.join(', ')}\n`);
+  if (status.leader === '') notes.push(`${noLeaderHint}\n`);
   return formatNodes(status) + (notes.length === 0 ? '' : `\n${notes.join('')}`);
 };
 
@@ -118,7 +120,8 @@ const formatStatus = (status: AdminStatus): string => {
     ['version', status.version],
     ...(status.alarms ?? []).map((alarm) => ['ALARM', alarm] as const),
   ];
-  return `${formatTable(rows)}\n${formatNodes(status)}`;
+  const note = leader === '' ? `\n${noLeaderHint}\n` : '';
+  return `${formatTable(rows)}\n${formatNodes(status)}${note}`;
 };
 
 const formatReadiness = (ready: boolean): string => (ready ? 'ready' : 'not ready');
@@ -141,20 +144,20 @@ const nodesCommand = statusView(
   .description('list the members with their roles and states')
   .addHelpText('after', '\nExample: stockade nodes --json');
 
-const readyCommand = new Command('ready')
+const readyCommand = targetCommand('ready')
   .description('exit with code 0 if the local node is ready')
   .addOption(jsonOption)
-  .addOption(dataOption)
   .addHelpText('after', '\nExample: stockade ready && echo serving')
-  .action(async ({ data, json }) => {
-    const { name, ready, leader, alarms } = await withLocalNode(data, (node) => node.status());
+  .action(async ({ json, ...target }) => {
+    const { name, ready, leader, alarms, notReadyReason } = await withTargetNode(target, (node) =>
+      node.status(),
+    );
     if (json) process.stdout.write(`${JSON.stringify({ name, ready, leader })}\n`);
     else if (ready) process.stdout.write(`${name} is ready\n`);
     else {
-      throw new CodedError('not_ready', `${name} is not ready`, {
-        hint:
-          alarms?.[0] ??
-          (leader === '' ? 'There is no leader: see stockade nodes.' : 'It is catching up.'),
+      const reason = notReadyReason === undefined ? '' : `: ${notReadyReason}`;
+      throw new CodedError('not_ready', `${name} is not ready${reason}`, {
+        hint: alarms?.[0] ?? (leader === '' ? noLeaderHint : 'See stockade status.'),
       });
     }
     if (!ready) process.exitCode = exitCodes.unreachable;

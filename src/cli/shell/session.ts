@@ -2,6 +2,7 @@
 // is independent of the terminal and also runs piped scripts.
 
 import type { ApiClient } from '#cli/client/api-client.ts';
+import { hintOf, noLeaderHint } from '#command-line/hints.ts';
 import { inform } from '#command-line/process-io.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import { writeContent } from '#io/file-streams.ts';
@@ -268,7 +269,7 @@ export class Session {
     if (result.kind === 'rows') await this.write(formatRows(result, this.format));
     else if (result.kind === 'failed') {
       this.#mayBeDump ||= result.code === 'TRANSACTION_TIMEOUT';
-      this.#fail(result.message);
+      this.#fail(result.message + (result.code === 'NO_LEADER' ? `\n  ${noLeaderHint}` : ''));
     } else if (this.state.changes && result.changes > 0)
       inform(`${result.changes} ${result.changes === 1 ? 'row' : 'rows'} changed`);
     const { transaction, limits } = this.connection;
@@ -304,7 +305,7 @@ export class Session {
       await work();
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      const { hint } = error.details;
+      const hint = hintOf(error);
       this.#fail(hint === undefined ? error.message : `${error.message}\n  ${hint}`);
     }
   }

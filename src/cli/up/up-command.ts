@@ -6,6 +6,7 @@ import { join, resolve } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { Command } from '@commander-js/extra-typings';
 import { listDirectory } from '#cli/admission/node-location.ts';
+import { newDirectoryOption, requirePath } from '#cli/target.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { listenForStop, type StopRequest } from '#command-line/process-io.ts';
 import { requireUsableBudget } from '#config/node-memory.ts';
@@ -46,7 +47,7 @@ const progress = (message: string): void => {
 export const upCommand = new Command('up')
   .description('run a secure cluster on this machine, for evaluation and testing')
   .option('--nodes <N>', `number of nodes (default: ${nodesDefault})`, integerIn(1, nodesMax))
-  .option('--data <DIR>', 'the cluster directory; created if missing', './stockade-data')
+  .addOption(newDirectoryOption('up', 'the cluster directory; created if missing'))
   .option(
     '--port-base <PORT>',
     `node i uses PORT+10(i-1) for HTTPS and the next port for peers (default: ${portBaseDefault})`,
@@ -61,7 +62,7 @@ export const upCommand = new Command('up')
   .option('--no-restart', 'do not restart nodes that exit')
   .addHelpText('after', '\nExample: stockade up --nodes 3 --data ./stockade-data')
   .action(async (options) => {
-    const root = followLink(resolve(options.data));
+    const root = followLink(resolve(requirePath(options.data)));
     const manifest = readManifest(root, options);
     const resumed = manifest !== undefined;
     const { nodes: count = nodesDefault, portBase = portBaseDefault } = manifest ?? options;

@@ -1,7 +1,7 @@
 // Reads and edits an auth file on disk. A change is validated first and written atomically.
 
 import { dirname, resolve } from 'node:path';
-import { Command, Option } from '@commander-js/extra-typings';
+import { Option } from '@commander-js/extra-typings';
 import {
   type AuthFileRules,
   authFileRulesOf,
@@ -11,7 +11,7 @@ import {
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { readNodeConfig } from '#cli/node-config.ts';
-import { dataOption } from '#cli/options.ts';
+import { findTarget, type TargetOptions, targetCommand } from '#cli/target.ts';
 import { closestName } from '#config/spelling.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -19,26 +19,28 @@ import { systemEffects } from '#io/effects.ts';
 import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts';
 
 export const authFileOption = new Option('--file <FILE>', 'the auth file');
-export const authConfigOption = new Option(
-  '--config <FILE>',
-  'use the auth file named in this configuration',
-);
 
 /** A command with the options that select the auth file. */
-export const userCommand = (name: string) =>
-  new Command(name).addOption(authFileOption).addOption(authConfigOption).addOption(dataOption);
+export const userCommand = (name: string) => targetCommand(name).addOption(authFileOption);
 
-export type AuthFileOptions = ReturnType<ReturnType<typeof userCommand>['opts']>;
+export type AuthFileOptions = TargetOptions & { readonly file?: string };
 
-/** The selected auth file. The node's rules and data directory are known only with `--config`. */
+/** The selected auth file. The node's rules and data directory are known only from a node.yaml. */
 export const resolveAuthFile = (
   options: AuthFileOptions,
 ): { readonly path: string; readonly rules: AuthFileRules | undefined; readonly data?: string } => {
   if (options.file !== undefined) return { path: resolve(options.file), rules: undefined };
-  if (options.config === undefined) {
-    return { path: nodeDirectory(resolve(options.data)).auth, rules: undefined };
+  // Before 1.3, these commands took both options, and --config won.
+  const { root, shared, configFile } = findTarget(
+    options.config === undefined ? options : { config: options.config },
+  );
+  if (configFile === undefined) {
+    // A node that joined a cluster of `up` has an auth file of its own.
+    const { auth } = nodeDirectory(root);
+    const isOwn = root === shared || systemEffects.files.status(auth) !== undefined;
+    return { path: isOwn ? auth : nodeDirectory(shared).auth, rules: undefined };
   }
-  const config = readNodeConfig(options.config);
+  const config = readNodeConfig(configFile);
   return { path: config.auth.file, data: config.node.data, rules: authFileRulesOf(config) };
 };
 

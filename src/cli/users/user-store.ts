@@ -7,6 +7,7 @@ import { bcryptCostOf } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { findTarget } from '#cli/target.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { replicatedUsersMarker, type UsersChange } from '#ipc/admin-rpc.ts';
@@ -62,13 +63,9 @@ const exists = (path: string): boolean => systemFiles.status(path) !== undefined
 
 /** The nodes that use this auth file in the layouts of `init`, `join` and `up`. */
 const dataDirectoriesBeside = (path: string): readonly string[] => {
-  const { root, auth, data } = nodeDirectory(dirname(path));
+  const { root, auth } = nodeDirectory(dirname(path));
   if (path !== auth) return [];
-  if (!exists(join(root, 'up.json'))) return [data];
-  const directories: string[] = [];
-  for (let n = 1; exists(join(root, `n${n}`)); n++)
-    directories.push(nodeDirectory(join(root, `n${n}`)).data);
-  return directories;
+  return findTarget({ data: root }).nodes.map((node) => nodeDirectory(node).data);
 };
 
 const fileStore = (path: string): UserStore => ({

@@ -148,7 +148,7 @@ export class Leadership {
     while (!isDone()) {
       if (clock.monotonicMs() > deadlineMs) {
         throw new CodedError('no_leader', `${self} could not take over the leadership in time`, {
-          hint: 'Check that a majority of the voters are running and connected, then try again.',
+          hint: 'Check that a majority of the voters are running and connected, then try again. If they are lost for good, see docs/guides/recovery.md.',
         });
       }
       const { leader } = raft.softState;

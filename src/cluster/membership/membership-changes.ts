@@ -154,7 +154,7 @@ export class MembershipChanges {
     };
     if (await pollUntil(attempt, changeTimeoutMs, clock)) return;
     throw new CodedError('no_leader', 'no leader could be reached in time', {
-      hint: 'Check that a majority of the voters are running and connected, then try again.',
+      hint: 'Check that a majority of the voters are running and connected, then try again. If they are lost for good, see docs/guides/recovery.md.',
     });
   }
 

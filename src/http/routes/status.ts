@@ -1,7 +1,6 @@
 // GET /status for operators, and /readyz for load balancers.
 
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
-import type { FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
 import { leaderSilentMs } from '#http/backend.ts';
@@ -54,8 +53,15 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
     handler: async (request, reply) => {
       const { listener, backend } = app.services;
       listener.lingers ||= 'linger' in (request.query as object);
-      const checks = await readinessChecks(request);
-      const ready = checks.every((line) => line.endsWith(' ok'));
+      const { noLeader, sync } = request.state.parameters;
+      // An unauthenticated client may not cause traffic between the nodes.
+      const maySync = sync && request.state.login !== undefined;
+      const checks = await readinessChecks(
+        app.services,
+        noLeader,
+        maySync ? () => catchUp(request) : undefined,
+      );
+      const ready = checks.every(hasPassed);
       reply.code(ready ? 200 : 503);
       if (request.state.login !== undefined) return checks.join('\n');
       if (!ready && app.services.awaitsCluster) return 'not ready: waiting for the other nodes';
@@ -67,11 +73,21 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
   });
 };
 
+const hasPassed = (check: string): boolean => check.endsWith(' ok');
+
+/** The first check of /readyz that fails, or an empty string. */
+export const notReadyReason = async (services: Services): Promise<string> => {
+  const checks = await readinessChecks(services);
+  return checks.find((check) => !hasPassed(check))?.replace('[+]', '') ?? '';
+};
+
 /** One line per check in rqlite's format, up to the first that fails. */
-const readinessChecks = async (request: FastifyRequest): Promise<readonly string[]> => {
-  const { services } = request.server;
+const readinessChecks = async (
+  services: Services,
+  noLeader = false,
+  sync?: () => Promise<unknown>,
+): Promise<readonly string[]> => {
   const { view, electionMs } = services.backend;
-  const { noLeader, sync } = request.state.parameters;
   const lines = ['[+]node ok', ...readyLines(services.certificateExpiries(), services.wallMs())];
   if (services.backend.readerFailure?.()) return [...lines, '[+]readers cannot start'];
   if (services.listener.phase !== 'serving') return [...lines, '[+]node is stopping'];
@@ -95,10 +111,9 @@ const readinessChecks = async (request: FastifyRequest): Promise<readonly string
   lines.push('[+]leader ok');
   if (!view.ready) return [...lines, '[+]store not ready'];
   lines.push('[+]store ok');
-  // An unauthenticated client may not cause traffic between the nodes.
-  if (sync && request.state.login !== undefined) {
+  if (sync !== undefined) {
     try {
-      await catchUp(request);
+      await sync();
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       const reason = error.code === 'timeout' ? 'timeout' : `failed (${error.message})`;

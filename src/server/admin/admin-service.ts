@@ -22,6 +22,8 @@ import type { AuditedRunner } from './admin-socket.ts';
 export interface AdminContext {
   readonly node: RaftNode;
   readonly overview: () => Promise<ClusterOverview>;
+  /** Why /readyz would respond with 503, or an empty string. */
+  readonly notReadyReason: () => Promise<string>;
   readonly admission: Admission;
   readonly users: NodeUsers;
   readonly renewal: RenewalService;
@@ -37,9 +39,10 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
   return {
     /** With `cluster`, first asks the members for their lag and alarms. 1.0 ignores that. */
     status: async (scope?: 'cluster'): Promise<AdminStatus> => {
-      if (scope !== 'cluster') return describeNode(node);
+      const reason = await context.notReadyReason();
+      if (scope !== 'cluster') return describeNode(node, reason);
       const reported = await overview();
-      return withReports(describeNode(node), reported);
+      return withReports(describeNode(node, reason), reported);
     },
 
     remove: (name: string) =>
@@ -91,8 +94,8 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
   };
 };
 
-const describeNode = (node: RaftNode): AdminStatus => {
-  const { leader, ready, role, voter, term, commitIndex, appliedIndex } = node.state.view();
+const describeNode = (node: RaftNode, notReadyReason: string): AdminStatus => {
+  const { leader, role, voter, term, commitIndex, appliedIndex } = node.state.view();
   const archive = node.backups?.archiver.status();
   return {
     name: node.identity.name,
@@ -104,8 +107,8 @@ const describeNode = (node: RaftNode): AdminStatus => {
     commitIndex,
     appliedIndex,
     leader: leader?.name ?? '',
-    // As in /readyz, a node without a leader is not ready.
-    ready: ready && (leader !== undefined || role === 'leader'),
+    ready: notReadyReason === '',
+    ...(notReadyReason !== '' && { notReadyReason }),
     ...(archive && {
       archive: { archivedIndex: archive.archived_index, lagSeconds: archive.lag_seconds },
     }),

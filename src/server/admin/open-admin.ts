@@ -15,6 +15,7 @@ import { type AuditedRunner, openAdminSocket } from './admin-socket.ts';
 export interface AdminOptions {
   readonly node: RaftNode;
   readonly overview: AdminContext['overview'];
+  readonly notReadyReason: AdminContext['notReadyReason'];
   readonly material: () => PeerMaterial;
   readonly runAudited: AuditedRunner;
   readonly renewal: RenewalService;
@@ -28,7 +29,7 @@ export interface OpenAdmin {
 
 /** @throws CodedError `storage_failed` when the socket cannot be opened */
 export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
-  const { node, overview, material, runAudited, renewal, users, log } = options;
+  const { node, overview, notReadyReason, material, runAudited, renewal, users, log } = options;
   const { config, effects, identity, members, membership } = node;
   const admission = new Admission({
     cluster: identity.cluster,
@@ -43,7 +44,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
     wallMs: () => effects.clock.wallMs(),
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
-    const context = { node, overview, admission, users, renewal, runAudited };
+    const context = { node, overview, notReadyReason, admission, users, renewal, runAudited };
     const service = createAdminService(channel, context);
     // A malformed request must not end the node.
     channel.serve(service, { errorOf: toCodedError });

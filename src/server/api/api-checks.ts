@@ -31,6 +31,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     readerExceededBudget: ignored,
     chargeTemporaryFiles: ignored,
     ping: shapeOf(text),
+    notReadyReason: shapeOf(text),
     statistics: shapeOf(statisticsSchema),
     resetStatistics: ignored,
     samples: shapeOf(samplesSchema),

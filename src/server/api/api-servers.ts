@@ -32,6 +32,8 @@ const restartDelayMs = 200;
  * forwarded requests too.
  */
 const silentMsMax = 15_000;
+/** `stockade status` must still answer while an API server hangs. */
+const readinessMsMax = 5000;
 
 /** Limiting the young generation halves memory use under 256 clients, at the same CPU cost. */
 const semiSpaceMib = 8;
@@ -158,6 +160,14 @@ export class ApiServers {
   reload(): Promise<readonly string[]> {
     // A server that exits meanwhile reads the files when it restarts.
     return this.#callAll((server) => server.reload());
+  }
+
+  /** Why /readyz would respond with 503 on one of the servers, or an empty string. */
+  async notReadyReason(): Promise<string> {
+    const replies = this.#callAll((server) => server.notReadyReason());
+    const reasons = await withTimeout(replies, readinessMsMax, ['an API server does not respond']);
+    if (reasons.length === 0) return 'no API server is running';
+    return reasons.find((reason) => reason !== '') ?? '';
   }
 
   expiries() {

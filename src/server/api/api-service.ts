@@ -74,6 +74,7 @@ export const createApiService = (
 
     /** Returns why this server cannot start readers, or an empty string. */
     ping: () => started().readers.startFailure ?? '',
+    notReadyReason: () => started().apiServer.notReadyReason(),
     samples: () => started().samples(),
     statistics: () => started().apiServer.statistics.list(),
     resetStatistics: () => started().apiServer.statistics.reset(),

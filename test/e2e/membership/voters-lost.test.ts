@@ -115,5 +115,9 @@ test('a silent read replica is removed after the configured time, and a node wit
   });
   assert.match(statusOutput, /^node +n1: \w+, votes, not ready$/m);
   const ready = await stockade(['ready', '--data', cluster.data(0)]);
-  assert.match(ready.stderr, /n1 is not ready\n {2}There is no leader/);
+  assert.match(ready.stderr, /n1 is not ready: leader does not exist\n {2}There is no leader/);
+  for (const args of [['status'], ['nodes'], ['shell', 'CREATE TABLE late (a)'], ['dump', '-']]) {
+    const { stdout, stderr } = await stockade([...args, '--data', cluster.data(0)]);
+    assert.match(stdout + stderr, /docs\/guides\/recovery\.md/);
+  }
 });

@@ -139,6 +139,9 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and with the 
     });
   }
   await assert.rejects(cluster.request(0, '/readyz'), { code: 'CERT_HAS_EXPIRED' });
+  const ready = await stockade(['ready', '--data', cluster.data(0)]);
+  assert.equal(ready.code, 4);
+  assert.match(ready.stderr, /n1 is not ready: certificate peer expired on/);
   for (const at of allNodes) {
     for (const name of ['peer', 'https']) {
       const output = new RegExp(`certificate ${name} expired on .*stockade renew`);

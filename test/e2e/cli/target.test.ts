@@ -1,0 +1,86 @@
+// Every command finds its node in the same ways: by default, by a variable, or by an option.
+import assert from 'node:assert/strict';
+import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { bootstrapFileName } from '#data-directory/identity-file.ts';
+import { prepareNode } from '#test/e2e/lifecycle/prepared-node.ts';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
+
+let cluster: Cluster;
+/** Has the cluster as ./stockade-data, as after `npm start`. */
+let project: string;
+before(async () => {
+  cluster = await Cluster.startFromNothing(1);
+  project = dirname(cluster.directory);
+  symlinkSync(cluster.directory, join(project, 'stockade-data'));
+});
+after(() => cluster.remove());
+
+const succeed = async (args: readonly string[], cwd: string, environment = {}) => {
+  const command = new RunningCommand(args, { cwd, environment });
+  const code = await command.waitForExit();
+  assert.equal(code, 0, `${args.join(' ')}: ${command.stdout}${command.stderr}`);
+  return command.stdout;
+};
+
+test('beside a cluster of `up`, no command needs an option', async () => {
+  // A clone of the repository is not a node.
+  mkdirSync(join(project, 'stockade'));
+  const commands = ['status', 'nodes', 'ready', 'deny --list', 'renew', 'user list', 'check'];
+  for (const line of [...commands, 'audit verify', 'top', 'backups', 'history'])
+    await succeed(line.split(' '), project);
+  await succeed(['restore', '--output', 'copy.sqlite'], project);
+  for (const name of ['run', 'recover'])
+    assert.match((await stockade([name], project)).stderr, /another server holds/);
+  assert.match((await stockade(['restore', '--force'], project)).stderr, /specify a file/);
+});
+
+test('commands of each kind take each option, and the variable', async () => {
+  const node = join(cluster.directory, 'n1');
+  for (const args of [['status'], ['shell', 'SELECT 1'], ['user', 'list'], ['backups']]) {
+    await succeed([...args, '--data', node], '/', { STOCKADE_DATA: '/nowhere' });
+    await succeed([...args, '--config', join(node, 'node.yaml')], '/');
+    await succeed([...args, '--server', join(cluster.directory, 'cluster.json')], '/');
+    await succeed(args, '/', { STOCKADE_DATA: join(node, 'data') });
+  }
+});
+
+test('a configuration apart from the data leads to the node', async () => {
+  const text = readFileSync(join(cluster.directory, 'n1', 'node.yaml'), 'utf8');
+  const absolute = text.replaceAll(/: (?=data$|certs\/|\.\.\/)/gm, `: ${cluster.directory}/n1/`);
+  mkdirSync(join(project, 'etc'));
+  writeFileSync(join(project, 'etc', 'node.yaml'), absolute);
+  for (const args of [['ready'], ['audit', 'verify']])
+    await succeed([...args, '--data', join(project, 'etc')], '/');
+});
+
+test('--store takes the directory of the backups', async () => {
+  const args = ['backups', '--json', '--store', join(cluster.directory, 'backups')];
+  assert.equal(JSON.parse(await succeed(args, '/')).backups.length, 1);
+});
+
+test('the earlier default of each command still wins, unless the variable is set', async () => {
+  mkdirSync(join(project, 'stockade', 'data'), { recursive: true });
+  writeFileSync(join(project, 'stockade', 'node.yaml'), '');
+  assert.match((await stockade(['status'], project)).stderr, /stockade\/data is not running/);
+  await succeed(['shell', 'SELECT 1'], project);
+  await succeed(['status'], project, { STOCKADE_DATA: 'stockade-data' });
+});
+
+test('a node that waits for its bootstrap says so', async (t) => {
+  const { data, directory, peerPort } = await prepareNode();
+  rmSync(join(data, bootstrapFileName));
+  const settings = ['--cluster.bootstrapExpect=3', `--cluster.join=127.0.0.1:${peerPort + 10}`];
+  const node = new RunningCommand(['run', '--data', directory, ...settings]);
+  t.after(() => node.stop());
+  for (const name of ['status', 'nodes', 'ready']) {
+    await eventually(`${name} gives the reason`, async () => {
+      assert.equal(node.code, undefined, node.stderr);
+      const { code, stderr } = await stockade([name, '--data', directory]);
+      assert.equal(code, 4);
+      return /n1 is running, but has not finished starting: \w/.test(stderr);
+    });
+  }
+});

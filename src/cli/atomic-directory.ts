@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import { hostname } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { hideFromGit } from '#certs-tool/files.ts';
+import { exitUnlessHandled } from '#command-line/default-signals.ts';
 import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import {
@@ -185,7 +186,7 @@ const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const withSignalsDeferred = <Result>(work: () => Result): Result => {
   const onSignal = (signal: NodeJS.Signals): void => {
     process.removeListener(signal, onSignal);
-    if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+    exitUnlessHandled(signal);
   };
   for (const signal of signals) process.on(signal, onSignal);
   try {

@@ -3,6 +3,7 @@
 
 import { CommanderError, type CommandUnknownOpts } from '@commander-js/extra-typings';
 import { CodedError } from '#errors.ts';
+import { restoreDefaultSignals } from './default-signals.ts';
 import { escapeOutput } from './escaped-output.ts';
 import { exitCodeOf, exitCodes } from './exit-code.ts';
 import { hintOf } from './hints.ts';
@@ -20,6 +21,7 @@ export const runProgram = async (
   handleOutputErrors();
   escapeOutput(process.stdout);
   escapeOutput(process.stderr);
+  restoreDefaultSignals();
   const failUnfinished = (): void => {
     process.exitCode = exitCodes.failed;
   };

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
+import { exitUnlessHandled } from '#command-line/default-signals.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
 import { isGzip } from '#db/backup/compression.ts';
 import { CodedError } from '#errors.ts';
@@ -88,7 +89,7 @@ export const withTemporaryFile = async <Value>(
   };
   const onSignal = (signal: NodeJS.Signals): void => {
     cleanUp();
-    if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+    exitUnlessHandled(signal);
   };
   for (const signal of signals) process.on(signal, onSignal);
   try {

@@ -32,7 +32,7 @@ const programs = sources.filter(isProgram);
 const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 /** Only the used parts of these are bundled. All of them would cost a process 4, 3 and 20 MiB. */
-export const bundled = ['msgpackr', 'protobufjs', 'typebox'];
+const bundled = ['msgpackr', 'protobufjs', 'typebox'];
 const external = Object.keys(dependencies).filter((name) => !bundled.includes(name));
 
 /**
@@ -146,9 +146,10 @@ export const bundlePrograms = async (target) => {
 
 /** Changes whenever a file that affects the bundles is added, removed or modified. */
 const sourcesStamp = () => {
-  const hash = createHash('sha256').update(process.version);
+  const hash = createHash('sha256');
   const build = ['package.json', 'package-lock.json', 'tools/bundle.mjs'];
-  for (const path of [...sources, ...build]) {
+  // Sorted, because the launcher may run on a Node.js that lists files in another order.
+  for (const path of [...sources.toSorted(), ...build]) {
     const status = statSync(join(root, path), { throwIfNoEntry: false });
     hash.update(`${path} ${status?.size} ${status?.ctimeMs}\n`);
   }
@@ -180,20 +181,26 @@ const removeUnusedBuilds = () => {
 };
 
 /**
- * Returns the directory of a build of the current sources, which is kept until the process `pid`
- * exits. A build is never changed: a node starts processes all its life, and they must all run the
- * same code.
+ * Keeps the directory for a build of the current sources until the process `pid` exits. A build is
+ * never changed: a node starts processes all its life, and they must all run the same code.
+ * Launchers call this on Node.js 20.
  */
-export const currentPrograms = async (pid = process.pid) => {
-  const target = join(builds, stamp);
-  mkdirSync(join(target, 'users'), { recursive: true });
-  writeFileSync(join(target, 'users', String(pid)), '');
-  if (!existsSync(join(target, 'complete'))) {
-    await Promise.all([bundlePrograms(target), bundleTypebox(target)]);
-    writeFileSync(join(target, 'complete'), '');
-  }
+export const claimBuild = (pid) => {
+  const directory = join(builds, stamp);
+  mkdirSync(join(directory, 'users'), { recursive: true });
+  writeFileSync(join(directory, 'users', String(pid)), '');
   removeUnusedBuilds();
-  return target;
+  return { directory, isComplete: existsSync(join(directory, 'complete')) };
+};
+
+/** Returns the directory of a build of the current sources, as claimed by {@link claimBuild}. */
+export const currentPrograms = async (pid = process.pid) => {
+  const { directory, isComplete } = claimBuild(pid);
+  if (!isComplete) {
+    await Promise.all([bundlePrograms(directory), bundleTypebox(directory)]);
+    writeFileSync(join(directory, 'complete'), '');
+  }
+  return directory;
 };
 
 if (process.argv[1] === import.meta.filename) {

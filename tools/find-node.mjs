@@ -1,32 +1,50 @@
-// Finds a supported Node.js: the current one, or else the runtime that the lock file pins as an
-// optional dependency. This file must run on old versions and import only built-in modules.
-import { execFileSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
+// Finds the pinned Node.js. This file must run on Node.js 20, before any package is installed.
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-
-/** The oldest major version of Node.js that runs Stockade's sources and better-sqlite3 13. */
-export const nodeMajorMin = 24;
+import { fail, runtimePackage } from './platform.mjs';
 
 /** The project's root directory: the one that holds package.json. */
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
-const majorOf = (version) => Number.parseInt(version.replace(/^v/, ''), 10);
+/** Whether this is the repository, as opposed to the installed npm package. */
+export const isCheckout = existsSync(join(root, 'tools', 'bundle.mjs'));
 
-/** Searches our node_modules and, when installed as a dependency, the enclosing one. */
-const pinnedNode = () => {
-  const platform = process.platform === 'win32' ? 'win' : process.platform;
-  const name = `node-${platform}-${process.arch}`;
-  const binary = process.platform === 'win32' ? 'node.exe' : 'node';
-  const own = join(root, 'node_modules', name, 'bin', binary);
-  return existsSync(own) ? own : join(dirname(root), name, 'bin', binary);
+/** The oldest major version of Node.js that can load Stockade's sources. */
+const nodeMajorMin = 24;
+
+/** In the repository, the runtime is an optional dependency. */
+const nodeOfCheckout = () => {
+  const pinned = join(root, 'node_modules', runtimePackage, 'bin', 'node');
+  if (existsSync(pinned)) return pinned;
+  // `stockade run` compares its exact version with the pin.
+  if (Number.parseInt(process.versions.node, 10) >= nodeMajorMin) return process.execPath;
+  return fail(`the pinned Node.js is not installed. Run \`npm ci --include=optional\` in ${root}.`);
 };
 
-/** The path of a supported Node.js, or undefined if none is installed. */
-export const findNode = () => {
-  if (majorOf(process.version) >= nodeMajorMin) return process.execPath;
-  const pinned = pinnedNode();
-  if (!existsSync(pinned)) return undefined;
-  const version = execFileSync(pinned, ['--version'], { encoding: 'utf8' }).trim();
-  return majorOf(version) >= nodeMajorMin ? pinned : undefined;
+/**
+ * The npm package downloads its runtime on first use. As a dependency, the runtime would be linked
+ * to the application's node_modules/.bin/node, and would then run all of its npm scripts.
+ */
+const nodeOfPackage = async () => {
+  const { runtimes } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const locked = runtimes.find(({ name }) => name === runtimePackage);
+  const directory = join(root, 'runtime', `${locked.name}-${locked.version}`);
+  const pinned = join(directory, 'bin', 'node');
+  if (existsSync(pinned)) return pinned;
+  if (process.versions.node === locked.version) return process.execPath;
+  process.stderr.write(`stockade: fetching its own Node.js ${locked.version} (once) ...\n`);
+  const { fetchPackage } = await import('./fetch-package.mjs');
+  try {
+    fetchPackage(locked, directory, ['bin/node', 'LICENSE']);
+  } catch (error) {
+    fail(
+      `Node.js ${locked.version} could not be installed: ${error.message}\n` +
+        `Run \`stockade --version\` once with access to npm's registry, as a user who can write to ${root}.`,
+    );
+  }
+  return pinned;
 };
+
+/** Resolves to the path of the Node.js that runs Stockade, or exits with an error. */
+export const findNode = async () => (isCheckout ? nodeOfCheckout() : await nodeOfPackage());

@@ -1,13 +1,13 @@
-// Installs the locked dependencies if necessary, then runs a program with a supported Node.js. This
+// Installs the locked dependencies if necessary, then runs a program with the pinned Node.js. This
 // makes `npm start` and `npm test` work on a fresh clone. The file itself must run on Node.js 20.
 //
 //   node tools/run.mjs FILE [ARGUMENT ...]        run a source file of the project
 //   node tools/run.mjs --bin NAME [ARGUMENT ...]  run a command of an installed package
 import { spawnSync } from 'node:child_process';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { root } from './find-node.mjs';
-import { requireNode, runInPlace, runProgram, runtimeOptions } from './run-program.mjs';
+import { delimiter, dirname, join } from 'node:path';
+import { findNode, root } from './find-node.mjs';
+import { runAsChild, runProgram, runtimeOptions } from './run-program.mjs';
 
 const readPackages = (lockFile) => JSON.parse(readFileSync(lockFile, 'utf8')).packages;
 
@@ -23,9 +23,8 @@ const isInstalled = () => {
 
 const install = () => {
   process.stderr.write('stockade: installing dependencies (once; `npm ci`) ...\n');
-  const npm = process.platform === 'win32' ? 'npm.cmd' : 'npm';
   const env = { ...process.env, npm_config_loglevel: 'error' };
-  const result = spawnSync(npm, ['ci'], { cwd: root, stdio: ['ignore', 2, 2], env });
+  const result = spawnSync('npm', ['ci'], { cwd: root, stdio: ['ignore', 2, 2], env });
   if (result.status !== 0) {
     process.stderr.write(
       'stockade: `npm ci` failed, so nothing was started. Its messages are above; ' +
@@ -51,18 +50,30 @@ const binOf = (name) => {
   return process.exit(2);
 };
 
+/**
+ * Removes what `npm run` has put before the caller's PATH: our node_modules/.bin, which has the
+ * pinned `node`, those of the parent directories, and last a directory of npm's own.
+ */
+const restoreCallerPath = () => {
+  const entries = process.env.PATH?.split(delimiter) ?? [];
+  if (entries[0] !== join(root, 'node_modules', '.bin')) return;
+  const lastAdded = entries.findIndex((entry) => entry.endsWith('node-gyp-bin'));
+  process.env.PATH = entries.slice(lastAdded + 1).join(delimiter);
+};
+
 const [first, ...rest] = process.argv.slice(2);
 if (first === undefined) {
   process.stderr.write('usage: node tools/run.mjs FILE | --bin NAME [ARGUMENT ...]\n');
   process.exit(2);
 }
 if (!isInstalled()) installOnce();
-const node = requireNode();
-if (first === '--bin') {
-  const [name = '', ...parameters] = rest;
-  runInPlace(node, binOf(name), parameters);
-} else if (['src/cli/main.ts', 'certs-tool/main.ts'].includes(first)) {
-  runProgram(first, rest);
+if (['src/cli/main.ts', 'certs-tool/main.ts'].includes(first)) {
+  restoreCallerPath();
+  await runProgram(first, rest);
 } else {
-  runInPlace(node, node, [...runtimeOptions, join(root, first), ...rest]);
+  const node = await findNode();
+  // Development tools find `node` by its name.
+  process.env.PATH = `${dirname(node)}${delimiter}${process.env.PATH ?? ''}`;
+  if (first === '--bin') runAsChild(binOf(rest[0] ?? ''), rest.slice(1));
+  else runAsChild(node, [...runtimeOptions, join(root, first), ...rest]);
 }

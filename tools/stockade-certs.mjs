@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// The package's `stockade-certs` command. Starts the program with a supported Node.js.
+// The package's `stockade-certs` command. Starts the program with the pinned Node.js.
 import { runProgram } from './run-program.mjs';
 
-runProgram('certs-tool/main.ts');
+await runProgram('certs-tool/main.ts');

@@ -8,6 +8,7 @@ import { collectRegularly, disablePretenuring, setHeapGrowth } from '#io/garbage
 import { reportChildOutput } from '#ipc/child-output.ts';
 import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
 import { apiServerTitle } from '#server/api/api-servers.ts';
+import { checkRuntime } from '#server/runtime-version.ts';
 import { type StopMode, startServer } from '#server/server.ts';
 import { logOutput, relayLogLine } from '#telemetry/child-log.ts';
 import { createLogger } from '#telemetry/logger.ts';
@@ -21,6 +22,8 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
   reportChildOutput((line) =>
     line.child === apiServerTitle ? relayLogLine(apiLog, line) : logOutput(log, line),
   );
+  const runtimeWarning = checkRuntime();
+  if (runtimeWarning !== undefined) log.warn(runtimeWarning);
   const variables = unknownVariables(processEnvironment());
   if (variables.length > 0) log.warn({ variables }, 'ignoring variables that are not settings');
   if (!disableCoreDumps()) {

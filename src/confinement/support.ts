@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { operatorExtensions } from '#io/extension-list.ts';
+import { isLinuxWithProc } from '#io/platform.ts';
 import {
   confinedVariable,
   inheritedSupport,
@@ -33,7 +34,7 @@ const unsupported = (problem: string): Support => ({
 });
 
 const probe = (extensions: readonly string[]): Support => {
-  if (process.platform !== 'linux') return unsupported('this system is not Linux');
+  if (!isLinuxWithProc()) return unsupported('this system is not Linux, or has no /proc');
   const { stdout, error, signal } = spawnSync(process.execPath, [probeProgram, ...extensions], {
     stdio: ['ignore', 'pipe', 'ignore'],
     env: codeCacheEnvironment(probeProgram),

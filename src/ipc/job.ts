@@ -5,14 +5,14 @@ import { fileURLToPath } from 'node:url';
 import type { Rights } from '#confinement/rights.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { isDiskFull, systemErrorCode } from '#io/file-system.ts';
+import { limitAddressSpace } from '#io/platform.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { Channel, type Remote } from './channel.ts';
 import { type Child, pipeToParent, spawnChild } from './child.ts';
 import { type ChildChecks, connectChild } from './child-channel.ts';
 import { exitNow } from './lifecycle.ts';
 
-/** No core files, and address space in KiB. Node reserves several GiB without using them. */
-const shellLimits = 'ulimit -c 0; ulimit -v 16000000';
+const shellLimits = `ulimit -c 0; ${limitAddressSpace}`;
 
 /** Gives an error without a code the code `disk_full` or `storage_failed`. */
 export const toJobError = (error: unknown): CodedError => {

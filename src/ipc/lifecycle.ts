@@ -2,6 +2,7 @@
 
 import { spawn, spawnSync } from 'node:child_process';
 import { isConfined } from '#confinement/plan.ts';
+import { disableParentCoreDumps } from '#io/platform.ts';
 import { systemCall } from '#io/system-call.ts';
 
 const terminate = (code: number): void => {
@@ -46,14 +47,9 @@ export const killIfOrphaned = (child: {
   if (watcher.pid !== undefined) void child.exited.then(() => watcher.kill('SIGKILL'));
 };
 
-/** From util-linux; Node cannot set resource limits. The absolute path avoids a PATH search. */
-const prlimit = '/usr/bin/prlimit';
-
 /**
  * Disables core dumps, which would contain keys and passwords, for this process and its future
  * children. Returns false if that is not possible.
  */
-export const disableCoreDumps = (): boolean => {
-  const args = [`--pid=${process.pid}`, '--core=0:0'];
-  return spawnSync(prlimit, args, { stdio: 'ignore' }).status === 0;
-};
+export const disableCoreDumps = (): boolean =>
+  spawnSync('/bin/sh', ['-c', disableParentCoreDumps], { stdio: 'ignore', env: {} }).status === 0;

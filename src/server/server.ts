@@ -123,7 +123,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     log.error('the disk is full: the reserve was freed for this start');
   }
   acquireDataLock('node', config.node.data, files);
-  await using starting = await openStartingSocket(config.node, files, log);
+  await using starting = await openStartingSocket(config.node, files);
   await waitForRenewal(config, identity, effects, log);
   const peerFiles = openPeerMaterial(config.peer, identity, effects);
   const material = (): PeerMaterial => peerFiles.current();

@@ -28,8 +28,9 @@ const versions = {
   'rqlite-client': '1.0.0',
 };
 
+const node = await findNode();
 const up = spawn(
-  findNode(),
+  node,
   [
     join(root, 'src/cli/main.ts'),
     'up',
@@ -171,7 +172,7 @@ const checkJavaScript = async () => {
   await checkClient(
     '@mastra/libsql',
     [[...install, `@mastra/libsql@${versions['@mastra/libsql']}`]],
-    (url) => [findNode(), 'mastra.mjs', url.origin, token],
+    (url) => [node, 'mastra.mjs', url.origin, token],
   );
   cpSync(join(here, 'check-drizzle-kit.mjs'), join(directory, 'check-drizzle-kit.mjs'));
   await checkClient(

@@ -39,12 +39,16 @@ filters() { grep -oP '^Seccomp_filters:\s\K\d+' "/proc/$1/status"; }
 echo "Debian $(</etc/debian_version), $(uname -srm), $(systemctl --version | grep ^systemd)"
 
 echo 'setting up'
+cd /root/archives
+sha256sum --check stockade-*-linux-arm64.tar.gz.sha256
+tar -xzf stockade-*-linux-arm64.tar.gz -C /opt
+cd /
 ln -sfn /opt/stockade-* /opt/stockade
-export PATH=/opt/stockade/node_modules/.bin:$PATH
+export PATH=/opt/stockade/bin:$PATH
 useradd --system --home-dir /var/lib/stockade --shell /usr/sbin/nologin stockade
 install -d -o stockade -g stockade -m 0700 /var/lib/stockade
 runuser -u stockade -- stockade init --name n1 --advertise n1.example.com --data $node
-cp /opt/stockade/node_modules/stockadedb/config/stockade.service /etc/systemd/system/
+cp /opt/stockade/config/stockade.service /etc/systemd/system/
 
 # An emulated core is dozens of times slower. One statement may take more memory than the unit has,
 # so that only the budget can stop it.
@@ -74,6 +78,7 @@ expect 'the budget is MemoryMax' "$status" ".*\"memory_bytes\":$memory_max[,}].*
 expect 'the node is confined' \
   "$(jq -r '.confinement | [.mode, .missing[].name] | join(" ")' <<<"$status")" 'on( signals)?'
 read -r node_pid writer_pid api_pid <<<"$(pids)"
+expect 'no launcher stays behind' "$(systemctl show --value --property MainPID stockade)" $node_pid
 expect 'it is unprivileged' "$(</proc/$node_pid/status)" ".*Uid:.$(id -u stockade)\s.*CapEff:.0{16}.*"
 for pid in $writer_pid $api_pid; do
   expect "child $pid has a filter of its own" "$(filters $pid)" $(($(filters $node_pid) + 1))

@@ -13,6 +13,7 @@ const packages = [
   'dash',
   'dbus',
   'grep',
+  'gzip',
   'jq',
   'libc-bin',
   'libstdc++6',
@@ -23,6 +24,7 @@ const packages = [
   'passwd',
   'sqlite3',
   'systemd-sysv',
+  'tar',
   'util-linux',
 ];
 

@@ -1,4 +1,4 @@
-// Tests the npm package on an emulated arm64 machine with Debian and systemd, without a network.
+// Tests the archive on an emulated arm64 machine with Debian and systemd, without a network.
 // checks.sh runs in it. Needs root on Debian, with qemu-system-arm and e2fsprogs.
 //
 //   npm run test:machine
@@ -19,7 +19,6 @@ import {
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { version } from '#version.ts';
 import { buildDebian } from './debian.ts';
 
 const emulator = 'qemu-system-aarch64';
@@ -53,16 +52,10 @@ const cachedDebian = (): string => {
   return debian;
 };
 
-/** The host's npm installs the package, since the machine cannot reach a registry. */
 const buildDisk = (debian: string): void => {
-  report('building the package');
-  run('npm', 'run', '--loglevel=error', 'package');
-  report('installing it');
   run('cp', '--archive', '--link', debian, staging);
-  const prefix = join(staging, 'opt', `stockade-${version}`);
-  const file = join(repository, 'build', `stockadedb-${version}.tgz`);
-  const platform = ['--os=linux', '--cpu=arm64', '--libc=glibc', '--ignore-scripts'];
-  run('npm', 'install', '--no-audit', '--prefix', prefix, ...platform, file);
+  report('building the archive');
+  run('npm', 'run', 'package', '--', '--only=arm64', `--output=${join(staging, 'root')}`);
   cpSync(join(import.meta.dirname, 'checks.sh'), join(staging, 'root/checks.sh'));
   const unit = 'checks.service';
   cpSync(join(import.meta.dirname, unit), join(staging, 'etc/systemd/system', unit));

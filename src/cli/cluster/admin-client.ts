@@ -1,9 +1,10 @@
 // A client for the admin socket in the local node's data directory.
 
-import { connect } from 'node:net';
-import { join, relative } from 'node:path';
+import { Socket } from 'node:net';
+import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
+import { withSocketName } from '#io/platform.ts';
 import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel, type Remote } from '#ipc/channel.ts';
 import type { AdminService } from '#server/admin/admin-service.ts';
@@ -21,6 +22,16 @@ const notRunningError = (directory: string, cause?: unknown): CodedError =>
     hint: 'Start it (stockade run, or stockade up), or name another with --data DIR or STOCKADE_DATA.',
   });
 
+/** Any failure is an `error` event of the socket. */
+const connectTo = (path: string): Socket => {
+  const socket = new Socket();
+  try {
+    return withSocketName(path, (name) => socket.connect(name));
+  } catch (error) {
+    return socket.destroy(error instanceof Error ? error : new Error(String(error)));
+  }
+};
+
 /**
  * @throws CodedError `unreachable` if the node is not running, `file_permissions` if another user
  *   owns it
@@ -28,8 +39,7 @@ const notRunningError = (directory: string, cause?: unknown): CodedError =>
 export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
   new Promise((resolve, reject) => {
     const path = join(dataDirectory, adminSocketName);
-    const relativePath = relative(process.cwd(), path);
-    const socket = connect(relativePath.length < path.length ? relativePath : path);
+    const socket = connectTo(path);
     socket.once('error', (error) => {
       reject(
         systemErrorCode(error) === 'EACCES'

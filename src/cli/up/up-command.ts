@@ -8,12 +8,13 @@ import { Command } from '@commander-js/extra-typings';
 import { listDirectory } from '#cli/admission/node-location.ts';
 import { newDirectoryOption, requirePath } from '#cli/target.ts';
 import { integerIn } from '#command-line/parsers.ts';
-import { listenForStop, type StopRequest } from '#command-line/process-io.ts';
+import { listenForStop, report, type StopRequest } from '#command-line/process-io.ts';
 import { requireUsableBudget } from '#config/node-memory.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
 import { followLink, openAppend, systemFiles } from '#io/file-system.ts';
+import { developmentOnlyNotice, isLinuxWithProc } from '#io/platform.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { pollUntil } from '#io/timers.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
@@ -62,6 +63,7 @@ export const upCommand = new Command('up')
   .option('--no-restart', 'do not restart nodes that exit')
   .addHelpText('after', '\nExample: stockade up --nodes 3 --data ./stockade-data')
   .action(async (options) => {
+    if (!isLinuxWithProc()) report(developmentOnlyNotice);
     const root = followLink(resolve(requirePath(options.data)));
     const manifest = readManifest(root, options);
     const resumed = manifest !== undefined;

@@ -6,16 +6,13 @@ import { join } from 'node:path';
 import type { AuditLog } from '#audit/audit-log.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { withSocketName } from '#io/platform.ts';
 import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel } from '#ipc/channel.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import { SocketPool } from '#tls/handshake-queue.ts';
 
 /** Counted separately before and after a connection's first request. The oldest is evicted. */
 const connectionsMax = 128;
-
-/** Longest path that a Unix socket can have on Linux (sockaddr_un, 108 with the final zero). */
-const pathBytesMax = 107;
 
 /** The umask that yields mode 0600. */
 const socketUmask = 0o177;
@@ -24,18 +21,13 @@ export interface AdminSocket {
   close(): Promise<void>;
 }
 
-/** Calls `serve` for each connection. Returns undefined if the path is too long for a socket. */
+/** Calls `serve` for each connection. */
 export const openAdminSocket = async (
   dataDirectory: string,
   files: FileSystem,
-  log: Logger,
   serve: (channel: Channel) => { readonly onClose: () => void },
-): Promise<AdminSocket | undefined> => {
+): Promise<AdminSocket> => {
   const path = join(dataDirectory, adminSocketName);
-  if (Buffer.byteLength(path) > pathBytesMax) {
-    log.warn({ path }, 'the path is too long for a socket: admit and remove cannot be used here');
-    return undefined;
-  }
   // Remove a stale socket. The data directory is locked, so no other node is listening.
   if (files.status(path) !== undefined) files.remove(path);
   const unusedSockets = new SocketPool(connectionsMax, (socket) => socket.destroy());
@@ -57,7 +49,8 @@ export const openAdminSocket = async (
   return {
     close: () =>
       new Promise((resolve) => {
-        server.close(() => resolve());
+        // Closing removes the socket by the name that it was bound to.
+        withSocketName(path, () => server.close(() => resolve()));
         unusedSockets.destroyAll();
         activeSockets.destroyAll();
       }),
@@ -71,7 +64,7 @@ const listen = (server: Server, path: string): Promise<void> =>
     });
     // Binding happens within `listen`, so the socket never exists with a wider mode.
     const previousUmask = process.umask(socketUmask);
-    server.listen(path, resolve);
+    withSocketName(path, (name) => server.listen(name, resolve));
     process.umask(previousUmask);
   });
 

@@ -43,7 +43,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
     refusals: new ThrottledLog(log, () => effects.clock.monotonicMs()),
     wallMs: () => effects.clock.wallMs(),
   });
-  const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
+  const socket = await openAdminSocket(config.node.data, effects.files, (channel) => {
     const context = { node, overview, notReadyReason, admission, users, renewal, runAudited };
     const service = createAdminService(channel, context);
     // A malformed request must not end the node.
@@ -53,7 +53,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
   return {
     close: async () => {
       admission.close();
-      await socket?.close();
+      await socket.close();
     },
   };
 };

@@ -4,7 +4,6 @@
 import type { NodeConfig } from '#config/config.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import { openAdminSocket } from './admin-socket.ts';
 
 export interface StartingSocket extends AsyncDisposable {
@@ -18,7 +17,6 @@ export interface StartingSocket extends AsyncDisposable {
 export const openStartingSocket = async (
   { name, data }: NodeConfig['node'],
   files: FileSystem,
-  log: Logger,
 ): Promise<StartingSocket> => {
   const refusal = (): CodedError =>
     new CodedError(
@@ -26,7 +24,7 @@ export const openStartingSocket = async (
       `${name} is running, but has not finished starting${starting.reason ? `: ${starting.reason}` : ''}`,
       { hint: 'If this lasts, its log says what it waits for.' },
     );
-  const opening = openAdminSocket(data, files, log, (channel) => {
+  const opening = openAdminSocket(data, files, (channel) => {
     channel.unservedError = refusal;
     return { onClose: () => undefined };
   });

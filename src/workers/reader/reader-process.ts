@@ -4,6 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { rightsOf } from '#confinement/rights.ts';
 import { type CodedError, messageOf } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { limitAddressSpace } from '#io/platform.ts';
 import { processCpuMs } from '#io/proc.ts';
 import { Progress, startLimits, watchProgress } from '#io/progress.ts';
 import type { Channel, Remote } from '#ipc/channel.ts';
@@ -19,12 +20,9 @@ const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
 /** The CPU time of a start on an ordinary machine is below this. */
 const startCpuMs = 400;
 
-/**
- * No core dumps. Address space in KiB, generous because Node reserves several unused GiB. File size
- * in 512-byte blocks.
- */
+/** No core dumps. File size is in 512-byte blocks. */
 const ulimitCommands = (tempBytesMax: number): string =>
-  `ulimit -c 0; ulimit -v 16000000; ulimit -f ${Math.ceil(tempBytesMax / 512)}`;
+  `ulimit -c 0; ${limitAddressSpace}; ulimit -f ${Math.ceil(tempBytesMax / 512)}`;
 
 /** Why no reader can start, if the program was deleted under the running node. */
 export const missingProgram = (): string | undefined =>

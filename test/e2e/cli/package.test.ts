@@ -3,50 +3,76 @@
 
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
-import { mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';
-import { join } from 'node:path';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  symlinkSync,
+} from 'node:fs';
+import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { isFullSize } from '#test/full-size.ts';
+import { pretendVersion } from '#test/tools/pretend.ts';
 import { version } from '#version.ts';
+import { fetchPackage } from '../../../tools/fetch-package.mjs';
 
 const root = join(import.meta.dirname, '..', '..', '..');
-const packager = join(root, 'tools', 'package.mjs');
+const packager = join(root, 'tools', 'package', 'main.mjs');
+
+interface Manifest {
+  readonly scripts?: unknown;
+  readonly dependencies: object;
+  readonly optionalDependencies?: object;
+  readonly devDependencies?: unknown;
+  readonly bin?: Readonly<Record<string, string>>;
+}
+
+const manifestOf = (directory: string): Manifest =>
+  JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
+
+const dependenciesOf = ({ dependencies, optionalDependencies }: Manifest): readonly string[] =>
+  Object.keys({ ...dependencies, ...optionalDependencies });
 
 /** Installs the package in an empty directory, and returns its path. */
 const installPackage = (directory: string): string => {
   const modules = join(directory, 'node_modules');
   const target = join(modules, 'stockadedb');
+  execFileSync(process.execPath, [packager, '--only=npm', '--output', directory], {
+    stdio: 'pipe',
+  });
+  const file = join(directory, `stockadedb-${version}.tgz`);
   if (isFullSize) {
-    execFileSync(process.execPath, [packager], { stdio: 'pipe' });
-    const file = join(root, 'build', `stockadedb-${version}.tgz`);
     // Without the settings that npm has passed on from the repository's .npmrc.
-    execFileSync('npm', ['install', '--ignore-scripts=false', '--prefix', directory, file]);
+    execFileSync('npm', ['install', '-D', '--ignore-scripts=false', '--prefix', directory, file]);
+    assert.equal(existsSync(join(modules, '.bin', 'node')), false);
     return target;
   }
-  mkdirSync(modules);
-  for (const name of readdirSync(join(root, 'node_modules'))) {
-    if (!name.startsWith('.')) symlinkSync(join(root, 'node_modules', name), join(modules, name));
+  mkdirSync(target, { recursive: true });
+  execFileSync('tar', ['-xzf', file, '--strip-components=1', '-C', target]);
+  for (const name of dependenciesOf(manifestOf(target))) {
+    mkdirSync(dirname(join(modules, name)), { recursive: true });
+    symlinkSync(join(root, 'node_modules', name), join(modules, name));
   }
-  execFileSync(process.execPath, [packager, '--directory', target]);
   return target;
 };
 
 test('the npm package runs a cluster, a vector query, the console and a restore', async (t) => {
   const directory = temporaryDirectory(t);
   const target = installPackage(directory);
-  const manifest = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8')) as {
-    readonly scripts?: unknown;
-    readonly dependencies: object;
-    readonly devDependencies?: unknown;
-    readonly bin: Readonly<Record<string, string>>;
-  };
+  const manifest = manifestOf(target);
+  for (const name of dependenciesOf(manifest)) {
+    const { bin } = manifestOf(join(directory, 'node_modules', name));
+    assert.equal(bin?.['node'], undefined, `${name} would replace the application's node`);
+  }
   assert.equal(manifest.scripts, undefined, 'the package has no install scripts');
   assert.equal(manifest.devDependencies, undefined);
   assert.ok('sqlite-vec' in manifest.dependencies, "it brings the binary for the user's platform");
-  const programOf = (name: string): string => join(target, manifest.bin[name] ?? '');
+  const programOf = (name: string): string => join(target, manifest.bin?.[name] ?? '');
   const run = async (name: string, ...args: readonly string[]): Promise<string> => {
     const options = { cwd: directory, timeout: timeoutMs };
     return (await promisify(execFile)(process.execPath, [programOf(name), ...args], options))
@@ -54,8 +80,16 @@ test('the npm package runs a cluster, a vector query, the console and a restore'
   };
   assert.ok((await run('stockade-certs', '--version')).includes(version));
 
+  // Under another Node.js, the first commands fetch the pinned one, which the cluster then uses.
+  const onNode20 = [pretendVersion('20.0.0'), programOf('stockade'), '--version'];
+  await Promise.all([1, 2].map(() => promisify(execFile)(process.execPath, onNode20)));
+  assert.deepEqual(readdirSync(join(target, 'runtime')), [
+    `node-linux-${process.arch}-${process.versions.node}`,
+  ]);
+
   const cluster = await Cluster.startFromNothing(isFullSize ? 3 : 1, [], programOf('stockade'));
   t.after(() => cluster.remove());
+  assert.ok(readlinkSync(`/proc/${cluster.file.nodes[0]?.pid}/exe`).startsWith(target));
   const server = ['--server', cluster.directory];
   const sql = (...statements: readonly string[]) =>
     run('stockade', 'shell', ...server, '--mode', 'csv', ...statements);
@@ -82,6 +116,12 @@ test('the npm package runs a cluster, a vector query, the console and a restore'
   });
   await run('stockade', 'restore', ...server, ...store, '--before', drop, '--force');
   assert.equal(await sql(nearest), 'rowid\r\n2\r\n');
-  // The command passes this signal on to the cluster.
   assert.equal(await cluster.stop('SIGTERM'), 0);
+});
+
+test('a download without the locked checksum is refused, and leaves nothing', (t) => {
+  const directory = temporaryDirectory(t);
+  const locked = { name: 'ipaddr.js', version: '2.5.0', integrity: 'sha512-other' };
+  assert.throws(() => fetchPackage(locked, join(directory, 'package')), /the locked checksum/);
+  assert.deepEqual(readdirSync(directory), []);
 });

@@ -7,6 +7,7 @@ import { request } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { eventually } from '#test/e2e/support/cluster.ts';
+import { withoutExecve } from '#test/tools/pretend.ts';
 import { prepareNode } from './prepared-node.ts';
 
 const launcher = join(import.meta.dirname, '../../../tools/stockade.mjs');
@@ -14,7 +15,9 @@ const launcher = join(import.meta.dirname, '../../../tools/stockade.mjs');
 test('a node finishes its requests and exits with 0, however often SIGTERM arrives', async (t) => {
   const { config, httpPort, ca, password } = await prepareNode();
   appendFileSync(config, 'node.drainMs: 120000\n');
-  const child = spawn(process.execPath, [launcher, 'run', '--config', config], { detached: true });
+  const child = spawn(process.execPath, [withoutExecve, launcher, 'run', '--config', config], {
+    detached: true,
+  });
   const group = -(child.pid ?? assert.fail('the launcher did not start'));
   t.after(() => {
     if (child.exitCode === null && child.signalCode === null) process.kill(group, 'SIGKILL');

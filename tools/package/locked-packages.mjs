@@ -1,0 +1,48 @@
+// Reads the dependency graph of package-lock.json.
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { root } from '../find-node.mjs';
+
+const readJson = (name) => JSON.parse(readFileSync(join(root, name), 'utf8'));
+
+/** The repository's package.json. */
+export const manifest = readJson('package.json');
+
+const { packages } = readJson('package-lock.json');
+
+/**
+ * The entry that Node.js would load for `name`, with its `name` and its `path` from the root.
+ *
+ * @param from the path of the package that asks for it
+ */
+export const lockedPackage = (name, from = '.') => {
+  const path = join(from, 'node_modules', name);
+  if (path in packages) return { name, path, ...packages[path] };
+  if (from === '.') throw new Error(`${name} is not in package-lock.json`);
+  return lockedPackage(name, dirname(from));
+};
+
+/** Type declarations and C++ headers, which some packages list as dependencies. */
+const isOnlyForCompilers = (name) => name.startsWith('@types/') || name === 'node-addon-api';
+
+/**
+ * The entries of these packages and of all that they need, sorted by path.
+ *
+ * @param wantsOptional receives the entry of each optional dependency
+ */
+export const withDependencies = (names, wantsOptional) => {
+  const found = new Map();
+  const visit = (entry) => {
+    if (found.has(entry.path) || isOnlyForCompilers(entry.name)) return;
+    found.set(entry.path, entry);
+    const resolve = (name) => lockedPackage(name, entry.path);
+    const peers = Object.keys(entry.peerDependencies ?? {}).filter(
+      (name) => !entry.peerDependenciesMeta?.[name]?.optional,
+    );
+    const required = [...Object.keys(entry.dependencies ?? {}), ...peers].map(resolve);
+    const optional = Object.keys(entry.optionalDependencies ?? {}).map(resolve);
+    for (const dependency of [...required, ...optional.filter(wantsOptional)]) visit(dependency);
+  };
+  for (const name of names) visit(lockedPackage(name));
+  return [...found.values()].sort((a, b) => (a.path < b.path ? -1 : 1));
+};

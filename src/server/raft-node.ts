@@ -36,6 +36,7 @@ import { RaftDriver } from '#replication/raft-driver.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { WritePath } from '#replication/write-path.ts';
+import { ApiHealth } from '#server/api/api-health.ts';
 import { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import { levelOf, Quota } from '#server/disk/disk-space.ts';
 import { Rebuild, type RebuildPlan } from '#server/recovery/rebuild.ts';
@@ -240,8 +241,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     log,
   });
   opened.defer(() => disk.stop());
+  const apiHealth = new ApiHealth(alarms, clock);
   const peerHealth = new PeerHealth({
     self,
+    apiHealth,
+    acceptsWrites: (): boolean => state.view().ready && state.writeRefusal(true) === undefined,
     raft,
     transport,
     calls,
@@ -412,7 +416,10 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   // Readiness and quarantine change with alarms, and must not seem to lag behind them.
   alarms.on('change', () => queueMicrotask(() => state.publish()));
   const every = (ms: number, work: () => unknown): void => void opened.use(setInterval(work, ms));
-  every(healthPollIntervalMs, () => peerHealth.poll());
+  every(healthPollIntervalMs, () => {
+    apiHealth.tick();
+    peerHealth.poll();
+  });
   every(checkerTickMs, () => checker.tick());
   every(peersIntervalMs, () => peers.update());
   // A single voter need not wait for an election timeout.
@@ -454,6 +461,8 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     leadership,
     membership,
     formatSwitch,
+    apiHealth,
+    peerHealth,
     disk,
     checker,
     compactor,

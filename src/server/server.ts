@@ -170,7 +170,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     cancelWrite: (id) => node.writes.sequencer.cancel(id, killedWrite),
     handle: selfTest.then(() => handle),
     log,
-    alarms: node.alarms,
+    health: node.apiHealth,
     authText: () => users.text,
     denied: () => members.committed.denied,
     certificates: () => peerExpiries(material()),
@@ -248,6 +248,8 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       state.publish();
       certificates.stop();
       await admin.close();
+      // Another voter may have begun to stop since the last poll, and would be a poor successor.
+      await node.peerHealth.refresh();
       const { term } = node.raft.softState;
       await Promise.all([
         node.leadership.handOver(),

@@ -12,6 +12,7 @@ export const alarmNames = [
   'quota_exceeded',
   'memory_low',
   'readers_failed',
+  'api_failed',
   'snapshot_failed',
   'quarantined',
   'outcomes_differ',

@@ -44,6 +44,7 @@ export interface LeadershipOptions {
 
 export class Leadership {
   readonly #options: LeadershipOptions;
+  readonly #notServing = new Set<NodeId>();
   #plannedTransfer: Promise<NodeId> | undefined;
 
   constructor(options: LeadershipOptions) {
@@ -58,14 +59,24 @@ export class Leadership {
     return this.#options.raft.softState.role === 'leader';
   }
 
-  /** The reachable voter with the longest log whose database is not stalled, if any. */
+  /** Notes whether a voter could serve writes as the leader. One that is stopping could not. */
+  reportServing(name: NodeId, canServe: boolean): void {
+    if (canServe) this.#notServing.delete(name);
+    else this.#notServing.add(name);
+  }
+
+  /**
+   * The reachable voter with the longest log whose database is not stalled, if any. One that cannot
+   * serve is the last resort: a leader that stops, or whose data is wrong, has to go in any case.
+   */
   successor(isEligible: (name: NodeId) => boolean = () => true): NodeId | undefined {
     const { raft, transport } = this.#options;
     const candidates = raft.followers
       .filter(({ node, isStalled }) => raft.membership.voters.includes(node) && !isStalled)
       .filter(({ node }) => transport.isUp(node) && isEligible(node))
       .sort((left, right) => right.match - left.match);
-    return candidates[0]?.node;
+    const serving = candidates.find(({ node }) => !this.#notServing.has(node));
+    return (serving ?? candidates[0])?.node;
   }
 
   /** Passes leadership to the `successor`, if there is one, and waits briefly. Never rejects. */

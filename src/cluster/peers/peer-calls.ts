@@ -141,7 +141,13 @@ export const peerCalls = {
   health: define(
     12,
     none,
-    Type.Object({ wallMs: count(), stalledMs: count(), isFull: Type.Boolean() }),
+    Type.Object({
+      wallMs: count(),
+      stalledMs: count(),
+      isFull: Type.Boolean(),
+      /** Whether it could serve writes as the leader. Absent before 1.3. */
+      canServe: Type.Optional(Type.Boolean()),
+    }),
   ),
   /** The digest of the users that the peer enforces. */
   usersDigest: define(20, none, digest),

@@ -2,6 +2,7 @@
 // not use clocks, but 'now' in a write is the leader's time. Clock skew therefore raises an alarm,
 // and a leader whose clock is far off steps down. This is a call rather than a heartbeat field so
 // that the round trip bounds the error and the Raft core needs no clock.
+// The voters also say if they could serve. A leader whose API fails hands over to one that can.
 import type { Leadership } from '#cluster/membership/leadership.ts';
 import type { NodeName } from '#identity/names.ts';
 import type { Clock } from '#io/clock.ts';
@@ -31,7 +32,10 @@ export interface PeerHealthOptions {
   readonly calls: PeerCalls;
   readonly feed: Pick<ApplyFeed, 'stalledMs'>;
   readonly disk: { readonly canAppend: boolean; setFullVoters(names: readonly string[]): void };
-  readonly leadership: Pick<Leadership, 'resign'>;
+  readonly leadership: Pick<Leadership, 'resign' | 'reportServing'>;
+  readonly apiHealth: { readonly isRunning: boolean; readonly isFailing: boolean };
+  /** Whether this node is ready, is not stopping, and would accept at least a DELETE. */
+  readonly acceptsWrites: () => boolean;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
 }
@@ -41,6 +45,7 @@ interface HealthReport {
   readonly offsetMs: number;
   readonly atMs: number;
   readonly isFull: boolean;
+  readonly canServe: boolean;
 }
 
 export class PeerHealth {
@@ -49,17 +54,18 @@ export class PeerHealth {
 
   constructor(options: PeerHealthOptions) {
     this.#options = options;
-    const { calls, feed, disk, clock } = options;
+    const { calls, feed, disk, apiHealth, acceptsWrites, clock } = options;
     calls.serve(peerCalls.health, () => ({
       wallMs: clock.wallMs(),
       stalledMs: Math.round(feed.stalledMs),
       isFull: !disk.canAppend,
+      canServe: apiHealth.isRunning && !apiHealth.isFailing && acceptsWrites(),
     }));
   }
 
   /** Evaluates the last responses and polls again. Call it every `healthPollIntervalMs`. */
   poll(): void {
-    const { raft, transport, alarms, self, disk } = this.#options;
+    const { raft, alarms, disk, apiHealth } = this.#options;
     if (raft.softState.role !== 'leader') {
       this.#reports.clear();
       alarms.clear('clock_differs');
@@ -68,19 +74,35 @@ export class PeerHealth {
     }
     this.#checkClocks();
     this.#checkDisks();
-    for (const name of raft.membership.voters) {
-      if (name !== nodeId(self) && transport.isUp(name)) void this.#request(name);
-    }
+    if (apiHealth.isFailing) this.#resign();
+    void this.refresh();
+  }
+
+  /** On the leader: asks the other voters, and waits up to a second for them. Never rejects. */
+  async refresh(): Promise<void> {
+    const { raft, transport, self } = this.#options;
+    if (raft.softState.role !== 'leader') return;
+    const peers = raft.membership.voters.filter(
+      (name) => name !== nodeId(self) && transport.isUp(name),
+    );
+    await Promise.all(peers.map((name) => this.#request(name)));
+  }
+
+  /** Only to a voter that has just said it can serve. Any other might hand it straight back. */
+  #resign(): void {
+    void this.#options.leadership.resign((name) => this.#recentReport(name)?.canServe === true);
   }
 
   async #request(name: NodeId): Promise<void> {
-    const { raft, calls, clock } = this.#options;
+    const { raft, calls, leadership, clock } = this.#options;
     const requestedMs = clock.monotonicMs();
     const health = await calls.tryCall(name, peerCalls.health, null, roundTripMsMax);
     if (health === undefined) return;
     const atMs = clock.monotonicMs();
     const halfWayMs = clock.wallMs() - (atMs - requestedMs) / 2;
-    this.#reports.set(name, { offsetMs: health.wallMs - halfWayMs, atMs, isFull: health.isFull });
+    const { isFull, canServe = true } = health;
+    this.#reports.set(name, { offsetMs: health.wallMs - halfWayMs, atMs, isFull, canServe });
+    leadership.reportServing(name, canServe);
     raft.reportStalled(name, health.stalledMs >= stalledMsMax);
   }
 
@@ -106,7 +128,7 @@ export class PeerHealth {
 
   /** Needs readings from a quorum of voters. */
   #checkClocks(): void {
-    const { raft, alarms, self, leadership } = this.#options;
+    const { raft, alarms, self } = this.#options;
     const { voters } = raft.membership;
     const offsets = new Map<string, number>();
     for (const name of voters) {
@@ -123,7 +145,7 @@ export class PeerHealth {
     const isAhead = (offsets.get(self) ?? median) - median > leaderSkewMsMax;
     // Not the median: two voters would pass the leadership back and forth.
     const laterClocks = [...offsets.values()].filter((offsetMs) => offsetMs > leaderSkewMsMax);
-    if (isAhead || laterClocks.length * 2 > voters.length) void leadership.resign();
+    if (isAhead || laterClocks.length * 2 > voters.length) this.#resign();
   }
 }
 

@@ -16,11 +16,11 @@ import { type ChildChecks, connectChild } from '#ipc/child-channel.ts';
 import { watchLiveness } from '#ipc/liveness.ts';
 import type { Holder } from '#protocol/forward.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { CallResponse } from '#transport/transport.ts';
+import type { ApiHealth } from './api-health.ts';
 import type { ApiService } from './api-service.ts';
 import { createHostService } from './host-service.ts';
 import type { ListeningHandle } from './listening-handle.ts';
@@ -61,7 +61,7 @@ export interface ApiServersOptions {
   readonly handle: Promise<ListeningHandle>;
   readonly log: Logger;
   /** Absent while the node waits for its cluster, and so has no database. */
-  readonly alarms?: Alarms;
+  readonly health?: ApiHealth;
   /** The cluster's deny list. */
   readonly denied: () => readonly DeniedRecord[];
   /** Expiry times of the peer certificates. */
@@ -280,6 +280,7 @@ export class ApiServers {
       throw error;
     });
     this.#running = [...this.#running, server];
+    this.#options.health?.reportRunning(this.#running.length);
     const ping = () => this.#checkHealth(server);
     watchLiveness(child.pid, ping, silentMsMax, () => {
       log.error('an API server is unresponsive; killing it');
@@ -293,10 +294,8 @@ export class ApiServers {
 
   async #checkHealth(server: ApiServerProcess): Promise<void> {
     server.readerFailure = await server.calls.ping();
-    const { alarms } = this.#options;
     const failed = this.#running.find(({ readerFailure }) => readerFailure !== '');
-    if (failed === undefined) alarms?.clear('readers_failed');
-    else alarms?.raise('readers_failed', `readers cannot start: ${failed.readerFailure}`);
+    this.#options.health?.reportReaders(failed?.readerFailure);
   }
 
   #onExit(server: ApiServerProcess): void {
@@ -306,10 +305,12 @@ export class ApiServers {
     server.child.kill();
     this.restarts += 1;
     this.#options.log.error('an API server exited; restarting it');
+    this.#options.health?.reportRunning(this.#running.length);
     this.#restartLater();
   }
 
   #restartLater(): void {
+    this.#options.health?.reportExit();
     setTimeout(() => {
       if (this.#stopped) return;
       this.#startServer().catch((error: unknown) => {

@@ -3,11 +3,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { PeerHealth } from '#cluster/peers/peer-health.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import type { Role } from '#raft/ready.ts';
 import { logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
+import { createLeadership } from '#test/cluster/membership/support.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 
 interface Peer {
@@ -16,6 +18,7 @@ interface Peer {
   stalledMs?: number;
   isFull?: boolean;
   isUp?: boolean;
+  condition?: 'starting' | 'failing' | 'stopping' | 'older release';
 }
 
 /** The leader n1 with the given peers. */
@@ -51,7 +54,11 @@ const createLeader = (peers: Readonly<Record<string, Peer>>, tripMs = 0) => {
     },
   };
   const callsOf = createCallNetwork();
+  const { leadership, events } = createLeadership();
+  const apiHealth = { isRunning: true, isFailing: false };
   const options = {
+    apiHealth,
+    acceptsWrites: () => true,
     raft,
     transport: { isUp: (name: string): boolean => peers[name]?.isUp !== false },
     feed: { stalledMs: 0 },
@@ -62,8 +69,10 @@ const createLeader = (peers: Readonly<Record<string, Peer>>, tripMs = 0) => {
       },
     },
     leadership: {
-      resign: async () => {
+      reportServing: leadership.reportServing.bind(leadership),
+      resign: (isEligible?: (name: NodeId) => boolean) => {
         state.stepDowns += 1;
+        return leadership.resign(isEligible);
       },
     },
     alarms: {
@@ -79,11 +88,20 @@ const createLeader = (peers: Readonly<Record<string, Peer>>, tripMs = 0) => {
   const health = new PeerHealth({ ...options, self: nodeNameFrom('n1'), calls: callsOf('n1') });
   /** Polls, and waits for the responses. They take `tripMs`, and are made halfway through it. */
   const request = async (): Promise<void> => {
-    for (const [name, { offsetMs, stalledMs = 0, isFull }] of Object.entries(peers)) {
+    for (const [name, { offsetMs, stalledMs = 0, isFull, condition }] of Object.entries(peers)) {
       const clock = { ...options.clock, wallMs: () => wallMs() + tripMs / 2 + offsetMs };
       const disk = { ...options.disk, canAppend: isFull !== true };
       const peer = { self: nodeNameFrom(name), calls: callsOf(name), feed: { stalledMs } };
-      new PeerHealth({ ...options, ...peer, disk, clock });
+      new PeerHealth({
+        ...options,
+        ...peer,
+        disk,
+        clock,
+        apiHealth: { isRunning: condition !== 'starting', isFailing: condition === 'failing' },
+        acceptsWrites: () => condition !== 'stopping',
+      });
+      if (condition === 'older release')
+        peer.calls.serve(peerCalls.health, () => ({ wallMs: wallMs(), stalledMs, isFull: false }));
     }
     health.poll();
     state.nowMs += tripMs;
@@ -95,7 +113,7 @@ const createLeader = (peers: Readonly<Record<string, Peer>>, tripMs = 0) => {
     state.nowMs += 1000;
     await request();
   };
-  return { request, state, poll, raft };
+  return { request, state, poll, raft, apiHealth, leadership, transfers: events };
 };
 
 test('skew under two seconds raises no alarm, regardless of round-trip time', async () => {
@@ -191,4 +209,31 @@ test('voters with full disks are reported if the quorum depends on them', async 
   state.role = 'follower';
   await poll();
   assert.equal(state.full, '');
+});
+
+test('a voter that cannot serve is passed over as the successor, despite its longer log', async () => {
+  for (const condition of ['starting', 'failing', 'stopping'] as const) {
+    const n4: Peer = { offsetMs: 0, condition };
+    const { poll, leadership } = createLeader({ n3: { offsetMs: 0 }, n4 });
+    await poll();
+    assert.equal(leadership.successor(), 'n3', condition);
+    delete n4.condition;
+    await poll();
+    assert.equal(leadership.successor(), 'n4');
+  }
+});
+
+test('a leader whose API fails stays until a voter responds that has no known fault', async () => {
+  const n2: Peer = { offsetMs: 0, condition: 'failing' };
+  // n4 has not responded.
+  const { poll, apiHealth, transfers } = createLeader({
+    n2,
+    n3: { offsetMs: 0, condition: 'stopping' },
+  });
+  apiHealth.isFailing = true;
+  await poll();
+  assert.deepEqual(transfers, []);
+  n2.condition = 'older release';
+  await poll();
+  assert.deepEqual(transfers, ['n2']);
 });

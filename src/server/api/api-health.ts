@@ -1,0 +1,84 @@
+// Decides whether a node's API servers can be relied on. Every write of the cluster passes through
+// those of the leader, and Raft cannot see their faults, because the node still sends heartbeats.
+
+import type { Clock } from '#io/clock.ts';
+import { type Backoff, backoffMs } from '#io/timers.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
+
+/** This many exits are a fault, if each follows the previous one within `exitGapMsMax`. */
+const exitsMin = 3;
+const exitGapMsMax = 60_000;
+/** So is this long without any server. A restart takes about a second. */
+const absentMsMax = 5000;
+/**
+ * How long a fault must stay away. One that only strikes a leader seems cured after each transfer,
+ * so the time doubles whenever it returns. Otherwise the leadership would keep circling.
+ */
+const recovery: Backoff = { firstMs: 60_000, maxMs: 32 * 60_000 };
+/** A fault this long after the previous one is taken to be unrelated. */
+const unrelatedMs = 60 * 60_000;
+
+const alarmMessage =
+  'the API servers of this node keep exiting or do not start, so it leaves the leadership to a voter that can serve: see the log for the cause';
+
+export class ApiHealth {
+  readonly #alarms: Pick<Alarms, 'raise' | 'clear'>;
+  readonly #clock: Pick<Clock, 'monotonicMs'>;
+  #runningCount = 0;
+  /** When the last running server exited. Undefined while one runs, and during the node's start. */
+  #absentSinceMs: number | undefined;
+  #exitCount = 0;
+  #lastExitMs = -Infinity;
+  #faultCount = 0;
+  #lastFaultMs = -Infinity;
+
+  constructor(alarms: Pick<Alarms, 'raise' | 'clear'>, clock: Pick<Clock, 'monotonicMs'>) {
+    this.#alarms = alarms;
+    this.#clock = clock;
+  }
+
+  /** Whether an API server accepts requests at this moment. */
+  get isRunning(): boolean {
+    return this.#runningCount > 0;
+  }
+
+  /** Whether there was a fault so recently that this node should not lead. */
+  get isFailing(): boolean {
+    return this.#clock.monotonicMs() < this.#lastFaultMs + backoffMs(recovery, this.#faultCount);
+  }
+
+  /** Call it when a server has started or exited. */
+  reportRunning(count: number): void {
+    this.#runningCount = count;
+    this.#absentSinceMs = count === 0 ? this.#clock.monotonicMs() : undefined;
+  }
+
+  /** Call it when a server has exited unexpectedly, even during its start. */
+  reportExit(): void {
+    const nowMs = this.#clock.monotonicMs();
+    this.#exitCount = nowMs - this.#lastExitMs > exitGapMsMax ? 1 : this.#exitCount + 1;
+    this.#lastExitMs = nowMs;
+    if (this.#exitCount >= exitsMin) this.#fail('api_failed', alarmMessage);
+  }
+
+  /** Call it regularly with the reason why readers cannot start, if any. Writes need them too. */
+  reportReaders(failure: string | undefined): void {
+    if (failure === undefined) this.#alarms.clear('readers_failed');
+    else this.#fail('readers_failed', `readers cannot start: ${failure}`);
+  }
+
+  /** Call it about once a second. */
+  tick(): void {
+    const absentMs = this.#clock.monotonicMs() - (this.#absentSinceMs ?? Infinity);
+    if (absentMs >= absentMsMax) this.#fail('api_failed', alarmMessage);
+    else if (!this.isFailing) this.#alarms.clear('api_failed');
+  }
+
+  #fail(alarm: 'api_failed' | 'readers_failed', message: string): void {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs - this.#lastFaultMs > unrelatedMs) this.#faultCount = 0;
+    if (!this.isFailing) this.#faultCount += 1;
+    this.#lastFaultMs = nowMs;
+    this.#alarms.raise(alarm, message);
+  }
+}

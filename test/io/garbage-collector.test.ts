@@ -83,3 +83,7 @@ test('after many requests have waited at once, new ones still start in the young
     console.log(%InYoungGeneration(receive(waiting.length)));`;
   assert.equal(outputOf(script, '--max-semi-space-size=1'), 'true\n');
 });
+
+test('V8 still has the flag of setHeapGrowth, which would only print a warning without it', () => {
+  assert.match(outputOf('', '--v8-options'), /^ +--heap-growing-percent /m);
+});

@@ -8,7 +8,7 @@ import type { Alarms } from '#telemetry/alarms.ts';
 /** This many exits are a fault, if each follows the previous one within `exitGapMsMax`. */
 const exitsMin = 3;
 const exitGapMsMax = 60_000;
-/** So is this long without any server. A restart takes about a second. */
+/** So is this long without any server, in total over such exits. A restart takes a second. */
 const absentMsMax = 5000;
 /**
  * How long a fault must stay away. One that only strikes a leader seems cured after each transfer,
@@ -27,6 +27,8 @@ export class ApiHealth {
   #runningCount = 0;
   /** When the last running server exited. Undefined while one runs, and during the node's start. */
   #absentSinceMs: number | undefined;
+  /** The time without a server after earlier exits of the current series. */
+  #earlierAbsentMs = 0;
   #exitCount = 0;
   #lastExitMs = -Infinity;
   #faultCount = 0;
@@ -50,13 +52,19 @@ export class ApiHealth {
   /** Call it when a server has started or exited. */
   reportRunning(count: number): void {
     this.#runningCount = count;
-    this.#absentSinceMs = count === 0 ? this.#clock.monotonicMs() : undefined;
+    const nowMs = this.#clock.monotonicMs();
+    this.#earlierAbsentMs += nowMs - (this.#absentSinceMs ?? nowMs);
+    this.#absentSinceMs = count === 0 ? nowMs : undefined;
   }
 
   /** Call it when a server has exited unexpectedly, even during its start. */
   reportExit(): void {
     const nowMs = this.#clock.monotonicMs();
-    this.#exitCount = nowMs - this.#lastExitMs > exitGapMsMax ? 1 : this.#exitCount + 1;
+    if (nowMs - this.#lastExitMs > exitGapMsMax) {
+      this.#exitCount = 0;
+      this.#earlierAbsentMs = 0;
+    }
+    this.#exitCount += 1;
     this.#lastExitMs = nowMs;
     if (this.#exitCount >= exitsMin) this.#fail('api_failed', alarmMessage);
   }
@@ -69,7 +77,9 @@ export class ApiHealth {
 
   /** Call it about once a second. */
   tick(): void {
-    const absentMs = this.#clock.monotonicMs() - (this.#absentSinceMs ?? Infinity);
+    const sinceMs = this.#absentSinceMs;
+    const absentMs =
+      sinceMs === undefined ? 0 : this.#earlierAbsentMs + this.#clock.monotonicMs() - sinceMs;
     if (absentMs >= absentMsMax) this.#fail('api_failed', alarmMessage);
     else if (!this.isFailing) this.#alarms.clear('api_failed');
   }

@@ -1,6 +1,5 @@
 // Kills API servers again and again, as a bug that any client can trigger would.
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
@@ -26,7 +25,7 @@ test('a leader whose API servers keep exiting hands over, unless all others have
   });
   // The admin socket works without an API server.
   const statusOf = (at: number) =>
-    withLocalNode(join(cluster.directory, `n${at + 1}`), (node) => node.status());
+    withLocalNode(cluster.file.nodes[at]?.data ?? assert.fail(), (node) => node.status());
   const waitForAlarm = (at: number) =>
     eventually('the node has an alarm, and is not ready', async () => {
       const { alarms, ready } = await statusOf(at);

@@ -39,6 +39,19 @@ test("a restart that does not finish is a fault, unlike the node's slow start", 
   assert.deepEqual(after(600), [true, 'api_failed']);
 });
 
+test('slow restarts add up, so that a busy machine does not delay the handover', () => {
+  const { health, after } = open();
+  const restart = () => {
+    health.reportRunning(0);
+    health.reportExit();
+    const state = after(3);
+    health.reportRunning(1);
+    return state;
+  };
+  assert.deepEqual([restart(), after(60), restart()], [[false], [false], [false]]);
+  assert.deepEqual(restart(), [true, 'api_failed']);
+});
+
 test('readers that cannot start are a fault with an alarm of their own', () => {
   const { health, after } = open();
   health.reportReaders('they exit at once');

@@ -2,38 +2,48 @@
 
 import { effect, signal } from '@preact/signals';
 import { type FunctionComponent, render } from 'preact';
+import { useRef } from 'preact/hooks';
 import { identity, logOut, may, startSession } from './api/session.ts';
+import { BackupTransferPage } from './pages/backup-transfer.tsx';
 import { BackupsPage } from './pages/backups.tsx';
 import { ClusterPage } from './pages/cluster.tsx';
 import { LoginPage } from './pages/login.tsx';
 import { QueryPage } from './pages/query.tsx';
 import { SecurityPage } from './pages/security.tsx';
 import { StatementsPage } from './pages/statements.tsx';
-import { TablesPage } from './pages/tables.tsx';
+import { TablesPage } from './pages/tables/tables.tsx';
 import { Button, Empty, Icon, type IconName } from './widgets/basics.tsx';
 
 interface PageEntry {
   readonly title: string;
   readonly icon: IconName;
-  readonly permissions: readonly string[];
-  readonly View: FunctionComponent<{ readonly argument: string }>;
+  readonly isOffered: () => boolean;
+  readonly View: FunctionComponent<{ readonly argument: string; readonly search: string }>;
 }
 
+const seesSchedule = (): boolean => may('admin') && may('status');
+
 const pages: readonly PageEntry[] = [
-  { title: 'Query', icon: 'query', permissions: ['query'], View: QueryPage },
-  { title: 'Tables', icon: 'table', permissions: ['query'], View: TablesPage },
-  { title: 'Cluster', icon: 'cluster', permissions: ['status'], View: ClusterPage },
-  { title: 'Statements', icon: 'plan', permissions: ['status'], View: StatementsPage },
-  { title: 'Security', icon: 'security', permissions: ['admin'], View: SecurityPage },
-  { title: 'Backups', icon: 'history', permissions: ['admin', 'status'], View: BackupsPage },
+  { title: 'Query', icon: 'query', isOffered: () => may('query'), View: QueryPage },
+  { title: 'Tables', icon: 'table', isOffered: () => may('query'), View: TablesPage },
+  { title: 'Cluster', icon: 'cluster', isOffered: () => may('status'), View: ClusterPage },
+  { title: 'Statements', icon: 'plan', isOffered: () => may('status'), View: StatementsPage },
+  { title: 'Security', icon: 'security', isOffered: () => may('admin'), View: SecurityPage },
+  {
+    title: 'Backups',
+    icon: 'history',
+    isOffered: () => seesSchedule() || may('backup') || may('load'),
+    View: () => (seesSchedule() ? <BackupsPage /> : <BackupTransferPage />),
+  },
 ];
 
 /** Any site can link here, so an address only chooses what is shown, as in `#/tables/Album`. */
-const routeOf = (hash: string): readonly string[] => {
+const routeOf = (hash: string) => {
+  const [, name = '', argument = '', search = ''] = /^#\/(\w+)\/?([^?]*)\??(.*)$/.exec(hash) ?? [];
   try {
-    return hash.split('/').slice(1).map(decodeURIComponent);
+    return { hash, name, argument: decodeURIComponent(argument), search };
   } catch {
-    return [];
+    return { hash, name, argument: '', search: '' };
   }
 };
 
@@ -57,10 +67,15 @@ const toggleTheme = (): void => {
   localStorage.setItem('theme', theme.value);
 };
 
-const Console = () => {
-  if (identity.value === undefined) return <LoginPage />;
-  const [name, argument = ''] = route.value;
-  const offered = pages.filter(({ permissions }) => permissions.every(may));
+const Console = () =>
+  identity.value === undefined ? <LoginPage /> : <Shell user={identity.value.user} />;
+
+const Shell = ({ user }: { readonly user: string }) => {
+  const { hash, name, argument, search } = route.value;
+  // Until the user logs out, each page opens where it was left, such as at a filtered table.
+  const lastHashes = useRef(new Map<string, string>()).current;
+  lastHashes.set(name, hash);
+  const offered = pages.filter(({ isOffered }) => isOffered());
   const page = offered.find(({ title }) => title.toLowerCase() === name) ?? offered[0];
   return (
     <div class="shell">
@@ -73,7 +88,7 @@ const Console = () => {
           {offered.map(({ title, icon }) => (
             <a
               key={title}
-              href={`#/${title.toLowerCase()}`}
+              href={lastHashes.get(title.toLowerCase()) ?? `#/${title.toLowerCase()}`}
               aria-current={title === page?.title && 'page'}
             >
               <Icon name={icon} />
@@ -82,7 +97,7 @@ const Console = () => {
           ))}
         </nav>
         <div class="account">
-          <span title={identity.value.user}>{identity.value.user}</span>
+          <span title={user}>{user}</span>
           <Button class="quiet" icon="theme" label="Switch theme" onClick={toggleTheme} />
           <Button class="quiet" icon="logout" label="Log out" onClick={() => logOut()} />
         </div>
@@ -93,7 +108,7 @@ const Console = () => {
             An administrator can grant you the permission <code>query</code> or <code>status</code>.
           </Empty>
         ) : (
-          <page.View argument={argument} />
+          <page.View argument={argument} search={search} />
         )}
       </main>
     </div>

@@ -3,13 +3,18 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { addressFrom, linkTo } from '#console/pages/tables/address.ts';
+import { childrenOf, parentsOf } from '#console/pages/tables/relations.ts';
+import { readDeleteEffects } from '#console/sql/delete-effects.ts';
+import { conditionsOf, type Filter, keyFiltersOf, operators } from '#console/sql/filters.ts';
+import { readForeignKeys } from '#console/sql/foreign-keys.ts';
 import {
   deleteSql,
-  type Filter,
   insertSql,
   isEditable,
   listTables,
   readTable,
+  rowsConditionOf,
   selectSql,
   updateSql,
 } from '#console/sql/table.ts';
@@ -22,6 +27,7 @@ import {
   type Value,
   valueFrom,
 } from '#console/sql/values.ts';
+import { tokensOf } from '#sql/tokenizer.ts';
 
 const open = (script = '') => {
   const database = new DatabaseSync(':memory:', { readBigInts: true, returnArrays: true });
@@ -93,8 +99,8 @@ for (const [name, script] of Object.entries(awkwardTables)) {
       ['old', 'new'],
     );
     assert.equal(changes(update), 0, 'the row has changed since it was read');
-    assert.equal(changes(deleteSql(table, first)), 1);
-    assert.equal(changes(deleteSql(table, first)), 0);
+    assert.equal(changes(deleteSql(table, [first])), 1);
+    assert.equal(changes(deleteSql(table, [first])), 0);
     assert.deepEqual(all('SELECT v FROM t'), [['new']]);
   });
 }
@@ -107,9 +113,9 @@ test('an edit never replaces another row, and misses one that took over the rowi
   const [, second = []] = all(selectSql(table, [], undefined));
   assert.throws(() => changes(updateSql(table, second, new Map([['a', 1n]]))), /UNIQUE/);
   assert.throws(() => changes(insertSql(table, new Map([['a', 1n]]))), /UNIQUE/);
-  assert.equal(changes(deleteSql(table, second)), 1);
+  assert.equal(changes(deleteSql(table, [second])), 1);
   assert.equal(changes(insertSql(table, new Map())), 1);
-  assert.equal(changes(deleteSql(table, second)), 0);
+  assert.equal(changes(deleteSql(table, [second])), 0);
   assert.deepEqual(all('SELECT rowid, a FROM t'), [
     [1n, 1n],
     [2n, 3n],
@@ -138,9 +144,12 @@ test('filters compare numbers as numbers and text as text', async () => {
   );
   const table = await readTable(query, 't');
   const find = (column: string, operator: Filter['operator'], text = '') =>
-    all(selectSql(table, [{ column, operator, text }], { column: 'n', isDescending: true })).map(
-      ([n]) => n,
-    );
+    all(
+      selectSql(table, conditionsOf(table, [{ column, operator, text }], []), {
+        column: 'n',
+        isDescending: true,
+      }),
+    ).map(([n]) => n);
   assert.deepEqual(find('n', '>=', '9'), [10n, 9n]);
   assert.deepEqual(find('s', '=', '007'), [9n]);
   assert.deepEqual(find('s', 'contains', "IT'S 5%"), [null]);
@@ -159,4 +168,141 @@ test('exports keep all digits, tell NULL from empty text, and keep columns of on
     toJson(columns, rows),
     '[\n{"id":9223372036854775807,"id:1":1.0,"n":null,"e":"","x,y":"a,\\"b\\"\\n","b":"00ff"}\n]\n',
   );
+});
+
+const addressOf = (href = '') => addressFrom(href.split('?')[1] ?? '');
+
+/** In each, the rows of `p` and `c` that belong together have the same `tag`. */
+const awkwardKeys = {
+  'is implicit, composite and in another order than the columns': `
+    CREATE TABLE p(tag, a, b, PRIMARY KEY (b, a)) WITHOUT ROWID;
+    CREATE TABLE c(tag, x, y, FOREIGN KEY (X, Y) REFERENCES P);
+    INSERT INTO p VALUES (1, 1, 2), (2, 2, 1); INSERT INTO c VALUES (1, 2, 1), (2, 1, 2)`,
+  'has values that look alike': `
+    CREATE TABLE p(tag INTEGER PRIMARY KEY, k UNIQUE); CREATE TABLE c(tag, k REFERENCES p(K));
+    INSERT INTO p(k) VALUES (1), ('1'), (X'31'), ('X''31'''), (''), (X''), (1e300), ('a&b=%+#?'),
+      (9223372036854775807), (9223372036854775806), (-9223372036854775808);
+    INSERT INTO c SELECT * FROM p`,
+  'ignores case in the parent': `
+    CREATE TABLE p(tag, k TEXT COLLATE NOCASE PRIMARY KEY); CREATE TABLE c(tag, k REFERENCES p);
+    INSERT INTO p VALUES (1, 'A'), (2, 'B'); INSERT INTO c VALUES (1, 'a'), (1, 'A'), (2, 'b')`,
+  'ignores case in the child': `
+    CREATE TABLE p(tag, k TEXT PRIMARY KEY); CREATE TABLE c(tag, k TEXT COLLATE NOCASE REFERENCES p);
+    CREATE INDEX i ON c(k); INSERT INTO p VALUES (1, 'A'), (2, 'a'); INSERT INTO c SELECT * FROM p`,
+  'is stored as text in the child': `
+    CREATE TABLE p(tag, k INTEGER PRIMARY KEY); CREATE TABLE c(tag, k REFERENCES p);
+    INSERT INTO p VALUES (1, 1), (2, 2); INSERT INTO c VALUES (1, '1'), (1, 1), (2, '02')`,
+};
+
+for (const [name, script] of Object.entries(awkwardKeys)) {
+  test(`links lead in both directions along a foreign key that ${name}`, async () => {
+    const { all, query } = open(script);
+    const keys = await readForeignKeys(query, ['c', 'p']);
+    const [parent, child] = [await readTable(query, 'p'), await readTable(query, 'c')];
+    for (const [from, to, follow] of [
+      [child, parent, parentsOf],
+      [parent, child, childrenOf],
+    ] as const) {
+      for (const row of all(selectSql(from, [], undefined))) {
+        const { filters } = addressOf(follow(from, row, keys)[0]?.href);
+        assert.deepEqual(
+          all(selectSql(to, conditionsOf(to, filters, keys), undefined)),
+          all(selectSql(to, [], undefined)).filter(([tag]) => tag === row[0]),
+        );
+      }
+    }
+  });
+}
+
+test('a key with a NULL, or without its parent table, leads nowhere', async () => {
+  const { query } = open(`CREATE TABLE p(a, b, PRIMARY KEY (a, b));
+    CREATE TABLE c(a REFERENCES gone, b, FOREIGN KEY (a, b) REFERENCES p)`);
+  const keys = await readForeignKeys(query, ['c', 'p']);
+  assert.equal(keys.length, 2);
+  assert.deepEqual(parentsOf(await readTable(query, 'c'), [1n, null], keys), []);
+});
+
+test('every key survives an address', async () => {
+  const table = await readTable(open('CREATE TABLE t("a.b=&")').query, 't');
+  fc.assert(
+    fc.property(
+      anyValue.filter((value) => value !== null),
+      (value) => {
+        const { filters } = addressOf(
+          linkTo('t', { filters: keyFiltersOf(['a.b=&'], 'is', [value]) }),
+        );
+        assert.deepEqual(conditionsOf(table, filters, []), [`"a.b=&" = ${literalOf(value)}`]);
+      },
+    ),
+    { numRuns: 500, seed: 1 },
+  );
+});
+
+test('the text of a filter is one literal or is refused, whatever its operator', async () => {
+  const { query } = open('CREATE TABLE t(a UNIQUE REFERENCES t(a))');
+  const table = await readTable(query, 't');
+  const keys = await readForeignKeys(query, ['t']);
+  const attacks = [
+    '1 OR 1',
+    '1\nOR 1',
+    "'' OR ''",
+    "x'' OR x''",
+    "'; DELETE FROM t; --'",
+    '(SELECT 1)',
+  ];
+  for (const operator of [...operators, 'is', 'refers to'] as const) {
+    const tokensFor = (text: string) =>
+      tokensOf(conditionsOf(table, [{ column: 'a', operator, text }], keys).join()).length;
+    for (const text of attacks) {
+      if ((operator === 'is' || operator === 'refers to') && !text.startsWith("'"))
+        assert.throws(() => tokensFor(text), /invalid key/);
+      else assert.equal(tokensFor(text), tokensFor('1'), `${operator} ${text}`);
+    }
+  }
+});
+
+test('the predicted effects of a delete are those that SQLite has, through cycles and diamonds', async () => {
+  const { all, query, changes } = open(`
+    CREATE TABLE parent(id INTEGER PRIMARY KEY, up REFERENCES parent ON DELETE CASCADE);
+    CREATE TABLE child(k, n, a REFERENCES parent ON DELETE CASCADE, b REFERENCES parent ON DELETE CASCADE,
+      c REFERENCES parent, PRIMARY KEY (k, n)) WITHOUT ROWID;
+    CREATE TABLE found(k, n, FOREIGN KEY (k, n) REFERENCES child ON DELETE SET NULL);
+    CREATE TRIGGER noted AFTER UPDATE ON FOUND BEGIN SELECT 1; END;
+    INSERT INTO parent VALUES (1, 3), (2, 1), (3, 2), (4, NULL), (5, NULL);
+    INSERT INTO child VALUES ('1', 1, 2, 3, 1), (1, 1, 3, 4, NULL), (X'31', 1, 4, 4, 5);
+    INSERT INTO found SELECT k, n FROM child`);
+  const table = await readTable(query, 'parent');
+  const rows = all(selectSql(table, [], undefined));
+  const predict = (selected: Value[][]) =>
+    readDeleteEffects(query, 'parent', rowsConditionOf(table, selected));
+
+  assert.deepEqual((await predict(rows.slice(4))).effects, [
+    { table: 'child', action: 'NO ACTION', rows: 1 },
+  ]);
+  assert.throws(() => changes(deleteSql(table, rows.slice(4))), /FOREIGN KEY/);
+
+  assert.deepEqual(await predict(rows.slice(0, 2)), {
+    effects: [
+      { table: 'child', action: 'CASCADE', rows: 2 },
+      { table: 'parent', action: 'CASCADE', rows: 1 },
+      { table: 'found', action: 'SET NULL', rows: 2 },
+    ],
+    isComplete: true,
+    triggers: ['noted'],
+  });
+  changes(deleteSql(table, rows.slice(0, 2)));
+  assert.deepEqual(
+    all('SELECT (SELECT count(*) FROM parent), (SELECT count(*) FROM child), count(k) FROM found'),
+    [[2n, 1n, 1n]],
+  );
+});
+
+test('the children of a composite key are found by their index', async () => {
+  const { all, query } = open(`CREATE TABLE p(a INT, b TEXT, PRIMARY KEY (a, b));
+    CREATE TABLE c(a INT, b TEXT, v, FOREIGN KEY (a, b) REFERENCES p); CREATE INDEX i ON c(a, b)`);
+  const keys = await readForeignKeys(query, ['c', 'p']);
+  const table = await readTable(query, 'c');
+  const filters = keyFiltersOf(['a', 'b'], 'refers to', [1n, 'x']);
+  const select = selectSql(table, conditionsOf(table, filters, keys), undefined);
+  assert.doesNotMatch(all(`EXPLAIN QUERY PLAN ${select}`).join(), /SCAN/);
 });

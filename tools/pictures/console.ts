@@ -2,7 +2,7 @@
 // with the Chinook database under load. Updates the picture in the README; the rest is for review.
 //
 //   node tools/run.mjs tools/pictures/console.ts     writes build/pictures/*.png
-import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -33,7 +33,7 @@ const photograph = async (page: Page, name: string): Promise<void> => {
   const variants = [
     ['light', 'light', 1280],
     ['dark', 'dark', 1280],
-    ['narrow', 'light', 400],
+    ['narrow', 'light', 390],
   ] as const;
   await page.locator('.spinner').waitFor({ state: 'detached' });
   for (const [variant, colorScheme, width] of variants) {
@@ -81,7 +81,22 @@ try {
   await page.getByRole('textbox', { name: 'Name' }).fill('Balls to the Wall (live)');
   await photograph(page, 'edit');
   await page.keyboard.press('Escape');
-  await page.getByRole('radio', { name: 'Structure' }).check();
+  await page.getByRole('combobox', { name: 'Column' }).selectOption('Name');
+  await page.getByRole('textbox', { name: 'Value' }).fill('love');
+  await page.keyboard.press('Enter');
+  await cell.waitFor({ state: 'detached' });
+  await page.getByText('of 114').waitFor();
+  for (const row of [2, 3, 5]) await page.getByLabel(`Select row ${row}`, { exact: true }).check();
+  await page.getByRole('heading', { name: 'Track' }).click();
+  await photograph(page, 'selection');
+  await button(page, 'Delete 3 rows…').click();
+  await photograph(page, 'delete');
+  await button(page, 'Cancel').click();
+  await button(page, 'Export').click();
+  await photograph(page, 'export');
+  await button(page, 'Cancel').click();
+  await page.getByRole('radio', { name: 'Structure' }).click();
+  await page.getByRole('region', { name: 'Columns' }).waitFor();
   await photograph(page, 'structure');
 
   await openView(page, 'Cluster');
@@ -94,12 +109,19 @@ try {
   }
   await photograph(page, 'cluster');
   await cluster.request(0, '/db/backup', { user: { name: 'admin', password: 'a wrong password' } });
-  for (const view of ['Security', 'Backups']) {
+  for (const view of ['Statements', 'Security', 'Backups']) {
     await openView(page, view);
     await page.getByRole('heading', { name: view, exact: true }).waitFor();
     await photograph(page, view.toLowerCase());
   }
-  copyFileSync(join(target, 'query-light.png'), join(root, 'docs', 'pictures', 'console.png'));
+  const downloading = page.waitForEvent('download');
+  await button(page, 'Download a backup').click();
+  const buffer = readFileSync(await (await downloading).path());
+  await page
+    .locator('input[type=file]')
+    .setInputFiles({ name: 'chinook.sqlite', mimeType: 'application/vnd.sqlite3', buffer });
+  await photograph(page, 'restore');
+  copyFileSync(join(target, 'selection-light.png'), join(root, 'docs', 'pictures', 'console.png'));
 } finally {
   await browser.close();
   await cluster.remove();

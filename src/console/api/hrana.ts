@@ -1,4 +1,6 @@
 // Runs SQL through libSQL's protocol, because its values keep their storage class and all 64 bits.
+import { markAsOwn } from '#console/sql/own-queries.ts';
+import type { Query } from '#console/sql/table.ts';
 import type { Value } from '#console/sql/values.ts';
 import { request } from './session.ts';
 
@@ -8,13 +10,16 @@ export interface Rows {
 }
 
 export interface Outcome extends Rows {
+  /** The declared type of each column, or empty. */
+  readonly types: readonly string[];
   readonly changes: number;
-  /** There were more than `rowsMax` rows. */
+  /** The result exceeded `resultRowsMax` or `resultBytesMax`. */
   readonly isTruncated: boolean;
 }
 
 /** More would exhaust the memory of a tab, and the height that browsers allow an element. */
-const rowsMax = 250_000;
+export const resultRowsMax = 250_000;
+export const resultBytesMax = 128 * 1024 * 1024;
 
 type WireValue =
   | { readonly type: 'null' }
@@ -24,7 +29,10 @@ type WireValue =
 
 type CursorEntry =
   | { readonly type?: undefined; readonly baton: string | null }
-  | { readonly type: 'step_begin'; readonly cols: readonly { name: string }[] }
+  | {
+      readonly type: 'step_begin';
+      readonly cols: readonly { name: string; decltype?: string | null }[];
+    }
   | { readonly type: 'row'; readonly row: readonly WireValue[] }
   | { readonly type: 'step_end'; readonly affected_row_count: number }
   | { readonly type: 'step_error' | 'error'; readonly error: { readonly message: string } };
@@ -35,6 +43,10 @@ const valueFrom = (value: WireValue): Value => {
   if (value.type !== 'blob') return value.value;
   return Uint8Array.from(atob(value.base64), (byte) => byte.charCodeAt(0));
 };
+
+/** An estimate, which counts a character as one byte. */
+const bytesOf = (value: Value): number =>
+  typeof value === 'string' || value instanceof Uint8Array ? value.length : 8;
 
 async function* entriesOf({ body }: Response): AsyncGenerator<readonly CursorEntry[]> {
   const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
@@ -69,20 +81,39 @@ export class Stream {
     this.#baton = null;
     const response = await request('/v3/cursor', { method: 'POST', body, signal });
     let columns: readonly string[] = [];
+    let types: readonly string[] = [];
+    let bytes = 0;
     let changes: number | undefined;
     const rows: Value[][] = [];
     for await (const entries of entriesOf(response)) {
       for (const entry of entries) {
-        if (entry.type === undefined) this.#baton = entry.baton;
-        else if (entry.type === 'step_begin') columns = entry.cols.map(({ name }) => name);
-        else if (entry.type === 'step_end') changes = entry.affected_row_count;
-        else if (entry.type !== 'row') throw new Error(entry.error.message);
-        else if (rows.length < rowsMax) rows.push(entry.row.map(valueFrom));
-        else return { columns, rows, changes: 0, isTruncated: true };
+        switch (entry.type) {
+          case undefined:
+            this.#baton = entry.baton;
+            break;
+          case 'step_begin':
+            columns = entry.cols.map(({ name }) => name);
+            types = entry.cols.map(({ decltype }) => decltype ?? '');
+            break;
+          case 'row': {
+            if (rows.length >= resultRowsMax || bytes >= resultBytesMax)
+              return { columns, types, rows, changes: 0, isTruncated: true };
+            const row = entry.row.map(valueFrom);
+            for (const value of row) bytes += bytesOf(value);
+            rows.push(row);
+            break;
+          }
+          case 'step_end':
+            changes = entry.affected_row_count;
+            break;
+          case 'step_error':
+          case 'error':
+            throw new Error(entry.error.message);
+        }
       }
     }
     if (changes === undefined) throw new Error('The response ended early.');
-    return { columns, rows, changes, isTruncated: false };
+    return { columns, types, rows, changes, isTruncated: false };
   }
 
   /** Resolves to whether an open transaction was rolled back. Never rejects. */
@@ -113,3 +144,16 @@ export const runSql = async (
     void stream.close();
   }
 };
+
+/** Runs a SELECT that the user did not write. @throws Error */
+export const runOwnQuery = (select: string, signal: AbortSignal): Promise<Outcome> =>
+  runSql(markAsOwn(select), signal);
+
+/** Runs the console's own queries until `signal` aborts. Each returns all rows, or throws. */
+export const queryWith =
+  (signal: AbortSignal): Query =>
+  async (select) => {
+    const { rows, isTruncated } = await runOwnQuery(select, signal);
+    if (isTruncated) throw new Error('These rows are too large for the console. Add a filter.');
+    return rows;
+  };

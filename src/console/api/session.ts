@@ -35,22 +35,26 @@ export const mayAccess = (access: 'read' | 'write', table: string): boolean =>
 
 /** The tables in the user's rules, if these hide the schema. It has no other way to list them. */
 export const listedTables = (): readonly string[] | undefined =>
-  mayAccess('read', '*') ? undefined : identity.value?.tables?.read;
+  mayAccess('read', '*')
+    ? undefined
+    : identity.value?.tables?.read.filter((name) => !name.startsWith('pragma_'));
 
 /** A response with an error status, or with status 0, none at all. */
 export class ApiError extends Error {
   readonly status: number;
+  /** Whether a write took effect. Only the server can say that it did not. */
+  readonly applied: string;
 
-  constructor(status: number, message: string) {
+  constructor(status: number, message: string, applied = 'unknown') {
     super(message);
     this.status = status;
+    this.applied = applied;
   }
 }
 
 const send = async (path: string, authorization: string, init: RequestInit): Promise<Response> => {
-  const headers = new Headers(
-    init.body === undefined ? {} : { 'content-type': 'application/json' },
-  );
+  const type = init.body instanceof Blob ? 'application/octet-stream' : 'application/json';
+  const headers = new Headers(init.body === undefined ? {} : { 'content-type': type });
   if (authorization !== '') headers.set('authorization', authorization);
   // The page's own URL may contain credentials, which fetch refuses.
   const url = location.origin + path;
@@ -58,8 +62,12 @@ const send = async (path: string, authorization: string, init: RequestInit): Pro
     throw new ApiError(0, 'This node is not responding.');
   });
   if (response.ok) return response;
-  const body: { error?: string } = await response.json().catch(() => ({}));
-  throw new ApiError(response.status, body.error ?? `The request failed with ${response.status}.`);
+  const body: { error?: string; applied?: string } = await response.json().catch(() => ({}));
+  throw new ApiError(
+    response.status,
+    body.error ?? `The request failed with ${response.status}.`,
+    body.applied,
+  );
 };
 
 /** @throws ApiError */

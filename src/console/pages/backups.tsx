@@ -15,6 +15,7 @@ import { formatCount, formatDuration, formatTime } from '#console/widgets/format
 import { useLoad } from '#console/widgets/load.ts';
 import { Unanswered } from '#console/widgets/unanswered.tsx';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
+import { BackupTransfer } from './backup-transfer.tsx';
 
 const pauseMs = 5000;
 
@@ -137,6 +138,7 @@ export const BackupsPage = () => {
           )}
         </>
       )}
+      <BackupTransfer />
     </Page>
   );
 };

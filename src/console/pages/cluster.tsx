@@ -13,10 +13,12 @@ import {
   Badge,
   Button,
   Card,
+  Code,
   Figures,
   List,
   Notice,
   Page,
+  Question,
   Spinner,
   Time,
 } from '#console/widgets/basics.tsx';
@@ -229,7 +231,9 @@ const Members = ({ members }: { readonly members: readonly Member[] }) => (
 
 const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) => {
   const [failure, setFailure] = useState('');
+  const [chosen, setChosen] = useState<RunningRequest>();
   const cancel = (id: string): void => {
+    setChosen(undefined);
     setFailure('');
     request(`/queries/${encodeURIComponent(id)}?cluster`, { method: 'DELETE' }).catch(
       (error: unknown) => setFailure(messageOf(error)),
@@ -250,10 +254,23 @@ const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) 
           State: ({ state }) => <Badge>{state}</Badge>,
           Time: ({ ms }) => formatDuration(ms),
           ...(may('kill') && {
-            Action: ({ id }: RunningRequest) => <Button onClick={() => cancel(id)}>Cancel</Button>,
+            Action: (query: RunningRequest) => (
+              <Button onClick={() => setChosen(query)}>End…</Button>
+            ),
           }),
         }}
       />
+      {chosen && (
+        <Question
+          title={`End this request of ${chosen.user}?`}
+          action="End request"
+          onConfirm={() => cancel(chosen.id)}
+          onClose={() => setChosen(undefined)}
+        >
+          <p>It stops, and its client gets an error.</p>
+          <Code>{chosen.text}</Code>
+        </Question>
+      )}
     </Card>
   );
 };

@@ -2,7 +2,7 @@
 
 import type { EditorView } from '@codemirror/view';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { type Outcome, runSql, Stream } from '#console/api/hrana.ts';
+import { type Outcome, runOwnQuery, Stream } from '#console/api/hrana.ts';
 import { listedTables, may } from '#console/api/session.ts';
 import { quoteName, storageClassOf, textOf } from '#console/sql/values.ts';
 import { Button, Empty, Notice, Panel, Spinner } from '#console/widgets/basics.tsx';
@@ -32,7 +32,7 @@ const readSchema = async (signal: AbortSignal): Promise<Schema> => {
   const listed = listedTables();
   if (listed !== undefined) return Object.fromEntries(listed.map((name) => [name, []]));
   // The columns of a view or a virtual table may be unreadable, which would fail the whole query.
-  const { rows } = await runSql(
+  const { rows } = await runOwnQuery(
     `SELECT l.name, (SELECT json_group_array(name) FROM pragma_table_info(iif(l.type = 'table', l.name, '')))
     FROM pragma_table_list l WHERE schema = 'main' AND type <> 'shadow'
       AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_stockade_*' ORDER BY 1`,

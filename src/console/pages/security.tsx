@@ -93,8 +93,9 @@ export const SecurityPage = () => {
               columns={{
                 User: ({ user }) => <b>{user}</b>,
                 Token: ({ id }) => <code>{id}</code>,
-                Permissions: ({ perms }) => (perms ? badges(perms) : 'those of its user'),
-                Note: ({ note }) => note ?? '–',
+                Permissions: ({ perms }) =>
+                  perms ? <span class="wrap">{badges(perms)}</span> : 'those of its user',
+                Note: ({ note }) => (note ? <span class="wrap">{note}</span> : '–'),
                 Expires: ({ expires }) => (
                   <Expiry time={expires} isSoon={Date.parse(expires) < Date.now() + soonMs} />
                 ),

@@ -1,7 +1,8 @@
 // The statements page: which statements cost the cluster the most, and their plans.
 import { useState } from 'preact/hooks';
-import { runSql } from '#console/api/hrana.ts';
+import { runOwnQuery, runSql } from '#console/api/hrana.ts';
 import { getJson, may, request } from '#console/api/session.ts';
+import { isOwnQuery } from '#console/sql/own-queries.ts';
 import { explainOf, scannedTables } from '#console/sql/plan.ts';
 import { quoteName } from '#console/sql/values.ts';
 import {
@@ -11,6 +12,7 @@ import {
   Notice,
   Page,
   Panel,
+  Question,
   Segments,
   Spinner,
 } from '#console/widgets/basics.tsx';
@@ -21,7 +23,7 @@ import type { ListedStatement, StatementList } from '#json/statement-statistics.
 
 const pauseMs = 5000;
 const shownMax = 100;
-const shownCharactersMax = 300;
+const shownCharactersMax = 200;
 const largeTableRows = 10_000;
 
 const measures = {
@@ -47,6 +49,8 @@ const shorten = (text: string): string =>
 export const StatementsPage = () => {
   const [order, setOrder] = useState<keyof typeof measures>('Total');
   const [opened, setOpened] = useState<string>();
+  const [showsOwn, setShowsOwn] = useState(false);
+  const [isAsking, setAsking] = useState(false);
   const [resets, setResets] = useState(0);
   const [failure, setFailure] = useState('');
   const { value, error } = useLoad(
@@ -55,6 +59,7 @@ export const StatementsPage = () => {
     pauseMs,
   );
   const reset = async (): Promise<void> => {
+    setAsking(false);
     try {
       const response = await request('/statements', { method: 'DELETE' });
       const { unanswered }: Pick<StatementList, 'unanswered'> = await response.json();
@@ -65,7 +70,12 @@ export const StatementsPage = () => {
     setResets(resets + 1);
   };
   const measure = measures[order];
-  const sorted = value?.statements.toSorted((left, right) => measure(right) - measure(left)) ?? [];
+  const statements = value?.statements ?? [];
+  const own = statements.filter(({ text }) => isOwnQuery(text));
+  const ownMs = own.reduce((sum, { total_ms: ms }) => sum + ms, 0);
+  const sorted = statements
+    .filter(({ text }) => showsOwn || !isOwnQuery(text))
+    .toSorted((left, right) => measure(right) - measure(left));
   return (
     <Page title="Statements" note="Totals for the cluster, by user and statement, without values">
       <Notice>{error ?? failure}</Notice>
@@ -77,7 +87,13 @@ export const StatementsPage = () => {
       )}
       <div class="controls">
         <Segments label="Sort by" choices={orders} value={order} onChange={setOrder} />
-        {may('admin') && <Button onClick={() => void reset()}>Reset</Button>}
+        {own.length > 0 && (
+          <label>
+            <input type="checkbox" checked={showsOwn} onChange={() => setShowsOwn(!showsOwn)} />
+            Show the console's queries ({formatMs(ownMs)})
+          </label>
+        )}
+        {may('admin') && <Button onClick={() => setAsking(true)}>Reset…</Button>}
       </div>
       {value && (
         <Card
@@ -85,12 +101,23 @@ export const StatementsPage = () => {
           note={sorted.length > shownMax && `${shownMax} of ${formatCount(sorted.length)}`}
         >
           <List
+            class="statements"
             items={sorted.slice(0, shownMax)}
-            empty="No statement has run yet."
+            empty={
+              own.length > 0 ? 'Only the console has run queries.' : 'No statement has run yet.'
+            }
             keyOf={({ user, text }) => `${user}\n${text}`}
             columns={{
-              Statement: ({ text }) => <code class="wrap">{shorten(text)}</code>,
-              User: ({ user }) => user,
+              Statement: ({ text }) => (
+                <code class="wrap" title={text}>
+                  {shorten(text)}
+                </code>
+              ),
+              User: ({ user }) => (
+                <span class="name" title={user}>
+                  {user}
+                </span>
+              ),
               Total: (statement) => formatMs(statement.total_ms),
               Mean: (statement) => formatMs(measures.Mean(statement)),
               Longest: (statement) => formatMs(statement.longest_ms),
@@ -114,6 +141,16 @@ export const StatementsPage = () => {
         </Card>
       )}
       {opened !== undefined && <PlanPanel text={opened} onClose={() => setOpened(undefined)} />}
+      {isAsking && (
+        <Question
+          title="Reset the statistics?"
+          action="Reset"
+          onConfirm={() => void reset()}
+          onClose={() => setAsking(false)}
+        >
+          <p>This discards the totals of all users on every node. The database is not changed.</p>
+        </Question>
+      )}
     </Page>
   );
 };
@@ -131,7 +168,7 @@ const loadPlan = async (text: string, signal: AbortSignal) => {
   for (const table of scannedTables(text, steps)) {
     const probe = `SELECT 1 FROM ${quoteName(table)} LIMIT 1 OFFSET ${largeTableRows - 1}`;
     // An alias within a view names no table.
-    const found = await runSql(probe, signal).catch(() => undefined);
+    const found = await runOwnQuery(probe, signal).catch(() => undefined);
     if (found?.rows.length === 1) largeTables.push(table);
   }
   return { rows, largeTables };

@@ -19,14 +19,6 @@ export interface Index {
   readonly columns: readonly { readonly name: string | null; readonly collation: string }[];
 }
 
-export interface ForeignKey {
-  readonly from: string;
-  readonly table: string;
-  readonly to: string;
-  readonly onUpdate: string;
-  readonly onDelete: string;
-}
-
 export interface Table {
   readonly name: string;
   readonly kind: 'table' | 'view' | 'virtual';
@@ -35,7 +27,6 @@ export interface Table {
   readonly sql: string;
   readonly columns: readonly Column[];
   readonly indexes: readonly Index[];
-  readonly foreignKeys: readonly ForeignKey[];
 }
 
 /** Returns the rows of a query. */
@@ -54,7 +45,7 @@ export const listTables = async (
 /** @throws Error if there is no such table */
 export const readTable = async (query: Query, name: string): Promise<Table> => {
   const table = literalOf(name);
-  const [[about], columns, indexes, foreignKeys] = await Promise.all([
+  const [[about], columns, indexes] = await Promise.all([
     query(`SELECT l.type, l.wr, s.sql FROM pragma_table_list(${table}) l, sqlite_schema s
       WHERE s.name = l.name AND s.type <> 'trigger' AND l.schema = 'main'`),
     query(`SELECT name, type, "notnull", dflt_value, pk, hidden FROM pragma_table_xinfo(${table})
@@ -62,9 +53,6 @@ export const readTable = async (query: Query, name: string): Promise<Table> => {
     query(`SELECT l.name, l."unique", l.origin,
         json_group_array(json_object('name', x.name, 'collation', x.coll) ORDER BY x.seqno)
       FROM pragma_index_list(${table}) l, pragma_index_xinfo(l.name) x WHERE x.key GROUP BY l.name`),
-    query(`SELECT group_concat("from", ', ' ORDER BY seq), "table",
-        group_concat("to", ', ' ORDER BY seq), on_update, on_delete
-      FROM pragma_foreign_key_list(${table}) GROUP BY id`),
   ]);
   if (about === undefined) throw new Error(`There is no table ${name}.`);
   const [kind, isWithoutRowid, sql] = about;
@@ -87,33 +75,26 @@ export const readTable = async (query: Query, name: string): Promise<Table> => {
       isPrimaryKey: origin === 'pk',
       columns: JSON.parse(String(keys)),
     })),
-    foreignKeys: foreignKeys.map(([from, parent, to, onUpdate, onDelete]) => ({
-      from: String(from),
-      table: String(parent),
-      to: String(to ?? ''),
-      onUpdate: String(onUpdate),
-      onDelete: String(onDelete),
-    })),
   };
 };
 
 /** What queries of the table itself show. Without a rowid its rows are read-only, as in a view. */
 export const guessTable = async (
-  columnsOf: (sql: string) => Promise<readonly string[]>,
+  describe: (sql: string) => Promise<Record<'columns' | 'types', readonly string[]>>,
   name: string,
 ): Promise<Table> => {
-  const select = (what: string) => columnsOf(`SELECT ${what} FROM ${quoteName(name)} LIMIT 0`);
+  const select = (what: string) => describe(`SELECT ${what} FROM ${quoteName(name)} LIMIT 0`);
   const hasRowid = await select('_rowid_').then(Boolean, () => false);
   const unknown = {
-    type: '',
     isNotNull: false,
     defaultSql: null,
     isKey: false,
     isGenerated: false,
   };
-  const columns = (await select('*')).map((column) => ({ name: column, ...unknown }));
+  const { columns: names, types } = await select('*');
+  const columns = names.map((column, at) => ({ name: column, type: types[at] ?? '', ...unknown }));
   const kind = hasRowid ? 'table' : 'view';
-  return { name, kind, hasRowid, sql: '', columns, indexes: [], foreignKeys: [] };
+  return { name, kind, hasRowid, sql: '', columns, indexes: [] };
 };
 
 /** What a form proposes for a column (https://sqlite.org/datatype3.html, section 3.1). */
@@ -133,57 +114,63 @@ const rowidNameOf = ({ hasRowid, columns }: Table): string | undefined =>
 export const isEditable = (table: Table): boolean =>
   table.kind === 'table' && (!table.hasRowid || rowidNameOf(table) !== undefined);
 
-export const operators = [
-  'contains',
-  '=',
-  '<>',
-  '<',
-  '<=',
-  '>',
-  '>=',
-  'IS NULL',
-  'IS NOT NULL',
-] as const;
-
-export interface Filter {
-  readonly column: string;
-  readonly operator: (typeof operators)[number];
-  readonly text: string;
-}
-
 export interface Sort {
   readonly column: string;
   readonly isDescending: boolean;
 }
 
-const conditionOf = ({ columns }: Table, { column, operator, text }: Filter): string => {
-  const name = quoteName(column);
-  if (operator === 'contains') return `instr(lower(${name}), lower(${literalOf(text)})) > 0`;
-  if (operator.startsWith('IS')) return `${name} ${operator}`;
-  // A column without a type does not convert text to a number, and a text column must keep 007.
-  const isText = columns.some((each) => each.name === column && /CHAR|CLOB|TEXT/i.test(each.type));
-  const isBare = !isText && /^(?:-?\d+(?:\.\d+)?|x'(?:[0-9a-f]{2})*')$/i.test(text);
-  return `${name} ${operator} ${isBare ? text : literalOf(text)}`;
+/** @throws Error if there is no such column */
+export const columnOf = (table: Table, name: string): Column => {
+  const column = table.columns.find((each) => each.name === name);
+  if (column === undefined) throw new Error(`${table.name} has no column ${quoteName(name)}.`);
+  return column;
 };
 
-/** Selects the columns in their order, and then the rowid if the table has one. */
+const fromSql = (table: string, conditions: readonly string[]): string =>
+  `FROM ${quoteName(table)}${conditions.length === 0 ? '' : ` WHERE ${conditions.join(' AND ')}`}`;
+
+/** Counting reads every row, so it stops here unless the user asks for more. */
+export const countedRowsMax = 1_000_000;
+const countsPerQuery = 100;
+
+export const countSql = (table: string, conditions: readonly string[], isBounded = true): string =>
+  isBounded
+    ? `SELECT count(*) FROM (SELECT 1 ${fromSql(table, conditions)} LIMIT ${countedRowsMax})`
+    : `SELECT count(*) ${fromSql(table, conditions)}`;
+
+/** Runs statements from `countSql` in few requests, and returns their counts in order. */
+export const countRows = async (query: Query, selects: readonly string[]): Promise<number[]> => {
+  const counts: number[] = [];
+  for (let from = 0; from < selects.length; from += countsPerQuery) {
+    const batch = selects.slice(from, from + countsPerQuery);
+    const [row = []] = await query(`SELECT ${batch.map((select) => `(${select})`).join(', ')}`);
+    counts.push(...row.map(Number));
+  }
+  return counts;
+};
+
+/**
+ * Selects the columns in their order, and then the rowid if the table has one.
+ *
+ * @throws Error if `sort` names no column of the table
+ */
 export const selectSql = (
   table: Table,
-  filters: readonly Filter[],
+  conditions: readonly string[],
   sort: Sort | undefined,
 ): string => {
   const rowid = [rowidNameOf(table) ?? []].flat();
   const columns = [...table.columns.map(({ name }) => quoteName(name)), ...rowid];
-  const conditions = filters.map((filter) => conditionOf(table, filter));
   const keys = table.columns.filter(({ isKey }) => isKey).map(({ name }) => quoteName(name));
   const order = [
-    ...(sort === undefined ? [] : [quoteName(sort.column) + (sort.isDescending ? ' DESC' : '')]),
+    ...(sort === undefined
+      ? []
+      : [quoteName(columnOf(table, sort.column).name) + (sort.isDescending ? ' DESC' : '')]),
     // Pages must not overlap.
     ...(table.hasRowid ? rowid : keys),
   ];
   return [
-    `SELECT ${columns.join(', ')} FROM ${quoteName(table.name)}`,
-    ...(conditions.length === 0 ? [] : [`WHERE ${conditions.join(' AND ')}`]),
+    `SELECT ${columns.join(', ')} ${fromSql(table.name, conditions)}`,
     ...(order.length === 0 ? [] : [`ORDER BY ${order.join(', ')}`]),
   ].join(' ');
 };
@@ -200,7 +187,11 @@ const isComparable = (value: Value): boolean =>
  * Matches the row of `selectSql` and no other, and only if the columns `unchanged` still have their
  * values.
  */
-const whereOf = (table: Table, row: readonly Value[], unchanged: readonly string[]): string => {
+const rowConditionsOf = (
+  table: Table,
+  row: readonly Value[],
+  unchanged: readonly string[],
+): readonly string[] => {
   const names = table.columns.map(({ name }) => name);
   const oldValue = (name: string): Value => row[names.indexOf(name)] ?? null;
   const keys = table.columns.filter(({ isKey }) => isKey).map(({ name }) => name);
@@ -215,11 +206,9 @@ const whereOf = (table: Table, row: readonly Value[], unchanged: readonly string
   const guards = (columns: readonly string[]) =>
     columns.filter((name) => isComparable(oldValue(name))).map(is);
   // A primary key may be NULL. A rowid may be reused or renumbered, so the other values must fit.
-  const conditions =
-    keys.length > 0 && keys.every((name) => oldValue(name) !== null)
-      ? [...keys.map(equals), ...guards(unchanged.filter((name) => !keys.includes(name)))]
-      : [`${rowidNameOf(table)} = ${literalOf(row[names.length] ?? null)}`, ...guards(names)];
-  return `WHERE ${conditions.join('\n  AND ')}`;
+  return keys.length > 0 && keys.every((name) => oldValue(name) !== null)
+    ? [...keys.map(equals), ...guards(unchanged.filter((name) => !keys.includes(name)))]
+    : [`${rowidNameOf(table)} = ${literalOf(row[names.length] ?? null)}`, ...guards(names)];
 };
 
 /** `ON CONFLICT REPLACE` would delete another row. */
@@ -229,12 +218,16 @@ export const updateSql = (table: Table, row: readonly Value[], changes: Changes)
   const assignments = [...changes].map(
     ([name, value]) => `${quoteName(name)} = ${literalOf(value)}`,
   );
-  const where = whereOf(table, row, [...changes.keys()]);
-  return `UPDATE${onConflictOf(table)} ${quoteName(table.name)}\nSET ${assignments.join(',\n    ')}\n${where}`;
+  const where = rowConditionsOf(table, row, [...changes.keys()]).join('\n  AND ');
+  return `UPDATE${onConflictOf(table)} ${quoteName(table.name)}\nSET ${assignments.join(',\n    ')}\nWHERE ${where}`;
 };
 
-export const deleteSql = (table: Table, row: readonly Value[]): string =>
-  `DELETE FROM ${quoteName(table.name)}\n${whereOf(table, row, [])}`;
+/** Matches these rows of `selectSql`, of which there is at least one, and no others. */
+export const rowsConditionOf = (table: Table, rows: readonly (readonly Value[])[]): string =>
+  rows.map((row) => rowConditionsOf(table, row, []).join(' AND ')).join('\n   OR ');
+
+export const deleteSql = (table: Table, rows: readonly (readonly Value[])[]): string =>
+  `DELETE FROM ${quoteName(table.name)}\nWHERE ${rowsConditionOf(table, rows)}`;
 
 export const insertSql = (table: Table, changes: Changes): string => {
   const into = `INSERT${onConflictOf(table)} INTO ${quoteName(table.name)}`;

@@ -58,9 +58,10 @@ export const literalOf = (value: Value): string => {
 
 const previewCharactersMax = 200;
 
-/** The beginning of a value, for a cell of the grid. */
+/** The beginning of a value, for a cell of the grid, which has one line. */
 export const previewOf = (value: Value): string => {
-  if (typeof value === 'string') return value.slice(0, previewCharactersMax);
+  if (typeof value === 'string')
+    return value.slice(0, previewCharactersMax).replaceAll(/\r\n|[\n\v\f\r\x85\u2028\u2029]/g, '↵');
   return literalOf(
     value instanceof Uint8Array ? value.subarray(0, previewCharactersMax / 2) : value,
   );

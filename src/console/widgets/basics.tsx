@@ -19,6 +19,9 @@ const icons = {
   stop: 'M6 6h12v12H6z',
   plan: 'M5 4v14h6M5 10h6M15 10h5M15 18h5M9 4h11',
   download: 'M12 4v11M7 11l5 5 5-5M5 20h14',
+  upload: 'M12 16V5M7 9l5-5 5 5M5 20h14',
+  trash: 'M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13M10 11v5M14 11v5',
+  follow: 'M5 12h14M13 6l6 6-6 6',
   refresh: 'M20 12a8 8 0 1 1-2.5-5.8L20 8.5M20 4v4.5h-4.5',
   filter: 'M4 6h16M7 12h10M10 18h4',
   plus: 'M12 5v14M5 12h14',
@@ -81,6 +84,12 @@ export const Segments = <Choice extends string>(props: {
 
 export type Tone = 'good' | 'warn' | 'bad' | 'plain';
 
+/** The outcome of an action, for a `Notice`. */
+export interface Message {
+  readonly tone: Tone;
+  readonly text: string;
+}
+
 export const Badge = ({ tone = 'plain', children }: Parent & { readonly tone?: Tone }) => (
   <span class={`badge ${tone}`}>{children}</span>
 );
@@ -100,6 +109,14 @@ export const Empty = (props: Parent & { readonly icon: IconName; readonly title:
     <strong>{props.title}</strong>
     <div>{props.children}</div>
   </div>
+);
+
+/** A statement or a command. */
+export const Code = ({ children }: Parent) => (
+  // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
+  <pre class="code" tabIndex={0}>
+    {children}
+  </pre>
 );
 
 export const Spinner = () => <div class="spinner" role="status" aria-label="Loading" />;
@@ -155,6 +172,7 @@ export const Figures = (props: {
 export const List = <Item,>(props: {
   readonly items: readonly Item[];
   readonly columns: Readonly<Record<string, (item: Item) => ComponentChildren>>;
+  readonly class?: string;
   readonly empty?: string;
   readonly keyOf?: (item: Item) => string;
 }) =>
@@ -162,7 +180,7 @@ export const List = <Item,>(props: {
     <p class="none">{props.empty}</p>
   ) : (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
-    <div class="list" tabIndex={0}>
+    <div class={`list ${props.class ?? ''}`} tabIndex={0}>
       <table>
         <thead>
           <tr>
@@ -175,7 +193,9 @@ export const List = <Item,>(props: {
           {props.items.map((item, at) => (
             <tr key={props.keyOf?.(item) ?? at}>
               {Object.entries(props.columns).map(([heading, cell]) => (
-                <td key={heading}>{cell(item)}</td>
+                <td key={heading} data-heading={heading}>
+                  {cell(item)}
+                </td>
               ))}
             </tr>
           ))}
@@ -184,8 +204,14 @@ export const List = <Item,>(props: {
     </div>
   );
 
-/** A modal panel at the side. The browser traps the focus in it, and Escape closes it. */
-export const Panel = (props: Parent & { readonly title: string; readonly onClose: () => void }) => {
+/** A modal panel. The browser traps the focus in it, and Escape closes it. */
+export const Panel = (
+  props: Parent & {
+    readonly title: string;
+    readonly placement?: 'side' | 'center';
+    readonly onClose: () => void;
+  },
+) => {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const opener = document.activeElement;
@@ -193,7 +219,7 @@ export const Panel = (props: Parent & { readonly title: string; readonly onClose
     return () => queueMicrotask(() => opener instanceof HTMLElement && opener.focus());
   }, []);
   return (
-    <dialog ref={dialog} aria-label={props.title} onClose={props.onClose}>
+    <dialog ref={dialog} class={props.placement} aria-label={props.title} onClose={props.onClose}>
       <header>
         <h2>{props.title}</h2>
         <Button class="quiet" icon="close" label="Close" onClick={props.onClose} />
@@ -202,3 +228,27 @@ export const Panel = (props: Parent & { readonly title: string; readonly onClose
     </dialog>
   );
 };
+
+/** Asks before a destructive action. The children say what it will do. */
+export const Question = (
+  props: Parent & {
+    readonly title: string;
+    /** The text of the button that confirms. */
+    readonly action: string;
+    readonly isDisabled?: boolean;
+    /** The action has begun, and can no longer be cancelled. */
+    readonly isBusy?: boolean;
+    readonly onConfirm: () => void;
+    readonly onClose: () => void;
+  },
+) => (
+  <Panel title={props.title} placement="center" onClose={props.onClose}>
+    <div class="fields">{props.children}</div>
+    <footer>
+      {props.isBusy ? <Spinner /> : <Button onClick={props.onClose}>Cancel</Button>}
+      <Button class="danger" disabled={props.isDisabled || props.isBusy} onClick={props.onConfirm}>
+        {props.action}
+      </Button>
+    </footer>
+  </Panel>
+);

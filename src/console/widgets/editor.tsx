@@ -5,15 +5,18 @@ import {
   type CompletionContext,
   closeBrackets,
   closeBracketsKeymap,
+  completeFromList,
+  ifNotIn,
 } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap } from '@codemirror/commands';
-import { SQLDialect, SQLite, sql } from '@codemirror/lang-sql';
+import { SQLDialect, SQLite, schemaCompletionSource } from '@codemirror/lang-sql';
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from '@codemirror/language';
 import { Compartment } from '@codemirror/state';
 import { EditorView, keymap, lineNumbers, placeholder } from '@codemirror/view';
 import { tags } from '@lezer/highlight';
 import type { RefObject } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
+import { functionNames, keywords, otherWords } from '#console/sql/vocabulary.ts';
 
 /** Column names by table. */
 export type Schema = Readonly<Record<string, readonly string[]>>;
@@ -28,7 +31,7 @@ const highlighting = HighlightStyle.define([
 const theme = EditorView.theme({
   '&': { height: '100%' },
   '&.cm-focused': { outline: 'none' },
-  '.cm-scroller': { font: '13.5px / 1.65 var(--mono)' },
+  '.cm-scroller': { font: '13.5px / 1.65 var(--mono)', fontVariantLigatures: 'none' },
   '.cm-content': { padding: '12px 0', caretColor: 'var(--text)' },
   '.cm-gutters': { background: 'var(--surface)', color: 'var(--muted)', border: 'none' },
   '.cm-lineNumbers .cm-gutterElement': { padding: '0 10px 0 18px' },
@@ -52,13 +55,28 @@ const theme = EditorView.theme({
 /** CodeMirror's dialect would put backticks around every name that has a capital letter. */
 const dialect = SQLDialect.define({
   ...SQLite.spec,
+  // Without `null`, `true` and `false`, which have the color of values.
+  keywords: [...keywords, ...otherWords]
+    .filter((word) => !/^(?:null|true|false)$/.test(word))
+    .join(' '),
+  builtin: '',
   caseInsensitiveIdentifiers: true,
   identifierQuotes: '"`',
 });
 
+const completeWord = ifNotIn(
+  ['QuotedIdentifier', 'String', 'LineComment', 'BlockComment', '.', 'CompositeIdentifier'],
+  completeFromList([
+    ...[...keywords, ...otherWords].map((word) => ({ label: word.toUpperCase(), boost: -1 })),
+    ...functionNames.map((label) => ({ label, detail: 'function', boost: -2 })),
+  ]),
+);
+
 /** CodeMirror completes columns only after `table.`. This adds those of the tables in the text. */
 const languageOf = (schema: Schema) => [
-  sql({ dialect, schema, upperCaseKeywords: true }),
+  dialect.language,
+  dialect.language.data.of({ autocomplete: schemaCompletionSource({ dialect, schema }) }),
+  dialect.language.data.of({ autocomplete: completeWord }),
   dialect.language.data.of({
     autocomplete: (context: CompletionContext) => {
       const word = context.matchBefore(/[.'"]?\w+/);
@@ -108,7 +126,7 @@ export const Editor = (props: {
         history(),
         bracketMatching(),
         closeBrackets(),
-        autocompletion({ icons: false }),
+        autocompletion({ icons: false, filterStrict: true }),
         syntaxHighlighting(highlighting),
         placeholder('SELECT * FROM …'),
         theme,

@@ -6,34 +6,69 @@ import type { Rows } from '#console/api/hrana.ts';
 import type { Sort } from '#console/sql/table.ts';
 import { previewOf, storageClassOf, textOf, toCsv, toJson } from '#console/sql/values.ts';
 import { Button, Icon } from './basics.tsx';
+import { saveFile } from './save-file.ts';
 
 /** As in console.css. */
 const rowPx = 32;
 const characterPx = 7.6;
+const checkboxPx = 24;
+const linkPx = 24;
 const spareRows = 8;
 const sampleRows = 100;
+
+type Row = Rows['rows'][number];
+
+interface CellLink {
+  readonly href: string;
+  readonly label: string;
+}
 
 interface GridProps extends Rows {
   /** The number of the first row. */
   readonly firstNumber?: number;
   readonly sort?: Sort | undefined;
+  /** Gives each row a checkbox. */
+  readonly selection?:
+    | { readonly rows: readonly Row[]; readonly onChange: (rows: readonly Row[]) => void }
+    | undefined;
+  readonly linkOf?: (row: Row, column: string) => CellLink | undefined;
   readonly onSort?: (column: string) => void;
+  /** The column is -1 for the row's number. */
   readonly onOpen: (row: number, column: number) => void;
 }
 
 const clamp = (value: number, min: number, max: number) => Math.max(min, Math.min(value, max));
 
 /** Widths follow from the first rows, so that they do not change while scrolling. */
-const layoutOf = ({ columns, rows }: Rows) =>
+const layoutOf = ({ columns, rows, linkOf }: GridProps) =>
   columns.map((name, at) => {
     const sample = rows.slice(0, sampleRows).map((row) => row[at] ?? null);
-    const characters = Math.max(name.length + 3, ...sample.map((value) => previewOf(value).length));
+    const characters = Math.max(...sample.map((value) => previewOf(value).length));
+    const hasLinks = linkOf !== undefined && rows.some((row) => linkOf(row, name));
+    const valuePx = clamp(characters, 6, 40) * characterPx + (hasLinks ? linkPx : 0);
+    const headingPx = Math.min(name.length + 3, 40) * characterPx;
     const classes = new Set(sample.map(storageClassOf));
     const isNumeric = !classes.has('text') && (classes.has('integer') || classes.has('real'));
-    return { px: Math.round(clamp(characters, 6, 40) * characterPx + 26), isNumeric };
+    return { px: Math.round(Math.max(valuePx, headingPx) + 26), isNumeric, hasLinks };
   });
 
-export const Grid = ({ columns, rows, firstNumber = 1, sort, onSort, onOpen }: GridProps) => {
+/** The keyboard reaches the same link in the open row. */
+const FollowLink = ({ link }: { readonly link: CellLink | undefined }) =>
+  link === undefined ? null : (
+    <a
+      href={link.href}
+      title={link.label}
+      aria-label={link.label}
+      tabIndex={-1}
+      // Moving the cursor may scroll the link away before the click ends.
+      onMouseDown={(event) => event.stopPropagation()}
+    >
+      <Icon name="follow" />
+    </a>
+  );
+
+export const Grid = (props: GridProps) => {
+  const { columns, rows, firstNumber = 1, sort, selection, linkOf, onSort, onOpen } = props;
   const id = useId();
   const scroller = useRef<HTMLDivElement>(null);
   const [topRow, setTopRow] = useState(0);
@@ -41,8 +76,9 @@ export const Grid = ({ columns, rows, firstNumber = 1, sort, onSort, onOpen }: G
   const [cursor, setCursor] = useState({ row: 0, column: 0 });
   const row = clamp(cursor.row, -1, rows.length - 1);
   const column = clamp(cursor.column, 0, columns.length - 1);
-  const layout = useMemo(() => layoutOf({ columns, rows }), [rows]);
-  const numberPx = String(firstNumber + rows.length).length * characterPx + 26;
+  const layout = useMemo(() => layoutOf(props), [rows]);
+  const numberPx =
+    String(firstNumber + rows.length).length * characterPx + 26 + (selection ? checkboxPx : 0);
   const leftOf = (at: number): number => layout.slice(0, at).reduce((sum, { px }) => sum + px, 0);
 
   useLayoutEffect(() => {
@@ -53,6 +89,26 @@ export const Grid = ({ columns, rows, firstNumber = 1, sort, onSort, onOpen }: G
     view.scrollLeft = clamp(view.scrollLeft, leastLeft, leftOf(column));
     setTopRow(Math.floor(view.scrollTop / rowPx));
   }, [cursor]);
+
+  const selected = new Set(selection?.rows);
+  /** The header stands for all rows. */
+  const toggle = (at: number): void => {
+    if (at < 0) selection?.onChange(selected.size === rows.length ? [] : rows);
+    else selection?.onChange(rows.filter((each) => selected.has(each) !== (each === rows[at])));
+  };
+  const checkbox = (at: number, label: string, isChecked: boolean) =>
+    selection && (
+      <input
+        type="checkbox"
+        tabIndex={-1}
+        aria-label={label}
+        checked={isChecked}
+        indeterminate={at < 0 && !isChecked && selected.size > 0}
+        onChange={() => toggle(at)}
+        // The grid keeps the focus, or Space would toggle both this row and that of the cursor.
+        onMouseDown={(event) => event.preventDefault()}
+      />
+    );
 
   const onKeyDown = (event: KeyboardEvent): void => {
     const page = Math.floor((scroller.current?.clientHeight ?? 0) / rowPx) - 2;
@@ -70,6 +126,7 @@ export const Grid = ({ columns, rows, firstNumber = 1, sort, onSort, onOpen }: G
     if (move !== undefined) setCursor({ row, column, ...move });
     else if (event.key === 'Enter' && row < 0) onSort?.(columns[column] ?? '');
     else if (event.key === 'Enter') onOpen(row, column);
+    else if (event.key === ' ' && selection) toggle(row);
     else if (event.key === 'c' && hasModifier && row >= 0 && getSelection()?.isCollapsed !== false)
       void navigator.clipboard.writeText(textOf(rows[row]?.[column] ?? null));
     else return;
@@ -101,7 +158,8 @@ export const Grid = ({ columns, rows, firstNumber = 1, sort, onSort, onOpen }: G
     >
       <div role="row" aria-rowindex={1}>
         <div role="columnheader" class="number">
-          #
+          {checkbox(-1, 'Select all rows of this page', selected.size === rows.length)}
+          <span>#</span>
         </div>
         {columns.map((name, at) => (
           <div
@@ -125,17 +183,25 @@ export const Grid = ({ columns, rows, firstNumber = 1, sort, onSort, onOpen }: G
         {shown.map((values, offset) => (
           <div key={first + offset} role="row" aria-rowindex={first + offset + 2}>
             <div role="rowheader" class="number">
-              {firstNumber + first + offset}
+              {checkbox(
+                first + offset,
+                `Select row ${firstNumber + first + offset}`,
+                selected.has(values),
+              )}
+              <span title="Open this row" onClick={() => onOpen(first + offset, -1)}>
+                {firstNumber + first + offset}
+              </span>
             </div>
-            {columns.map((_, at) => (
+            {columns.map((name, at) => (
               <div
                 {...cellProps(first + offset, at)}
                 key={at}
                 role="gridcell"
-                class={`${storageClassOf(values[at] ?? null)} ${layout[at]?.isNumeric ? 'numeric' : ''}`}
+                class={`${storageClassOf(values[at] ?? null)} ${layout[at]?.isNumeric ? 'numeric' : ''} ${layout[at]?.hasLinks ? 'linked' : ''}`}
                 onDblClick={() => onOpen(first + offset, at)}
               >
                 {previewOf(values[at] ?? null)}
+                {layout[at]?.hasLinks && <FollowLink link={linkOf?.(values, name)} />}
               </div>
             ))}
           </div>
@@ -145,21 +211,13 @@ export const Grid = ({ columns, rows, firstNumber = 1, sort, onSort, onOpen }: G
   );
 };
 
-const download = (name: string, text: string): void => {
-  const link = document.createElement('a');
-  link.href = URL.createObjectURL(new Blob([text], { type: 'application/octet-stream' }));
-  link.download = name;
-  link.click();
-  URL.revokeObjectURL(link.href);
-};
-
 export const ExportButtons = ({ columns, rows }: Rows) => (
   <>
     <Button
       class="quiet"
       icon="download"
       label="Export as CSV"
-      onClick={() => download('result.csv', toCsv(columns, rows))}
+      onClick={() => saveFile('result.csv', toCsv(columns, rows))}
     >
       CSV
     </Button>
@@ -167,7 +225,7 @@ export const ExportButtons = ({ columns, rows }: Rows) => (
       class="quiet"
       icon="download"
       label="Export as JSON"
-      onClick={() => download('result.json', toJson(columns, rows))}
+      onClick={() => saveFile('result.json', toJson(columns, rows))}
     >
       JSON
     </Button>

@@ -6,15 +6,13 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, before, type TestContext, test } from 'node:test';
-import { AxeBuilder } from '@axe-core/playwright';
-import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
+import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type { StatementList } from '#json/statement-statistics.ts';
 import {
   button,
   launchBrowser,
   loadChinook,
-  newPage,
   openView,
   runSql,
   submitLogin,
@@ -28,6 +26,17 @@ import {
   setUsers,
   startPatientCluster,
 } from '#test/e2e/support/token-users.ts';
+import {
+  applyEdit,
+  assertAccessible,
+  cell,
+  field,
+  openTable,
+  openWatched,
+  see,
+  seeFirstRow,
+  viewsOf,
+} from './pages.ts';
 
 let cluster: Cluster;
 let browser: Browser;
@@ -48,75 +57,14 @@ after(async () => {
 
 const urlOf = (at: number): string => cluster.file.nodes[at]?.url ?? '';
 
-/** Opens the console. The test fails if its script throws, opens a box or violates the policy. */
-const openConsole = async (t: TestContext, at = follower, options: BrowserContextOptions = {}) => {
-  const page = await newPage(browser, options);
-  const faults: string[] = [];
-  page.on('pageerror', (error) => faults.push(error.message));
-  page.on('dialog', (dialog) => faults.push(dialog.message()));
-  await page.exposeFunction('reportFault', (text: string) => faults.push(text));
-  await page.addInitScript(
-    "addEventListener('securitypolicyviolation', (e) => reportFault(e.violatedDirective + e.sample))",
-  );
-  t.after(async () => {
-    await page.context().close();
-    assert.deepEqual(faults, []);
-  });
-  await page.goto(urlOf(at));
-  return page;
-};
+const openConsole = (t: TestContext, at = follower, options: BrowserContextOptions = {}) =>
+  openWatched(t, browser, urlOf(at), options);
 
 const openAsAdmin = async (t: TestContext, at = follower): Promise<Page> => {
   const page = await openConsole(t, at);
   await submitLogin(page, 'admin', cluster.password);
   await button(page, 'Log out').waitFor();
   return page;
-};
-
-const see = (scope: Page | Locator, text: string | RegExp) =>
-  scope.getByText(text).first().waitFor();
-const cell = (page: Page, name: string) =>
-  page.getByRole('gridcell', { name, exact: true }).first();
-const field = (page: Page, name: string) => page.getByRole('textbox', { name, exact: true });
-const viewsOf = (page: Page) =>
-  page.getByRole('navigation', { name: 'Pages' }).getByRole('link').allInnerTexts();
-
-/** Waits until the first row of the grid has these cells. */
-const seeFirstRow = (page: Page, ...cells: readonly string[]) =>
-  eventually(`the first row begins with ${cells.join()}`, async () => {
-    const texts = await page.getByRole('gridcell').allTextContents();
-    return cells.every((text, at) => texts[at] === text);
-  });
-
-const openTable = async (page: Page, name: string): Promise<void> => {
-  await openView(page, 'Tables');
-  await page.getByTitle(name, { exact: true }).and(page.getByRole('link')).click();
-  await page.getByRole('heading', { name, exact: true }).waitFor();
-};
-
-const applyEdit = async (page: Page, name: string): Promise<void> => {
-  await page.getByRole('dialog').getByRole('button', { name }).click();
-  await page.getByRole('dialog').waitFor({ state: 'detached' });
-};
-
-/** Colors are checked in both themes. */
-const assertAccessible = async (page: Page): Promise<void> => {
-  await page.locator('.spinner').waitFor({ state: 'detached' });
-  for (const colorScheme of ['dark', 'light'] as const) {
-    await page.emulateMedia({ colorScheme });
-    const axe = new AxeBuilder({ page }).setLegacyMode();
-    const { violations } = await (colorScheme === 'dark'
-      ? axe.withRules('color-contrast')
-      : axe
-    ).analyze();
-    const serious = violations.filter(
-      ({ impact }) => impact === 'serious' || impact === 'critical',
-    );
-    assert.deepEqual(
-      serious.map(({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`),
-      [],
-    );
-  }
 };
 
 test('a login survives a reload, is never stored, and ends with logout or after eight hours', async (t) => {
@@ -235,6 +183,7 @@ test('a query is cancelled from its own page, or from the list of running reques
   const response = cluster.request(leader, '/db/query', { body: JSON.stringify([endless]) });
   await openView(page, 'Cluster');
   await page.getByRole('row', { name: 'WITH RECURSIVE' }).getByRole('button').click();
+  await applyEdit(page, 'End request');
   assert.match((await response).text, /"code":"killed"/);
 });
 
@@ -248,6 +197,7 @@ test('a follower lists and cancels the requests of other members, and knows thei
   await openView(page, 'Cluster');
   const row = page.getByRole('row', { name: new RegExp(`WITH RECURSIVE.* ${name} admin reading`) });
   await row.getByRole('button').click();
+  await applyEdit(page, 'End request');
   assert.match((await local).text, /"code":"killed"/);
 
   const forwarded = cluster.request(other, '/db/query', { body });
@@ -280,7 +230,7 @@ test('a table is paged, sorted and filtered, and shows its structure', async (t)
   await page.keyboard.press('Enter');
   await seeFirstRow(page, '4', 'Let There Be Rock');
   await assertAccessible(page);
-  await page.getByRole('radio', { name: 'Structure' }).check();
+  await page.getByRole('radio', { name: 'Structure' }).click();
   await see(page.getByRole('region', { name: 'Indexes' }), 'IFK_AlbumArtistId');
   await page
     .getByRole('region', { name: 'Foreign keys' })
@@ -351,7 +301,7 @@ test('CON-01 markup in names, values and errors is shown as text', async (t) => 
   assert.equal(await field(page, markup).inputValue(), markup);
   await assertInert();
   await page.keyboard.press('Escape');
-  await page.getByRole('radio', { name: 'Structure' }).check();
+  await page.getByRole('radio', { name: 'Structure' }).click();
   await see(page, `CREATE TABLE "${markup}"`);
   await assertInert();
 });

@@ -1,14 +1,8 @@
-// Shows, edits, inserts or deletes one row. The statement that it shows is the one that it runs.
+// Shows, edits or inserts one row. The statement that it shows is the one that it runs.
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { runSql } from '#console/api/hrana.ts';
-import {
-  type Column,
-  deleteSql,
-  insertSql,
-  type Table,
-  updateSql,
-  usualClassOf,
-} from '#console/sql/table.ts';
+import type { ForeignKey } from '#console/sql/foreign-keys.ts';
+import { type Column, insertSql, type Table, updateSql, usualClassOf } from '#console/sql/table.ts';
 import {
   literalOf,
   type StorageClass,
@@ -20,6 +14,7 @@ import {
 } from '#console/sql/values.ts';
 import { Button, Notice, Panel } from '#console/widgets/basics.tsx';
 import { messageOf } from '#console/widgets/load.ts';
+import { RelatedRows } from './related-rows.tsx';
 
 /** What a form holds for a column. `default` leaves it out of a new row. */
 interface Draft {
@@ -29,10 +24,12 @@ interface Draft {
 
 interface RowPanelProps {
   readonly table: Table;
+  readonly foreignKeys: readonly ForeignKey[];
   /** As `selectSql` returns it; undefined for a new row. */
   readonly row: readonly Value[] | undefined;
   readonly focusedColumn: number;
   readonly mayEdit: boolean;
+  readonly onDelete: (row: readonly Value[]) => void;
   readonly onChanged: () => void;
   readonly onClose: () => void;
 }
@@ -63,7 +60,6 @@ const parseDrafts = ({ table, row }: RowPanelProps, drafts: ReadonlyMap<string, 
 export const RowPanel = (props: RowPanelProps) => {
   const { table, row, mayEdit, onClose } = props;
   const [drafts, setDrafts] = useState<ReadonlyMap<string, Draft>>(new Map());
-  const [isDeleting, setDeleting] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const [failure, setFailure] = useState('');
   const fields = useRef<HTMLDivElement>(null);
@@ -71,7 +67,6 @@ export const RowPanel = (props: RowPanelProps) => {
 
   const { changes, problems } = parseDrafts(props, drafts);
   const statement = (): string | undefined => {
-    if (row !== undefined && isDeleting) return deleteSql(table, row);
     if (problems.size > 0) return undefined;
     if (row === undefined) return insertSql(table, changes);
     return changes.size > 0 ? updateSql(table, row, changes) : undefined;
@@ -98,6 +93,9 @@ export const RowPanel = (props: RowPanelProps) => {
   return (
     <Panel title={`${row === undefined ? 'New row' : 'Row'} of ${table.name}`} onClose={onClose}>
       <div ref={fields} class="fields">
+        {row && (
+          <RelatedRows table={table} row={row} foreignKeys={props.foreignKeys} onFollow={onClose} />
+        )}
         {table.columns.map((column, at) => (
           <Field
             key={column.name}
@@ -105,7 +103,7 @@ export const RowPanel = (props: RowPanelProps) => {
             draft={drafts.get(column.name) ?? draftOf(row?.[at])}
             kinds={row === undefined ? ['default', ...storageClasses] : storageClasses}
             problem={problems.get(column.name)}
-            isReadOnly={!mayEdit || column.isGenerated || isDeleting}
+            isReadOnly={!mayEdit || column.isGenerated}
             onChange={(draft) => setDrafts(new Map(drafts).set(column.name, draft))}
           />
         ))}
@@ -114,20 +112,15 @@ export const RowPanel = (props: RowPanelProps) => {
         <footer>
           {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
           <pre tabIndex={0}>{sql ?? <small>The statement appears here before it runs.</small>}</pre>
-          <Notice tone="warn">{isDeleting && 'Foreign key actions and triggers also run.'}</Notice>
           <Notice>{failure}</Notice>
           <div class="toolbar">
-            {row && (
-              <Button onClick={() => setDeleting(!isDeleting)}>
-                {isDeleting ? 'Keep row' : 'Delete…'}
-              </Button>
-            )}
+            {row && <Button onClick={() => props.onDelete(row)}>Delete…</Button>}
             <Button
-              class={`last ${isDeleting ? 'danger' : 'primary'}`}
+              class="last primary"
               aria-disabled={sql === undefined || isBusy}
               onClick={() => void apply()}
             >
-              {isDeleting ? 'Delete' : verb} row
+              {verb} row
             </Button>
           </div>
         </footer>

@@ -1,0 +1,10 @@
+// Marks the queries that the console makes by itself, to tell them from an application's.
+
+/** An unused common table expression, because the statistics drop comments. */
+const marker = 'WITH stockade_console AS';
+
+/** @param select begins with SELECT */
+export const markAsOwn = (select: string): string => `${marker} (SELECT NULL) ${select}`;
+
+/** Any client can send the marker, so a page that hides such queries must say that it does. */
+export const isOwnQuery = (text: string): boolean => text.startsWith(marker);

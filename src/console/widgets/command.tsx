@@ -1,0 +1,27 @@
+// A `stockade` command for this node and user, for work that is too large for a browser.
+import { identity } from '#console/api/session.ts';
+import { Code } from './basics.tsx';
+
+/** For a POSIX shell. A terminal would act on a pasted control character even within quotes. */
+const quoteWord = (word: string): string =>
+  /^[\w./:-]+$/.test(word)
+    ? word
+    : `'${word.replaceAll(/\p{Cc}/gu, '?').replaceAll("'", "'\\''")}'`;
+
+export const Command = (props: {
+  readonly words: readonly string[];
+  /** The file for its standard output. */
+  readonly output?: string;
+}) => {
+  const lines = [
+    ['stockade', ...props.words],
+    ['--server', location.origin],
+    ['--ca', 'client-ca.crt', '--user', identity.value?.user ?? ''],
+  ];
+  return (
+    <Code>
+      {lines.map((words) => words.map(quoteWord).join(' ')).join(' \\\n  ')}
+      {props.output && ` > ${quoteWord(props.output)}`}
+    </Code>
+  );
+};

@@ -110,7 +110,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'msgpackr/pack', only: ['ipc/message-codec.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
-  { module: 'ipaddr.js', only: ['auth/'] },
+  { module: 'ipaddr.js', only: ['io/addresses.ts'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
   // The browser's packages.
   ...['preact', 'preact/', '@preact/', '@codemirror/', '@lezer/', 'uplot'].map((module) => ({

@@ -48,7 +48,7 @@ test('no file has a marker of unfinished work', () => {
 test('DOS-14 only tls/presented-certificates.ts reads the certificates of the other end', () => {
   const others = productFiles.filter(({ path }) => !path.endsWith('/presented-certificates.ts'));
   assert.deepEqual(
-    findViolations(others, (line) => /\.getPeer\w*Certificate\(/.test(line)),
+    findViolations(others, (line) => /\.(getPeer\w*Certificate|getSession)\(/.test(line)),
     [],
   );
 });

@@ -4,9 +4,9 @@
 // unknown permissions and missing fields are reported with their line.
 import { hash } from 'node:crypto';
 import { CodedError } from '#errors.ts';
+import { type AddressRange, parseAddressRange } from '#io/addresses.ts';
 import type { Message } from '#json/message-shape.ts';
 import { parseJsonFile } from '#json/schema.ts';
-import { type AddressRange, parseAddressRange } from './addresses.ts';
 import { authFileSchema, type TokenEntry, type UserEntry } from './auth-file-schema.ts';
 import {
   bcryptCostMax,

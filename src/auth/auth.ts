@@ -6,8 +6,8 @@
 import { hash, timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { isUserName } from '#identity/names.ts';
+import { sourceOf } from '#io/addresses.ts';
 import { dayMs, warningPeriodMs } from '#tls/certificate-expiry.ts';
-import { sourceOf } from './addresses.ts';
 import {
   type AuthFileRules,
   type AuthReload,

@@ -1,7 +1,7 @@
 // Authorization: the permissions, table rules and limits of an authenticated user.
 
+import { type AddressRange, inRanges } from '#io/addresses.ts';
 import { foldCase } from '#sql/names.ts';
-import { type AddressRange, inRanges } from './addresses.ts';
 import type { UserLimits } from './user-limits.ts';
 
 /** Permission names of the auth file. Those shared with rqlite have rqlite's meaning. */

@@ -4,12 +4,12 @@
 // the cluster.
 
 import { isIPv6 } from 'node:net';
-import { parseAddressRange } from '#auth/addresses.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import { confinementModes } from '#confinement/rights.ts';
 import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
 import { userFields } from '#identity/certificate-uri.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
+import { parseAddressRange } from '#io/addresses.ts';
 import { parseTimeMs, timeFormat } from '#io/time-text.ts';
 import {
   bodyBytesMax,

@@ -17,6 +17,12 @@ const admission = { attempts: 100, pauseMs: 20 };
 /** Deleting from a Map allocates, so this many users stay in it while they hold nothing. */
 const idleUsersMax = 1024;
 
+/**
+ * The user of a request without a login. It is not charged, or anyone could fill the account. All
+ * that it can ask for is small or shared, and `anonymousConnectionsMax` bounds its connections.
+ */
+const noUser = '';
+
 export class MemoryAccount {
   readonly bytesMax: number;
   /** The most positional parameters of one request. Each takes far more memory than text. */
@@ -36,6 +42,7 @@ export class MemoryAccount {
 
   /** Whether a charge of `user` may grow from `fromBytes` to `toBytes`. */
   fits(user: string, fromBytes: number, toBytes: number): boolean {
+    if (user === noUser) return true;
     const otherBytes = (this.#byUser.get(user) ?? 0) - fromBytes;
     if (otherBytes + toBytes <= guaranteedBytes) return true;
     const freeBytes = this.bytesMax - (this.#bytes - fromBytes + toBytes);
@@ -45,6 +52,7 @@ export class MemoryAccount {
 
   /** `bytes` is negative for memory that is returned. */
   add(user: string, bytes: number): void {
+    if (user === noUser) return;
     this.#bytes += bytes;
     const userBytes = (this.#byUser.get(user) ?? 0) + bytes;
     if (userBytes === 0 && this.#byUser.size > idleUsersMax) this.#byUser.delete(user);
@@ -151,7 +159,7 @@ export class Charge {
 }
 
 /** Counts nothing. */
-export const noCharge = new Charge(undefined, { user: '' });
+export const noCharge = new Charge(undefined, { user: noUser });
 
 /** The refusal of a request that does not fit. */
 export const noMemoryError = (): CodedError =>

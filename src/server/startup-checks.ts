@@ -131,7 +131,7 @@ const probeDescriptions: Readonly<Record<Probe, string>> = {
 };
 
 const unboundedHandshakes =
-  'the cost of a TLS handshake is not bounded, so anyone who reaches a port can stall this node. Install Stockade with its optional package koffi, and restart.';
+  'the cost of a TLS handshake is not bounded, so anyone who reaches a port can stall this node, and it cannot renew members whose certificates have expired. Install Stockade with its optional package koffi, and restart.';
 
 /**
  * Connects to this node's own peer port without valid credentials.
@@ -149,6 +149,7 @@ export const verifyPeerPort = async (
     port: peers.transport.port,
     cluster: identity.cluster,
     self: identity.name,
+    storeId: identity.store,
     material,
     nowMs: effects.clock.wallMs(),
     probes,

@@ -5,6 +5,7 @@ import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { type CertificateIdentity, identityFromUri } from '#identity/certificate-uri.ts';
 import { type ClusterId, clusterIdFrom } from '#identity/names.ts';
+import { childrenOf, type DerElement, explicitTag, firstElementIn } from './der-elements.ts';
 
 /** Extended key usages (RFC 5280, 4.2.1.12). */
 export const purpose = {
@@ -18,6 +19,7 @@ export type IdentityRefusal =
   | 'session_reused'
   | 'wrong_protocol'
   | 'no_certificate'
+  | 'malformed'
   | 'certificate_authority'
   | 'wrong_purpose'
   | 'wrong_key_usage'
@@ -47,6 +49,10 @@ export const parseCertificateBlocks = (pem: string): readonly X509Certificate[] 
 /** A PEM block, with lines of 64 characters. */
 export const encodePem = (type: string, bytes: Buffer): string =>
   `-----BEGIN ${type}-----\n${bytes.toString('base64').replace(/.{1,64}/g, '$&\n')}-----END ${type}-----\n`;
+
+/** The bytes of one PEM block. */
+export const decodePem = (block: string): Buffer =>
+  Buffer.from(block.replaceAll(/-----[^-]+-----/g, ''), 'base64');
 
 /** Node first searches DER for PEM, and would return a certificate that is hidden in a field. */
 export const parseCertificateDer = (der: Buffer): X509Certificate =>
@@ -93,28 +99,39 @@ export const keyPinOf = ({ publicKey }: X509Certificate): string => publicKeyPin
 export const notAfterMsOf = (certificate: X509Certificate): number =>
   certificate.validToDate.getTime();
 
-/**
- * Matches basicConstraints with CA:TRUE in hexadecimal DER (RFC 5280, 4.2.1.9). Node's `ca` is
- * false if such a certificate lacks keyCertSign. That is harmless, but our CAs never issue one.
- */
-const caConstraintPattern = /0603551d13(?:0101ff)?04..30..0101ff/;
+/** The OIDs of RFC 5280, 4.2.1.9 and 4.2.1.3, as DER encodes them. */
+const basicConstraintsOid = Buffer.of(0x55, 0x1d, 19);
+const keyUsageOid = Buffer.of(0x55, 0x1d, 15);
+const booleanTag = 1;
 
-const hasCaConstraint = (certificate: X509Certificate): boolean =>
-  caConstraintPattern.test(certificate.raw.toString('hex'));
+/** The value of an extension that Node has no accessor for. */
+const extensionOf = (certificate: X509Certificate, oid: Buffer): DerElement | undefined => {
+  const [toBeSigned] = childrenOf(firstElementIn(certificate.raw));
+  const [extensions] = childrenOf(childrenOf(toBeSigned).find(({ tag }) => tag === explicitTag(3)));
+  const fields = childrenOf(extensions)
+    .map(childrenOf)
+    .find(([id]) => id?.content.equals(oid));
+  const value = fields?.at(-1);
+  return value && firstElementIn(value.content);
+};
 
-/**
- * Captures the first byte of keyUsage in hexadecimal DER (RFC 5280, 4.2.1.3). OpenSSL accepts a
- * server key limited to keyEncipherment, which TLS 1.3 never uses.
- */
-const keyUsageBits = /0603551d0f(?:0101ff)?040[45]030[23][0-9a-f]{2}([0-9a-f]{2})/;
+/** Node's `ca` is false for a certificate that has CA:TRUE but lacks keyCertSign. */
+const hasCaConstraint = (certificate: X509Certificate): boolean => {
+  const [isCa] = childrenOf(extensionOf(certificate, basicConstraintsOid));
+  return isCa?.tag === booleanTag && isCa.content[0] !== 0;
+};
+
 const digitalSignature = 0x80;
 const certificateOrCrlSign = 0x04 | 0x02;
 
-/** Whether the key may sign handshakes but not certificates or CRLs. */
+/**
+ * Whether the key may sign handshakes but not certificates or CRLs. OpenSSL would accept a server
+ * key that is limited to keyEncipherment, which TLS 1.3 never uses.
+ */
 const mayOnlySign = (certificate: X509Certificate): boolean => {
-  const [, byte] = keyUsageBits.exec(certificate.raw.toString('hex')) ?? [];
-  if (byte === undefined) return true;
-  const bits = Number.parseInt(byte, 16);
+  const keyUsage = extensionOf(certificate, keyUsageOid);
+  if (keyUsage === undefined) return true;
+  const [_unusedBits, bits = 0] = keyUsage.content;
   return (bits & digitalSignature) !== 0 && (bits & certificateOrCrlSign) === 0;
 };
 

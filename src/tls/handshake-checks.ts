@@ -1,15 +1,43 @@
-// Bounds what one TLS handshake can cost before the other end is authenticated. A limit on size is
+// Bounds what a TLS connection can cost before the other end is authenticated. A limit on size is
 // not enough: a certificate of 1 KiB can take half a second to parse. Node.js has no options for
-// this, so it calls Node's OpenSSL through koffi. Nothing here runs for application data.
-import { loadKoffi } from '#io/system-call.ts';
-import { chainLengthMax, clientHelloBytesMax } from '#limits.ts';
+// this, and reads up to megabytes without running any JavaScript, so the checks are callbacks of
+// its OpenSSL. Nothing here runs for the application data of an authenticated connection.
+import { chainLengthMax, clientHelloBytesMax, unauthenticatedBytesMax } from '#limits.ts';
+import { itemsOf, loadOpenSsl, type OpenSsl, type Pointer } from './openssl.ts';
+
+/**
+ * How the other end proves who it is. With `certificate`, its input stays limited unless a CA has
+ * signed that. With `login`, the limits of HTTP take over when the handshake ends.
+ */
+export type Authentication = 'certificate' | 'login';
+
+export interface HandshakePolicy {
+  readonly authentication: Authentication;
+  /** `tls.chainBytes` */
+  readonly chainBytes: number;
+  /** Whether a chain is verified without regard to its dates. */
+  readonly acceptsExpired: boolean;
+}
 
 /** From RFC 8446, appendix B, and from OpenSSL's headers. */
 const handshakeRecord = 22;
-const messageType = { clientHello: 1, certificate: 11, finished: 20, keyUpdate: 24 };
+const recordHeader = 0x100;
+const recordHeaderBytes = 5;
+const messageType = {
+  helloRequest: 0,
+  clientHello: 1,
+  certificate: 11,
+  finished: 20,
+  keyUpdate: 24,
+};
 const messageHeaderBytes = 4;
 const tls13 = 0x304;
+const setMessageCallbackArgument = 16;
 const setMaxCertList = 51;
+const receivedShutdown = 2;
+const sslLibrary = 20;
+const reason = { dataLengthTooLong: 146, unexpectedMessage: 244 };
+const noCheckTime = 0x200000;
 const noCompressedCertificates = 1n << 33n;
 const distributionPointsNid = 103;
 const relativeName = 1;
@@ -22,6 +50,11 @@ const distributionPointsOid = Buffer.from('551d1f', 'hex');
 const untrustedKeyBytesMax = 560;
 /** Among all connections. An honest one updates its keys after gigabytes. */
 const keyUpdateIntervalMsMin = 10;
+
+/** A record of one byte costs almost as much as one of this size, so it counts as one. */
+const recordBytesMin = 512;
+/** In place of the bytes that a connection may still send. */
+const unlimited = 0;
 
 /** The certificates in the body of a Certificate message. OpenSSL checks its form later. */
 const certificatesIn = (body: Buffer, version: number): readonly Buffer[] => {
@@ -38,36 +71,6 @@ const certificatesIn = (body: Buffer, version: number): readonly Buffer[] => {
   return certificates;
 };
 
-const loadOpenSsl = () => {
-  const koffi = loadKoffi();
-  const ssl = koffi.load(null);
-  const declare = (definition: string) => ssl.func(definition);
-  return {
-    koffi,
-    callback: (type: string, listener: (...values: never[]) => unknown): bigint =>
-      koffi.register(listener, koffi.pointer(koffi.proto(type))),
-    control: declare('long SSL_CTX_ctrl(void *, int, long, void *)'),
-    setOptions: declare('uint64_t SSL_CTX_set_options(void *, uint64_t)'),
-    setVerifier: declare('void SSL_CTX_set_cert_verify_callback(void *, void *, void *)'),
-    setKeyListener: declare('void SSL_CTX_set_keylog_callback(void *, void *)'),
-    watchContext: declare('void SSL_CTX_set_msg_callback(void *, void *)'),
-    watchConnection: declare('void SSL_set_msg_callback(void *, void *)'),
-    setErrorListener: declare('void X509_STORE_CTX_set_verify_cb(void *, void *)'),
-    verify: declare('int X509_verify_cert(void *)'),
-    leafOf: declare('void *X509_STORE_CTX_get0_cert(void *)'),
-    keyOf: declare('void *X509_get_X509_PUBKEY(void *)'),
-    encodeKey: declare('int i2d_X509_PUBKEY(void *, void *)'),
-    parse: declare('void *d2i_X509(void *, void **, long)'),
-    free: declare('void X509_free(void *)'),
-    parseExtension: declare('void *X509_get_ext_d2i(void *, int, void *, void *)'),
-    freePoints: declare('void CRL_DIST_POINTS_free(void *)'),
-    countOf: declare('int OPENSSL_sk_num(void *)'),
-    itemOf: declare('void *OPENSSL_sk_value(void *, int)'),
-  };
-};
-
-type OpenSsl = ReturnType<typeof loadOpenSsl>;
-
 /** OpenSSL copies the issuer's name for each. RFC 5280, 4.2.1.13 advises against them. */
 const hasRelativeDistributionPoint = (ssl: OpenSsl, der: Buffer): boolean => {
   if (!der.includes(distributionPointsOid)) return false;
@@ -75,9 +78,9 @@ const hasRelativeDistributionPoint = (ssl: OpenSsl, der: Buffer): boolean => {
   const certificate = ssl.parse(null, [address(der)], der.length);
   const points = certificate && ssl.parseExtension(certificate, distributionPointsNid, null, null);
   // A DIST_POINT starts with a pointer to its name, and that starts with its type.
-  const isFound = Array.from({ length: ssl.countOf(points) }, (_, index) =>
-    decode(ssl.itemOf(points, index), 'void *'),
-  ).some((name) => name && decode(name, 'int') === relativeName);
+  const isFound = itemsOf(ssl, points)
+    .map((point) => decode(point, 'void *'))
+    .some((name) => name && decode(name, 'int') === relativeName);
   ssl.freePoints(points);
   ssl.free(certificate);
   return isFound;
@@ -104,45 +107,127 @@ const isCostly = (ssl: OpenSsl, message: Buffer, version: number): boolean => {
   }
 };
 
-type MessageArguments = [number, number, number, bigint, number | bigint, bigint];
+/**
+ * Ends a connection from a callback, which cannot return an error. OpenSSL reads no further after
+ * a shutdown, and Node then finds the queued error and reports it on the socket.
+ */
+const abort = (ssl: OpenSsl, connection: Pointer, reasonCode: number): void => {
+  ssl.setShutdown(connection, receivedShutdown);
+  ssl.newError();
+  ssl.setError(sslLibrary, reasonCode, null);
+};
+
+/**
+ * The count is kept in the argument that OpenSSL passes to the connection's callback. A table of
+ * our own would leak, because nothing tells us when a connection is freed.
+ */
+const setBytesLeft = (ssl: OpenSsl, connection: Pointer, bytes: number): void =>
+  void ssl.controlConnection(connection, setMessageCallbackArgument, 0, bytes);
+
+const countRecord = (
+  ssl: OpenSsl,
+  connection: Pointer,
+  header: Buffer,
+  bytesLeft: number,
+): void => {
+  // A header ends with the length of its record, also the shorter one of SSL 2.
+  const bytes = Math.max(
+    recordHeaderBytes + header.readUInt16BE(header.length - 2),
+    recordBytesMin,
+  );
+  if (bytes < bytesLeft) setBytesLeft(ssl, connection, bytesLeft - bytes);
+  else abort(ssl, connection, reason.dataLengthTooLong);
+};
+
+/** OpenSSL also reports success if there was no certificate to verify. */
+const isVerified = (ssl: OpenSsl, connection: Pointer): boolean =>
+  ssl.peerCertificateOf(connection) !== null && ssl.verifyResultOf(connection) === 0;
+
+type MessageArguments = [number, number, number, Pointer, number, Pointer, number];
+
+/** OpenSSL calls this with the header of each record, and with each message before it parses it. */
+const inputCallback = (ssl: OpenSsl, authentication: Authentication): Pointer =>
+  ssl.callback(
+    `void on_input_${authentication}(int, int, int, void *, size_t, void *, uintptr_t)`,
+    (...[isSent, version, type, bytes, length, connection, bytesLeft]: MessageArguments) => {
+      const isCounted = type === recordHeader && bytesLeft !== unlimited;
+      if (isSent === 1 || !(isCounted || type === handshakeRecord)) return;
+      const input = Buffer.from(ssl.koffi.view(bytes, length));
+      if (isCounted) {
+        countRecord(ssl, connection, input, bytesLeft);
+      } else if (input[0] === messageType.helloRequest) {
+        // A client would skip any number of these, and one record of zeros holds 4,096.
+        abort(ssl, connection, reason.unexpectedMessage);
+      } else if (input[0] === messageType.finished) {
+        if (authentication === 'certificate' && !isVerified(ssl, connection)) return;
+        setBytesLeft(ssl, connection, unlimited);
+        ssl.watchConnection(connection, null);
+      } else if (isCostly(ssl, input, version)) {
+        // OpenSSL would parse this message even after `abort`. These bytes are invalid in any type.
+        input.fill(0xff, messageHeaderBytes);
+      }
+    },
+  );
+
+/**
+ * A valid chain may come with further certificates, which verification ignores. Node would still
+ * convert them, as it follows issuers by name, and a malformed one could abort the process.
+ */
+const dropUnusedCertificates = (ssl: OpenSsl, store: Pointer): void => {
+  const presented = ssl.presentedChainOf(store);
+  const verified = itemsOf(ssl, ssl.verifiedChainOf(store));
+  const [_leaf, ...issuers] = itemsOf(ssl, presented);
+  for (const issuer of issuers) {
+    if (!verified.includes(issuer)) ssl.free(ssl.removeItem(presented, issuer));
+  }
+};
+
+/** OpenSSL calls this to verify a chain. A result of 1 lets the handshake continue. */
+const chainCallback = (ssl: OpenSsl): Pointer => {
+  // Node lets verification continue after an error, so OpenSSL would go on to the signatures, name
+  // constraints and policies of a chain that no trusted CA has signed.
+  const stopAtError = ssl.callback('int on_error(int, void *)', (isValid: number) => isValid);
+  return ssl.callback('int on_chain(void *, void *)', (store: Pointer) => {
+    ssl.setErrorListener(store, stopAtError);
+    if (ssl.verify(store) === 1) {
+      dropUnusedCertificates(ssl, store);
+      return 1;
+    }
+    // Joining needs the handshake to continue. OpenSSL keeps the error, and Node reports it.
+    return Number(ssl.encodeKey(ssl.keyOf(ssl.leafOf(store)), null) <= untrustedKeyBytesMax);
+  });
+};
 
 /**
  * Returns a function that adds the checks to an `SSL_CTX`. Call it once in a process.
  *
  * @throws if koffi is missing, or this Node.js does not export its OpenSSL
  */
-export const loadHandshakeChecks = (): ((context: bigint, chainBytes: number) => void) => {
+export const loadHandshakeChecks = (): ((context: Pointer, policy: HandshakePolicy) => void) => {
   const ssl = loadOpenSsl();
-  // OpenSSL shows each message before it parses it. The listener cannot return an error, so it
-  // overwrites a costly message with bytes that are invalid in every type.
-  const onMessage = ssl.callback(
-    'void OnMessage(int, int, int, void *, size_t, void *, void *)',
-    (...[isSent, version, record, bytes, length, connection]: MessageArguments) => {
-      if (isSent === 1 || record !== handshakeRecord) return;
-      const message = Buffer.from(ssl.koffi.view(bytes, Number(length)));
-      if (message[0] === messageType.finished) ssl.watchConnection(connection, null);
-      else if (isCostly(ssl, message, version)) message.fill(0xff, messageHeaderBytes);
-    },
-  );
-  // A connection is watched again after its first key update, whose label ends in `_N`.
-  const onKey = ssl.callback('void OnKey(void *, char *)', (connection: bigint, line: string) => {
-    if (line.includes('_N ')) ssl.watchConnection(connection, onMessage);
+  const onInput = {
+    certificate: inputCallback(ssl, 'certificate'),
+    login: inputCallback(ssl, 'login'),
+  };
+  const onChain = chainCallback(ssl);
+  // A flood of key updates would go unnoticed on a connection that is no longer watched. So the
+  // first one, whose label in the key log ends in `_N`, turns the callback on again.
+  const onKey = ssl.callback('void on_key(void *, char *)', (connection: Pointer, line: string) => {
+    if (line.includes('_N ')) ssl.watchConnection(connection, onInput.certificate);
   });
-  // Node lets verification continue after an error, so OpenSSL would go on to the signatures, name
-  // constraints and policies of a chain that no trusted CA has signed.
-  const stopAtError = ssl.callback('int OnError(int, void *)', (isValid: number) => isValid);
-  // The handshake may continue after an error. OpenSSL keeps it, and Node then reports it.
-  const onChain = ssl.callback('int OnChain(void *, void *)', (store: bigint) => {
-    ssl.setErrorListener(store, stopAtError);
-    if (ssl.verify(store) === 1) return 1;
-    return Number(ssl.encodeKey(ssl.keyOf(ssl.leafOf(store)), null) <= untrustedKeyBytesMax);
-  });
-  return (context, chainBytes) => {
-    ssl.control(context, setMaxCertList, chainBytes, null);
+  return (context, { authentication, chainBytes, acceptsExpired }) => {
+    ssl.controlContext(context, setMaxCertList, chainBytes, 0);
+    ssl.controlContext(
+      context,
+      setMessageCallbackArgument,
+      0,
+      chainBytes + unauthenticatedBytesMax,
+    );
     // Some builds of Node.js offer RFC 8879, and a compressed chain would pass `isCostly`.
     ssl.setOptions(context, noCompressedCertificates);
     ssl.setVerifier(context, onChain, null);
-    ssl.watchContext(context, onMessage);
+    ssl.watchContext(context, onInput[authentication]);
     ssl.setKeyListener(context, onKey);
+    if (acceptsExpired) ssl.setVerifyFlags(ssl.verifyParametersOf(context), noCheckTime);
   };
 };

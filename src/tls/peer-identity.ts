@@ -18,8 +18,13 @@ import {
   refusedFor,
 } from './certificate.ts';
 import { type CertificateId, certificateIdOf } from './deny-list.ts';
-import { presentedCertificate, presentedChain } from './presented-certificates.ts';
+import {
+  clientCertificateBytes,
+  verifiedCertificate,
+  verifiedChain,
+} from './presented-certificates.ts';
 import { type introductionAlpn, joinAlpn, peerAlpn } from './tls-options.ts';
+import { unverifiedKeyPinOf } from './unverified-certificate.ts';
 
 export interface HandshakeDetails {
   /** The chain leads to our peer CA and is within its dates. */
@@ -93,7 +98,7 @@ export const identifyPeer = (
   expected: ExpectedPeer,
 ): AuthenticatedNode | Refused =>
   peerIdentityOf(
-    presentedChain(socket),
+    verifiedChain(socket),
     {
       authorized: socket.authorized,
       alpnProtocol: socket.alpnProtocol,
@@ -120,7 +125,7 @@ const isJoin = (socket: TLSSocket): boolean =>
 export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinServer | Refused => {
   if (!socket.authorized) return refusedFor('not_authorized');
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
-  const certificate = presentedCertificate(socket);
+  const certificate = verifiedCertificate(socket);
   if (certificate === undefined) return refusedFor('no_certificate');
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
   if (identity.kind === 'refused') return identity;
@@ -133,9 +138,10 @@ export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinS
 /** Identifies a joining node. Its self-signed certificate proves only possession of the key. */
 export const identifyJoiningPeer = (socket: TLSSocket): JoiningPeer | Refused => {
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
-  const certificate = presentedCertificate(socket);
+  const certificate = clientCertificateBytes(socket);
   if (certificate === undefined) return { kind: 'anonymous' };
-  return { kind: 'key', keyPin: keyPinOf(certificate) };
+  const keyPin = unverifiedKeyPinOf(certificate);
+  return keyPin === undefined ? refusedFor('malformed') : { kind: 'key', keyPin };
 };
 
 /** A user of this cluster, authenticated by a certificate from the client CA. */
@@ -220,10 +226,10 @@ export const identifyUser = (
   socket: TLSSocket,
   cluster: ClusterId,
   field?: UserField,
-): ClientCertificate =>
-  userIdentityOf(
-    presentedCertificate(socket),
-    { authorized: socket.authorized, sessionReused: socket.isSessionReused() },
-    cluster,
-    field,
-  );
+): ClientCertificate => {
+  const { authorized } = socket;
+  if (!authorized && clientCertificateBytes(socket) !== undefined)
+    return refusedFor('not_authorized');
+  const handshake = { authorized, sessionReused: socket.isSessionReused() };
+  return userIdentityOf(verifiedCertificate(socket), handshake, cluster, field);
+};

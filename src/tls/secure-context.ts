@@ -11,7 +11,9 @@ import {
 } from 'node:tls';
 import { inspect } from 'node:util';
 import { chainBytesMax, chainLengthMax } from '#limits.ts';
-import { loadHandshakeChecks } from './handshake-checks.ts';
+import { containErrors, describeContainedError, stopContainingErrors } from './contain-errors.ts';
+import { type Authentication, loadHandshakeChecks } from './handshake-checks.ts';
+import { stopReadingAtEnd } from './socket-input.ts';
 
 let bytesMax = chainBytesMax;
 
@@ -23,16 +25,31 @@ export const limitChains = (bytes: number): void => {
 /** Adds a context to the options of a client. It lacks the bounds if koffi is not available. */
 export const withBoundedContext = <Options extends SecureContextOptions>(options: Options) => ({
   ...options,
-  secureContext: bound(createSecureContext(options)),
+  secureContext: bound(createSecureContext(options), 'certificate'),
 });
 
-/** Like `tls.connect`, with a bounded context. */
-export const dialTls = (options: ConnectionOptions): TLSSocket =>
-  connect(withBoundedContext(options));
+/**
+ * Like `tls.connect`, with a bounded context. Until the server is verified, and during
+ * 'secureConnect', an exception in a listener becomes an 'error' of the socket.
+ *
+ * With `acceptsExpired`, the server's chain is verified except for its dates. That needs koffi.
+ */
+export const dialTls = (options: ConnectionOptions, { acceptsExpired = false } = {}): TLSSocket => {
+  const secureContext = bound(createSecureContext(options), 'certificate', acceptsExpired);
+  const socket = connect({ ...options, secureContext });
+  containErrors(socket, (cause) => {
+    socket.destroy(new Error(describeContainedError(cause), { cause }));
+  });
+  socket.once('secureConnect', () => {
+    if (socket.authorized) stopContainingErrors(socket);
+  });
+  stopReadingAtEnd(socket);
+  return socket;
+};
 
 /** Bounds the context of a server, and each one that `setSecureContext` gives it later. */
-export const boundServer = (server: Server): void => {
-  const boundCurrent = (): void => void bound(Reflect.get(server, '_sharedCreds'));
+export const boundServer = (server: Server, authentication: Authentication): void => {
+  const boundCurrent = (): void => void bound(Reflect.get(server, '_sharedCreds'), authentication);
   const replace = server.setSecureContext.bind(server);
   server.setSecureContext = (options) => {
     replace(options);
@@ -44,9 +61,12 @@ export const boundServer = (server: Server): void => {
 const longChain = (): string =>
   `its certificate chain exceeds ${bytesMax} bytes: shorten it, or raise tls.chainBytes`;
 
-/** If a handshake failed for the size of a message, says how to raise the limit. */
-export const describeExcess = ({ code }: NodeJS.ErrnoException): string | undefined =>
-  code === 'ERR_SSL_EXCESSIVE_MESSAGE_SIZE' ? longChain() : undefined;
+/** If a connection failed for a limit on its input, says which. */
+export const describeExcess = ({ code }: NodeJS.ErrnoException): string | undefined => {
+  if (code === 'ERR_SSL_DATA_LENGTH_TOO_LONG')
+    return 'it sent too much before it was authenticated';
+  return code === 'ERR_SSL_EXCESSIVE_MESSAGE_SIZE' ? longChain() : undefined;
+};
 
 /** Why the handshake of a socket failed, for the log. */
 export const describeFailure = (socket: TLSSocket, error: Error): string => {
@@ -67,7 +87,11 @@ const wasCostly = ({ code }: NodeJS.ErrnoException): boolean =>
 let install: ReturnType<typeof loadHandshakeChecks> | undefined;
 
 /** If this has no effect, the self-test at startup notices and raises an alarm. */
-const bound = (secureContext: SecureContext): SecureContext => {
+const bound = (
+  secureContext: SecureContext,
+  authentication: Authentication,
+  acceptsExpired = false,
+): SecureContext => {
   try {
     install ??= loadHandshakeChecks();
   } catch {
@@ -75,6 +99,7 @@ const bound = (secureContext: SecureContext): SecureContext => {
   }
   // Node does not document this pointer to the `SSL_CTX`, and shows its value only in this way.
   const address = /^\[External: ([0-9a-f]+)\]$/.exec(inspect(secureContext.context._external))?.[1];
-  if (address !== undefined) install(BigInt(`0x${address}`), bytesMax);
+  const policy = { authentication, chainBytes: bytesMax, acceptsExpired };
+  if (address !== undefined) install(BigInt(`0x${address}`), policy);
   return secureContext;
 };

@@ -94,8 +94,9 @@ export class Dialer {
     socket.on('close', onClose);
     socket.once('secureConnect', () => {
       socket.setTimeout(0);
-      socket.removeListener('close', onClose);
       this.#onSecure(socket);
+      // Not earlier: if that throws, the socket is closed, and the peer must be dialed again.
+      socket.removeListener('close', onClose);
     });
   }
 

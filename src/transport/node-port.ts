@@ -48,6 +48,7 @@ export const openNodePort = async (options: NodePortOptions): Promise<NodePort> 
   const handshakeCas = new WeakMap<Socket, string>();
   const queue: HandshakeQueue = new HandshakeQueue({
     server: tlsServer,
+    authentication: 'certificate',
     sizes: nodePortSizes(),
     priorityNames: options.priorityNames,
     beforeHandshake: (tcpSocket) => {
@@ -60,7 +61,7 @@ export const openNodePort = async (options: NodePortOptions): Promise<NodePort> 
       options.onSecure(socket, {
         from: endpointOf(tcpSocket),
         ca: handshakeCas.get(tcpSocket) ?? '',
-        release: () => queue.release(tcpSocket),
+        release: () => queue.release(socket),
       }),
     onRefused: (socket, reason, cause) => options.onRefused(endpointOf(socket), reason, cause),
   });

@@ -6,6 +6,7 @@ import { connect as connectPlain, type Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
 import { withTimeout } from '#io/timers.ts';
+import { priorityName } from '#tls/handshake-queue.ts';
 import { dialTls, isChainLimit } from '#tls/secure-context.ts';
 import { foreignCertificate } from '#tls/self-signed-certificate.ts';
 import { type PeerMaterial, peerDialOptions } from '#tls/tls-options.ts';
@@ -26,6 +27,8 @@ export interface SelfTestOptions {
   readonly port: number;
   readonly cluster: ClusterId;
   readonly self: NodeName;
+  /** It selects the members' lane, so that a flood of handshakes cannot delay the start. */
+  readonly storeId: string;
   readonly material: PeerMaterial;
   /** Milliseconds since 1970. */
   readonly nowMs: number;
@@ -42,7 +45,7 @@ const refusalTimeoutDefaultMs = 3000;
 const triesMax = 60;
 
 /** A valid hello, so that only the TLS policy can cause the rejection. */
-const helloOf = ({ cluster, self }: SelfTestOptions): Buffer =>
+const helloOf = ({ cluster, self, storeId }: SelfTestOptions): Buffer =>
   frameOf(
     frameKind.hello,
     encodeHello({
@@ -52,7 +55,8 @@ const helloOf = ({ cluster, self }: SelfTestOptions): Buffer =>
       storeId: storeIdFrom('0'.repeat(32)),
       boot: '0'.repeat(32),
       connection: 'heartbeat',
-      engine: '',
+      // Without TLS there is no server name, but the queue looks for it in all the first bytes.
+      engine: priorityName(storeId),
       address: '',
     }),
   );
@@ -106,7 +110,8 @@ const suites12 = 'ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256';
 /** Runs all probes in parallel. The node must not start unless each result is 'refused'. */
 export const runTlsSelfTest = async (options: SelfTestOptions): Promise<readonly ProbeResult[]> => {
   const { host, port, cluster, self, material, nowMs } = options;
-  const validOptions = { ...peerDialOptions(material), host, port };
+  const servername = priorityName(options.storeId);
+  const validOptions = { ...peerDialOptions(material), host, port, servername };
   const { cert: _certificate, key: _key, ...anonymous } = validOptions;
   const foreign = foreignCertificate({ kind: 'node', cluster, name: self }, nowMs);
   const tlsProbes: readonly (readonly [Probe, ConnectionOptions])[] = [
@@ -136,7 +141,8 @@ export const probeChainLimit = async (
   // The name is in the certificate twice.
   const name = 'x'.repeat(chainBytes / 2);
   const large = foreignCertificate({ kind: 'node', cluster, name: self }, nowMs, name);
-  const tlsOptions = { ...peerDialOptions({ ...material, ...large }), host, port };
+  const servername = priorityName(options.storeId);
+  const tlsOptions = { ...peerDialOptions({ ...material, ...large }), host, port, servername };
   await runProbe('secureConnect', options, () => dialTls(tlsOptions));
 };
 

@@ -2,13 +2,12 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type ConnectionOptions, connect, createServer } from 'node:tls';
-import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import { getRequest, RawClient } from '#test/http/raw-client.ts';
-import { openTestApiServer, testCertificate, testCluster } from '#test/http/test-api-server.ts';
+import { testCertificate } from '#test/http/test-api-server.ts';
 import {
   chainShapes,
   handshakeWays,
@@ -16,9 +15,9 @@ import {
   presenting,
   updateKeys,
 } from '#test/tls/costly-handshakes.ts';
-import { materialOf, openNode, until } from '#test/transport/nodes.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
+import { openNode, until } from '#test/transport/nodes.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
+import { openApi, ports } from './ports.ts';
 
 const tooLarge = /exceeds 16384 bytes.*tls\.chainBytes/;
 const costly = /more than 8 certificates/;
@@ -31,46 +30,6 @@ const refusedChains = [
 const refusedClients = refusedChains.map(([chain, reason]) => [presenting(chain), reason] as const);
 const anonymous = presenting(undefined);
 const untrusted = presenting(chainShapes['empty names'](4000));
-
-const openApi = async (t: TestContext) => {
-  const { cert, key, ca } = testCertificate();
-  const tls = httpsServerOptions({ certificate: cert, key, clientCa: ca });
-  const refused: string[] = [];
-  const { apiServer, port } = await openTestApiServer(t, {
-    apiServer: {
-      tls,
-      certificates: { identify: (socket) => identifyUser(socket, testCluster), wallMs: Date.now },
-      onHandshakeFailed: (_address, reason) => refused.push(reason),
-    },
-  });
-  apiServer.server.setSecureContext(tls);
-  apiServer.server.headersTimeout = 0;
-  return { port, refused, server: apiServer.server };
-};
-
-/** Each has reloaded its certificates before the first connection. */
-const ports = {
-  API: openApi,
-  peer: async (t: TestContext) => {
-    const material = materialOf('n1');
-    const { transport, refused } = await openNode('n1', { material: () => ({ ...material }) });
-    t.after(() => transport.close());
-    return { port: transport.port, refused };
-  },
-  join: async (t: TestContext) => {
-    const material = materialOf('n1');
-    const refused: string[] = [];
-    const listener = await openJoinListener({
-      host: '127.0.0.1',
-      port: 0,
-      material: () => ({ ...material }),
-      admit: () => assert.fail('no request is sent'),
-      onRefused: (_from, reason) => refused.push(reason),
-    });
-    t.after(() => listener.close());
-    return { port: listener.port, refused };
-  },
-};
 
 const reasonFor = async (refused: string[], options: ConnectionOptions): Promise<string> => {
   const socket = connect(options).on('error', () => undefined);

@@ -3,7 +3,6 @@
 import {
   checkPrimeSync,
   createCipheriv,
-  createHmac,
   createPrivateKey,
   generateKeyPairSync,
   type KeyObject,
@@ -35,6 +34,7 @@ import {
   unsignedInteger,
   utf8String,
 } from './der.ts';
+import { expand } from './raw-tls.ts';
 
 /** A chain, leaf first, and the key of its leaf, as PEM. */
 export interface Identity {
@@ -227,12 +227,6 @@ const unfinishedHello = (bytes: number): Buffer => {
     return Buffer.concat([Buffer.of(22, 3, 1, fragment.length >> 8, fragment.length), fragment]);
   });
   return Buffer.concat(records);
-};
-
-/** HKDF-Expand-Label with SHA-384 and no context (RFC 8446, 7.1). */
-const expand = (secret: Buffer, label: string, length: number): Buffer => {
-  const parts = [Buffer.of(0, length, label.length + 6), Buffer.from(`tls13 ${label}\0\x01`)];
-  return createHmac('sha384', secret).update(Buffer.concat(parts)).digest().subarray(0, length);
 };
 
 /** Completes a handshake, and then sends `count` KeyUpdate messages. */

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { connect, createSecureContext, type TLSSocket } from 'node:tls';
 import { collectGarbage } from '#io/garbage-collector.ts';
-import { presentedCertificate, presentedChain } from '#tls/presented-certificates.ts';
+import { verifiedCertificate, verifiedChain } from '#tls/presented-certificates.ts';
 import { listen } from './handshakes.ts';
 import { issueHostile, peerCa, urisOf } from './hostile-certificates.ts';
 
@@ -13,12 +13,17 @@ const mib = 1024 * 1024;
 
 /** Both ends present `cert`. Each call connects once, and returns what `read` finds at each end. */
 const openPair = async (context: TestContext, identity: { cert: string; key: string }) => {
-  const options = { ...identity, rejectUnauthorized: false };
+  const options = { ...identity, ca: peerCa.certificate };
   const { server, port } = await listen({ ...options, requestCert: true });
   context.after(() => server.close());
-  const secureContext = createSecureContext(identity);
+  const secureContext = createSecureContext(options);
   return async <Result>(read: (socket: TLSSocket) => Result): Promise<readonly Result[]> => {
-    const client = connect({ secureContext, rejectUnauthorized: false, host: '127.0.0.1', port });
+    const client = connect({
+      secureContext,
+      checkServerIdentity: () => undefined,
+      host: '127.0.0.1',
+      port,
+    });
     const [[accepted]] = await Promise.all([
       once(server, 'secureConnection'),
       once(client, 'secureConnect'),
@@ -36,7 +41,7 @@ test('both ends read the chain, leaf first, as often as they like', async (conte
   const { certificate, key } = issueHostile();
   const handshake = await openPair(context, { cert: certificate + peerCa.certificate, key });
   const read = (socket: TLSSocket) =>
-    [presentedCertificate(socket), ...presentedChain(socket), presentedCertificate(socket)].map(
+    [verifiedCertificate(socket), ...verifiedChain(socket), verifiedCertificate(socket)].map(
       (link) => link?.fingerprint256,
     );
   const expected = [certificate, certificate, peerCa.certificate, certificate].map(fingerprintOf);
@@ -47,7 +52,7 @@ test('a certificate cannot pose as another that it has in a field', async (conte
   const victim = issueHostile().certificate;
   const { certificate, key } = issueHostile({ names: urisOf(`x:\n${victim}`) });
   const handshake = await openPair(context, { cert: certificate, key });
-  const found = await handshake((socket) => presentedCertificate(socket)?.fingerprint256);
+  const found = await handshake((socket) => verifiedCertificate(socket)?.fingerprint256);
   assert.deepEqual(found, [certificate, certificate].map(fingerprintOf));
 });
 
@@ -57,7 +62,7 @@ test('DOS-14 handshakes with large chains leave no memory behind', async (contex
   const handshake = await openPair(context, { cert: certificate + filler.repeat(3), key });
   const residentBytesAfter = async (handshakes: number): Promise<number> => {
     for (let count = 0; count < handshakes; count++) {
-      await handshake((socket) => [presentedCertificate(socket), presentedChain(socket)]);
+      await handshake((socket) => [verifiedCertificate(socket), verifiedChain(socket)]);
       if (count % 25 === 0) collectGarbage();
     }
     return process.memoryUsage.rss();

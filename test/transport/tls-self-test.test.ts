@@ -11,26 +11,30 @@ import { test } from 'node:test';
 import { createServer, type TlsOptions } from 'node:tls';
 import { nodeNameFrom } from '#identity/names.ts';
 import { peerServerOptions } from '#tls/tls-options.ts';
-import { type ProbeResult, ProbeTracker, runTlsSelfTest } from '#transport/tls-self-test.ts';
-import { cluster, materialOf, openNode, until } from './nodes.ts';
+import {
+  type ProbeResult,
+  ProbeTracker,
+  probeChainLimit,
+  runTlsSelfTest,
+} from '#transport/tls-self-test.ts';
+import { cluster, materialOf, openNode, storeIdOf, until } from './nodes.ts';
 
 const material = materialOf('n1');
 
-const runProbes = (
-  port: number,
-  refusalTimeoutMs?: number,
-  probes = new ProbeTracker(),
-): Promise<readonly ProbeResult[]> =>
-  runTlsSelfTest({
-    host: '127.0.0.1',
-    port,
-    cluster,
-    self: nodeNameFrom('n1'),
-    material,
-    nowMs: Date.now(),
-    probes,
-    ...(refusalTimeoutMs === undefined ? {} : { refusalTimeoutMs }),
-  });
+const optionsFor = (port: number, refusalTimeoutMs?: number, probes = new ProbeTracker()) => ({
+  host: '127.0.0.1',
+  port,
+  cluster,
+  self: nodeNameFrom('n1'),
+  storeId: storeIdOf('n1'),
+  material,
+  nowMs: Date.now(),
+  probes,
+  ...(refusalTimeoutMs === undefined ? {} : { refusalTimeoutMs }),
+});
+
+const runProbes = (...values: Parameters<typeof optionsFor>): Promise<readonly ProbeResult[]> =>
+  runTlsSelfTest(optionsFor(...values));
 
 /** Long enough that no probe is repeated on a slow machine. */
 const longTimeoutMs = 60_000;
@@ -154,4 +158,39 @@ test('a closed port is reported as unreachable, not as refused', async () => {
   await node.transport.close();
   const outcomes = (await runProbes(port)).map(({ outcome }) => outcome);
   assert.deepEqual(outcomes, ['unreachable', 'unreachable', 'unreachable', 'unreachable']);
+});
+
+test('DOS-16 no probe waits behind the stalled handshakes of 315 addresses', async (t) => {
+  // A slow machine causes no timeouts.
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const probes = new ProbeTracker();
+  let evictions = 0;
+  const node = await openNode('n1', {
+    onRefused: (from, reason) => {
+      if (!probes.isRefusalOf(from, reason)) evictions += 1;
+    },
+  });
+  t.after(() => node.transport.close());
+  const { port } = node.transport;
+  let isFlooding = true;
+  t.after(() => {
+    isFlooding = false;
+  });
+  const stall = (localAddress: string): void => {
+    const socket = connect({ host: '127.0.0.1', port, localAddress }).on('error', String);
+    socket.resume().write('\x16');
+    socket.once('close', () => isFlooding && stall(localAddress));
+  };
+  for (let count = 0; count < 315; count++) stall(`127.1.${count >> 7}.${1 + (count % 128)}`);
+  await until('the lane is full', () => evictions > 0);
+  // Evictions follow the clock, so a slow machine must not see more of them.
+  const realNow = performance.now.bind(performance);
+  const sinceMs = realNow();
+  t.mock.method(performance, 'now', () => sinceMs + (realNow() - sinceMs) / 10);
+  const options = optionsFor(port, longTimeoutMs, probes);
+  const [results] = await Promise.all([runTlsSelfTest(options), probeChainLimit(options, 16_384)]);
+  await probes.drain();
+  assert.deepEqual([notRefused(results), probes.hasSeenChainLimit], [[], true]);
+  // In the ordinary lane, a probe's turn would come after more than 200 evictions.
+  assert.ok(evictions < 200, `${evictions} stalled handshakes came first`);
 });

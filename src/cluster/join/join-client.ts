@@ -4,10 +4,11 @@
 import { X509Certificate } from 'node:crypto';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError, isErrorCode } from '#errors.ts';
-import { certificateBlocksIn, keyPinOf } from '#tls/certificate.ts';
+import { certificateBlocksIn, decodePem, encodePem, keyPinOf } from '#tls/certificate.ts';
 import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyJoinServer } from '#tls/peer-identity.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
+import { isPinnedAuthority } from '#tls/unverified-certificate.ts';
 import { exchangeFrames } from '#transport/frame-exchange.ts';
 import { frameOf } from '#transport/frame-link.ts';
 import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
@@ -62,16 +63,20 @@ export const joinCluster = async (joiningNode: JoiningNode): Promise<JoinResult>
   });
 };
 
-const serverNameOf = ({ seed }: JoinToken): string => priorityName(deriveGrantKey(seed).publicKey);
+const serverNameOf = ({ seed }: Pick<JoinToken, 'seed'>): string =>
+  priorityName(deriveGrantKey(seed).publicKey);
 
 interface FetchedAuthority {
   readonly pem: string;
 }
 
-/** Returns the pinned CA certificate, or the reason why there was no response. */
-const fetchAuthority = async (
+/**
+ * Returns the pinned CA certificate, or the reason why there was no response.
+ * @throws CodedError `certificate_invalid` if the server offers another CA
+ */
+export const fetchAuthority = async (
   { host, port }: HostPort,
-  token: JoinToken,
+  token: Pick<JoinToken, 'caPin' | 'seed'>,
   address: string,
 ): Promise<FetchedAuthority | string> => {
   const options = { ...joinFetchOptions(), host, port, servername: serverNameOf(token) };
@@ -89,17 +94,13 @@ const fetchAuthority = async (
   );
 };
 
-/** Finds the certificate whose public key matches the pin. */
-const authorityWithPin = (pem: string, pin: string): string | undefined =>
-  certificateBlocksIn(pem)
-    .slice(0, 4)
-    .find((block) => {
-      try {
-        return keyPinOf(new X509Certificate(block)) === pin;
-      } catch {
-        return false;
-      }
-    });
+/** Finds the CA with this pin in the offer of a server that is not authenticated yet. */
+const authorityWithPin = (pem: string, pin: string): string | undefined => {
+  const pinned = certificateBlocksIn(pem)
+    .map(decodePem)
+    .find((der) => isPinnedAuthority(der, pin));
+  return pinned && encodePem('CERTIFICATE', pinned).trimEnd();
+};
 
 const requestJoin = async (
   { host, port }: HostPort,

@@ -16,15 +16,10 @@ import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import {
-  isStillTrusted,
-  keyPinOf,
-  notAfterMsOf,
-  parseCertificateBlocks,
-} from '#tls/certificate.ts';
+import { keyPinOf, notAfterMsOf, parseCertificateBlocks } from '#tls/certificate.ts';
 import { certificateIdOf } from '#tls/deny-list.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
-import { presentedChain } from '#tls/presented-certificates.ts';
+import { verifiedCertificate } from '#tls/presented-certificates.ts';
 import { dialTls } from '#tls/secure-context.ts';
 import { introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import type { CallDone } from '#transport/calls.ts';
@@ -44,7 +39,11 @@ const readFrames = (socket: TLSSocket, count: number): Promise<readonly Buffer[]
   new Promise((resolve, reject) => {
     const frames: Buffer[] = [];
     socket.setTimeout(idleMsMax, () => socket.destroy(new Error('it does not respond')));
-    socket.on('error', reject).on('close', () => reject(new Error('it closed the connection')));
+    socket.on('error', (error) => {
+      const refusal = `its certificate is not from the peer CA (${socket.authorizationError})`;
+      reject(socket.authorizationError ? new Error(refusal) : error);
+    });
+    socket.on('close', () => reject(new Error('it closed the connection')));
     new FrameLink(socket, {
       frameBytesMax: messageBytesMax,
       monotonicMs: () => performance.now(),
@@ -59,18 +58,19 @@ const readFrames = (socket: TLSSocket, count: number): Promise<readonly Buffer[]
   });
 
 /** Calls to members that are not connected, each over a new connection. */
-export const callsToExpired = (members: Members, material: () => PeerMaterial): PeerCalls => {
+export const callsToExpired = (
+  members: Pick<Members, 'addresses' | 'record' | 'denial'>,
+  material: () => PeerMaterial,
+): PeerCalls => {
   const exchange = async (name: NodeName, request: Uint8Array): Promise<Buffer> => {
     const address = parseHostPort(members.addresses().get(name) ?? '');
     if (address === undefined) throw new Error('it has no address');
-    const options = { ...introductionDialOptions(material()), rejectUnauthorized: false };
+    const options = { ...introductionDialOptions(material()), ...address };
     let certificate: X509Certificate | undefined;
-    const socket = dialTls({ ...options, ...address }).once('secureConnect', () => {
-      const chain = presentedChain(socket);
-      [certificate] = chain;
+    const socket = dialTls(options, { acceptsExpired: true }).once('secureConnect', () => {
+      certificate = verifiedCertificate(socket);
       // A request contains no secret, so the peer's key is checked when it has replied.
-      if (isStillTrusted(chain, material().ca)) socket.write(frameOf(method, request));
-      else socket.destroy(new Error('its certificate is not from the peer CA'));
+      socket.write(frameOf(method, request));
     });
     const frames = await readFrames(socket, 2).finally(() => socket.destroy());
     const [history = noBytes, reply = noBytes] = frames;

@@ -6,9 +6,9 @@
 // even when it shares an address with real users.
 
 import type { Socket } from 'node:net';
-import { sourceOf } from '#auth/addresses.ts';
 import { type AuthReload, isLoginRevoked } from '#auth/auth-file.ts';
 import type { Login } from '#auth/principal.ts';
+import { sourceOf } from '#io/addresses.ts';
 import { RoundRobin } from '#io/round-robin.ts';
 
 /** Distinct credentials remembered for one connection, which a proxy may share among clients. */

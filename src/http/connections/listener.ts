@@ -6,7 +6,6 @@ import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
-import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#auth/addresses.ts';
 import {
   connectionCheckMs,
   idleConnectionMs,
@@ -16,8 +15,10 @@ import {
 } from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
 import { invariant } from '#invariant.ts';
+import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#io/addresses.ts';
 import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#limits.ts';
-import { type FirstBytes, HandshakeQueue } from '#tls/handshake-queue.ts';
+import type { FirstBytes } from '#tls/handshake-lane.ts';
+import { HandshakeQueue } from '#tls/handshake-queue.ts';
 import type { Connection, ConnectionTable } from './connection-table.ts';
 import { parseProxyHeader } from './proxy-protocol.ts';
 
@@ -71,6 +72,7 @@ export class Listener {
 
     this.handshakes = new HandshakeQueue({
       server,
+      authentication: 'login',
       sizes: stageSizes,
       onSecure: (socket, tcpSocket) => this.#establish(socket, tcpSocket),
       onRefused: (socket, reason, cause) => {
@@ -181,7 +183,7 @@ export class Listener {
     socket.allowHalfOpen = true;
     // A refused certificate holds much memory, so the queue keeps bounding such connections.
     if (this.#options.isRefused(socket)) connection.isRefused = true;
-    else this.handshakes.release(tcpSocket);
+    else this.handshakes.release(socket);
   }
 
   #refuseProxy(socket: Socket): void {

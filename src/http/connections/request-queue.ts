@@ -4,6 +4,9 @@
 // the backend in one batch and their responses leave in one batch, which saves much CPU. Pipelined
 // requests run one at a time (RFC 9112, 9.3.2): Node keeps only their responses in order, so a
 // write could otherwise overtake an earlier one. Each is authenticated when its turn comes.
+//
+// Connections without a login get only a few requests in each turn, and their addresses take turns.
+// Otherwise hundreds of them could make every turn long, and a new client needs a dozen turns.
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import {
@@ -15,7 +18,11 @@ import {
 } from '#http/limits.ts';
 import { Charge, type MemoryAccount } from '#http/memory-account.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
+import { sourceOf } from '#io/addresses.ts';
+import { RoundRobin } from '#io/round-robin.ts';
 import type { ConnectionTable } from './connection-table.ts';
+
+const unauthenticatedPerTurn = 4;
 
 /** The pipelined requests that wait on one connection. */
 interface Pipeline {
@@ -29,13 +36,21 @@ export class RequestQueue {
   readonly #handle: RequestListener;
   readonly #connections: ConnectionTable;
   readonly #memory: MemoryAccount;
+  readonly #onFault: (error: unknown) => void;
   readonly #pipelines = new WeakMap<Socket, Pipeline>();
   #batch: ServerResponse[] = [];
+  readonly #unauthenticated = new RoundRobin<ServerResponse>();
 
-  constructor(handle: RequestListener, connections: ConnectionTable, memory: MemoryAccount) {
+  constructor(
+    handle: RequestListener,
+    connections: ConnectionTable,
+    memory: MemoryAccount,
+    onFault: (error: unknown) => void,
+  ) {
     this.#handle = handle;
     this.#connections = connections;
     this.#memory = memory;
+    this.#onFault = onFault;
   }
 
   add(request: IncomingMessage, response: ServerResponse): void {
@@ -75,8 +90,32 @@ export class RequestQueue {
   }
 
   #schedule(response: ServerResponse): void {
-    if (this.#batch.push(response) === 1) setImmediate(this.#flush);
+    const connection = this.#connections.find(response.req.socket);
+    if (connection?.logins.length === 0)
+      this.#scheduleUnauthenticated(response, connection.address);
+    else if (this.#batch.push(response) === 1) setImmediate(this.#flush);
   }
+
+  #scheduleUnauthenticated(response: ServerResponse, address: string): void {
+    if (this.#unauthenticated.size === 0) setImmediate(this.#flushUnauthenticated);
+    this.#unauthenticated.add(sourceOf(address), response);
+  }
+
+  readonly #flushUnauthenticated = (): void => {
+    const batch = Array.from({ length: unauthenticatedPerTurn }, () =>
+      this.#unauthenticated.shift(),
+    );
+    if (this.#unauthenticated.size > 0) setImmediate(this.#flushUnauthenticated);
+    for (const response of batch) {
+      try {
+        if (response?.req.socket.writable) this.#handle(response.req, response);
+      } catch (error) {
+        // fastify catches the errors of hooks and handlers, but not those of its router.
+        response?.req.socket.destroy();
+        this.#onFault(error);
+      }
+    }
+  };
 
   readonly #flush = (): void => {
     const batch = this.#batch;

@@ -3,10 +3,10 @@
 
 import type { FastifyRequest } from 'fastify';
 import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
-import { sourceOf } from '#auth/addresses.ts';
 import { credentialIdOf, type Login, type Permission } from '#auth/principal.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Connection } from '#http/connections/connection-table.ts';
+import { sourceOf } from '#io/addresses.ts';
 import type { Awaitable } from '#io/awaitable.ts';
 
 export interface AuditOptions {

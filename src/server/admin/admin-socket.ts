@@ -7,9 +7,9 @@ import type { AuditLog } from '#audit/audit-log.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { withSocketName } from '#io/platform.ts';
+import { SocketPool } from '#io/socket-pool.ts';
 import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel } from '#ipc/channel.ts';
-import { SocketPool } from '#tls/handshake-queue.ts';
 
 /** Counted separately before and after a connection's first request. The oldest is evicted. */
 const connectionsMax = 128;
@@ -33,13 +33,13 @@ export const openAdminSocket = async (
   const unusedSockets = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const activeSockets = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const server = createServer((socket) => {
-    unusedSockets.admit(socket);
+    unusedSockets.admit(socket, 'local');
     const channel = new Channel(socket, {
       frameBytesMax: adminFrameBytesMax,
       isPortable: true,
       closesOnError: true,
       onBatchEnd: () => {
-        if (unusedSockets.delete(socket)) activeSockets.admit(socket);
+        if (unusedSockets.delete(socket)) activeSockets.admit(socket, 'local');
       },
       onClose: () => handler.onClose(),
     });

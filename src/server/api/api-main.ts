@@ -32,6 +32,7 @@ import { ProcessMetrics, residentSamples } from '#telemetry/process-metrics.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { certificateBlocksIn, knownHosts } from '#tls/certificate.ts';
 import { httpsExpiries } from '#tls/certificate-expiry.ts';
+import { isContainedError } from '#tls/contain-errors.ts';
 import { findDenial } from '#tls/deny-list.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
@@ -164,6 +165,8 @@ const openApiServer = async (
     // Scanners and health checks fail handshakes all day, so only what a limit refused is logged.
     onHandshakeFailed: (address, reason) => {
       if (isChainLimit(reason)) denials.warn('chain', { address, reason }, 'a client was refused');
+      if (isContainedError(reason))
+        denials.warn('fault', { address, reason }, 'a client was refused');
     },
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
   });

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { sourceOf } from '#auth/addresses.ts';
+import { sourceOf } from '#io/addresses.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
-import { Lane } from '#tls/handshake-queue.ts';
+import { Lane } from '#tls/handshake-lane.ts';
 import { getRequest, metricOf, openTcp, openTls, queryRequest } from '../raw-client.ts';
 
 test('DOS-01 DOS-02 a client that is silent before, during or after the handshake is closed', async (t) => {
@@ -48,7 +48,7 @@ test('a TCP health check is closed and not counted as a refusal', async (t) => {
 
 test('DOS-05 one handshake starts per turn, sources rotate, and closed sockets are skipped', async () => {
   const started: Socket[] = [];
-  const sizes = { silent: 0, waiting: 100, authenticating: 100, reading: 4 };
+  const sizes = { waiting: 100, authenticating: 100, reading: 4 };
   const lane = new Lane(
     sizes,
     (socket) => started.push(socket),

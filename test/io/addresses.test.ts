@@ -1,7 +1,7 @@
 // Parsing and matching of IP addresses and CIDR ranges.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { inRanges, parseAddressRange, sourceOf } from '#auth/addresses.ts';
+import { inRanges, parseAddressRange, sourceOf } from '#io/addresses.ts';
 
 const within = (address: string, ...texts: readonly string[]): boolean =>
   inRanges(

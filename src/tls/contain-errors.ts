@@ -1,0 +1,33 @@
+// An exception in a socket's listener ends the process. That is right for a broken invariant in
+// Raft, but before authentication it would let anyone who finds a bug stop a node.
+import { Socket } from 'node:net';
+import { messageOf } from '#errors.ts';
+
+const plainEmit = Reflect.get(Socket.prototype, 'emit');
+const label = 'internal error: ';
+
+/** The reason for closing a connection whose listener threw, for the log. */
+export const describeContainedError = (error: unknown): string => label + messageOf(error);
+
+/** Whether a text reports such an error, which is a bug of ours. */
+export const isContainedError = (text: string): boolean => text.includes(label);
+
+/**
+ * Passes what any listener of `socket` throws to `onError`, which must close the socket. That
+ * includes Node's own listeners, and those that are added later.
+ */
+export const containErrors = (socket: Socket, onError: (error: unknown) => void): void => {
+  socket.emit = (...event: readonly unknown[]): boolean => {
+    try {
+      return Reflect.apply(plainEmit, socket, event);
+    } catch (error) {
+      onError(error);
+      return true;
+    }
+  };
+};
+
+/** Undoes `containErrors`, from the next event on. */
+export const stopContainingErrors = (socket: Socket): void => {
+  socket.emit = plainEmit;
+};

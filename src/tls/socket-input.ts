@@ -1,0 +1,26 @@
+// Controls whether the bytes of a TLS connection are read. Node moves them from the kernel to
+// OpenSSL without running JavaScript, and `pause()` does not stop that, so this uses its handles.
+import { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+
+export const setReading = (socket: Socket, isReading: boolean): void =>
+  void Reflect.get(socket, '_handle')?.[isReading ? 'readStart' : 'readStop']();
+
+/**
+ * After a TLS error or a close_notify alert, OpenSSL takes no more input, but Node goes on reading
+ * and buffers all that arrives. Without this, one connection could fill the memory.
+ */
+export const stopReadingAtEnd = (socket: TLSSocket): void => {
+  socket.on('error', () => socket.destroy());
+  // The event 'end' would not do: it waits until all earlier data has been consumed.
+  socket.push = pushUntilEnd;
+};
+
+function pushUntilEnd(this: Socket, chunk: unknown, encoding?: BufferEncoding): boolean {
+  if (chunk === null) {
+    setReading(this, false);
+    // The HTTP server would start it again when a response has drained.
+    Reflect.set(Reflect.get(this, '_handle') ?? {}, 'readStart', () => 0);
+  }
+  return Socket.prototype.push.call(this, chunk, encoding);
+}

@@ -4,7 +4,8 @@ import fc from 'fast-check';
 import { unreachable } from '#invariant.ts';
 import { bodyBytesMax } from '#limits.ts';
 import { chainShapes, handshakeWays, presenting } from '#test/tls/costly-handshakes.ts';
-import { type Attacker, portNames } from './attacker.ts';
+import { type Attacker, portNames, recipients } from './attacker.ts';
+import { limboIdentities, Mutator } from './certificate-mutants.ts';
 import {
   bodyShapes,
   featureStatements,
@@ -151,6 +152,9 @@ export type Action =
       readonly count: number;
       readonly bytes: number;
     }
+  | { readonly kind: 'mutants'; readonly to: string; readonly seed: number; readonly count: number }
+  | { readonly kind: 'limbo'; readonly to: string }
+  | { readonly kind: 'together'; readonly actions: readonly Action[] }
   | { readonly kind: 'feature'; readonly sql: string; readonly way: string };
 
 const named = <Value>(table: Readonly<Record<string, Value>>, name: string): Value => {
@@ -170,6 +174,14 @@ export const perform = (attacker: Attacker, action: Action): Promise<unknown> =>
         named(handshakeWays, way)({ ...client, port }, count, bytes),
       );
     }
+    case 'mutants': {
+      const mutator = new Mutator(action.seed, attacker.trusted);
+      return attacker.present(action.to, mutator.take(action.count));
+    }
+    case 'limbo':
+      return attacker.present(action.to, limboIdentities.values());
+    case 'together':
+      return Promise.all(action.actions.map((one) => perform(attacker, one)));
     case 'feature':
       return named<Way>(sqlWays, action.way)(attacker, action.sql);
     case 'sql':
@@ -205,7 +217,7 @@ const features = fc
     return { kind: 'feature', sql: statement.replaceAll('?', () => unused.shift() ?? ''), way };
   });
 
-export const actions: fc.Arbitrary<Action> = fc.oneof(
+const singleActions: fc.Arbitrary<Action> = fc.oneof(
   ...kinds.map((kind) => {
     const { shapes, ways } = inputs[kind];
     const fields = { kind: fc.constant(kind), shape: keyOf(shapes), way: keyOf(ways) };
@@ -225,8 +237,46 @@ export const actions: fc.Arbitrary<Action> = fc.oneof(
     count: fc.constantFrom(1, 16, 100),
     bytes: fc.constantFrom(2500, 16_000, 16_000, 95_000),
   }),
+  fc.record({
+    kind: fc.constant('mutants' as const),
+    to: fc.constantFrom(...recipients),
+    seed: fc.noShrink(fc.nat()),
+    count: fc.integer({ min: 1, max: 400 }),
+  }),
   features,
 );
+
+/** A third are two attacks at once, since limits that each hold alone can multiply. */
+export const actions: fc.Arbitrary<Action> = fc.oneof(
+  { arbitrary: singleActions, weight: 2 },
+  fc.record({
+    kind: fc.constant('together' as const),
+    actions: fc.tuple(singleActions, singleActions),
+  }),
+);
+
+/** The actions that an action consists of. */
+export const partsOf = (action: Action): readonly Action[] =>
+  action.kind === 'together' ? action.actions : [action];
+
+const mutantsPerRoundMax = 500;
+
+/** Rounds that present x509-limbo, and then at least `count` mutants, to all recipients at once. */
+export const certificateRounds = (seed: number, count: number): readonly Action[] => {
+  const share = Math.ceil(count / recipients.length);
+  const rounds = Array.from({ length: Math.ceil(share / mutantsPerRoundMax) }, (_, round) =>
+    recipients.map(
+      (to, index): Action => ({
+        kind: 'mutants',
+        to,
+        seed: seed + round * recipients.length + index,
+        count: Math.min(share, mutantsPerRoundMax),
+      }),
+    ),
+  );
+  const limbo = recipients.map((to): Action => ({ kind: 'limbo', to }));
+  return [limbo, ...rounds].map((parts) => ({ kind: 'together', actions: parts }));
+};
 
 /** Every shape through every way, at the largest size. */
 export const extremeActions: readonly Action[] = [
@@ -241,6 +291,9 @@ export const extremeActions: readonly Action[] = [
 ];
 
 export const describeAction = (action: Action): string => {
+  if (action.kind === 'together') return action.actions.map(describeAction).join(' + ');
+  if (action.kind === 'limbo') return `x509-limbo to ${action.to}`;
+  if (action.kind === 'mutants') return `${action.count} mutated chains to ${action.to}`;
   if (action.kind === 'hoard') return `${action.count} ${action.what}`;
   if (action.kind === 'handshake')
     return `${action.count} handshakes at the ${action.port} port: ${action.shape}, ${action.way}`;

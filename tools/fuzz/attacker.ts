@@ -4,9 +4,14 @@ import { once } from 'node:events';
 import { Agent, request } from 'node:https';
 import type { Socket } from 'node:net';
 import { WebSocket } from 'ws';
+import type { RawIdentity } from '#test/tls/raw-tls.ts';
+import type { Impostor } from './impostor.ts';
 
 /** A node's ports follow each other in this order. */
 export const portNames = ['API', 'peer', 'join'];
+
+/** Who gets a certificate: one of those ports, or a process that dials. */
+export const recipients = [...portNames, 'dialer'];
 
 export interface Address {
   /** Of the API. */
@@ -30,12 +35,17 @@ export class Attacker {
   readonly faults: string[] = [];
   /** The status or error code of the latest response. */
   lastOutcome = '';
+  /** Valid chains of a user and a node, from which mutants are made. */
+  readonly trusted: readonly RawIdentity[];
+  readonly #impostor: Impostor;
   readonly #address: Address;
   readonly #agent: Agent;
   readonly #sockets: WebSocket[] = [];
   readonly #held: Socket[] = [];
 
-  constructor(address: Address) {
+  constructor(address: Address, impostor: Impostor, trusted: readonly RawIdentity[]) {
+    this.#impostor = impostor;
+    this.trusted = trusted;
     this.#address = address;
     this.#agent = new Agent({ ca: address.ca, keepAlive: true });
   }
@@ -111,6 +121,15 @@ export class Attacker {
     this.#held.push(...(await open(this.#address.port + portNames.indexOf(portName))));
     // The node works on them after they were sent, and takes handshakes in turn.
     await this.post('/db/query', '["SELECT 1"]');
+  }
+
+  /** Presents each chain in a handshake with one of `recipients`. */
+  present(recipient: string, identities: IterableIterator<RawIdentity>): Promise<void> {
+    if (recipient === 'dialer') return this.#impostor.presentToDialer(identities);
+    return this.#impostor.presentToPort(
+      this.#address.port + portNames.indexOf(recipient),
+      identities,
+    );
   }
 
   /** Drops all connections, with whatever they have begun. */

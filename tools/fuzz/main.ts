@@ -1,10 +1,11 @@
-// Attacks a real node with valid but extreme requests while a second user works. Linux only.
+// Attacks a real node with extreme requests and malformed certificates while a second user works.
+// Linux only.
 import { randomInt } from 'node:crypto';
 import { program } from 'commander';
 import { currentPrograms } from '../bundle.mjs';
 import type { Action } from './actions.ts';
 
-const { minutes, seed, nodes, budget, stall, replay } = program
+const { minutes, seed, nodes, budget, stall, replay, certificates } = program
   .name('npm run fuzz --')
   .option('--minutes <n>', 'length of the search', Number, 5)
   .option('--seed <n>', 'repeat an earlier search', Number, randomInt(2 ** 31))
@@ -12,27 +13,39 @@ const { minutes, seed, nodes, budget, stall, replay } = program
   .option('--budget <MiB>', 'memory budget of each node', Number, 512)
   .option('--stall <ms>', "an API server's CPU time for which a request may wait", Number, 100)
   .option('--replay <json>', 'run only this sequence, as a finding prints it')
+  .option('--certificates <n>', 'present only x509-limbo and this many mutated chains', Number)
   .parse()
-  .opts<Record<'minutes' | 'seed' | 'nodes' | 'budget' | 'stall', number> & { replay?: string }>();
+  .opts<
+    Record<'minutes' | 'seed' | 'nodes' | 'budget' | 'stall', number> & {
+      replay?: string;
+      certificates?: number;
+    }
+  >();
 
 // The modules that start nodes read this when they are loaded.
 process.env['STOCKADE_TEST_PROGRAMS'] ??= await currentPrograms();
 const { fuzz } = await import('./fuzz.ts');
-const { describeAction } = await import('./actions.ts');
+const { certificateRounds, describeAction } = await import('./actions.ts');
+
+const examples: (readonly Action[])[] = [];
+if (replay !== undefined) examples.push(JSON.parse(replay));
+if (certificates !== undefined)
+  examples.push(...certificateRounds(seed, certificates).map((round) => [round]));
+const isSearch = examples.length === 0;
 
 process.stderr.write(`seed ${seed}\n`);
 const startedMs = performance.now();
 const finding = await fuzz({
   seed,
   nodes,
-  runs: replay === undefined ? Number.MAX_SAFE_INTEGER : 1,
-  examples: replay === undefined ? [] : [JSON.parse(replay) as readonly Action[]],
-  seconds: minutes * 60,
+  runs: isSearch ? Number.MAX_SAFE_INTEGER : examples.length,
+  examples,
+  seconds: isSearch ? minutes * 60 : Infinity,
   budgetMiB: budget,
   stallMsMax: stall,
-  onProgress: (sequence, { stallMs, memoryMiB, faults }) => {
+  onProgress: (sequence, { stallMs, memoryMiB, chains, faults }) => {
     const seconds = Math.round((performance.now() - startedMs) / 1000);
-    const measures = `${seconds} s, stall ${Math.round(stallMs)} ms, ${Math.round(memoryMiB)} MiB`;
+    const measures = `${seconds} s, stall ${Math.round(stallMs)} ms, ${Math.round(memoryMiB)} MiB, ${chains.presented} chains (${chains.completed} completed)`;
     const lines = [`${measures}: ${sequence.map(describeAction).join('; ')}`, ...faults];
     process.stderr.write(`${lines.join('\n  ')}\n`);
   },

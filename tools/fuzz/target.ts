@@ -2,7 +2,9 @@
 // if there is one, so that its requests are also forwarded.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { readNodeConfig } from '#cli/node-config.ts';
 import { messageOf } from '#errors.ts';
 import { isProcessAlive } from '#io/proc.ts';
 import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
@@ -10,9 +12,13 @@ import { openJoinPort } from '#test/e2e/support/join-port.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
+import type { RawIdentity } from '#test/tls/raw-tls.ts';
+import { isContainedError } from '#tls/contain-errors.ts';
 import { memoryMiBOf } from '../bench/process-tree.ts';
-import { type Action, perform } from './actions.ts';
+import { type Action, partsOf, perform } from './actions.ts';
 import { type Address, Attacker } from './attacker.ts';
+import { identityFrom } from './certificate-mutants.ts';
+import { Impostor } from './impostor.ts';
 import { schema } from './shapes.ts';
 import { longestStallMs } from './stall-probe.ts';
 
@@ -23,6 +29,8 @@ export interface Observation {
   readonly memoryMiB: number;
   /** The status or error code of the attacker's last response. */
   readonly outcome: string;
+  /** Since the cluster started. See `Impostor`. */
+  readonly chains: { readonly presented: number; readonly completed: number };
   /** Internal errors, exits, failures of the second user, and dumps that do not load. */
   readonly faults: readonly string[];
 }
@@ -36,11 +44,26 @@ export class Target {
   readonly #cluster: Cluster;
   readonly #attacked: number;
   readonly #admit: RunningCommand;
+  readonly #impostor: Impostor;
+  readonly #trusted: readonly RawIdentity[];
 
   private constructor(cluster: Cluster, attacked: number, admit: RunningCommand) {
     this.#admit = admit;
     this.#cluster = cluster;
     this.#attacked = attacked;
+    const read = (path: string): string => readFileSync(path, 'utf8');
+    const { admin, ca, nodes } = cluster.file;
+    const { peer } = readNodeConfig(nodes[attacked]?.config ?? '');
+    const material = {
+      certificate: read(peer.certificate),
+      key: read(peer.key),
+      ca: read(peer.ca),
+    };
+    this.#impostor = new Impostor(material);
+    this.#trusted = [
+      identityFrom(material.certificate + material.ca, material.key),
+      identityFrom(read(admin.certificate) + read(ca), read(admin.key)),
+    ];
   }
 
   static async start(nodes: number, budgetMiB: number): Promise<Target> {
@@ -79,7 +102,11 @@ compat: { plaintextPasswords: true }
     );
     const memory = orFault(peakMemoryMiB(nodes, done.signal));
     const visits = orFault(this.#visitUntil(done.signal));
-    const attacker = new Attacker(this.#addressOf(this.#attacked, mallory.bearer));
+    const attacker = new Attacker(
+      this.#addressOf(this.#attacked, mallory.bearer),
+      this.#impostor,
+      this.#trusted,
+    );
     for (const action of actions) await orFault(perform(attacker, action).then(() => 0));
     const outcome = attacker.lastOutcome;
     done.abort();
@@ -88,14 +115,33 @@ compat: { plaintextPasswords: true }
     await visits;
     if (!nodes.every(isProcessAlive)) faults.push('a node exited');
     if (!apiServers.every(isProcessAlive)) faults.push('an API server exited');
-    if (actions.some(({ kind }) => kind === 'feature')) await orFault(this.#reload().then(() => 0));
+    if (this.#admit.code !== undefined) faults.push('stockade admit exited');
+    faults.push(...this.#containedErrors());
+    if (actions.flatMap(partsOf).some(({ kind }) => kind === 'feature'))
+      await orFault(this.#reload().then(() => 0));
     const stallMs = Math.max(...stallsMs);
-    return { stallMs, memoryMiB, outcome, faults: [...attacker.faults, ...faults] };
+    const { presented, completed } = this.#impostor;
+    return {
+      stallMs,
+      memoryMiB,
+      outcome,
+      chains: { presented, completed },
+      faults: [...attacker.faults, ...faults],
+    };
   }
 
   async stop(): Promise<void> {
+    await this.#impostor.close();
     await this.#admit.stop();
     await this.#cluster.remove();
+  }
+
+  /** Such an error ends only a connection, but is still a bug. */
+  #containedErrors(): readonly string[] {
+    const logs = this.#cluster.file.nodes.map(({ config }) =>
+      readFileSync(join(config, '..', 'node.log'), 'utf8'),
+    );
+    return logs.flatMap((log) => log.split('\n').filter(isContainedError));
   }
 
   #addressOf(at: number, bearer: string): Address {

@@ -1,7 +1,7 @@
 // A short run of the fuzzer (tools/fuzz) with a fixed seed. `npm run fuzz` searches for longer.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Action } from '../../../tools/fuzz/actions.ts';
+import { type Action, certificateRounds } from '../../../tools/fuzz/actions.ts';
 import { fuzz } from '../../../tools/fuzz/fuzz.ts';
 
 const bytes = 8_000_000;
@@ -27,4 +27,24 @@ test('DOS-12 extreme requests harm neither the node nor another user', async () 
     stallMsMax: 600,
   });
   assert.equal(finding, undefined);
+});
+
+test('DOS-18 mutated certificates end no process, at any port or as a server that is dialed', async () => {
+  const rounds = certificateRounds(1, 2000);
+  let completed = 0;
+  const finding = await fuzz({
+    seed: 1,
+    examples: rounds.map((round) => [round]),
+    runs: rounds.length,
+    seconds: Infinity,
+    nodes: 1,
+    budgetMiB: 1024,
+    stallMsMax: 600,
+    onProgress: (_sequence, { chains }) => {
+      completed = chains.completed;
+    },
+  });
+  assert.equal(finding, undefined);
+  // At most 772 of them are x509-limbo's.
+  assert.ok(completed > 900, `only ${completed} chains got past OpenSSL`);
 });

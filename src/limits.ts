@@ -97,7 +97,7 @@ export const chainLengthMax = 8;
 /** What a client may send before the server's first reply. Browsers send about 2 KiB. */
 export const clientHelloBytesMax = 16 * kib;
 /**
- * What the other end may send besides `tls.chainBytes`: between nodes until a CA has vouched for it,
+ * What the other end may send besides `tls.chainBytes`: between nodes until it is verified,
  * and at the API until its handshake ends. It leaves room for two ClientHellos and a join request.
  */
 export const unauthenticatedBytesMax = 48 * kib;

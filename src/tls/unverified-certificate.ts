@@ -1,5 +1,5 @@
 // What joining takes from a certificate that no CA has vouched for: a digest of the bytes of its
-// key. Nothing here throws, or hands bytes that an attacker chose to a native parser of certificates.
+// key. Nothing here throws, or hands an attacker's bytes to a native parser of certificates.
 import { hash, verify } from 'node:crypto';
 import { childrenOf, type DerElement, explicitTag, firstElementIn } from './der-elements.ts';
 

@@ -39,11 +39,14 @@ const mallory = newUser('mallory', { perms: ['query', 'execute', 'transaction', 
 const bystander = newUser('bystander', { perms: ['query', 'execute'] });
 
 const pauseMs = 200;
+/** The join port closes when its token expires, after an hour. */
+const admitMsMax = 30 * 60_000;
 
 export class Target {
   readonly #cluster: Cluster;
   readonly #attacked: number;
-  readonly #admit: RunningCommand;
+  #admit: RunningCommand;
+  #admitSinceMs = performance.now();
   readonly #impostor: Impostor;
   readonly #trusted: readonly RawIdentity[];
 
@@ -89,6 +92,7 @@ compat: { plaintextPasswords: true }
     const apiServers = await Promise.all(
       nodes.map((pid) => eventually('an API server runs', async () => childOf(pid, apiTitle))),
     );
+    await this.#keepJoinPortOpen();
     await this.#visit();
     const faults: string[] = [];
     const orFault = (work: Promise<number>): Promise<number> =>
@@ -134,6 +138,13 @@ compat: { plaintextPasswords: true }
     await this.#impostor.close();
     await this.#admit.stop();
     await this.#cluster.remove();
+  }
+
+  async #keepJoinPortOpen(): Promise<void> {
+    if (performance.now() - this.#admitSinceMs < admitMsMax) return;
+    await this.#admit.stop();
+    this.#admit = await openJoinPort(this.#cluster, this.#attacked);
+    this.#admitSinceMs = performance.now();
   }
 
   /** Such an error ends only a connection, but is still a bug. */

@@ -6,7 +6,7 @@ import { RunningCommand } from './running-command.ts';
 export const openJoinPort = async ({ file }: Cluster, at: number): Promise<RunningCommand> => {
   const data = file.nodes[at]?.data ?? '';
   const options = ['--data', data, '--authority', file.authority, '--read-replica'];
-  const admit = new RunningCommand(['admit', 'r1', ...options]);
+  const admit = new RunningCommand(['admit', 'r1', '--ttl=60m', ...options]);
   await admit.waitForOutput(/STK1-/);
   return admit;
 };

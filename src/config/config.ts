@@ -7,11 +7,12 @@ import { CodedError } from '#errors.ts';
 import { followLink } from '#io/file-system.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { describeSchema, matches } from '#json/schema.ts';
+import { expandSize } from '#text/size.ts';
 import { refuseConflicts } from './conflicts.ts';
 import { withMemoryBudget } from './node-memory.ts';
 import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import { targetVariable } from './process-environment.ts';
-import { configError, invalidValue, type Section, Setting } from './setting.ts';
+import { configError, invalidValue, isSize, type Section, Setting } from './setting.ts';
 import { environmentNameOf, type Settings, sections, settings } from './settings.ts';
 import { closestName } from './spelling.ts';
 
@@ -41,6 +42,7 @@ export const parseConfig = (sources: ConfigSources): NodeConfig => {
   const { flags, environment, file, nodesOnMachine = 1 } = sources;
   const fromFile = file === undefined ? [] : fileValues(file.path, file.text);
   const texts = new Map([...fromFile, ...environmentValues(environment), ...flags]);
+  for (const [key, text] of texts) if (isSize(key)) texts.set(key, expandSize(text));
   for (const [key, text] of texts) checkValue(key, text);
 
   const directory = file === undefined ? process.cwd() : dirname(resolve(file.path));
@@ -91,7 +93,9 @@ const checkValue = (key: string, text: string): void => {
   if (schema.type === 'integer' && /^\d+$/.test(text)) value = Number(text);
   if (schema.type === 'boolean' && /^(?:true|false)$/.test(text)) value = text === 'true';
   const { default: _, ...rule } = schema;
-  if (!matches(rule, value)) throw invalidValue(key, text, describeSchema(schema));
+  if (matches(rule, value)) return;
+  const units = isSize(key) && typeof value === 'string' ? ', or a size such as 512MiB or 2GB' : '';
+  throw invalidValue(key, text, describeSchema(schema) + units);
 };
 
 const fileValues = (path: string, text: string): [string, string][] => {

@@ -50,6 +50,9 @@ export const integer = (
 ): Setting<number> =>
   new Setting(Type.Integer({ description, default: initial, minimum, maximum }), Number);
 
+/** Whether the value of this setting may have a unit, as in `2GiB`. */
+export const isSize = (key: string): boolean => key.endsWith('Bytes');
+
 export const flag = (initial: boolean, description: string): Setting<boolean> =>
   new Setting(Type.Boolean({ description, default: initial }), (text) => text === 'true');
 

@@ -10,7 +10,9 @@ export const timeFormat =
  * Parses an RFC 3339 time, whose seconds are optional, to milliseconds since the Unix epoch.
  * Undefined if it is invalid. The zone is required, because a guess could be wrong by hours.
  */
-export const parseTimeMs = (text: string): number | undefined => {
+export const parseTimeMs = (written: string): number | undefined => {
+  // The console writes the zone as " UTC", and git as " +0100".
+  const text = written.replace(/ ?(?:UTC|GMT)$/, 'Z').replace(/ ?([+-]\d\d):?(\d\d)$/, '$1:$2');
   const day = timePattern.exec(text)?.[1];
   // Date.parse would turn 31 February into March.
   if (Number(day) !== new Date(text.slice(0, 10)).getUTCDate()) return undefined;

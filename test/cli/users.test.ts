@@ -438,7 +438,10 @@ test(
     const cancellation = await typeLines(`${goodPassword}\u0003`);
     assert.match(cancellation, /cancelled/);
     assert.equal(text(), before);
-    const screen = await typeLines(`${goodPassword}x\u007f\r`, `${goodPassword}\r`);
+    const screen = await typeLines(
+      `${goodPassword}x\u007f\r`,
+      `two typos\u0015typo \u0017${goodPassword}\r`,
+    );
     assert.match(screen, /New password of app: [\s\S]*Repeat the password: [\s\S]*\|exit 0$/);
     assert.doesNotMatch(screen, /password long/);
     assert.ok(compareSync(goodPassword, userOf('app').password));

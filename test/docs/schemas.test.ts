@@ -1,25 +1,30 @@
 // The published schemas in config/ are current, and the examples beside them match.
+
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Ajv } from 'ajv';
 import { authFileSchema } from '#auth/auth-file-schema.ts';
-import { type Section, Setting } from '#config/setting.ts';
+import { isSize, type Section, Setting } from '#config/setting.ts';
 import { sections } from '#config/settings.ts';
 import { parseYaml } from '#io/yaml-text.ts';
+import { sizePattern } from '#text/size.ts';
 
 const fileIn = (name: string): URL => new URL(`../../config/${name}`, import.meta.url);
 const read = (name: string): string => readFileSync(fileIn(name), 'utf8');
 
 /** Nothing is required, because a flag or a variable may give any setting. */
-const schemaOf = (node: Section[string]): object =>
+const schemaOf = (node: Section[string], key = ''): object =>
   node instanceof Setting
-    ? node.schema
+    ? {
+        ...node.schema,
+        ...(isSize(key) && { type: ['integer', 'string'], pattern: sizePattern.source }),
+      }
     : {
         type: 'object',
         additionalProperties: false,
         properties: Object.fromEntries(
-          Object.entries(node).map(([name, inner]) => [name, schemaOf(inner)]),
+          Object.entries(node).map(([name, inner]) => [name, schemaOf(inner, name)]),
         ),
       };
 

@@ -1,12 +1,14 @@
 // The HTTPS API client of the commands. It reuses connections, streams large bodies and converts
 // failures to coded errors.
 
+import { X509Certificate } from 'node:crypto';
 import type { Agent as HttpAgent, IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { Readable } from 'node:stream';
 import { CodedError, type ErrorCode, isErrorCode } from '#errors.ts';
 import { readBounded } from '#io/file-streams.ts';
 import { plainHttp } from '#io/plain-http.ts';
+import { builtInAuthorityOf } from '#tls/certificate.ts';
 import {
   type ConnectionOptions,
   resolveConnection,
@@ -76,7 +78,7 @@ export class ApiClient {
       },
     };
     return new Promise((resolve, reject) => {
-      const fail = (error: Error): void => reject(connectionError(url, error));
+      const fail = (error: Error): void => reject(connectionError(this.connection, error));
       const onResponse = (response: IncomingMessage): void =>
         resolve({ status: response.statusCode ?? 0, body: response });
       const target = new URL(path, url);
@@ -121,6 +123,7 @@ export class ApiClient {
 
 const certificateErrors: ReadonlySet<string> = new Set([
   'CERT_HAS_EXPIRED',
+  'CERT_SIGNATURE_FAILURE',
   'DEPTH_ZERO_SELF_SIGNED_CERT',
   'ERR_TLS_CERT_ALTNAME_INVALID',
   'SELF_SIGNED_CERT_IN_CHAIN',
@@ -129,12 +132,33 @@ const certificateErrors: ReadonlySet<string> = new Set([
   'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
 ]);
 
-const connectionError = (url: URL, error: Error & { readonly code?: string }): CodedError =>
+const isPeerCa = (pem: string): boolean => {
+  try {
+    return builtInAuthorityOf(new X509Certificate(pem).subject)?.kind === 'peer';
+  } catch {
+    return false;
+  }
+};
+
+const certificateHint = (code: string | undefined, ca: string | undefined): string => {
+  if (code === 'CERT_HAS_EXPIRED') return 'Renew it: see docs/guides/certificates.md.';
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return 'Connect by a name that it has.';
+  if (ca === undefined) return 'Specify its CA with --ca FILE.';
+  const problem = isPeerCa(ca)
+    ? 'That is the peer CA, which only nodes use'
+    : 'Another CA issued it';
+  return `${problem}: give --ca the cluster's client-ca.crt, or the https-ca.crt of stockade up.`;
+};
+
+const connectionError = (
+  { url, ca }: ServerConnection,
+  error: Error & { readonly code?: string },
+): CodedError =>
   certificateErrors.has(error.code ?? '')
     ? new CodedError(
         'certificate_invalid',
         `the certificate of ${url.host} is not trusted: ${error.message}`,
-        { hint: 'Specify its CA with --ca FILE. No request was sent.', cause: error },
+        { hint: `${certificateHint(error.code, ca)} No request was sent.`, cause: error },
       )
     : new CodedError('unreachable', `${url.origin} cannot be reached: ${error.message}`, {
         hint: 'Check the address and that the node is running: stockade status',

@@ -14,6 +14,7 @@ import {
   type TransactionLimits,
   transactionLost,
 } from './connection.ts';
+import { hasUnenforcedKeys, unenforcedKeysMessage } from './foreign-keys.ts';
 import { type Format, formatRows } from './render.ts';
 import type { StatementResult } from './results.ts';
 import {
@@ -82,6 +83,7 @@ export class Session {
   #output: { readonly file: string; readonly scope: 'output' | 'once' } | undefined;
   #readDepth = 0;
   #mayBeDump = false;
+  #hasNotedKeys = false;
   /** The number of errors, which determines the exit code of a script. */
   failures = 0;
   /** What is to end: the current script or terminal, or also the scripts that read it. */
@@ -132,6 +134,9 @@ export class Session {
 
   /** Adds a line and runs the statements that it completes. */
   async addLine(line: string): Promise<void> {
+    // As in psql and mysql. No statement begins with one of these words.
+    const word = /^\s*(help|exit|quit)\s*(?:;\s*)?$/i.exec(line)?.[1];
+    if (word !== undefined && !this.pending) return this.addLine(`.${word.toLowerCase()}`);
     if (/^\s*[.#]/.test(line) && !this.pending) {
       await this.finish();
       if (/^\s*#/.test(line)) return this.#echo(`${line}\n`);
@@ -210,6 +215,15 @@ export class Session {
     return this.connection.run(statement, { level: this.state.level });
   }
 
+  /** Says, once, that the schema has foreign keys which this connection does not enforce. */
+  async noteUnenforcedKeys(): Promise<void> {
+    // A transaction must not be lost to a statement that the user did not enter.
+    if (this.#hasNotedKeys || this.connection.transaction !== 'none') return;
+    if (!(await hasUnenforcedKeys(this.connection))) return;
+    this.#hasNotedKeys = true;
+    inform(unenforcedKeysMessage);
+  }
+
   /** Rolls back an open transaction, as sqlite3 does when it exits. */
   async close(): Promise<void> {
     if (this.connection.transaction !== 'open') return;
@@ -276,6 +290,8 @@ export class Session {
     if (this.#options.isInteractive && before === 'none' && transaction === 'open')
       inform(describeLimits(limits));
     if (this.state.timer) inform(`${((performance.now() - startMs) / 1000).toFixed(3)} s`);
+    if (this.#options.isInteractive && /\bREFERENCES\b|^COMMIT\b/i.test(statement))
+      await this.noteUnenforcedKeys();
   }
 
   async #read(statement: string): Promise<StatementResult> {

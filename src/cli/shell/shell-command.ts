@@ -9,6 +9,7 @@ import { runCommand } from './dot-commands.ts';
 import { type Format, type Mode, modes, setMode } from './render.ts';
 import { Session } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
+import { addSqliteOptions } from './sqlite-options.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { runTerminal } from './terminal.ts';
 
@@ -61,12 +62,17 @@ export const shellCommand = clientCommand('shell')
       const isInteractive = isForPeople && statements.length === 0;
       // Also reports connection and authentication errors before the first statement.
       const connection = await connect(client);
-      const format = initialFormat(mode, isForPeople);
+      const format = {
+        ...initialFormat(mode, isForPeople && sqliteFormat.mode === undefined),
+        ...sqliteFormat,
+      };
       const session = new Session({ runCommand, client, connection, isInteractive, format, level });
       try {
+        if (isForPeople) await session.noteUnenforcedKeys();
         await (isInteractive ? runTerminal(session) : runInput(session, statements));
       } finally {
         await session.close();
       }
     }),
   );
+const sqliteFormat: Partial<Format> = addSqliteOptions(shellCommand);

@@ -10,6 +10,8 @@ const secretBytesMax = 4096;
 
 const endOfText = 0x03;
 const endOfTransmission = 0x04;
+/** Ctrl-U and Ctrl-W, which the terminal handles itself when it is not in raw mode. */
+const [eraseLine, eraseWord] = [0x15, 0x17];
 const backspaces: ReadonlySet<number> = new Set([0x08, 0x7f]);
 const lineEnds: ReadonlySet<number> = new Set([0x0a, 0x0d]);
 
@@ -45,7 +47,7 @@ export const promptForSecrets = async (
   }
 };
 
-/** Reads lines in raw mode and handles backspace. */
+/** Reads lines in raw mode and handles the keys that erase. */
 const readRawLines = (
   questions: readonly string[],
   show: (text: string) => void,
@@ -74,6 +76,8 @@ const readRawLines = (
         }
         if (lineEnds.has(byte) || byte === endOfTransmission) endLine();
         else if (backspaces.has(byte)) lineBytes = dropLastCharacter(lineBytes);
+        else if (byte === eraseLine) lineBytes = [];
+        else if (byte === eraseWord) lineBytes = dropLastWord(lineBytes);
         else if (lineBytes.length < secretBytesMax) lineBytes.push(byte);
       }
     };
@@ -86,4 +90,9 @@ const readRawLines = (
 const dropLastCharacter = (bytes: readonly number[]): number[] => {
   const text = Array.from(Buffer.from(bytes).toString('utf8'));
   return [...Buffer.from(text.slice(0, -1).join(''))];
+};
+
+const dropLastWord = (bytes: readonly number[]): number[] => {
+  const text = Buffer.from(bytes).toString('utf8').trimEnd();
+  return [...Buffer.from(text.slice(0, text.lastIndexOf(' ') + 1))];
 };

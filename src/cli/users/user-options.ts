@@ -45,12 +45,20 @@ export const withRuleOptions = <Options extends AuthFileOptions>(command: Comman
 
 type RuleOptions = ReturnType<ReturnType<typeof withRuleOptions<AuthFileOptions>>['opts']>;
 
+/** Spelling alone would answer "read" with "ready". */
+const suggestPermission = (name: string): string => {
+  if (/^(?:read(?:-?only)?|ro|select)$/i.test(name)) return 'query';
+  if (/^(?:write|insert|update|delete)$/i.test(name)) return 'execute';
+  if (/^(?:read-?write|rw)$/i.test(name)) return 'query,execute';
+  return closestName(name, permissionNames);
+};
+
 /** @throws CodedError `usage` for an unknown permission, suggesting the closest name */
 export const parsePermissions = (list: string): readonly Permission[] =>
   splitList(list).map((name) => {
     if (isPermission(name)) return name;
     throw new CodedError('usage', `there is no permission ${JSON.stringify(name)}`, {
-      hint: `Did you mean ${closestName(name, permissionNames)}? There are ${permissionNames.join(', ')}.`,
+      hint: `Did you mean ${suggestPermission(name)}? There are ${permissionNames.join(', ')}.`,
     });
   });
 

@@ -1,6 +1,6 @@
 // The shell and the backup commands against a real node, from scripts and from a pseudo-terminal.
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -370,6 +370,51 @@ const openTerminal = (t: TestContext) => {
   };
   return { terminal, waitForOutput, clearOutput, output: () => output };
 };
+
+test('the format options of sqlite3 give its output', requires('sqlite3'), async () => {
+  const query = "SELECT 1.5 AS a, 'x,y' AS b, NULL AS c";
+  for (const line of [
+    '-csv',
+    '-header -csv',
+    '-json',
+    '-column',
+    '--csv -separator ; -nullvalue N',
+  ]) {
+    const options = line.split(' ');
+    const expected = execFileSync('sqlite3', [...options, ':memory:', query], { encoding: 'utf8' });
+    assert.equal((await shell([...options, query])).stdout, expected, line);
+  }
+});
+
+test('help and exit need no dot, except inside a statement', async () => {
+  const { code, stdout } = await shell([], 'help\nSELECT 41 AS\nexit;\nexit\nSELECT 42;\n');
+  assert.equal(code, 0);
+  assert.match(stdout, /\.tables.*\n41\n$/s);
+});
+
+test('the peer CA in --ca leads to the right file', async () => {
+  const { stderr } = await shell(['--ca', cluster.file.peerCa, 'SELECT 1']);
+  assert.match(stderr, /That is the peer CA.*client-ca\.crt/);
+});
+
+test(
+  'only a person is told of foreign keys that are not enforced',
+  requires(scriptProgram),
+  async (t) => {
+    const notice = /foreign keys, which this shell does not enforce/;
+    const [plain, enforcing] = [openTerminal(t), openTerminal(t)];
+    for (const { waitForOutput } of [plain, enforcing]) await waitForOutput(/stockade> /);
+    enforcing.terminal.stdin.write(
+      'PRAGMA foreign_keys = ON; CREATE TABLE a (x REFERENCES greeting); SELECT 111 * 111;\n',
+    );
+    await enforcing.waitForOutput(/12321/);
+    assert.doesNotMatch(plain.output() + enforcing.output(), notice);
+    plain.terminal.stdin.write('CREATE TABLE b (x REFERENCES greeting);\n');
+    await plain.waitForOutput(notice);
+    await openTerminal(t).waitForOutput(notice);
+    assert.equal((await shell(['DROP TABLE a', 'DROP TABLE b'])).stderr, '');
+  },
+);
 
 test(
   'at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-D',

@@ -157,6 +157,7 @@ export const moduleRules: readonly ModuleRule[] = [
   },
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['cli/', 'certs-tool/'] },
+  { module: 'node:tty', only: ['cli/'] },
   { module: 'node:os', only: ['io/', 'cli/', 'server/'] },
   { module: 'node:v8', only: ['io/', 'workers/reader/authorization-json.ts'] },
   { module: 'node:vm', only: ['io/garbage-collector.ts'] },

@@ -65,7 +65,7 @@ test('DOS-15 TLS contexts are made in tls/secure-context.ts, and servers are beh
     'src/backup/store/s3-store.ts',
     'src/cdc/webhook-client.ts',
     'src/cli/client/api-client.ts',
-    'src/cli/up/up-command.ts',
+    'src/cli/up/serve.ts',
     'src/tls/secure-context.ts',
   ]);
 });

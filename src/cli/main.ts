@@ -19,9 +19,10 @@ if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
 // Without a listener, Node.js would open a debugger port that any local user can reach.
 process.on('SIGUSR1', () => undefined);
 
-/** `run` stays resident and health checks run often, so these load only their own code. */
+/** `run` stays resident, and the others run often, so these load only their own code. */
 const loadCommands = async (name = ''): Promise<readonly CommandUnknownOpts[]> => {
   if (name === 'run') return [(await import('./run-command.ts')).runCommand];
+  if (name === 'up') return [(await import('./up/up-command.ts')).upCommand];
   if (['ready', 'status', 'nodes'].includes(name)) {
     return (await import('./cluster/status-commands.ts')).statusCommands;
   }

@@ -1,17 +1,24 @@
 // `stockade run`: one node in the foreground, for systemd, containers and `stockade up`.
 
+import { Option } from '@commander-js/extra-typings';
 import { integerIn } from '#command-line/parsers.ts';
 import { processEnvironment } from '#config/process-environment.ts';
+import { systemClock } from '#io/clock.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { pollUntil } from '#io/timers.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { addSettingOptions, readNodeConfig } from './node-config.ts';
 import { configFileOf, findTarget, targetCommand } from './target.ts';
 
 const ownerOnlyUmask = 0o077;
+const configWaitMs = 120_000;
 
 export const runCommand = targetCommand('run')
   .description('run one node in the foreground')
   .option('--supervised', 'stop when the supervising process closes standard input')
   .option('--nodes-on-machine <N>', 'divide the default memory budget by N', integerIn(1, 1000))
+  // `up --temporary` creates the node's directory while this process loads its code.
+  .addOption(new Option('--await-config').hideHelp())
   .addHelpText('after', '\nExample: stockade run --config /var/lib/stockade/node/node.yaml')
   .action(async (options) => {
     requireSafeEnvironment(processEnvironment());
@@ -21,11 +28,10 @@ export const runCommand = targetCommand('run')
     process.on('SIGHUP', () => {});
     // Imported here so that other commands do not load the server.
     const { runNode } = await import('./run-node.ts');
-    const config = readNodeConfig(
-      configFileOf(findTarget(options)),
-      options,
-      options.nodesOnMachine,
-    );
+    const path = configFileOf(findTarget(options));
+    if (options.awaitConfig)
+      await pollUntil(() => systemFiles.status(path) !== undefined, configWaitMs, systemClock);
+    const config = readNodeConfig(path, options, options.nodesOnMachine);
     await runNode(config, options.supervised === true);
   });
 addSettingOptions(runCommand);

@@ -1,6 +1,5 @@
 // The layout of the directory that `stockade init` and `stockade join` create.
 import { join, resolve } from 'node:path';
-import { identityFileName } from '#data-directory/identity-file.ts';
 import { followLink, systemFiles } from '#io/file-system.ts';
 
 /** The authority and administrator files exist only on the first node. */
@@ -23,7 +22,8 @@ export const nodeDirectory = (root: string) => ({
 export const resolveDataDirectory = (path: string): string => {
   const { root, data } = nodeDirectory(resolve(path));
   try {
-    return systemFiles.status(join(root, identityFileName)) === undefined ? data : root;
+    // The module that has this name would make every health check load the JSON validator.
+    return systemFiles.status(join(root, 'identity.json')) === undefined ? data : root;
   } catch {
     // The caller reports an inaccessible directory when it uses the path.
     return data;

@@ -1,13 +1,10 @@
 // The paths, ports and metadata files of a `stockade up` cluster.
 
-import { createServer } from 'node:net';
+import { createServer, isIPv6 } from 'node:net';
 import { join } from 'node:path';
-import * as Type from 'typebox';
 import { adminName } from '#cli/initial-files.ts';
-import type { Address } from '#config/own-addresses.ts';
-import { CodedError } from '#errors.ts';
+import { type Address, isWildcardAddress } from '#config/own-addresses.ts';
 import { systemErrorCode } from '#io/file-system.ts';
-import { parseMessage } from '#json/schema.ts';
 import type { SupervisedNode } from './supervise.ts';
 
 /** Paths of one node in the directory. */
@@ -18,9 +15,21 @@ export type UpLayout = Readonly<ReturnType<typeof upLayout>>;
 
 const portsPerNode = 10;
 
+/** `host:port`, with brackets around an IPv6 address. */
+const hostPort = (host: string, port: number): string =>
+  `${isIPv6(host) ? `[${host}]` : host}:${port}`;
+
+/** Where clients on this machine reach a node that listens on `listen`. */
+export const localHostOf = (listen: string): string =>
+  isWildcardAddress(listen) ? '127.0.0.1' : listen;
+
 /** Node i (from 1) has HTTPS on base + 10 (i - 1) and its peer port on the next one. */
-export const upLayout = (root: string, count: number, portBase: number) => ({
+export const upLayout = (root: string, count: number, portBase: number, listen = '127.0.0.1') => ({
   root,
+  /** The IP address of the HTTPS ports. Peers always use loopback. */
+  listen,
+  /** That of the first node. */
+  url: `https://${hostPort(localHostOf(listen), portBase)}`,
   /** A non-empty directory without this marker is never modified. */
   manifest: join(root, 'up.json'),
   clusterFile: join(root, 'cluster.json'),
@@ -38,6 +47,7 @@ export const upLayout = (root: string, count: number, portBase: number) => ({
   nodes: Array.from({ length: count }, (_, index) => {
     const name = `n${index + 1}`;
     const directory = join(root, name);
+    const httpPort = portBase + portsPerNode * index;
     return {
       name,
       directory,
@@ -45,38 +55,13 @@ export const upLayout = (root: string, count: number, portBase: number) => ({
       data: join(directory, 'data'),
       certs: join(directory, 'certs'),
       log: join(directory, 'node.log'),
-      httpPort: portBase + portsPerNode * index,
-      peerPort: portBase + portsPerNode * index + 1,
+      httpPort,
+      httpListen: hostPort(listen, httpPort),
+      httpAddress: hostPort(localHostOf(listen), httpPort),
+      peerPort: httpPort + 1,
     };
   }),
 });
-
-const formatVersion = 1;
-
-/** The content of up.json. */
-const manifestFile = Type.Object({
-  version: Type.Literal(formatVersion),
-  nodes: Type.Number(),
-  portBase: Type.Number(),
-});
-
-export type UpManifest = Omit<Type.Static<typeof manifestFile>, 'version'>;
-
-export const formatManifest = (manifest: UpManifest): string =>
-  `${JSON.stringify({ version: formatVersion, ...manifest }, null, 2)}\n`;
-
-/** @throws CodedError `data_directory_foreign` for an invalid file or an unsupported version */
-export const parseManifest = (path: string, text: string): UpManifest => {
-  const manifest = parseMessage(manifestFile, text);
-  if (manifest !== undefined) return manifest;
-  throw new CodedError(
-    'data_directory_foreign',
-    `${path} was not created by this version of stockade up`,
-    {
-      hint: 'Use the version that made the directory, or another directory: --data DIR.',
-    },
-  );
-};
 
 /**
  * Formats cluster.json, with absolute paths. It is written once all nodes are ready, updated when a
@@ -101,7 +86,7 @@ export const formatClusterFile = (
       auth: layout.auth,
       nodes: nodes.map(({ layout: node, pid }) => ({
         name: node.name,
-        url: `https://127.0.0.1:${node.httpPort}`,
+        url: `https://${node.httpAddress}`,
         peer: `127.0.0.1:${node.peerPort}`,
         // Never 0: a script that signals PID 0 would hit its own process group.
         pid: pid === 0 ? null : pid,
@@ -120,22 +105,3 @@ export const tryListen = ({ host, port }: Address): Promise<string | undefined> 
     server.once('error', (error) => resolve(systemErrorCode(error) ?? error.message));
     server.listen({ host, port }, () => server.close(() => resolve(undefined)));
   });
-
-/** @throws CodedError `address_in_use` for the first port that is in use */
-export const requireFreePorts = async (layout: UpLayout): Promise<void> => {
-  for (const { name, httpPort, peerPort } of layout.nodes) {
-    for (const port of [httpPort, peerPort]) {
-      const errorCode = await tryListen({ host: '127.0.0.1', port });
-      if (errorCode === undefined) continue;
-      const reason =
-        errorCode === 'EADDRINUSE'
-          ? 'is in use by another program'
-          : `cannot be used: ${errorCode}`;
-      throw new CodedError('address_in_use', `port ${port} (node ${name}) ${reason}`, {
-        hint:
-          'If this cluster is already running, use it. Otherwise choose other ports and another directory: ' +
-          '--port-base 5001 --data DIR.',
-      });
-    }
-  }
-};

@@ -4,6 +4,7 @@
 import { basename, join } from 'node:path';
 import { newToken } from '#auth/credentials.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { parseHosts } from '#certs-tool/pki/host.ts';
 import { loopbackHosts } from '#cli/admission/certified-hosts.ts';
 import { writeNodeCertificates, writePair } from '#cli/admission/prepare-first-node.ts';
 import { createDirectoryAtomically, createTextWriter } from '#cli/atomic-directory.ts';
@@ -21,12 +22,18 @@ import { publicFileMode } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import type { FileEffects } from '#io/write-file-atomically.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import { formatManifest, type NodeLayout, type UpLayout, upLayout } from './layout.ts';
+import { localHostOf, type NodeLayout, type UpLayout, upLayout } from './layout.ts';
+import { formatManifest } from './manifest.ts';
 
 export interface PrepareOptions extends FileEffects {
   readonly root: string;
   readonly count: number;
   readonly portBase: number;
+  /** The IP address for HTTPS; loopback unless given. */
+  readonly listen?: string | undefined;
+  /** Further hosts for the HTTPS certificates. */
+  readonly hosts?: readonly string[] | undefined;
+  readonly foreignKeys?: boolean | undefined;
   /** Archive the database to a directory beside the nodes. */
   readonly archives?: boolean;
   /** Overrides the bcrypt cost of the administrator's password. */
@@ -39,17 +46,19 @@ export interface PrepareOptions extends FileEffects {
 export const prepareDirectory = (options: PrepareOptions): void => {
   const { root, count, portBase } = options;
   createDirectoryAtomically(root, options, (temporary) => {
-    populateDirectory(upLayout(temporary, count, portBase), options);
+    populateDirectory(upLayout(temporary, count, portBase, options.listen), options);
   });
 };
 
 const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
-  const { files, random, progress } = options;
+  const { files, random, progress, foreignKeys = false } = options;
+  const { listen } = layout;
+  const httpsHosts = parseHosts([...loopbackHosts, localHostOf(listen), ...(options.hosts ?? [])]);
   const write = createTextWriter(options);
 
   progress('creating two certificate authorities');
   // People import this CA into their browsers, and its key is not encrypted.
-  const authority = AuthorityDirectory.create(layout.authority, { clientHosts: loopbackHosts });
+  const authority = AuthorityDirectory.create(layout.authority, { clientHosts: httpsHosts });
   const { cluster } = authority;
   write(layout.peerCa, authority.trust('peer'), publicFileMode);
   write(layout.httpsCa, authority.trust('client'), publicFileMode);
@@ -77,16 +86,16 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
     const identity = newIdentity(name, cluster, random);
     for (const directory of [node.directory, node.certs, node.data])
       files.createDirectory(directory);
-    const hosts = { host: '127.0.0.1', peerHosts: loopbackHosts, httpsHosts: loopbackHosts };
+    const hosts = { host: '127.0.0.1', peerHosts: loopbackHosts, httpsHosts };
     const keyPin = writeNodeCertificates(node.certs, name, hosts, authority, write);
-    write(node.config, formatConfig(node) + (options.archives ? backupConfig : ''));
+    write(node.config, formatConfig(node, foreignKeys) + (options.archives ? backupConfig : ''));
     writeIdentity(node.data, identity, options);
     return {
       name: node.name,
       storeId: identity.store,
       keyPin,
       peerAddress: `127.0.0.1:${node.peerPort}`,
-      apiUrl: `https://127.0.0.1:${node.httpPort}`,
+      apiUrl: `https://${node.httpAddress}`,
     };
   });
   // Only the first node bootstraps the cluster. The others wait to hear from it.
@@ -98,7 +107,13 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
   }
   write(
     layout.manifest,
-    formatManifest({ nodes: layout.nodes.length, portBase: options.portBase }),
+    formatManifest({
+      nodes: layout.nodes.length,
+      portBase: options.portBase,
+      listen,
+      hosts: [...httpsHosts],
+      foreignKeys,
+    }),
   );
 };
 
@@ -129,12 +144,14 @@ const backupConfig = `backup:
     keepFor: 1d
 `;
 
-const formatConfig = (node: NodeLayout): string =>
+const formatConfig = (node: NodeLayout, foreignKeys: boolean): string =>
   formatNodeConfig({
     createdBy: 'stockade up',
     name: node.name,
-    httpListen: `127.0.0.1:${node.httpPort}`,
+    httpListen: node.httpListen,
+    ...(node.httpAddress !== node.httpListen && { httpAdvertise: node.httpAddress }),
     peerListen: `127.0.0.1:${node.peerPort}`,
+    foreignKeys,
     authFile: '../auth.json',
     authority: node.name === 'n1' ? '../authority' : undefined,
   });

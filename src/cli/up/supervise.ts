@@ -16,7 +16,8 @@ const retry = { firstMs: 200, maxMs: 5000 };
 const healthyMs = 10_000;
 /** Startup has failed after this many exits. */
 const exitsMax = 3;
-const pollIntervalMs = 100;
+/** A person or a test waits for a usual start. A long one need not be watched as closely. */
+const poll = { usualStartMs: 3000, earlyMs: 15, laterMs: 100 };
 const reminderIntervalMs = 60_000;
 
 export interface NodeFiles {
@@ -138,6 +139,7 @@ export const waitForStart = async <Found>(
   probe: () => Promise<Found | false | undefined>,
 ): Promise<Found | undefined> => {
   const remind = (): void => report(`node ${name} is not ready yet; see ${log}`);
+  const startMs = performance.now();
   const reminder = setInterval(remind, reminderIntervalMs);
   try {
     while (!stop.isRequested()) {
@@ -148,7 +150,8 @@ export const waitForStart = async <Found>(
         const hint = `The reason is at the end of ${failed.log}`;
         throw new CodedError('not_ready', `node ${failed.name} failed to start`, { hint });
       }
-      await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+      const isEarly = performance.now() - startMs < poll.usualStartMs;
+      await new Promise((resolve) => setTimeout(resolve, isEarly ? poll.earlyMs : poll.laterMs));
     }
     return undefined;
   } finally {

@@ -1,0 +1,81 @@
+// `stockade up` with a directory that stays. The first run creates it, and later runs resume it.
+
+import { join, resolve } from 'node:path';
+import { isNodeRunning } from '#cli/cluster/admin-client.ts';
+import { requirePath } from '#cli/target.ts';
+import { listenForStop, report } from '#command-line/process-io.ts';
+import { followLink, removeAll, systemFiles } from '#io/file-system.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { runApplication } from './application.ts';
+import { type UpLayout, upLayout } from './layout.ts';
+import { readManifest } from './manifest.ts';
+import { memoryOptionFor, startNodes } from './nodes.ts';
+import { nodesDefault, portBaseDefault, type UpOptions } from './options.ts';
+import { requireFreePorts } from './ports.ts';
+import { prepareDirectory } from './prepare.ts';
+import { serve } from './serve.ts';
+import { copyTrustFiles } from './trust-files.ts';
+
+const stopGraceMs = 15_000;
+
+const progress = (message: string): void => report(`${message} ...`);
+
+/** Runs until the command in `words` has ended or, without one, until Ctrl-C. */
+export const runLastingCluster = async (
+  options: UpOptions,
+  words: readonly string[],
+): Promise<void> => {
+  const root = followLink(resolve(requirePath(options.data)));
+  const manifest = readManifest(root, options);
+  const isNew = manifest === undefined;
+  const { nodes: count = nodesDefault, portBase = portBaseDefault, listen } = manifest ?? options;
+  const layout = upLayout(root, count, portBase, listen);
+  if (!isNew && options.load !== undefined)
+    report(`${options.load} is not loaded, because the cluster exists; see stockade restore`);
+  if (words.length > 0 && (await isServing(layout))) {
+    process.exitCode = await runApplication(words, layout);
+    return;
+  }
+  const memoryOption = memoryOptionFor(count, options.memoryBytes);
+  await requireFreePorts(layout);
+  if (isNew) {
+    prepareDirectory({
+      root,
+      count,
+      portBase,
+      listen,
+      hosts: options.hosts,
+      foreignKeys: options.foreignKeys,
+      archives: options.archive,
+      files: systemFiles,
+      random: cryptoRandom,
+      progress,
+    });
+  }
+  copyTrustFiles(join(root, 'n1'));
+  const stop = listenForStop();
+  const nodes = startNodes(layout, options.restart, [memoryOption]);
+  try {
+    progress(`starting ${count === 1 ? 'the node' : `${count} nodes`}`);
+    await serve({
+      kind: isNew ? 'new' : 'resumed',
+      layout,
+      nodes,
+      load: isNew ? options.load : undefined,
+      awaitsBackup: isNew && options.archive,
+      words,
+      stop,
+      progress,
+    });
+  } finally {
+    progress('stopping');
+    removeAll(layout.clusterFile, systemFiles);
+    await Promise.all(nodes.map((node) => node.stop('SIGINT', stopGraceMs)));
+  }
+  report('stopped; the same command resumes this cluster');
+};
+
+/** Whether another `up` runs this cluster. One that was killed has left its cluster.json. */
+const isServing = async ({ clusterFile, nodes }: UpLayout): Promise<boolean> =>
+  systemFiles.status(clusterFile) !== undefined &&
+  (await Promise.all(nodes.map(({ data }) => isNodeRunning(data)))).includes(true);

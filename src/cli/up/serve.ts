@@ -1,0 +1,112 @@
+// What `stockade up` does between starting its nodes and stopping them.
+
+import { Agent, request } from 'node:https';
+import { createSecureContext } from 'node:tls';
+import { listDirectory } from '#cli/admission/node-location.ts';
+import { withClient } from '#cli/client/api-client.ts';
+import { loadFile } from '#cli/client/transfer.ts';
+import { report, type StopRequest } from '#command-line/process-io.ts';
+import { readPublicText } from '#data-directory/node-files.ts';
+import { isLoopback } from '#identity/loopback.ts';
+import { systemClock } from '#io/clock.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { pollUntil } from '#io/timers.ts';
+import { exitCodeOfSignal, runApplication } from './application.ts';
+import type { NodeLayout, UpLayout } from './layout.ts';
+import { writeClusterFile } from './nodes.ts';
+import { type SupervisedNode, waitForStart } from './supervise.ts';
+import { type ClusterKind, welcomeText } from './welcome.ts';
+
+export interface ServeOptions {
+  readonly kind: ClusterKind;
+  readonly layout: UpLayout;
+  readonly nodes: readonly SupervisedNode<NodeLayout>[];
+  /** A SQLite file or SQL text. */
+  readonly load: string | undefined;
+  readonly awaitsBackup: boolean;
+  /** The command and its arguments, or nothing. */
+  readonly words: readonly string[];
+  readonly stop: StopRequest;
+  readonly progress: (message: string) => void;
+}
+
+/**
+ * Waits until the cluster is usable. Then runs the command and takes its exit code, or waits for
+ * Ctrl-C.
+ *
+ * @throws CodedError `not_ready`, or the error of the load
+ */
+export const serve = async (options: ServeOptions): Promise<void> => {
+  const { kind, layout, nodes, load, words, stop } = options;
+  if (!isLoopback(layout.listen))
+    report(`HTTPS listens on ${layout.listen}, where other machines may reach it`);
+  if (await waitForAllReady(options)) {
+    if (load !== undefined) await Promise.race([loadInto(layout, load), stop.requested]);
+    if (options.awaitsBackup) await waitForFirstBackup(options);
+  }
+  if (stop.isRequested()) {
+    // Tests that never ran must not seem to have passed.
+    if (words.length > 0) process.exitCode = exitCodeOfSignal('SIGINT');
+    return;
+  }
+  writeClusterFile(layout, nodes);
+  if (words.length > 0) process.exitCode = await runApplication(words, layout, stop);
+  else {
+    process.stdout.write(welcomeText(layout, kind));
+    await stop.requested;
+  }
+};
+
+/** Logs in by certificate, which takes less time than a password. */
+const loadInto = (
+  { url, httpsCa, adminCertificate, adminKey }: UpLayout,
+  file: string,
+): Promise<void> =>
+  withClient({ server: url, ca: httpsCa, certificate: adminCertificate, key: adminKey }, (client) =>
+    loadFile(client, file),
+  );
+
+/** False if interrupted. @throws CodedError `not_ready` */
+const waitForAllReady = async ({
+  layout,
+  nodes,
+  stop,
+  progress,
+}: ServeOptions): Promise<boolean> => {
+  const ca = readPublicText(layout.httpsCa, systemFiles);
+  const agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca }) });
+  const ready = await Promise.all(
+    layout.nodes.map(async (node) => {
+      const isNodeReady = await waitForStart(node, nodes, stop, () =>
+        isReady(node.httpAddress, agent),
+      );
+      if (isNodeReady) progress(`node ${node.name} is ready`);
+      return isNodeReady;
+    }),
+  ).finally(() => agent.destroy());
+  return ready.every(Boolean);
+};
+
+const firstBackupMsMax = 60_000;
+
+/** Writes that come before it could not be undone. */
+const waitForFirstBackup = async ({ layout, stop, progress }: ServeOptions): Promise<void> => {
+  progress('taking the first backup');
+  const isDone = (): boolean =>
+    stop.isRequested() ||
+    listDirectory(layout.backups, systemFiles).some((name) => name.endsWith('.json'));
+  if (await pollUntil(isDone, firstBackupMsMax, systemClock)) return;
+  progress('continuing without it: writes cannot be undone until stockade backups shows a range');
+};
+
+/** Whether /readyz responds with 200. */
+const isReady = (address: string, agent: Agent): Promise<boolean> =>
+  new Promise((resolve) => {
+    const probe = request(`https://${address}/readyz`, { timeout: 10_000, agent }, (response) => {
+      response.resume();
+      resolve(response.statusCode === 200);
+    });
+    probe.on('timeout', () => probe.destroy());
+    probe.on('error', () => resolve(false));
+    probe.end();
+  });

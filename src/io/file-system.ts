@@ -125,10 +125,8 @@ export const systemErrorText = (error: Error): string => {
   return code === undefined ? error.message : error.message.replace(unnamedErrno, code);
 };
 
-// Windows supports neither flag and cannot sync directories.
-const noFollow = constants.O_NOFOLLOW ?? 0;
-const directoryOnly = constants.O_DIRECTORY ?? 0;
-const directoriesCanSync = process.platform !== 'win32';
+const noFollow = constants.O_NOFOLLOW;
+const directoryOnly = constants.O_DIRECTORY;
 
 const statusFrom = (stats: Stats): FileStatus => ({
   kind: stats.isFile() ? 'file' : stats.isDirectory() ? 'directory' : 'other',
@@ -238,7 +236,6 @@ export const systemFiles: FileSystem = {
   remove: (path) => unlinkSync(path),
   removeDirectory: (path) => rmdirSync(path),
   syncDirectory: (directory) => {
-    if (!directoriesCanSync) return;
     const descriptor = openSync(directory, constants.O_RDONLY | directoryOnly);
     try {
       fsyncSync(descriptor);

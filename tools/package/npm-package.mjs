@@ -1,6 +1,6 @@
 // The npm package, which applications install as a development dependency.
 import { execFileSync } from 'node:child_process';
-import { cpSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from '../find-node.mjs';
 import { runtimePackages } from '../platform.mjs';
@@ -22,19 +22,38 @@ const packageManifest = (loaded) => ({
   ...pick(manifest, ['name', 'version', 'description', 'license', 'type', 'engines', 'bin']),
   dependencies: pick(manifest.dependencies, loaded),
   optionalDependencies: pick(manifest.optionalDependencies, loaded),
+  bundleDependencies: ['better-sqlite3'],
   // find-node.mjs reads these, and says why they are not dependencies.
   runtimes: Object.values(runtimePackages).map((name) =>
     pick(lockedPackage(name), ['name', 'version', 'integrity']),
   ),
 });
 
+const writeManifest = (directory, fields) =>
+  writeFileSync(join(directory, 'package.json'), `${JSON.stringify(fields, null, 2)}\n`);
+
+/**
+ * Includes the binaries of better-sqlite3 without its sources. If `npm ci` finds a binding.gyp, it
+ * runs node-gyp, which fails without Python and make, although there is nothing to compile.
+ */
+const bundleSqlite = (directory) => {
+  const { path } = lockedPackage('better-sqlite3');
+  const binaries = Object.keys(runtimePackages).map((platform) => `prebuilds/${platform}.node`);
+  for (const name of ['LICENSE', 'lib', ...binaries]) {
+    cpSync(join(root, path, name), join(directory, path, name), { recursive: true });
+  }
+  const fields = JSON.parse(readFileSync(join(root, path, 'package.json'), 'utf8'));
+  // Its only dependency is a set of C++ headers.
+  writeManifest(join(directory, path), { ...fields, dependencies: {} });
+};
+
 /** Completes and packs a copy of the common files. Returns the path of the file in `output`. */
 export const packNpmPackage = (directory, { loaded }, output) => {
   for (const name of launcherFiles) {
     cpSync(join(root, 'tools', name), join(directory, 'tools', name));
   }
-  const text = JSON.stringify(packageManifest(loaded), null, 2);
-  writeFileSync(join(directory, 'package.json'), `${text}\n`);
+  bundleSqlite(directory);
+  writeManifest(directory, packageManifest(loaded));
   execFileSync('npm', ['pack', directory, '--loglevel=error', '--pack-destination', output]);
   return join(output, `${manifest.name}-${manifest.version}.tgz`);
 };

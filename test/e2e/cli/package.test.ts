@@ -66,7 +66,10 @@ test('the npm package runs a cluster, a vector query, the console and a restore'
   const target = installPackage(directory);
   const manifest = manifestOf(target);
   for (const name of dependenciesOf(manifest)) {
-    const { bin } = manifestOf(join(directory, 'node_modules', name));
+    const bundled = join(target, 'node_modules', name);
+    const path = existsSync(bundled) ? bundled : join(directory, 'node_modules', name);
+    assert.ok(!existsSync(join(path, 'binding.gyp')), `npm ci would run node-gyp for ${name}`);
+    const { bin } = manifestOf(path);
     assert.equal(bin?.['node'], undefined, `${name} would replace the application's node`);
   }
   assert.equal(manifest.scripts, undefined, 'the package has no install scripts');

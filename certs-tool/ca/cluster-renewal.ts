@@ -1,5 +1,5 @@
 // The CA's side of renewal in a running cluster (docs/internals/formats/renewal.md). A member
-// supplies only its public keys: its name comes from the membership, its hosts from the inventory.
+// supplies only its public keys: its name comes from the membership, its hosts from proven-hosts.ts.
 import { createPublicKey, sign } from 'node:crypto';
 import { altNamesOf, isP256, parseCertificate } from '#certs-tool/pki/parse.ts';
 import {
@@ -18,6 +18,7 @@ import { nodeNameFrom } from '#identity/names.ts';
 import { type AuthorityKind, backdateMs, certificateBlocksIn } from '#tls/certificate.ts';
 import { dayMs } from '#tls/certificate-expiry.ts';
 import type { AuthorityDirectory } from './directory.ts';
+import { provenHosts } from './proven-hosts.ts';
 
 /** Less than the backdating, so that a new certificate is valid on the other nodes at once. */
 const clockDifferenceMsMax = 0.8 * backdateMs;
@@ -228,8 +229,9 @@ export class ClusterRenewal {
     if (this.#authority.revoked.read().some(({ serial }) => serial === peerRecord?.serial)) {
       throw new CodedError('permission_denied', 'its certificate is revoked');
     }
-    const record = leaf === 'peer' ? peerRecord : records.findLast(({ node }) => node === name);
-    const hosts = namedHosts ?? record?.hosts;
+    const keyPin = new Map(survey.keyPins).get(name);
+    const member = { name, keyPin, certificates: report.certificates };
+    const hosts = namedHosts ?? provenHosts(this.#authority, member, leaf);
     if (hosts === undefined) {
       const claimed = altNamesOf(current)
         .hosts.join()

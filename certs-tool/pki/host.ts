@@ -48,3 +48,6 @@ export const parseHosts = (texts: readonly string[]): readonly string[] => {
     hint: 'list each DNS name and IP address used to reach this machine',
   });
 };
+
+/** Every HTTPS certificate of a node names these, for clients on its own machine. */
+export const loopbackHosts = ['127.0.0.1', 'localhost'];

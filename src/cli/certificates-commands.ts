@@ -10,6 +10,7 @@ import {
   rotateAuthorities,
 } from '#certs-tool/ca/rotation.ts';
 import { kindOption, passphraseOption, readPassphrase } from '#certs-tool/commands/options.ts';
+import { loopbackHosts } from '#certs-tool/pki/host.ts';
 import { parseCertificates } from '#certs-tool/pki/parse.ts';
 import { caPathOf } from '#cluster/renewal/own-certificates.ts';
 import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
@@ -21,7 +22,7 @@ import { publicFileMode, systemFiles } from '#io/file-system.ts';
 import { replaceFiles } from '#io/write-file-atomically.ts';
 import { builtInAuthorityOf } from '#tls/certificate.ts';
 import { findAdmissionPaths } from './admission/admit-command.ts';
-import { hostsOption, loopbackHosts } from './admission/certified-hosts.ts';
+import { hostsOption } from './admission/certified-hosts.ts';
 import { withLocalNode } from './cluster/admin-client.ts';
 import { readNodeConfig } from './node-config.ts';
 import { parseNodeName } from './options.ts';

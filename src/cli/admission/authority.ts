@@ -3,11 +3,11 @@
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { readPassphrase } from '#certs-tool/commands/options.ts';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
+import { loopbackHosts } from '#certs-tool/pki/host.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { SignedCertificates, SignRequest } from '#ipc/admin-rpc.ts';
 import { certificateBlocksIn, publicKeyPinOf } from '#tls/certificate.ts';
-import { loopbackHosts } from './certified-hosts.ts';
 
 /**
  * A token pins one CA. During a rotation the admitting node may have a certificate from the other

@@ -3,7 +3,7 @@
 
 import { isIPv6 } from 'node:net';
 import { Option } from '@commander-js/extra-typings';
-import { parseHosts } from '#certs-tool/pki/host.ts';
+import { loopbackHosts, parseHosts } from '#certs-tool/pki/host.ts';
 import { splitList } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
 import type { MemberRecord } from '#protocol/member.ts';
@@ -18,9 +18,6 @@ const parseHostList = (list: string): readonly string[] => {
 
 export const hostsOption = (description: string) =>
   new Option('--hosts <HOSTS>', description).argParser(parseHostList);
-
-/** Every HTTPS certificate names these, for clients on the node's own machine. */
-export const loopbackHosts = ['127.0.0.1', 'localhost'];
 
 type Addresses = Pick<MemberRecord, 'name' | 'peerAddress' | 'apiUrl'>;
 

@@ -2,8 +2,7 @@
 
 import { join } from 'node:path';
 import * as Type from 'typebox';
-import { parseHost } from '#certs-tool/pki/host.ts';
-import { loopbackHosts } from '#cli/admission/certified-hosts.ts';
+import { loopbackHosts, parseHost } from '#certs-tool/pki/host.ts';
 import { listDirectory } from '#cli/admission/node-location.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';

@@ -4,8 +4,7 @@
 import { basename, join } from 'node:path';
 import { newToken } from '#auth/credentials.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { parseHosts } from '#certs-tool/pki/host.ts';
-import { loopbackHosts } from '#cli/admission/certified-hosts.ts';
+import { loopbackHosts, parseHosts } from '#certs-tool/pki/host.ts';
 import { writeNodeCertificates, writePair } from '#cli/admission/prepare-first-node.ts';
 import { createDirectoryAtomically, createTextWriter } from '#cli/atomic-directory.ts';
 import { adminName, createAdministrator, formatNodeConfig } from '#cli/initial-files.ts';

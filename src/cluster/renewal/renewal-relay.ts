@@ -76,6 +76,7 @@ export class RenewalRelay implements RenewalService {
       hasQuorum,
       reports: [...reports],
       missing: [...missing],
+      keyPins: members.all.map(({ name, keyPin }) => [name, keyPin]),
       replicas: members.all.filter(({ readReplica }) => readReplica).map(({ name }) => name),
     };
   }

@@ -76,6 +76,7 @@ const setUp = (t: TestContext, count = 2) => {
         .filter(({ name }) => !down.has(name))
         .map(({ name, own }) => [name, { ...own.report([]), ...replicas.get(name) }]),
       replicas: [...replicas.keys()],
+      keyPins: nodes.map(({ name, leaf }) => [name, keyPinOf(leaf('peer'))]),
       missing: [...down].map((name) => [name, 'it is down']),
     }),
     orderCertificates: async ({ name, order }) => {
@@ -151,6 +152,27 @@ test("ROLL-04 a member that reports another's certificates gets its own name and
   for (const [at, after] of [node('n2').leaf('peer'), node('n2').leaf('https')].entries()) {
     assert.equal(after.subjectAltName, before[at]?.subjectAltName);
     assert.notEqual(keyPinOf(after), keyPinOf(before[at] ?? after));
+  }
+});
+
+test("ROLL-04 an old copy of the CA keeps a member's newer hosts, and gives them to no other", async (t) => {
+  const { authority, renewal, renew, node, replicas } = setUp(t);
+  const inventory = join(authority.path, 'issued.jsonl');
+  const outdated = readFileSync(inventory, 'utf8');
+  const moved = { names: ['n1'], hosts: ['moved.localhost'] };
+  throwIfAny(await renewal.renew(await renewal.survey(), moved));
+  for (const records of [outdated, '']) {
+    writeFileSync(inventory, records);
+    await renew();
+    assert.equal(node('n1').leaf('https').subjectAltName, 'DNS:moved.localhost');
+  }
+  for (const leaf of ['peer', 'https']) {
+    writeFileSync(inventory, '');
+    const { certificates } = node('n2').own.report([]);
+    replicas.set('n2', {
+      certificates: { ...certificates, [leaf]: node('n1').read(`${leaf}.crt`) },
+    });
+    await assert.rejects(renew(), new RegExp(`n2: the CA has no record of its ${leaf} cert`));
   }
 });
 

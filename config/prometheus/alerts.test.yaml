@@ -31,6 +31,8 @@ tests:
         values: '1x4 2 3 4 5 6 7x20'
       - series: 'stockade_alarm{instance="n2",alarm="differs"}'
         values: '_x4 1x4'
+      - series: 'stockade_alarm{instance="n1",alarm="renewer_missing"}'
+        values: '1x40'
       - series: 'stockade_cdc_lag_entries{instance="n1"}'
         values: '50x10 20000x60 0x20'
       - series: 'stockade_raft_applied_index{instance="n3"}'
@@ -77,6 +79,13 @@ tests:
             exp_annotations:
               summary: n2 has an active alarm
               action: "Run `stockade status`, and look up the alarm in docs/guides/monitoring.md."
+      - eval_time: 7m
+        alertname: StockadeVotersMisconfigured
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n1, alarm: renewer_missing }
+            exp_annotations:
+              summary: n1 has the alarm renewer_missing
+              action: "Run `stockade check` on a voter."
       - eval_time: 7m
         alertname: StockadeFollowerLags
         exp_alerts:

@@ -25,11 +25,17 @@ groups:
           summary: "{{ $labels.instance }} is running but not ready"
           action: "Run `stockade status` on the node to see the reason."
       - alert: StockadeAlarm
-        expr: stockade_alarm == 1
+        expr: stockade_alarm{alarm!~"settings_differ|renewer_missing"} == 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has an active alarm"
           action: "Run `stockade status`, and look up the alarm in docs/guides/monitoring.md."
+      - alert: StockadeVotersMisconfigured
+        expr: stockade_alarm{alarm=~"settings_differ|renewer_missing"} == 1
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
+          action: "Run `stockade check` on a voter."
       - alert: StockadeDiskLow
         expr: stockade_disk_free_bytes < 2 * 1024 * 1024 * 1024
         for: 5m

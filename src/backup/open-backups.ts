@@ -9,6 +9,7 @@ import { Archiver, type ArchiverOptions } from './archive/archiver.ts';
 import { Drills } from './drill/drills.ts';
 import type { ArchiveIdentity } from './lineage/records.ts';
 import { ScheduledBackups } from './scheduled/scheduled-backups.ts';
+import { SharedStore } from './sharing/shared-store.ts';
 import { readStoreSettings } from './store/open-store.ts';
 import { StoreWatch } from './watch/store-watch.ts';
 
@@ -19,6 +20,8 @@ export interface BackupsOptions
   readonly identity: Pick<DirectoryIdentity, 'cluster' | 'name'>;
   /** From the latest cluster record. */
   readonly origin: () => ArchiveOrigin | undefined;
+  /** Whether this node is a voter, and not the leader. */
+  readonly isFollower: () => boolean;
   readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex'>;
   readonly effects: NodeEffects;
 }
@@ -54,8 +57,14 @@ export const openBackups = ({ config, identity, origin, effects, ...node }: Back
     intervalMs === undefined
       ? undefined
       : new Drills({ ...context, dataDirectory: config.node.data, intervalMs, archiver, watch });
+  const sharing = new SharedStore({
+    ...context,
+    leader: () => node.raft.softState.leader,
+    archive: () => archiver.status(),
+  });
   return {
     archiver,
+    sharing,
     watch,
     /** The sections of `/status`. */
     status: () => ({

@@ -252,6 +252,10 @@ export const sections = {
     directory: path(
       'The authority directory, without a passphrase. Set it on one voter, which then renews the certificates of all members.',
     ),
+    manual: flag(
+      false,
+      'Set it on a voter if you renew certificates by hand or externally, now that the voter with `ca.directory` is gone. It ends the alarm `renewer_missing`.',
+    ),
     lifetime: required(
       duration(
         '365d',

@@ -6,7 +6,7 @@ import { ensureDirectory } from '#db/storage/database-files.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { peerCertificateIdentity } from '#tls/material.ts';
-import { newIdentity } from './identity-file.ts';
+import { type DirectoryIdentity, newIdentity } from './identity-file.ts';
 import { readPublicText, writeIdentity } from './node-files.ts';
 import { openPeerMaterial } from './tls-material.ts';
 
@@ -15,19 +15,31 @@ import { openPeerMaterial } from './tls-material.ts';
  * certificate. The store ID is new, so a member that lost its disk is still refused.
  * @throws CodedError `certificate_invalid`, `file_permissions`
  */
-export const maybeCreateIdentity = ({ node, peer }: NodeConfig, effects: NodeEffects): void => {
+export const maybeCreateIdentity = (config: NodeConfig, effects: NodeEffects): void => {
+  const identity = plannedIdentity(config, effects);
+  if (identity === undefined) return;
+  // A wrong certificate must not leave its identity behind.
+  openPeerMaterial(config.peer, identity, effects);
+  ensureDirectory(config.node.data, effects.files);
+  writeIdentity(config.node.data, identity, effects);
+};
+
+/**
+ * The identity that {@link maybeCreateIdentity} would write, if any.
+ * @throws CodedError `certificate_invalid`
+ */
+export const plannedIdentity = (
+  { node, peer }: NodeConfig,
+  effects: NodeEffects,
+): DirectoryIdentity | undefined => {
   const { files, random } = effects;
   const status = files.status(node.data);
   const isNew =
     status === undefined
       ? files.status(dirname(node.data)) !== undefined
       : status.kind === 'directory' && files.list(node.data).every((name) => name === 'lost+found');
-  if (!isNew) return;
+  if (!isNew) return undefined;
   const name = nodeNameFrom(node.name);
   const { cluster } = peerCertificateIdentity(readPublicText(peer.certificate, files));
-  const identity = newIdentity(name, cluster, random);
-  // A wrong certificate must not leave its identity behind.
-  openPeerMaterial(peer, identity, effects);
-  ensureDirectory(node.data, files);
-  writeIdentity(node.data, identity, effects);
+  return newIdentity(name, cluster, random);
 };

@@ -26,7 +26,7 @@ import { machineMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { whenWritable } from '#io/file-streams.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import { logIndex } from '#raft/types.ts';
+import { logIndex, nodeId } from '#raft/types.ts';
 import { type LogEvents, openConsensus } from '#replication/consensus.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
 import { LeaderTasks } from '#replication/leader-tasks.ts';
@@ -41,6 +41,7 @@ import { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import { levelOf, Quota } from '#server/disk/disk-space.ts';
 import { Rebuild, type RebuildPlan } from '#server/recovery/rebuild.ts';
 import type { RestoreAtStart } from '#server/recovery/restore-at-start.ts';
+import { VoterProfiles } from '#server/voters/voter-profiles.ts';
 import { recoverInstallation, SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { SnapshotSender } from '#snapshot/snapshot-sender.ts';
 import { Alarms } from '#telemetry/alarms.ts';
@@ -223,6 +224,21 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   });
   new AddressRefresh({ config, identity, material, members, peers, discovery, random, tasks });
 
+  const profiles = new VoterProfiles({
+    config,
+    identity,
+    members,
+    isLeader: () => leadership.isLeader,
+    transport,
+    calls,
+    tasks,
+    alarms,
+    effects,
+  });
+  peers.on('link', (name) => profiles.linkChanged(name));
+  members.on('change', () => profiles.updateSoon());
+  driver.on('role', () => profiles.updateSoon());
+
   // The health of the disk, the peers and the data.
   const usedBytes = () => supervisor.current?.calls.usedBytes();
   const disk = new DiskMonitor({
@@ -281,6 +297,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     origin: () => members.latest.record.origin,
     neutralizedIndex: lastNeutralizedIndex(directory, files),
     mayRun: (): boolean => state.isTrustedLeader && !state.isCatchingUp,
+    isFollower: () => !leadership.isLeader && raft.membership.voters.includes(nodeId(self)),
     // Twice the space at which writes are refused.
     hasDiskSpace: () =>
       levelOf({ ...disk.state, freeBytes: disk.state.freeBytes / 2 }, 'ok') === 'ok',
@@ -463,6 +480,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     formatSwitch,
     apiHealth,
     peerHealth,
+    profiles,
     disk,
     checker,
     compactor,

@@ -24,6 +24,7 @@ export const alarmNames = [
   'clock_differs',
   'certificate_expiring',
   'renewal_failed',
+  'renewer_missing',
   'handshakes_unbounded',
   'token_expiring',
   'issuer_unreachable',
@@ -37,6 +38,8 @@ export const alarmNames = [
   'cdc_failed',
   'audit_failed',
   'audit_changed',
+  'settings_differ',
+  'store_not_shared',
   'users_differ',
   'auth_file_ignored',
 ] as const;

@@ -62,6 +62,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     origin: () => undefined,
     neutralizedIndex: 0,
     mayRun: () => true,
+    isFollower: () => false,
     hasDiskSpace: () => true,
     raft: {
       cachedEntries: read,

@@ -1,36 +1,43 @@
 // `stockade check`: validates the local node without starting or changing it, and summarizes its
-// security posture.
+// security posture. Beside a running node it also says how safe the cluster is.
 
 import { isIP } from 'node:net';
 import { anonymousName, type FileUser } from '#auth/auth-file.ts';
-import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { addSettingOptions, readNodeConfig } from '#cli/node-config.ts';
 import { jsonOption } from '#cli/options.ts';
 import { configFileOf, findTarget, targetCommand } from '#cli/target.ts';
 import { tryListen } from '#cli/up/layout.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
+import { report } from '#command-line/process-io.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
 import { systemEffects } from '#io/effects.ts';
-import { type CheckLine, checkNode } from './check-node.ts';
+import { askRunningNode, checkCluster } from './check-cluster.ts';
+import type { CheckLine } from './check-line.ts';
+import { checkNode } from './check-node.ts';
 
 export const checkCommand = targetCommand('check')
-  .description('validate a node before starting it, and show its security posture')
+  .description('validate a node and its security posture; if it runs, show how safe the cluster is')
+  .option('--node-only', 'leave out the cluster, so that an alarm does not fail the check')
   .addOption(jsonOption)
   .addHelpText('after', '\nExample: stockade check --config /var/lib/stockade/node/node.yaml')
   .action(async (options) => {
     const path = configFileOf(findTarget(options));
     const config = readNodeConfig(path, options);
-    const { lines, users } = await checkNode({
+    if (!options.json && (config.backup.auto.store ?? config.restore.auto.store) !== undefined) {
+      report('trying the store');
+    }
+    const running = await askRunningNode(config.node.data);
+    const { lines: nodeLines, users } = await checkNode({
       config,
       effects: systemEffects,
       environment: processEnvironment(),
-      isRunning: await isRunning(config.node.data),
+      running,
       portProblem,
     });
+    const lines = [...nodeLines, ...(options.nodeOnly ? [] : checkCluster(running))];
     const posture = securityPosture(config, users);
     const ok = lines.every(({ state }) => state !== 'wrong');
     process.stdout.write(
@@ -42,16 +49,6 @@ export const checkCommand = targetCommand('check')
   });
 addSettingOptions(checkCommand);
 
-const isRunning = async (data: string): Promise<boolean> => {
-  try {
-    (await openAdminClient(data)).close();
-    return true;
-  } catch (error) {
-    if (error instanceof CodedError) return false;
-    throw error;
-  }
-};
-
 const portProblem = async (address: Address): Promise<string | undefined> => {
   const code = await tryListen(address);
   if (code === undefined) return undefined;
@@ -60,13 +57,14 @@ const portProblem = async (address: Address): Promise<string | undefined> => {
 
 const stateLabels = {
   ok: 'ok',
+  unchecked: 'not checked',
   soon: 'SOON',
   weak: 'WEAK',
   wrong: 'WRONG',
   strict: 'strict',
   loosened: 'LOOSENED',
 };
-const labelWidth = 9;
+const labelWidth = 11;
 const subjectWidth = 28;
 
 const formatRow = (label: string, what: string, detail: string): string =>

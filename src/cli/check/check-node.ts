@@ -1,14 +1,13 @@
 // The checks of `stockade check`. Startup stops at the first problem; these report all problems at
 // once, and warn about certificates that expire soon.
 
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { authFileRulesOf, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
-import { describeStore } from '#backup/store/backup-store.ts';
-import { readStoreSettings } from '#backup/store/open-store.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { describeMissing, missingProtectionsHint } from '#confinement/protections.ts';
 import { readConfigurations } from '#data-directory/configuration-file.ts';
+import { plannedIdentity } from '#data-directory/create-identity.ts';
 import { type DirectoryIdentity, identityFileName } from '#data-directory/identity-file.ts';
 import { hasSegments, requireLog } from '#data-directory/lost-log.ts';
 import { readIdentity, readPrivateText } from '#data-directory/node-files.ts';
@@ -20,6 +19,7 @@ import type { NodeEffects } from '#io/effects.ts';
 import { verifyExtension } from '#io/extension-list.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { requirePrivate } from '#io/private-path.ts';
+import { canWriteTo, writeAccessHint } from '#io/write-access.ts';
 import { recoverSegments } from '#log/recover-log.ts';
 import { confineChildren } from '#server/confine-children.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
@@ -31,16 +31,10 @@ import {
   httpsExpiries,
   peerExpiries,
 } from '#tls/certificate-expiry.ts';
-
-/** The result of one check. */
-export interface CheckLine {
-  readonly what: string;
-  /** `soon` and `weak` are warnings: the node still works. */
-  readonly state: 'ok' | 'soon' | 'weak' | 'wrong';
-  readonly detail: string;
-  /** How to fix the problem, or empty. */
-  readonly hint: string;
-}
+import { checkAdvertisedHost, checkAuthority } from './check-certificates.ts';
+import type { RunningNode } from './check-cluster.ts';
+import { type CheckLine, checkLine, failedLine } from './check-line.ts';
+import { checkBackupStore, checkRestoreSource } from './check-stores.ts';
 
 export interface CheckReport {
   readonly lines: readonly CheckLine[];
@@ -52,8 +46,8 @@ export interface CheckOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** A running node occupies its own ports. */
-  readonly isRunning: boolean;
+  /** Undefined if the node is stopped. */
+  readonly running: RunningNode | undefined;
   /** Resolves to the reason why the address cannot be bound, if any. */
   readonly portProblem: (address: Address) => Promise<string | undefined>;
 }
@@ -73,9 +67,7 @@ const runCheck = <T>(
     const value = check();
     return { value, line: { what, state: 'ok', detail: describe(value), hint: '' } };
   } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    const hint = error.details.hint ?? '';
-    return { value: undefined, line: { what, state: 'wrong', detail: error.message, hint } };
+    return { value: undefined, line: failedLine(what, error) };
   }
 };
 
@@ -104,7 +96,7 @@ const checkConfinement = (config: NodeConfig): CheckLine => {
 
 const checkPorts = async ({
   config,
-  isRunning,
+  running,
   portProblem,
 }: CheckOptions): Promise<readonly CheckLine[]> => {
   const listeners = [
@@ -115,19 +107,41 @@ const checkPorts = async ({
   return Promise.all(
     listeners.map(async ([what, address]): Promise<CheckLine> => {
       const hostPort = formatAddress(address);
-      if (isRunning)
-        return { what, state: 'ok', detail: `${hostPort}: in use by this node`, hint: '' };
       const problem = await portProblem(address);
       if (problem === undefined)
         return { what, state: 'ok', detail: `${hostPort} is free`, hint: '' };
+      if (running !== undefined) {
+        if (running.safety === undefined)
+          return checkLine(what, 'unchecked', `${hostPort} may be in use by this node`);
+        if (running.safety.listens.includes(hostPort))
+          return checkLine(what, 'ok', `${hostPort}: in use by this node`);
+        if (running.safety.listens.some((own) => own.endsWith(`:${address.port}`))) {
+          return checkLine(what, 'unchecked', `${hostPort}: this node still has that port`);
+        }
+      }
       const hint = 'Stop the program that uses the port, or configure another address.';
       return { what, state: 'wrong', detail: `${hostPort}: ${problem}`, hint };
     }),
   );
 };
 
-const checkDataDirectory = (config: NodeConfig, { files }: NodeEffects): DirectoryIdentity => {
+/** `isNew`: the node bootstraps, and its first start will create the directory's content. */
+const checkDataDirectory = (
+  config: NodeConfig,
+  effects: NodeEffects,
+): DirectoryIdentity & { readonly isNew: boolean } => {
+  const { files } = effects;
   const { name, data } = config.node;
+  const planned = config.cluster.bootstrapExpect > 0 ? plannedIdentity(config, effects) : undefined;
+  if (planned !== undefined) {
+    const status = files.status(data);
+    if (status !== undefined) requirePrivate(data, status);
+    const nearest = status === undefined ? dirname(data) : data;
+    if (canWriteTo(nearest)) return { ...planned, isNew: true };
+    throw new CodedError('file_permissions', `${nearest} is not writable`, {
+      hint: writeAccessHint,
+    });
+  }
   const identity = readIdentity(data, name, files);
   for (const directory of ['raft', 'db']) {
     const path = join(data, directory);
@@ -135,25 +149,37 @@ const checkDataDirectory = (config: NodeConfig, { files }: NodeEffects): Directo
     if (status !== undefined) requirePrivate(path, status);
   }
   requireLog(data, identity, files);
-  return identity;
+  return { ...identity, isNew: false };
 };
 
-/** Runs all checks without changing anything. */
+/** Other systems that the node depends on. Trying them would send changes, or register the node. */
+const uncheckedServices = ({ cdc, cluster }: NodeConfig): readonly CheckLine[] => [
+  ...(cdc.endpoint === undefined ? [] : [checkLine('webhook', 'unchecked', 'nothing was sent')]),
+  ...(cluster.discovery.mode === undefined
+    ? []
+    : [checkLine('discovery', 'unchecked', `${cluster.discovery.mode} was not asked`)]),
+];
+
+/** Runs all checks of the local node. It writes only a probe in the backup store. */
 export const checkNode = async (options: CheckOptions): Promise<CheckReport> => {
-  const { config, effects, environment } = options;
+  const { config, effects, environment, running } = options;
   const { files, clock } = effects;
   const nowMs = clock.wallMs();
   const data = runCheck(
     'data directory',
     () => checkDataDirectory(config, effects),
-    ({ name, cluster }) => `node ${name} of cluster ${cluster}`,
+    ({ name, cluster, isNew }) =>
+      `${isNew ? 'the first start creates ' : ''}node ${name} of cluster ${cluster}`,
   );
   const identity = data.value;
-  // A running node would modify the log while it is being read.
-  const storedData =
-    identity === undefined || options.isRunning
-      ? []
-      : [runCheck('stored data', () => checkStoredData(config.node.data, identity, files), String)];
+  const storedData = (): CheckLine => {
+    const what = 'stored data';
+    if (identity === undefined) return checkLine(what, 'unchecked', 'it needs the data directory');
+    if (identity.isNew) return checkLine(what, 'ok', 'none yet');
+    if (running !== undefined)
+      return checkLine(what, 'unchecked', 'the running node is changing it');
+    return runCheck(what, () => checkStoredData(config.node.data, identity, files), String).line;
+  };
   const peer =
     identity === undefined
       ? undefined
@@ -165,7 +191,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
   const https = runCheck(
     'HTTPS certificate',
     () => openHttpsMaterial(config.http, effects).current(),
-    () => 'chain, dates, host names and key are valid; the key is private',
+    () => 'chain, dates and key are valid; the key is private',
   );
   const rules = authFileRulesOf(config);
   const passwords = rules.plaintextPasswords
@@ -190,17 +216,6 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
     () => requireSafeEnvironment(environment),
     () => 'no unsafe variables are set',
   );
-  const stores = [config.backup.auto.store, config.restore.auto.store].flatMap((path) =>
-    path === undefined
-      ? []
-      : [
-          runCheck(
-            'backup store',
-            () => readStoreSettings(path, files),
-            (settings) => `${describeStore(settings)}; the file is private`,
-          ),
-        ],
-  );
   const extensions = config.db.extensions.map((extension) =>
     runCheck(
       'extension',
@@ -210,18 +225,24 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
   );
   const time: CheckLine = {
     what: 'clock',
-    state: 'ok',
+    state: 'unchecked',
     detail: `${new Date(nowMs).toISOString()}: compare it with another machine`,
     hint: '',
   };
   return {
     users: auth.value,
     lines: [
-      ...[data, ...storedData, ...(peer === undefined ? [] : [peer]), https].map(
-        ({ line }) => line,
-      ),
+      data.line,
+      storedData(),
+      peer?.line ?? checkLine('peer certificate', 'unchecked', 'it needs the data directory'),
+      https.line,
+      ...(https.value === undefined ? [] : [checkAdvertisedHost(config, https.value.certificate)]),
       ...expiries.map((expiry) => checkExpiry(expiry, nowMs)),
-      ...[keys, auth, variables, ...stores, ...extensions].map(({ line }) => line),
+      ...[keys, auth, variables, ...extensions].map(({ line }) => line),
+      ...checkAuthority(config, files),
+      ...(await checkBackupStore(config.backup.auto, running?.safety, files)),
+      ...(await checkRestoreSource(config.restore.auto, identity?.hasLog === true, files)),
+      ...uncheckedServices(config),
       checkConfinement(config),
       ...(await checkPorts(options)),
       time,

@@ -12,6 +12,7 @@ import { peerStatisticsSchema } from '#telemetry/statement-schemas.ts';
 import type { CallReply, CallResponse, Transport } from '#transport/transport.ts';
 import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
 import { overviewSchema } from './overview-message.ts';
+import { profileSchema } from './profile-message.ts';
 
 /** A call's method number on the wire, and the schemas of its messages. */
 export interface PeerCall<Request extends Type.TSchema, Reply extends Type.TSchema> {
@@ -133,7 +134,13 @@ export const peerCalls = {
   describe: define(
     2,
     none,
-    Type.Object({ version: text(256), apiUrl: text(1024), appliedIndex: count() }),
+    Type.Object({
+      version: text(256),
+      apiUrl: text(1024),
+      appliedIndex: count(),
+      /** It serves `exchangeProfiles`. Version 1.2 omits this. */
+      hasProfile: Type.Optional(Type.Boolean()),
+    }),
   ),
   /** To a voter: the members, with their current addresses. */
   introduce: define(13, none, list(memberSchema, 1024)),
@@ -151,6 +158,8 @@ export const peerCalls = {
   ),
   /** The digest of the users that the peer enforces. */
   usersDigest: define(20, none, digest),
+  /** Between voters: the caller's profile, for the peer's. */
+  exchangeProfiles: define(60, profileSchema, profileSchema),
   /** The peer's share of the statement statistics. */
   statistics: define(45, none, peerStatisticsSchema),
   resetStatistics: define(46, none, none),

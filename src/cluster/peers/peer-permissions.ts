@@ -65,6 +65,7 @@ const calls: Rows<keyof typeof peerCalls> = {
   changeMembers: voters,
   certificates: voters,
   health: voters,
+  exchangeProfiles: voters,
   overview: voters,
   kill: voters,
   prepareCheck: voters,

@@ -49,6 +49,8 @@ export interface PeerEvents {
   /** Raft messages from one peer, in order. */
   messages: [messages: readonly Message[]];
   snapshot: [from: NodeName, offer: SnapshotAnnouncement, incoming: IncomingSnapshot];
+  /** A peer has connected or disconnected. */
+  link: [name: NodeName];
   /** A node that looks for its cluster has connected. */
   introduction: [socket: TLSSocket, authenticated: AuthenticatedNode];
 }
@@ -168,12 +170,13 @@ export class Peers extends EventEmitter<PeerEvents> {
   }
 
   #describeSelf() {
-    return { ...this.#description, appliedIndex: this.#options.appliedIndex() };
+    return { ...this.#description, appliedIndex: this.#options.appliedIndex(), hasProfile: true };
   }
 
   #onLink(name: NodeName, up: boolean, reason: string): void {
     const { raft, members, log } = this.#options;
     if (up) this.gate.onConnected(name);
+    this.emit('link', name);
     if (members.record(name) !== undefined) {
       log.info(linkLogFields(name, up, reason), up ? 'peer connected' : 'peer not connected');
       if (!up) raft.reportUnreachable(nodeId(name));

@@ -18,6 +18,7 @@ import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { version } from '#version.ts';
 import type { AuditedRunner } from './admin-socket.ts';
+import { collectSafetyReport } from './safety-report.ts';
 
 export interface AdminContext {
   readonly node: RaftNode;
@@ -82,6 +83,8 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
       runAudited(`admit ${member.name} with key ${member.keyPin}`, () =>
         admission.admitNode(member, readReplica),
       ),
+
+    safetyReport: () => collectSafetyReport(node),
 
     surveyCertificates: () => renewal.surveyCertificates(),
 

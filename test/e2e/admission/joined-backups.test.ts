@@ -1,4 +1,4 @@
-// A voter that has joined goes on with the cluster's backups when it leads.
+// A voter that has joined goes on with the cluster's backups when it leads, or raises an alarm.
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,6 +27,18 @@ const prepare = async (t: TestContext): Promise<FormedCluster> => {
 
 const backupsTo = (store: string) => ['--backup.auto.store', store, '--backup.auto.interval', '6h'];
 
+/** Waits until a node's alarm about its store matches. No alarm is an empty text. */
+const waitForStoreAlarm = (cluster: FormedCluster, nodeIndex: number, pattern: RegExp) =>
+  eventually(`the alarm matches ${pattern}`, async () => {
+    const { alarms } = JSON.parse((await cluster.request(nodeIndex, '/status')).text) as {
+      alarms: readonly { name: string; message: string }[];
+    };
+    return pattern.test(alarms.find(({ name }) => name === 'store_not_shared')?.message ?? '');
+  });
+
+const check = async (cluster: FormedCluster, nodeIndex: number): Promise<string> =>
+  (await stockade(['check', '--config', join(cluster.data(nodeIndex), 'node.yaml')])).stdout;
+
 /** Lets n2 lead and take a write, and waits until a restore from n1's store has it. */
 const assertSecondArchives = async (cluster: FormedCluster, storeFile: string): Promise<void> => {
   await eventually('n2 leads', async () => {
@@ -53,6 +65,26 @@ test('a voter that joins with a token archives to the directory of the cluster',
   const { tokens } = await cluster.admit(0, ['n2']);
   await cluster.runVoter(1, tokens[0] ?? '');
   await assertSecondArchives(cluster, storeFile);
+
+  await t.test('check shows what can be restored', async () => {
+    const report = await eventually('the leader has listed its store', async () => {
+      const text = await check(cluster, 1);
+      return /^ok +newest restorable moment +\d{4}-/m.test(text) && text;
+    });
+    assert.match(report, /^ok +backup store +.*the node can list, write/m);
+    assert.match(report, /^not checked +last drill +none has succeeded/m);
+  });
+
+  await t.test('a voter with a directory of its own starts, and an alarm says so', async () => {
+    const { tokens } = await cluster.admit(0, ['n4']);
+    // The same store file as on n1, where its path is another directory.
+    const ownFile = join(cluster.directory, 'machine', 'store.json');
+    mkdirSync(join(cluster.directory, 'machine', 'store'), { recursive: true });
+    writeJson(ownFile, readJson(storeFile));
+    await cluster.runVoter(3, tokens[0] ?? '', ...backupsTo(ownFile));
+    await waitForStoreAlarm(cluster, 3, /machine.store lacks what the leader has archived/);
+    assert.match(await check(cluster, 1), /^WRONG +alarms +n\d: store_not_shared/m);
+  });
 
   await t.test('a read replica learns nothing of the store', async () => {
     const { tokens } = await cluster.admit(0, ['n3'], ['--read-replica']);
@@ -84,10 +116,12 @@ test(
     const output = await succeed('join', '--certificate', admission, '--no-start', ...location);
     const missing = /NOT copied to backups.json: ([^.]+)/.exec(output)?.[1]?.split(', ') ?? [];
     await cluster.runNode(1).waitForOutput(/"msg":"serving"/);
+    await waitForStoreAlarm(cluster, 1, /could not continue the backups/);
 
     const copy = join(cluster.data(1), 'backups.json');
     const added = Object.fromEntries(missing.map((name) => [name, original[name]]));
     writeJson(copy, { ...readJson(copy), ...added });
+    await waitForStoreAlarm(cluster, 1, /^$/);
     await assertSecondArchives(cluster, storeFile);
   },
 );

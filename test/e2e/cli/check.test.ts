@@ -13,6 +13,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { type CommandResult, freePortBase } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
@@ -232,4 +233,45 @@ test('check and run reject a damaged log or database', async (t) => {
     assert.notEqual((await stockade(['run', '--config', config()])).code, 0);
     writeFileSync(path, bytes);
   }
+});
+
+test('check fails a certificate that lacks the advertised host, and says what it has not checked', async () => {
+  const { code, stdout } = await check('--http.advertise', 'db.example.com:4001');
+  assert.equal(code, 78);
+  assert.match(stdout, /^WRONG +advertised host +db.example.com is not in the HTTPS certificate/m);
+  assert.match(stdout, /stockade renew n1 --hosts db.example.com,/);
+  assert.match(stdout, /^not checked +clock /m);
+  assert.match(stdout, /^not checked +cluster /m);
+});
+
+test('check tries the store: a missing or read-only one fails, and a good one is left empty', async () => {
+  const checkStore = (path: string) => {
+    const file = join(root, 'store.json');
+    writeFileSync(file, JSON.stringify({ type: 'directory', path }), { mode: 0o600 });
+    return check('--backup.auto.store', file, '--backup.auto.interval', '1h');
+  };
+  // Not even root can create a file in /sys.
+  for (const path of [join(root, 'missing'), '/sys']) {
+    const { code, stdout } = await checkStore(path);
+    assert.equal(code, 78);
+    assert.match(stdout, /^WRONG +backup store +.* cannot be used/m);
+  }
+  const store = mkdtempSync(join(root, 'store-'));
+  assert.match((await checkStore(store)).stdout, /^ok +backup store /m);
+  assert.deepEqual(readdirSync(store), []);
+});
+
+test('check passes a bootstrap node before its first start, and creates nothing', async () => {
+  const bootstrap = ['--cluster.bootstrapExpect', '3', '--cluster.join', 'n2.example:4002'];
+  const options = [...bootstrap, '--node.data', join(root, 'new')];
+  const { code, stdout } = await check(...options);
+  assert.equal(code, 0, stdout);
+  assert.match(stdout, /^ok +peer certificate /m);
+  assert.ok(!readdirSync(root).includes('new'));
+  assert.match((await check(...options, '--node.name', 'n2')).stdout, /^WRONG +peer certificate /m);
+});
+
+test('check fails the CA keys of another cluster, which could renew nothing', async () => {
+  const { path } = AuthorityDirectory.create(join(root, 'other-authority'), {});
+  assert.match((await check('--ca.directory', path)).stdout, /^WRONG +ca.directory .* not trust/m);
 });

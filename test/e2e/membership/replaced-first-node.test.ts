@@ -1,0 +1,56 @@
+// The first node, which renews the certificates, is lost. `stockade check` follows each step.
+import assert from 'node:assert/strict';
+import { appendFileSync, chmodSync, cpSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+
+test('removing the renewing node raises an alarm, until an early copy of the CA takes over', async (t) => {
+  const cluster = await FormedCluster.prepare();
+  t.after(() => cluster.remove());
+  const config = join(cluster.data(1), 'node.yaml');
+  const check = async (...args: readonly string[]) => {
+    const run = cluster.start(['check', '--config', config, ...args]);
+    return { code: await run.waitForExit(), stdout: run.stdout };
+  };
+  const checkShows = (...lines: readonly RegExp[]) =>
+    eventually(`check shows ${lines.join(' and ')}`, async () => {
+      const result = await check();
+      return lines.every((line) => line.test(result.stdout)) && result;
+    });
+  const onSecond = (...args: readonly string[]) =>
+    eventually(`${args.join(' ')} succeeds`, async () => {
+      return (await stockade([...args, '--data', cluster.data(1)])).code === 0;
+    });
+
+  const first = await cluster.runFirst();
+  const copy = join(cluster.directory, 'copy');
+  cpSync(join(cluster.data(0), 'authority'), copy, { recursive: true });
+  chmodSync(copy, 0o700);
+  const { tokens } = await cluster.admit(0, ['n2', 'n3']);
+  const second = await cluster.runVoter(1, tokens[0] ?? '');
+  await cluster.runVoter(2, tokens[1] ?? '', '--cluster.replicaWrites', 'false');
+  await checkShows(
+    /^ok +fault tolerance +survives 1 failure: 3 of 3 /m,
+    /^WEAK +settings of the voters +cluster.replicaWrites is true on n1 and n2, but false on n3$/m,
+    /^ok +certificate renewal +by n1$/m,
+    /^ok +alarms /m,
+  );
+
+  await first.stop();
+  await checkShows(
+    /^WEAK +fault tolerance +survives 0 failures: 2 of 3 /m,
+    /^not checked +alarms +n1 /m,
+  );
+  await onSecond('remove', 'n1');
+  const { code } = await checkShows(/^WRONG +alarms +n\d: renewer_missing: .* n1 was removed/m);
+  assert.equal(code, 78);
+
+  appendFileSync(config, `ca:\n  directory: ${copy}\n`);
+  assert.equal((await check('--node-only')).code, 0);
+  await second.stop();
+  await cluster.runNode(1).waitForOutput(/"msg":"serving"/);
+  await checkShows(/^ok +certificate renewal +by n2$/m, /^ok +alarms /m);
+  await onSecond('renew', '--authority', copy);
+});

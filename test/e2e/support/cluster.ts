@@ -12,6 +12,7 @@ import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { stockadeProgram } from '#test/programs.ts';
+import { runtimeOf } from './old-release.ts';
 import { type HttpResponse, type RequestOptions, sendRequest } from './request.ts';
 
 /** The timeout for expected events. It is generous, to allow for overloaded machines. */
@@ -280,7 +281,7 @@ export class Cluster {
     options: readonly string[] = [],
     program = stockadeProgram,
   ): Promise<Cluster> {
-    const up = spawn(process.execPath, [program, 'up', '--data', directory, ...options], {
+    const up = spawn(runtimeOf(program), [program, 'up', '--data', directory, ...options], {
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     let stdout = '';

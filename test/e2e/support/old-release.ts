@@ -1,6 +1,13 @@
 // Obtains the program of an earlier release, for the tests of upgrades.
 import { execFileSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+
+/** The Node.js for a program. One from `programOfCommit` gets the runtime that its commit pins. */
+export const runtimeOf = (program: string): string => {
+  const pinned = join(program, '../../../../node_modules', `node-linux-${process.arch}/bin/node`);
+  return existsSync(pinned) ? pinned : process.execPath;
+};
 
 /**
  * Builds a commit in an empty directory, with its own dependencies, and returns its program. The

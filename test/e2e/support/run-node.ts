@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import type { TestContext } from 'node:test';
 import { stockadeProgram } from '#test/programs.ts';
 import { eventually } from './cluster.ts';
+import { runtimeOf } from './old-release.ts';
 
 /** Starts a node that is stopped when the test ends. */
 export const startNode = (
@@ -12,7 +13,7 @@ export const startNode = (
   program = stockadeProgram,
 ): ChildProcess => {
   const child = spawn(
-    process.execPath,
+    runtimeOf(program),
     ['--disable-warning=ExperimentalWarning', program, 'run', '--config', config],
     { stdio: ['ignore', 'ignore', stderr], env: { PATH: '/usr/bin:/bin' } },
   );

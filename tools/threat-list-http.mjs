@@ -262,16 +262,16 @@ export const httpThreats = [
     'few may hold a refused certificate, and each is closed after its answer; the limit on connections follows that on files',
   ),
   t(
-    'DOS-18',
-    'a malformed certificate, or a bug in code that runs before a login',
-    'unverified certificates are not converted; an error closes only its connection; a fuzzer mutates certificates',
-  ),
-  t(
     'DOS-19',
     'endless or finely divided TLS input before authentication',
     'one limit on bytes and records, on all ports and for dialed connections',
   ),
   t('DOS-20', 'a full disk', 'writes are refused, deletes and reads continue'),
+  t(
+    'DOS-21',
+    'a malformed certificate, or a bug in code that runs before a login',
+    'unverified certificates are not converted; an error closes only its connection; a fuzzer mutates certificates',
+  ),
   t('DOS-30', 'writers under load and attack', 'no election'),
   t(
     'DOS-40',

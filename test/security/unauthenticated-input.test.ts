@@ -118,7 +118,7 @@ const outcomes = {
 };
 
 for (const name of ['API', 'peer', 'join'] as const) {
-  test(`DOS-18 the ${name} port does not convert a malformed certificate`, async (t) => {
+  test(`DOS-21 the ${name} port does not convert a malformed certificate`, async (t) => {
     const { port, refused } = await ports[name](t);
     for (const [shape, identity] of Object.entries(malformed)) {
       using client = RawTls.dial(port);
@@ -140,7 +140,7 @@ for (const name of ['API', 'peer', 'join'] as const) {
   });
 }
 
-test('DOS-18 a node that dials or renews a member does not convert a forged certificate', async (t) => {
+test('DOS-21 a node that dials or renews a member does not convert a forged certificate', async (t) => {
   for (const [shape, identity] of Object.entries({ ...malformed, 'well-formed': forged(String) })) {
     const port = await listen(t, (server) => server.handshakeAsServer(identity));
     assert.match(await reasonOfDialing(port), outcomes.peer, shape);
@@ -148,7 +148,7 @@ test('DOS-18 a node that dials or renews a member does not convert a forged cert
   }
 });
 
-test('DOS-18 only the call that renews a member accepts its expired certificate', async (t) => {
+test('DOS-21 only the call that renews a member accepts its expired certificate', async (t) => {
   const identity = { chain: [decodePem(expired.certificate)], key: createPrivateKey(expired.key) };
   let requests = 0;
   const port = await listen(t, async (server) => {
@@ -162,7 +162,7 @@ test('DOS-18 only the call that renews a member accepts its expired certificate'
   assert.equal(requests, 1);
 });
 
-test('DOS-18 a malformed issuer that is added to a valid certificate is not converted', async (t) => {
+test('DOS-21 a malformed issuer that is added to a valid certificate is not converted', async (t) => {
   const issuer = parseTree(decodePem(material.ca));
   attributeOf(issuer, field.issuer).splice(0, 1, longOid);
   const chain = [decodePem(material.certificate), encodeTree(issuer)];
@@ -177,7 +177,7 @@ test('DOS-18 a malformed issuer that is added to a valid certificate is not conv
   socket.destroy();
 });
 
-test('DOS-18 a joining node takes no altered certificate that has the key of its CA', () => {
+test('DOS-21 a joining node takes no altered certificate that has the key of its CA', () => {
   const der = decodePem(material.ca);
   const pin = keyPinOf(new X509Certificate(material.ca));
   assert.ok(isPinnedAuthority(der, pin));
@@ -187,7 +187,7 @@ test('DOS-18 a joining node takes no altered certificate that has the key of its
   }
 });
 
-test('DOS-18 an exception at any stage of an accepted connection closes only that one', async (t) => {
+test('DOS-21 an exception at any stage of an accepted connection closes only that one', async (t) => {
   let failingStage = '';
   const pass = <Value>(stage: string, value: Value): Value => {
     if (stage === failingStage) throw new Error(stage);
@@ -220,7 +220,7 @@ test('DOS-18 an exception at any stage of an accepted connection closes only tha
   assert.equal(await exchange(), 'ok');
 });
 
-test('DOS-18 an exception on a dialed connection that is not verified becomes its error', async (t) => {
+test('DOS-21 an exception on a dialed connection that is not verified becomes its error', async (t) => {
   const { port } = await ports.join(t);
   for (const event of ['secureConnect', 'data']) {
     const socket = dialTls({ ...joinFetchOptions(), host, port }).on(event, () =>
@@ -280,17 +280,19 @@ test('DOS-19 what follows the end of TLS input is not buffered', async (t) => {
   assert.ok(tcpSocket.bytesRead < 2 ** 20, `it has read ${tcpSocket.bytesRead} bytes`);
 });
 
-test('DOS-19 nor is it buffered at a port that has not consumed the earlier input', async (t) => {
-  const { port } = await ports.join(t);
-  const socket = connectTcp({ host, port, allowHalfOpen: true });
-  using client = new RawTls(socket);
-  await client.handshakeAsClient(undefined);
-  client.send(recordType.data, Buffer.of(1));
-  client.send(recordType.alert, Buffer.of(1, 0));
-  await client.receive(recordType.data);
-  socket.write(Buffer.alloc(64 * 2 ** 20));
-  for (let turn = 0; turn < 500; turn++) await nextTurn();
-  assert.ok(socket.writableLength > 0, 'the port has read it all');
+test('DOS-19 nor is it buffered while earlier input has not been consumed', async (t) => {
+  const port = await listen(t, async (server) => {
+    await server.handshakeAsServer(forged(String));
+    server.send(recordType.data, Buffer.of(1));
+    server.send(recordType.alert, Buffer.of(1, 0));
+    server.socket.write(Buffer.alloc(16 * 2 ** 20));
+  });
+  const tcpSocket = connectTcp(port, host);
+  const socket = dialTls({ ...joinFetchOptions(), socket: tcpSocket });
+  t.after(() => socket.destroy());
+  await until('the data has arrived', () => socket.readableLength > 0);
+  for (let turn = 0; turn < 200; turn++) await nextTurn();
+  assert.ok(tcpSocket.bytesRead < 2 ** 20, `it has read ${tcpSocket.bytesRead} bytes`);
 });
 
 test('DOS-16 the stalled handshakes of one address do not take the turns of another', async (t) => {

@@ -29,7 +29,7 @@ test('DOS-12 extreme requests harm neither the node nor another user', async () 
   assert.equal(finding, undefined);
 });
 
-test('DOS-18 mutated certificates end no process, at any port or as a server that is dialed', async () => {
+test('DOS-21 mutated certificates end no process, at any port or as a server that is dialed', async () => {
   const rounds = certificateRounds(1, 2000);
   let completed = 0;
   const finding = await fuzz({

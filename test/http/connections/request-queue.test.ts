@@ -104,7 +104,7 @@ test('DOS-08 requests up to the pipelining limit are served in order, and a floo
   assert.deepEqual((await closed).match(/(?<=\[\[)\d+/g), numbers);
 });
 
-test('DOS-18 pipelined requests count against their user until their connection closes', async (t) => {
+test('DOS-08 pipelined requests count against their user until their connection closes', async (t) => {
   const apiServer = await openTestApiServer(t, {
     captures: true,
     apiServer: { accountBytes: 2 ** 21 },

@@ -62,8 +62,6 @@ test('DOS-15 TLS contexts are made in tls/secure-context.ts, and servers are beh
   const unbounded = productFiles.filter(({ text }) => makesTls.test(text) && !isBounded(text));
   assert.deepEqual(unbounded.map(({ path }) => path).sort(), [
     // These have a process of their own, which can stall nothing else.
-    'src/backup/store/s3-store.ts',
-    'src/cdc/webhook-client.ts',
     'src/cli/client/api-client.ts',
     'src/cli/up/serve.ts',
     'src/tls/secure-context.ts',

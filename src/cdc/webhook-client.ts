@@ -8,6 +8,7 @@ import { CodedError } from '#errors.ts';
 import { type FileSystem, readStart } from '#io/file-system.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { readPrivateFile } from '#io/private-path.ts';
+import { jobChainBytes, withBoundedContext } from '#tls/secure-context.ts';
 import { responseBytesMax, secretBytesMax } from './limits.ts';
 
 /** Shorter keys can be guessed. */
@@ -63,8 +64,7 @@ export class WebhookClient {
     this.#agent = new Agent({
       keepAlive: true,
       maxSockets: 1,
-      minVersion: 'TLSv1.2',
-      ...tlsOptions,
+      ...withBoundedContext({ minVersion: 'TLSv1.2', ...tlsOptions }, jobChainBytes),
     });
   }
 

@@ -1,6 +1,6 @@
 // An exception in a socket's listener ends the process. That is right for a broken invariant in
 // Raft, but before authentication it would let anyone who finds a bug stop a node.
-import { Socket } from 'node:net';
+import { type Server, Socket } from 'node:net';
 import { messageOf } from '#errors.ts';
 
 const plainEmit = Reflect.get(Socket.prototype, 'emit');
@@ -22,6 +22,27 @@ export const containErrors = (socket: Socket, onError: (error: unknown) => void)
       return Reflect.apply(plainEmit, socket, event);
     } catch (error) {
       onError(error);
+      return true;
+    }
+  };
+};
+
+/**
+ * The same for an HTTP server. Its parser reads from a socket's handle, so events such as 'request'
+ * do not begin as an event of the socket. Errors of events without a connection are thrown.
+ */
+export const containServerErrors = (
+  server: Server,
+  onError: (socket: Socket, error: unknown) => void,
+): void => {
+  server.emit = (...event: readonly unknown[]): boolean => {
+    try {
+      return Reflect.apply(plainEmit, server, event);
+    } catch (error) {
+      const sockets = event.map((value) => Reflect.get(Object(value), 'socket') ?? value);
+      const socket = sockets.find((value) => value instanceof Socket);
+      if (socket === undefined) throw error;
+      onError(socket, error);
       return true;
     }
   };

@@ -2,17 +2,19 @@
 // not enough: a certificate of 1 KiB can take half a second to parse. Node.js has no options for
 // this, and reads up to megabytes without running any JavaScript, so the checks are callbacks of
 // its OpenSSL. Nothing here runs for the application data of an authenticated connection.
+import type { TLSSocket } from 'node:tls';
 import { chainLengthMax, clientHelloBytesMax, unauthenticatedBytesMax } from '#limits.ts';
 import { itemsOf, loadOpenSsl, type OpenSsl, type Pointer } from './openssl.ts';
 
-/**
- * How the other end proves who it is. With `certificate`, its input stays limited unless a CA has
- * signed that. With `login`, the limits of HTTP take over when the handshake ends.
- */
-export type Authentication = 'certificate' | 'login';
+/** Controls how much a connection without a verified certificate may send after its handshake. */
+export interface InputMeter {
+  /** Replaces the number of bytes that are left. */
+  allow(bytes: number): void;
+  /** Stops counting. */
+  end(): void;
+}
 
 export interface HandshakePolicy {
-  readonly authentication: Authentication;
   /** `tls.chainBytes` */
   readonly chainBytes: number;
   /** Whether a chain is verified without regard to its dates. */
@@ -86,9 +88,15 @@ const hasRelativeDistributionPoint = (ssl: OpenSsl, der: Buffer): boolean => {
   return isFound;
 };
 
-let lastKeyUpdateMs = -Infinity;
+/** Kept apart, or an attacker's key updates would close the connections of users. */
+const lastKeyUpdateMs = { authenticated: -Infinity, unauthenticated: -Infinity };
 
-const isCostly = (ssl: OpenSsl, message: Buffer, version: number): boolean => {
+const isCostly = (
+  ssl: OpenSsl,
+  message: Buffer,
+  version: number,
+  sender: keyof typeof lastKeyUpdateMs,
+): boolean => {
   const body = message.subarray(messageHeaderBytes);
   switch (message.readUInt8()) {
     case messageType.clientHello:
@@ -99,8 +107,8 @@ const isCostly = (ssl: OpenSsl, message: Buffer, version: number): boolean => {
       return chain.some((der) => hasRelativeDistributionPoint(ssl, der));
     }
     case messageType.keyUpdate:
-      if (performance.now() - lastKeyUpdateMs < keyUpdateIntervalMsMin) return true;
-      lastKeyUpdateMs = performance.now();
+      if (performance.now() - lastKeyUpdateMs[sender] < keyUpdateIntervalMsMin) return true;
+      lastKeyUpdateMs[sender] = performance.now();
       return false;
     default:
       return false;
@@ -124,50 +132,18 @@ const abort = (ssl: OpenSsl, connection: Pointer, reasonCode: number): void => {
 const setBytesLeft = (ssl: OpenSsl, connection: Pointer, bytes: number): void =>
   void ssl.controlConnection(connection, setMessageCallbackArgument, 0, bytes);
 
-const countRecord = (
-  ssl: OpenSsl,
-  connection: Pointer,
-  header: Buffer,
-  bytesLeft: number,
-): void => {
-  // A header ends with the length of its record, also the shorter one of SSL 2.
-  const bytes = Math.max(
-    recordHeaderBytes + header.readUInt16BE(header.length - 2),
-    recordBytesMin,
-  );
-  if (bytes < bytesLeft) setBytesLeft(ssl, connection, bytesLeft - bytes);
-  else abort(ssl, connection, reason.dataLengthTooLong);
+const stopCounting = (ssl: OpenSsl, connection: Pointer): void => {
+  setBytesLeft(ssl, connection, unlimited);
+  ssl.watchConnection(connection, null);
 };
+
+/** A header ends with the length of its record, also the shorter one of SSL 2. */
+const costOfRecord = (header: Buffer): number =>
+  Math.max(recordHeaderBytes + header.readUInt16BE(header.length - 2), recordBytesMin);
 
 /** OpenSSL also reports success if there was no certificate to verify. */
 const isVerified = (ssl: OpenSsl, connection: Pointer): boolean =>
   ssl.peerCertificateOf(connection) !== null && ssl.verifyResultOf(connection) === 0;
-
-type MessageArguments = [number, number, number, Pointer, number, Pointer, number];
-
-/** OpenSSL calls this with the header of each record, and with each message before it parses it. */
-const inputCallback = (ssl: OpenSsl, authentication: Authentication): Pointer =>
-  ssl.callback(
-    `void on_input_${authentication}(int, int, int, void *, size_t, void *, uintptr_t)`,
-    (...[isSent, version, type, bytes, length, connection, bytesLeft]: MessageArguments) => {
-      const isCounted = type === recordHeader && bytesLeft !== unlimited;
-      if (isSent === 1 || !(isCounted || type === handshakeRecord)) return;
-      const input = Buffer.from(ssl.koffi.view(bytes, length));
-      if (isCounted) {
-        countRecord(ssl, connection, input, bytesLeft);
-      } else if (input[0] === messageType.helloRequest) {
-        // A client would skip any number of these, and one record of zeros holds 4,096.
-        abort(ssl, connection, reason.unexpectedMessage);
-      } else if (input[0] === messageType.finished) {
-        if (authentication === 'certificate' && !isVerified(ssl, connection)) return;
-        setBytesLeft(ssl, connection, unlimited);
-        ssl.watchConnection(connection, null);
-      } else if (isCostly(ssl, input, version)) {
-        // OpenSSL would parse this message even after `abort`. These bytes are invalid in any type.
-        input.fill(0xff, messageHeaderBytes);
-      }
-    },
-  );
 
 /**
  * A valid chain may come with further certificates, which verification ignores. Node would still
@@ -198,36 +174,106 @@ const chainCallback = (ssl: OpenSsl): Pointer => {
   });
 };
 
-/**
- * Returns a function that adds the checks to an `SSL_CTX`. Call it once in a process.
- *
- * @throws if koffi is missing, or this Node.js does not export its OpenSSL
- */
-export const loadHandshakeChecks = (): ((context: Pointer, policy: HandshakePolicy) => void) => {
-  const ssl = loadOpenSsl();
-  const onInput = {
-    certificate: inputCallback(ssl, 'certificate'),
-    login: inputCallback(ssl, 'login'),
-  };
-  const onChain = chainCallback(ssl);
-  // A flood of key updates would go unnoticed on a connection that is no longer watched. So the
-  // first one, whose label in the key log ends in `_N`, turns the callback on again.
-  const onKey = ssl.callback('void on_key(void *, char *)', (connection: Pointer, line: string) => {
-    if (line.includes('_N ')) ssl.watchConnection(connection, onInput.certificate);
-  });
-  return (context, { authentication, chainBytes, acceptsExpired }) => {
-    ssl.controlContext(context, setMaxCertList, chainBytes, 0);
-    ssl.controlContext(
-      context,
-      setMessageCallbackArgument,
-      0,
-      chainBytes + unauthenticatedBytesMax,
+type MessageArguments = [number, number, number, Pointer, number, Pointer, number];
+
+interface MeteredConnection {
+  readonly socket: TLSSocket;
+  readonly onExhausted: () => void;
+}
+
+/** A process can have only one, because its callbacks are never unregistered. */
+export class HandshakeChecks {
+  readonly #ssl = loadOpenSsl();
+  readonly #onInput: Pointer;
+  readonly #onChain: Pointer;
+  readonly #onKey: Pointer;
+  readonly #metered = new Map<Pointer, MeteredConnection>();
+  /** The latest handshake that ended unverified, and the content of the other end's Finished. */
+  #lastUnverified: { readonly connection: Pointer; readonly finished: Buffer } | undefined;
+
+  /** @throws if koffi is missing, or this Node.js does not export its OpenSSL */
+  constructor() {
+    const ssl = this.#ssl;
+    // OpenSSL calls this with the header of each record, and with each message before it parses it.
+    this.#onInput = ssl.callback(
+      'void on_input(int, int, int, void *, size_t, void *, uintptr_t)',
+      (...[isSent, version, type, bytes, length, connection, bytesLeft]: MessageArguments) => {
+        const isCounted = type === recordHeader && bytesLeft !== unlimited;
+        if (isSent === 1 || !(isCounted || type === handshakeRecord)) return;
+        const input = Buffer.from(ssl.koffi.view(bytes, length));
+        if (isCounted) this.#countRecord(connection, bytesLeft - costOfRecord(input));
+        else this.#checkMessage(connection, input, version, bytesLeft);
+      },
     );
+    this.#onChain = chainCallback(ssl);
+    // A flood of key updates would go unnoticed on a connection that is no longer watched. So the
+    // first one, whose label in the key log ends in `_N`, turns the callback on again.
+    this.#onKey = ssl.callback(
+      'void on_key(void *, char *)',
+      (connection: Pointer, line: string) => {
+        if (line.includes('_N ')) ssl.watchConnection(connection, this.#onInput);
+      },
+    );
+  }
+
+  /** Adds the checks to an `SSL_CTX`. */
+  install(context: Pointer, { chainBytes, acceptsExpired }: HandshakePolicy): void {
+    const ssl = this.#ssl;
+    const inputBytes = chainBytes + unauthenticatedBytesMax;
+    ssl.controlContext(context, setMaxCertList, chainBytes, 0);
+    ssl.controlContext(context, setMessageCallbackArgument, 0, inputBytes);
     // Some builds of Node.js offer RFC 8879, and a compressed chain would pass `isCostly`.
     ssl.setOptions(context, noCompressedCertificates);
-    ssl.setVerifier(context, onChain, null);
-    ssl.watchContext(context, onInput[authentication]);
-    ssl.setKeyListener(context, onKey);
+    ssl.setVerifier(context, this.#onChain, null);
+    ssl.watchContext(context, this.#onInput);
+    ssl.setKeyListener(context, this.#onKey);
     if (acceptsExpired) ssl.setVerifyFlags(ssl.verifyParametersOf(context), noCheckTime);
-  };
-};
+  }
+
+  /**
+   * Takes over the limit of a connection whose handshake has just ended. Each record beyond the
+   * limit then calls `onExhausted`, instead of closing it. Undefined if it has no limit.
+   */
+  takeMeter(socket: TLSSocket, onExhausted: () => void): InputMeter | undefined {
+    // Node does not reveal a socket's `SSL`, but no two handshakes have the same Finished.
+    const last = this.#lastUnverified;
+    if (last === undefined || !socket.getPeerFinished()?.equals(last.finished)) return undefined;
+    const { connection } = last;
+    this.#metered.set(connection, { socket, onExhausted });
+    // The `SSL` of a destroyed socket may be freed, and its address may belong to another.
+    socket.once('close', () => {
+      if (this.#metered.get(connection)?.socket === socket) this.#metered.delete(connection);
+    });
+    return {
+      allow: (bytes) => {
+        if (!socket.destroyed) setBytesLeft(this.#ssl, connection, bytes);
+      },
+      end: () => {
+        if (!socket.destroyed) stopCounting(this.#ssl, connection);
+      },
+    };
+  }
+
+  #countRecord(connection: Pointer, bytesLeft: number): void {
+    const metered = this.#metered.get(connection);
+    if (bytesLeft > 0) setBytesLeft(this.#ssl, connection, bytesLeft);
+    else if (metered?.socket.destroyed === false) metered.onExhausted();
+    else abort(this.#ssl, connection, reason.dataLengthTooLong);
+  }
+
+  #checkMessage(connection: Pointer, message: Buffer, version: number, bytesLeft: number): void {
+    const ssl = this.#ssl;
+    const sender = bytesLeft === unlimited ? 'authenticated' : 'unauthenticated';
+    if (message[0] === messageType.helloRequest) {
+      // A client would skip any number of these, and one record of zeros holds 4,096.
+      abort(ssl, connection, reason.unexpectedMessage);
+    } else if (message[0] === messageType.finished) {
+      const finished = Buffer.from(message.subarray(messageHeaderBytes));
+      this.#lastUnverified = isVerified(ssl, connection) ? undefined : { connection, finished };
+      if (this.#lastUnverified === undefined) stopCounting(ssl, connection);
+    } else if (isCostly(ssl, message, version, sender)) {
+      // OpenSSL would parse this message even after `abort`. These bytes are invalid in any type.
+      message.fill(0xff, messageHeaderBytes);
+    }
+  }
+}

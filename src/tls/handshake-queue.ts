@@ -16,7 +16,6 @@ import { SocketPool } from '#io/socket-pool.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
 import { clientHelloBytesMax, handshakeTimeoutMs } from '#limits.ts';
 import { containErrors, describeContainedError, stopContainingErrors } from './contain-errors.ts';
-import type { Authentication } from './handshake-checks.ts';
 import { type FirstBytes, Lane, type LaneSizes } from './handshake-lane.ts';
 import { boundServer, describeFailure } from './secure-context.ts';
 import { stopReadingAtEnd } from './socket-input.ts';
@@ -51,7 +50,6 @@ type Screen = (received: Buffer) => FirstBytes | undefined;
 export interface HandshakeQueueOptions {
   /** From now on it gets connections only from the queue. */
   readonly server: Server;
-  readonly authentication: Authentication;
   readonly sizes: StageSizes;
   /** The current results of {@link priorityName}. */
   readonly priorityNames?: () => readonly string[];
@@ -76,7 +74,7 @@ export class HandshakeQueue {
   constructor(options: HandshakeQueueOptions) {
     const { server, sizes } = options;
     this.#options = options;
-    boundServer(server, options.authentication);
+    boundServer(server);
     // Node starts TLS in its own 'connection' listener.
     const tlsListeners = server.listeners('connection');
     server.removeAllListeners('connection');

@@ -12,7 +12,7 @@ import {
 import { inspect } from 'node:util';
 import { chainBytesMax, chainLengthMax } from '#limits.ts';
 import { containErrors, describeContainedError, stopContainingErrors } from './contain-errors.ts';
-import { type Authentication, loadHandshakeChecks } from './handshake-checks.ts';
+import { HandshakeChecks, type InputMeter } from './handshake-checks.ts';
 import { stopReadingAtEnd } from './socket-input.ts';
 
 let bytesMax = chainBytesMax;
@@ -22,10 +22,16 @@ export const limitChains = (bytes: number): void => {
   bytesMax = bytes;
 };
 
+/** OpenSSL's own default. For a job that reads no `tls.chainBytes`, and can delay only itself. */
+export const jobChainBytes = 100 * 1024;
+
 /** Adds a context to the options of a client. It lacks the bounds if koffi is not available. */
-export const withBoundedContext = <Options extends SecureContextOptions>(options: Options) => ({
+export const withBoundedContext = <Options extends SecureContextOptions>(
+  options: Options,
+  chainBytes = bytesMax,
+) => ({
   ...options,
-  secureContext: bound(createSecureContext(options), 'certificate'),
+  secureContext: bound(createSecureContext(options), chainBytes),
 });
 
 /**
@@ -35,7 +41,7 @@ export const withBoundedContext = <Options extends SecureContextOptions>(options
  * With `acceptsExpired`, the server's chain is verified except for its dates. That needs koffi.
  */
 export const dialTls = (options: ConnectionOptions, { acceptsExpired = false } = {}): TLSSocket => {
-  const secureContext = bound(createSecureContext(options), 'certificate', acceptsExpired);
+  const secureContext = bound(createSecureContext(options), bytesMax, acceptsExpired);
   const socket = connect({ ...options, secureContext });
   containErrors(socket, (cause) => {
     socket.destroy(new Error(describeContainedError(cause), { cause }));
@@ -48,8 +54,8 @@ export const dialTls = (options: ConnectionOptions, { acceptsExpired = false } =
 };
 
 /** Bounds the context of a server, and each one that `setSecureContext` gives it later. */
-export const boundServer = (server: Server, authentication: Authentication): void => {
-  const boundCurrent = (): void => void bound(Reflect.get(server, '_sharedCreds'), authentication);
+export const boundServer = (server: Server): void => {
+  const boundCurrent = (): void => void bound(Reflect.get(server, '_sharedCreds'), bytesMax);
   const replace = server.setSecureContext.bind(server);
   server.setSecureContext = (options) => {
     replace(options);
@@ -84,22 +90,32 @@ const costlyChain = `its certificate chain is malformed, has more than ${chainLe
 const wasCostly = ({ code }: NodeJS.ErrnoException): boolean =>
   code === 'ERR_SSL_LENGTH_MISMATCH' || code === 'ERR_SSL_INVALID_CONTEXT';
 
-let install: ReturnType<typeof loadHandshakeChecks> | undefined;
+let checks: HandshakeChecks | 'unavailable' | undefined;
 
-/** If this has no effect, the self-test at startup notices and raises an alarm. */
+/** If they are unavailable or have no effect, the self-test at startup raises an alarm. */
+const loadChecks = (): HandshakeChecks | undefined => {
+  try {
+    checks ??= new HandshakeChecks();
+  } catch {
+    checks = 'unavailable';
+  }
+  return checks === 'unavailable' ? undefined : checks;
+};
+
+/** See `HandshakeChecks.takeMeter`. */
+export const takeInputMeter = (
+  socket: TLSSocket,
+  onExhausted: () => void,
+): InputMeter | undefined => loadChecks()?.takeMeter(socket, onExhausted);
+
 const bound = (
   secureContext: SecureContext,
-  authentication: Authentication,
+  chainBytes: number,
   acceptsExpired = false,
 ): SecureContext => {
-  try {
-    install ??= loadHandshakeChecks();
-  } catch {
-    install = () => undefined;
-  }
   // Node does not document this pointer to the `SSL_CTX`, and shows its value only in this way.
   const address = /^\[External: ([0-9a-f]+)\]$/.exec(inspect(secureContext.context._external))?.[1];
-  const policy = { authentication, chainBytes: bytesMax, acceptsExpired };
-  if (address !== undefined) install(BigInt(`0x${address}`), policy);
+  if (address !== undefined)
+    loadChecks()?.install(BigInt(`0x${address}`), { chainBytes, acceptsExpired });
   return secureContext;
 };

@@ -6,6 +6,10 @@ import type { TLSSocket } from 'node:tls';
 export const setReading = (socket: Socket, isReading: boolean): void =>
   void Reflect.get(socket, '_handle')?.[isReading ? 'readStart' : 'readStop']();
 
+/** Undoes `setReading(socket, false)`, unless Node has meanwhile paused the socket itself. */
+export const resumeReading = (socket: Socket): void =>
+  setReading(socket, Reflect.get(socket, '_handle')?.reading === true);
+
 /**
  * After a TLS error or a close_notify alert, OpenSSL takes no more input, but Node goes on reading
  * and buffers all that arrives. Without this, one connection could fill the memory.

@@ -48,7 +48,6 @@ export const openNodePort = async (options: NodePortOptions): Promise<NodePort> 
   const handshakeCas = new WeakMap<Socket, string>();
   const queue: HandshakeQueue = new HandshakeQueue({
     server: tlsServer,
-    authentication: 'certificate',
     sizes: nodePortSizes(),
     priorityNames: options.priorityNames,
     beforeHandshake: (tcpSocket) => {

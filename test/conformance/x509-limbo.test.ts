@@ -114,7 +114,7 @@ const presentToApi = async (limboCase: LimboCase): Promise<RejectionStage> => {
   const options = httpsServerOptions({ certificate, key, clientCa: trustOf(limboCase) });
   let stage: RejectionStage | undefined;
   const server = createHttps(options);
-  boundServer(server, 'login');
+  boundServer(server);
   server.on('secureConnection', (socket: TLSSocket) => {
     const identity = identifyUser(socket, cluster);
     if (identity.kind === 'user') stage = 'accepted';

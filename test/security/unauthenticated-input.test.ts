@@ -265,6 +265,41 @@ test('DOS-19 after its handshake, a joining node is still limited in bytes and i
   });
 });
 
+test('DOS-19 until a login, API connections full of tiny records are read in turns, and not closed', async (t) => {
+  const { port, server } = await openApi(t);
+  const accepted: Socket[] = [];
+  server.on('connection', (socket: Socket) => accepted.push(socket));
+  const bytesRead = (): number => accepted.reduce((sum, socket) => sum + socket.bytesRead, 0);
+  const request = Buffer.from(getRequest('/readyz'));
+  const clients = Array.from({ length: 4 }, () => RawTls.dial(port));
+  for (const client of clients) {
+    t.after(() => client.socket.destroy());
+    await client.handshakeAsClient(undefined);
+  }
+  let answered = 0;
+  server.on('request', () => answered++);
+  for (const client of clients) {
+    client.send(recordType.data, Buffer.alloc(200_000, '\n'), 64);
+    client.send(recordType.data, request);
+  }
+  for (let before = bytesRead(); answered < clients.length; before = bytesRead()) {
+    await nextTurn();
+    const bytes = bytesRead() - before;
+    assert.ok(bytes <= clients.length * 32 * 1024, `${bytes} bytes were read in one turn`);
+  }
+  for (const client of clients)
+    assert.match(String(await client.receive(recordType.data)), /^HTTP\/1\.1 200 /);
+});
+
+test('DOS-21 an exception in a listener of the HTTP server closes only its connection', async (t) => {
+  const api = await openTestApiServer(t);
+  for (const [event, text] of Object.entries({ request: getRequest('/'), clientError: '\0' })) {
+    api.apiServer.server.prependOnceListener(event, () => assert.fail(event));
+    assert.equal(await (await openTls(t, api)).status(text), 0);
+  }
+  assert.equal((await api.send('GET', '/readyz')).status, 200);
+});
+
 test('DOS-19 what follows the end of TLS input is not buffered', async (t) => {
   const { port, server } = await openApi(t);
   const accepted = Promise.all([once(server, 'connection'), once(server, 'secureConnection')]);

@@ -5,6 +5,7 @@ import { Agent } from 'node:https';
 import { Readable } from 'node:stream';
 import { type CompletedPart, S3, S3ServiceException } from '@aws-sdk/client-s3';
 import { CodedError } from '#errors.ts';
+import { jobChainBytes, withBoundedContext } from '#tls/secure-context.ts';
 import {
   type BackupStore,
   describeStore,
@@ -188,7 +189,11 @@ const createClient = (settings: S3Settings, environment: Environment): S3 => {
     responseChecksumValidation: 'WHEN_REQUIRED',
     expectContinueHeader: false,
     requestHandler: {
-      httpsAgent: new Agent({ keepAlive: true, minVersion: 'TLSv1.2', ca, proxyEnv }),
+      httpsAgent: new Agent({
+        keepAlive: true,
+        proxyEnv,
+        ...withBoundedContext({ minVersion: 'TLSv1.2', ca }, jobChainBytes),
+      }),
       connectionTimeout: idleTimeoutMs,
       socketTimeout: idleTimeoutMs,
       requestTimeout: requestTimeoutMs,

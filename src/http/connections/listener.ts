@@ -6,6 +6,7 @@ import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
+import type { Login } from '#auth/principal.ts';
 import {
   connectionCheckMs,
   idleConnectionMs,
@@ -17,8 +18,10 @@ import { rejectConnection } from '#http/plugins/errors.ts';
 import { invariant } from '#invariant.ts';
 import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#io/addresses.ts';
 import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#limits.ts';
+import { containServerErrors, describeContainedError } from '#tls/contain-errors.ts';
 import type { FirstBytes } from '#tls/handshake-lane.ts';
 import { HandshakeQueue } from '#tls/handshake-queue.ts';
+import { InputTurns } from '#tls/input-turns.ts';
 import type { Connection, ConnectionTable } from './connection-table.ts';
 import { parseProxyHeader } from './proxy-protocol.ts';
 
@@ -44,7 +47,8 @@ const plainHttp = /^[A-Z]{3,7} \//;
 
 export class Listener {
   readonly server: Server;
-  readonly handshakes: HandshakeQueue;
+  readonly #handshakes: HandshakeQueue;
+  readonly #inputTurns = new InputTurns();
   readonly #options: ListenerOptions;
   readonly #proxies: readonly AddressRange[];
   /** Connections without TLS yet, by their TCP socket. */
@@ -69,10 +73,13 @@ export class Listener {
     });
     const server = createHttpsServer(options);
     this.server = server;
+    containServerErrors(server, (socket, error) => {
+      options.onHandshakeFailed(socket.remoteAddress ?? '', describeContainedError(error));
+      socket.destroy();
+    });
 
-    this.handshakes = new HandshakeQueue({
+    this.#handshakes = new HandshakeQueue({
       server,
-      authentication: 'login',
       sizes: stageSizes,
       onSecure: (socket, tcpSocket) => this.#establish(socket, tcpSocket),
       onRefused: (socket, reason, cause) => {
@@ -88,6 +95,13 @@ export class Listener {
     server.on('checkExpectation', ({ socket }) => {
       rejectConnection(socket, 417, 'The only supported Expect header is 100-continue');
     });
+  }
+
+  /** Ends the limits that a TLS connection has before a login. */
+  recordLogin(socket: Socket, login: Login): void {
+    this.#inputTurns.remove(socket);
+    // Anyone can act as the anonymous user, so that earns no more handshakes.
+    if (login.by !== 'nothing') this.#handshakes.recordLogin(socket);
   }
 
   isRetired({ sequence }: Connection): boolean {
@@ -149,7 +163,7 @@ export class Listener {
     this.#pending.set(socket, connection);
     socket.once('close', () => this.#pending.delete(socket));
     const isProxy = inRanges(connection.address, this.#proxies);
-    this.handshakes.accept(socket, (received) => this.#screen(connection, received, isProxy));
+    this.#handshakes.accept(socket, (received) => this.#screen(connection, received, isProxy));
   }
 
   /** Reads the PROXY header, and turns away clients that do not speak TLS. */
@@ -180,10 +194,11 @@ export class Listener {
     }
     this.#pending.delete(tcpSocket);
     this.#options.connections.establish(connection, socket);
+    this.#inputTurns.add(socket, sourceOf(connection.address));
     socket.allowHalfOpen = true;
     // A refused certificate holds much memory, so the queue keeps bounding such connections.
     if (this.#options.isRefused(socket)) connection.isRefused = true;
-    else this.handshakes.release(socket);
+    else this.#handshakes.release(socket);
   }
 
   #refuseProxy(socket: Socket): void {

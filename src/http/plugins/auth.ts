@@ -127,7 +127,7 @@ export class Authenticator {
     state.login = login;
     state.user = login.principal.name;
     const isNewLogin = connections.recordLogin(state.connection, login);
-    if (isNewLogin && login.by !== 'nothing') listener.handshakes.recordLogin(request.socket);
+    if (isNewLogin) listener.recordLogin(request.socket, login);
     const permissions = permissionsOf(request);
     if (!login.principal.mayAll(permissions)) {
       const message = `This user lacks the permission ${permissions.join(' and ')}; an administrator can grant it`;

@@ -1,7 +1,14 @@
 // Starts the clusters that the benchmark compares. Both use TLS and passwords.
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { upLayout } from '#cli/up/layout.ts';
@@ -10,12 +17,17 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { type ClusterFile, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
+import { killPid } from '#test/e2e/support/run-node.ts';
 import { rows, tablesOf } from './workloads.ts';
 
 export interface BenchCluster {
   /** The API port of the leader. */
   readonly port: number;
   readonly followerPort: number;
+  /** That of the first node. */
+  readonly portBase: number;
+  /** That of the node which leads now. */
+  readonly leaderPort: () => Promise<number>;
   /** The password of the user `admin`. */
   readonly password: string;
   readonly pids: readonly number[];
@@ -32,7 +44,8 @@ export interface BenchCluster {
 /** All started servers, for the caller to stop. */
 export const servers: ChildProcess[] = [];
 
-const startServer = (command: string, args: readonly string[]): number => {
+/** Returns the ID of the process. */
+export const startServer = (command: string, args: readonly string[]): number => {
   const server = spawn(command, args, { stdio: 'ignore' });
   servers.push(server);
   return server.pid ?? assert.fail(`${command} cannot be started`);
@@ -47,10 +60,14 @@ const prepare = async (
 ): Promise<BenchCluster> => {
   const agent = new Agent({ ca: readFileSync(ca), keepAlive: true, timeout: 4000 });
   const user = { name: 'admin', password };
-  const port = await eventually('a leader is elected', async () => {
-    const response = await sendRequest(agent, portBase, '/leader', { user }).catch(() => undefined);
-    return Number(/"api_addr":\s*"[^"]*:(\d+)"/.exec(response?.text ?? '')?.[1]) || undefined;
-  });
+  const leaderPort = () =>
+    eventually('a leader is elected', async () => {
+      const response = await sendRequest(agent, portBase, '/leader', { user }).catch(
+        () => undefined,
+      );
+      return Number(/"api_addr":\s*"[^"]*:(\d+)"/.exec(response?.text ?? '')?.[1]) || undefined;
+    });
+  const port = await leaderPort();
   const post: BenchCluster['post'] = async (path, body = '', type = 'application/json') => {
     const headers = { 'content-type': type };
     const { status, text } = await sendRequest(agent, port, path, {
@@ -73,7 +90,7 @@ const prepare = async (
   await execute(tablesOf(rows));
   const get = async (path: string) => (await sendRequest(agent, port, path, { user })).text;
   const followerPort = port === portBase ? portBase + 10 : portBase;
-  return { port, followerPort, password, pids, post, get, execute, settle };
+  return { port, followerPort, portBase, leaderPort, password, pids, post, get, execute, settle };
 };
 
 /**
@@ -98,26 +115,45 @@ export const startStockade = async (
   }
   // Early commits have no archive.
   const canArchive = readFileSync(program, 'utf8').includes('--no-archive');
-  startServer(process.execPath, [
-    program,
-    'up',
-    '--data',
-    directory,
+  const { file } = await startUp(program, directory, [
     `--port-base=${portBase}`,
     `--nodes=${count}`,
     ...upOptions,
     ...(archive === 'off' && canArchive ? ['--no-archive'] : []),
   ]);
+  return prepareStockade(portBase, file);
+};
+
+/** Starts three nodes without an archive, after `edit` has changed each one's configuration. */
+export const startEdited = async (
+  program: string,
+  directory: string,
+  edit: (config: string) => string,
+): Promise<BenchCluster> => {
+  const portBase = await freePortBase(3);
+  const options = [`--port-base=${portBase}`, '--nodes=3', '--no-archive'];
+  // The program writes its own files, because an older one may not understand those of this tree.
+  const first = await startUp(program, directory, options);
+  await killPid(first.pid, 'SIGTERM');
+  for (const { config } of first.file.nodes)
+    writeFileSync(config, edit(readFileSync(config, 'utf8')));
+  const { file } = await startUp(program, directory, options);
+  return prepareStockade(portBase, file);
+};
+
+const startUp = async (program: string, directory: string, options: readonly string[]) => {
   const path = join(directory, 'cluster.json');
+  rmSync(path, { force: true });
+  const pid = startServer(process.execPath, [program, 'up', '--data', directory, ...options]);
   await eventually('Stockade has started', () => Promise.resolve(existsSync(path)));
-  const { ca, admin, nodes }: ClusterFile = JSON.parse(readFileSync(path, 'utf8'));
+  const file: ClusterFile = JSON.parse(readFileSync(path, 'utf8'));
+  return { pid, file };
+};
+
+const prepareStockade = (portBase: number, { ca, admin, nodes }: ClusterFile) => {
   const password = readFileSync(admin.passwordFile, 'utf8').trim();
-  return prepare(
-    portBase,
-    ca,
-    password,
-    nodes.map(({ pid }) => pid),
-  );
+  const pids = nodes.map(({ pid }) => pid);
+  return prepare(portBase, ca, password, pids);
 };
 
 export const startRqlite = async (program: string, directory: string): Promise<BenchCluster> => {

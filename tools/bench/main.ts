@@ -1,9 +1,9 @@
-// Measures local clusters with wrk and prints Markdown tables. Linux only. See docs/performance.md.
+// Measures local clusters and prints Markdown tables. Linux only. See docs/performance.md.
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Option, program } from 'commander';
 import { type ClusterFile, removeDirectory } from '#test/e2e/support/cluster.ts';
@@ -11,6 +11,17 @@ import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { root } from '../find-node.mjs';
+import {
+  applicationRows,
+  type Build,
+  baseRow,
+  measureRows,
+  needsHaproxy,
+  postgresSubject,
+  type Schedule,
+  type Subject,
+  stockadeSubject,
+} from './application.ts';
 import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
@@ -45,8 +56,13 @@ const buildOf = (commit: string): string => {
 const ownBuild = async (): Promise<string> =>
   program.opts<{ programs?: string }>().programs ?? (await currentPrograms());
 
+const requireProgram = (name: string): void => {
+  if (spawnSync(name, ['-v']).error !== undefined)
+    program.error(`Install ${name}, and put it on the PATH.`);
+};
+
 const start = async (nodes: number, build?: string, name = 'stockade'): Promise<BenchCluster> => {
-  if (spawnSync('wrk', ['--version']).error !== undefined) program.error('Install wrk first.');
+  requireProgram('wrk');
   const { memory } = program.opts<{ memory?: number }>();
   const options = memory === undefined ? [] : [`--memory-bytes=${memory * nodes * 2 ** 20}`];
   const main = join(build ?? (await ownBuild()), 'src/cli/main.js');
@@ -66,8 +82,8 @@ const printHeadings = (...headings: readonly string[]): void => {
   printRow(...headings.map((_, at) => (at === 0 ? '---' : '--:')));
 };
 
-const ratio = (own: number, other: number | undefined): string =>
-  other === undefined ? '-' : (own / other).toFixed(2);
+const ratio = (own: number | undefined, other: number | undefined): string =>
+  own === undefined || other === undefined ? '-' : (own / other).toFixed(2);
 
 const memoryPerNode = ({ pids }: BenchCluster): number => memoryMiBOf(pids) / pids.length;
 
@@ -145,6 +161,45 @@ const throughput = async (options: Options): Promise<void> => {
   printHeadings('Per node', 'Stockade', options.commit ?? 'rqlite', 'Ratio');
   for (const [name, [own = 0, other]] of Object.entries(resources)) {
     printRow(name, own.toFixed(1), other?.toFixed(1) ?? '-', ratio(own, other));
+  }
+};
+
+interface ApplicationOptions extends Schedule, Pick<Options, 'commit' | 'only'> {
+  readonly measure?: string;
+  readonly postgres?: string;
+  readonly accounts: number;
+}
+
+const namedBuild = async (commit: string | undefined): Promise<Build> => {
+  if (commit === undefined) return { name: 'Stockade', programs: await ownBuild(), sources: root };
+  const programs = buildOf(commit);
+  return { name: commit, programs, sources: dirname(programs) };
+};
+
+const application = async (options: ApplicationOptions): Promise<void> => {
+  const { commit, postgres, accounts } = options;
+  const rows = applicationRows.filter(({ name }) => name.match(options.only));
+  if (rows.length === 0) program.error('No workload matches --only.');
+  if (rows.some(needsHaproxy)) requireProgram('haproxy');
+  if (rows.some(({ kind }) => kind === 'inserts')) requireProgram('wrk');
+  const builds = [await namedBuild(options.measure)];
+  if (commit !== undefined) builds.push(await namedBuild(commit));
+  const subjects: Subject[] = [];
+  for (const [at, build] of builds.entries()) {
+    process.stderr.write(`starting ${build.name}, and filling its tables\n`);
+    subjects.push(await stockadeSubject(build, join(directory, `cluster-${at}`), rows, accounts));
+  }
+  if (postgres !== undefined) subjects.push(await postgresSubject(postgres, accounts));
+  const rates = await measureRows(subjects, rows, options);
+  const [baseRate] = rates.get(baseRow) ?? [];
+  const headings = subjects.flatMap(({ name }, at) => [
+    name,
+    `Ratio to ${at === 0 ? baseRow.name : name}`,
+  ]);
+  printHeadings('Per second', ...headings);
+  for (const [{ name, kind }, [own, ...others]] of rates) {
+    const comparisons = others.flatMap((other) => [other ?? '-', ratio(own, other)]);
+    printRow(name, own ?? '-', kind === 'inserts' ? '-' : ratio(own, baseRate), ...comparisons);
   }
 };
 
@@ -262,6 +317,18 @@ program
   .option('--idle <seconds>', 'pause before idle memory is measured', Number, 0)
   .option('--only <regex>', 'run the workloads whose names match', '')
   .action(throughput);
+program
+  .command('application')
+  .description("pgbench's TPC-B transaction from eight clients of @libsql/client, on three nodes")
+  .option('--commit <commit>', 'compare with this commit')
+  .option('--postgres <url>', 'compare with this database, whose tables tpcb_* are replaced')
+  .option('--measure <commit>', 'measure this commit instead of the working tree')
+  .option('--only <regex>', 'run the workloads whose names match', '')
+  .option('--seconds <n>', 'length of each run', Number, 6)
+  .option('--rounds <n>', 'runs of each workload, of which the median counts', Number, 3)
+  .option('--warm-up <seconds>', 'length of an earlier run of each workload', Number, 10)
+  .option('--accounts <n>', 'rows of the largest table', Number, 1_000_000)
+  .action(application);
 program
   .command('allocation')
   .description('bytes and CPU time for a request in three nodes, and the functions that take most')

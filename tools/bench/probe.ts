@@ -1,6 +1,6 @@
-// Measures what the processes of a node allocate. Stockade has no way in for that: the probe is
-// prepended to a copy of the bundled programs, which run confined as always. On SIGUSR2 it writes a
-// report to standard error, which ends up in the node's log.
+// Measures what the processes of a node allocate, and counts the calls that they get. Stockade has
+// no way in for that: the probe is prepended to a copy of the bundled programs, which run confined
+// as always. On SIGUSR2 it writes a report to standard error, which ends up in the node's log.
 import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { HeapProfiler, Profiler, Runtime } from 'node:inspector';
 import { join } from 'node:path';
@@ -34,6 +34,8 @@ export interface Report {
   readonly bytes: number;
   readonly cpuMicroseconds: number;
   readonly elapsedMs: number;
+  /** The calls that it has received, by method. Those of other nodes count as `peer call`. */
+  readonly calls: Readonly<Record<string, number>>;
   /** The costliest functions, with their own bytes or microseconds. */
   readonly functions: readonly (readonly [name: string, cost: number])[];
 }
@@ -43,6 +45,10 @@ const probe = (role: Role, { isRepeatable, profile }: ProbeOptions): void => {
   if (role === 'node' && process.argv[2] !== 'run') return;
   const v8 = process.getBuiltinModule('node:v8');
   const usedBytes = (): number => v8.getHeapStatistics().used_heap_size;
+  let calls: Record<string, number> = {};
+  Reflect.set(globalThis, 'countCall', (method: string): void => {
+    calls[method] = (calls[method] ?? 0) + 1;
+  });
   let timerBytes = 0;
   let isInTimer = false;
   const uncounted =
@@ -90,6 +96,7 @@ const probe = (role: Role, { isRepeatable, profile }: ProbeOptions): void => {
     const collections = new v8.GCProfiler();
     collections.start();
     timerBytes = 0;
+    calls = {};
     return {
       collections,
       usedBytes: usedBytes(),
@@ -117,6 +124,7 @@ const probe = (role: Role, { isRepeatable, profile }: ProbeOptions): void => {
       bytes,
       cpuMicroseconds: user + system,
       elapsedMs,
+      calls,
       functions,
     });
     process.getBuiltinModule('node:fs').writeSync(2, `probe:${btoa(json)}:\n`);
@@ -128,6 +136,12 @@ const probe = (role: Role, { isRepeatable, profile }: ProbeOptions): void => {
   report();
 };
 
+/** Adds counting where ipc/channel.ts and cluster/peers/peer-calls.ts dispatch a call. */
+const withCountedCalls = (bundle: string): string =>
+  bundle
+    .replace(/const \w+ = this\.#handlers\.get\((\w+\.method)\);/, 'globalThis.countCall?.($1); $&')
+    .replace(/\bdispatch\(from\d*, method\d*, \w+\) \{/, '$& globalThis.countCall?.("peer call");');
+
 /**
  * Copies a build to `target`, with the probe in its programs, and returns the main one. The copy
  * must be able to find the build's `node_modules`.
@@ -136,7 +150,8 @@ export const copyWithProbe = (build: string, target: string, options: ProbeOptio
   cpSync(join(build, 'src'), join(target, 'src'), { recursive: true });
   for (const [role, program] of Object.entries(programs)) {
     const call = `'use strict'; (${probe.toString()})('${role}', ${JSON.stringify(options)});\n`;
-    writeFileSync(join(target, program), call + readFileSync(join(build, program), 'utf8'));
+    const bundle = readFileSync(join(build, program), 'utf8');
+    writeFileSync(join(target, program), call + withCountedCalls(bundle));
   }
   return join(target, programs.node);
 };

@@ -29,7 +29,7 @@ export interface Workload {
 const insertSql = "INSERT INTO event (item, note) VALUES (?, 'note')";
 const readSql = 'SELECT * FROM item WHERE id = ?';
 export const read: Request = ['/db/query', `[["${readSql}", @]]`];
-const insert: Request = ['/db/execute', `[["${insertSql}", @]]`];
+export const insert: Request = ['/db/execute', `[["${insertSql}", @]]`];
 const update: Request = ['/db/execute', '[["UPDATE item SET amount = ? WHERE id = ?", @, @]]'];
 const join = 'UPDATE item SET amount = weight FROM kind WHERE kind.id = item.kind AND item.id = ?';
 const bulk = `[${Array.from({ length: 100 }, () => `["${insertSql}", @]`).join()}]`;

@@ -1,10 +1,12 @@
 // Guards the cost of a request. No single step shows in a noisy benchmark, but each shows in the
-// bytes that it allocates. `npm run bench -- allocation` names the functions.
+// bytes that it allocates. `npm run bench -- allocation` names the functions. The cost of a
+// transaction is in the calls that wake another process, so those are counted.
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import {
   Cluster,
   eventually,
@@ -12,6 +14,7 @@ import {
   steadyElectionMs,
 } from '#test/e2e/support/cluster.ts';
 import { copyWithProbe, type Report, takeReports } from '../../../tools/bench/probe.ts';
+import { TpcbClient, type TpcbJob } from '../../../tools/bench/tpcb.ts';
 import { guardedWorkloads, tablesOf, type Workload } from '../../../tools/bench/workloads.ts';
 import { currentPrograms } from '../../../tools/bundle.mjs';
 
@@ -20,6 +23,11 @@ type Row = Record<string, number>;
 
 const tablePath = join(import.meta.dirname, 'allocation.json');
 const table: Record<string, Row> = JSON.parse(readFileSync(tablePath, 'utf8'));
+const callsPath = join(import.meta.dirname, 'calls.json');
+/** The calls for one transaction, by receiver and method. */
+const callsTable: Record<string, Record<string, number>> = JSON.parse(
+  readFileSync(callsPath, 'utf8'),
+);
 const isUpdate = process.env['STOCKADE_UPDATE'] === '1';
 
 /** Load can only add bytes, so an excess gets further rounds. */
@@ -93,7 +101,9 @@ before(async () => {
 after(async () => {
   await cluster.remove();
   removeDirectory(build);
-  if (isUpdate) writeFileSync(tablePath, `${JSON.stringify(table, undefined, 2)}\n`);
+  if (!isUpdate) return;
+  writeFileSync(tablePath, `${JSON.stringify(table, undefined, 2)}\n`);
+  writeFileSync(callsPath, `${JSON.stringify(callsTable, undefined, 2)}\n`);
 });
 
 for (const workload of guardedWorkloads) {
@@ -121,3 +131,64 @@ for (const workload of guardedWorkloads) {
     assert.deepEqual(faults, []);
   });
 }
+
+const countedTransactions = [
+  { name: 'at the leader', style: 'statements', nodesAfterLeader: 0 },
+  { name: 'through a follower', style: 'statements', nodesAfterLeader: 1 },
+  { name: 'with a savepoint', style: 'savepoint', nodesAfterLeader: 0 },
+] as const;
+const transactionsPerRound = 20;
+/** Their number depends on timing: views also follow heartbeats, and followers apply in batches. */
+const uncountedMethods = ['setView', 'apply'];
+
+const jobAt = (at: number, style: TpcbJob['style']): TpcbJob => ({
+  url: `https://127.0.0.1:${cluster.portBase + 10 * (at % 3)}`,
+  style,
+  accounts: rows,
+  count: transactionsPerRound,
+});
+
+/** Undefined if an election has disturbed the round. */
+const countCalls = async (
+  client: TpcbClient,
+  { style, nodesAfterLeader }: (typeof countedTransactions)[number],
+): Promise<Record<string, number> | undefined> => {
+  const leadership = await cluster.waitForLeader();
+  await reportsByNode();
+  const [run] = await Promise.allSettled([
+    client.run(jobAt(leadership.at + nodesAfterLeader, style)),
+  ]);
+  const nodes = await reportsByNode();
+  if ((await cluster.leadership())?.term !== leadership.term) return undefined;
+  if (run.status === 'rejected') throw run.reason;
+  const totals = new Map<string, number>();
+  for (const [at, reports] of nodes.entries()) {
+    for (const { role, calls } of reports) {
+      for (const [method, count] of Object.entries(calls)) {
+        const name = `${role}${at === leadership.at ? '' : ' of followers'}: ${method}`;
+        if (!uncountedMethods.includes(method)) totals.set(name, (totals.get(name) ?? 0) + count);
+      }
+    }
+  }
+  // Rounding down leaves out periodic calls, and those that fill a cache.
+  const counts = [...totals]
+    .map(([name, total]) => [name, Math.floor(total / transactionsPerRound)] as const)
+    .filter(([, count]) => count > 0);
+  return Object.fromEntries(counts.sort(([left], [right]) => left.localeCompare(right)));
+};
+
+test("an application's transaction takes the calls that the table says", async (t) => {
+  const client = await TpcbClient.start(cluster.directory);
+  t.after(() => client.process.kill());
+  await client.run(jobAt(0, 'setup'));
+  for (const transaction of countedTransactions) {
+    const { name } = transaction;
+    const countRound = () =>
+      eventually('a round has one leader', () => countCalls(client, transaction));
+    let counts = await countRound();
+    if (isUpdate) callsTable[name] = counts;
+    for (let round = 1; round < rounds.max && !isDeepStrictEqual(counts, callsTable[name]); round++)
+      counts = await countRound();
+    assert.deepEqual({ [name]: counts }, { [name]: callsTable[name] });
+  }
+});

@@ -10,6 +10,11 @@ import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { hashPassword } from '#auth/hash-password.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
+import {
+  balancerPortOf,
+  behindBalancer,
+  localBalancerConfig,
+} from '#test/e2e/support/balancer-config.ts';
 import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
@@ -22,7 +27,6 @@ import { clients, install } from '#test/orms/install.ts';
 import { root } from '#test/source-text.ts';
 import { requires } from './programs.ts';
 
-const proxyAddress = '127.0.0.2';
 const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
 const writeIntervalMs = 200;
 /** Those of test/orms/clients/busy.mjs, and the WebSocket. */
@@ -37,10 +41,9 @@ interface Call {
 
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
   await install(clients);
-  const proxied = `http:\n  proxyProtocolFrom: ${proxyAddress}\n`;
   const cluster = await Cluster.startEdited(
     (text) =>
-      `${text.replace('http:\n', proxied)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
+      `${behindBalancer(text)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
     ['--no-restart'],
   );
   t.after(() => cluster.remove());
@@ -59,16 +62,11 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       return response?.status === 200;
     });
 
-  const port = cluster.portBase + 50;
+  const port = balancerPortOf(cluster.portBase);
   const localCopy = (name: string, prefix = ''): string => {
     const path = join(cluster.directory, 'balancer.conf');
-    const text = readFileSync(join(root, 'config', name), 'utf8')
-      .replace('192.0.2.10:4001', `127.0.0.1:${port}`)
-      .replace('192.0.2.10', proxyAddress)
-      .replace(/192\.0\.2\.(\d):4001/g, (_, n) => `127.0.0.1:${cluster.portBase + 10 * (n - 1)}`)
-      .replace('/etc/haproxy/stockade-ca.crt', ca);
-    assert.doesNotMatch(text, /192\.0\.2/);
-    writeFileSync(path, prefix + text);
+    const shipped = readFileSync(join(root, 'config', name), 'utf8');
+    writeFileSync(path, prefix + localBalancerConfig(shipped, cluster.portBase, ca));
     return path;
   };
   const balancers = {

@@ -157,6 +157,8 @@ export interface NodeView {
    * Counts replacements of the database. Schema indexes are comparable only within a generation.
    */
   readonly generation: number;
+  /** Every member understands batons that carry a transaction. */
+  readonly transactionBatons: boolean;
 }
 
 /** The leader's name and addresses. */

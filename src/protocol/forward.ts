@@ -51,6 +51,7 @@ export const forwardKinds = [
   'read-begin',
   'result-next',
   'result-close',
+  'transaction-claim',
 ] as const;
 
 export type ForwardKind = (typeof forwardKinds)[number];
@@ -86,6 +87,18 @@ export interface SqlOverrides {
   doubleQuotedStrings?: boolean | undefined;
 }
 
+/** Uses up the baton of a transaction. See transactions/baton-tokens.ts. */
+export interface BatonClaim {
+  readonly token: string;
+  readonly nextToken: string;
+  /** The server sends COMMIT again, because the response to the first was lost. */
+  readonly repeatsCommit: boolean;
+}
+
+/** It need not be secret: the first baton is also the first to disclose the transaction's ID. */
+export const firstBatonToken = '';
+export const batonTokenLengthMax = 36;
+
 /** A request on behalf of a user that the follower has authenticated. */
 export interface ForwardRequest extends Sql, SqlOverrides {
   readonly kind: ForwardKind;
@@ -106,6 +119,7 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly dbTimeoutMs: number;
   /** Empty unless this is a step of an open transaction, or continues a result. */
   readonly transactionId: string;
+  readonly claim?: BatonClaim | undefined;
 }
 
 /** The leader's response, from which the follower builds the HTTP response. */
@@ -140,7 +154,10 @@ const statusMax = 599;
 /** Prevents header injection by another node. */
 const headerValuePattern = /^[ -~]{0,500}$/;
 
-const checkRequest = ({ render, idempotencyKey, transactionId }: ForwardRequest): void => {
+const checkRequest = ({ render, idempotencyKey, transactionId, claim }: ForwardRequest): void => {
+  if (claim && Math.max(claim.token.length, claim.nextToken.length) > batonTokenLengthMax) {
+    throw malformedMessage('an invalid token of a baton');
+  }
   if (render > renderMax) throw malformedMessage(`render ${render}`);
   if (idempotencyKey !== '' && !isIdempotencyKey(idempotencyKey)) {
     throw malformedMessage('an invalid idempotency key');
@@ -187,13 +204,14 @@ function* decodeMessage(input: Uint8Array) {
  */
 export function* decodeForwardRequest(input: Uint8Array): Sliced<ForwardRequest> {
   const message = yield* decodeMessage(input);
-  const { format, ...fields } = message;
+  const { format, claim, ...fields } = message;
   checkFormat('forwarded request', format);
   const kind = forwardKinds[fields.kind - 1];
   const level = levels[fields.level - 1];
   if (kind === undefined) throw malformedMessage(`a forwarded request of kind ${fields.kind}`);
   if (level === undefined) throw malformedMessage(`a forwarded request of level ${fields.level}`);
-  const request = { ...fields, ...(yield* statementTableSliced(fields.statements)), kind, level };
+  const sql = yield* statementTableSliced(fields.statements);
+  const request = { ...fields, ...sql, kind, level, ...(claim && { claim }) };
   checkRequest(request);
   return request;
 }

@@ -145,6 +145,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       quarantined: checker.refusesReads,
       catchingUp: this.isCatchingUp || this.#isLoading,
       generation: supervisor.installCount,
+      transactionBatons: members.allKnowTransactionBatons,
     };
   }
 

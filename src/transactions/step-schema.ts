@@ -2,6 +2,7 @@
 import * as Type from 'typebox';
 import { bytes, fields, flag, kinds, maybe, text } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
+import { batonTokenLengthMax } from '#protocol/forward.ts';
 
 /** Clients choose these, and a negative or infinite one has a meaning. */
 export const timeMs = Type.Number();
@@ -16,6 +17,15 @@ export const timeouts = {
   dbTimeoutMs: Type.Optional(timeMs),
 };
 
+const token = Type.String({ maxLength: batonTokenLengthMax });
+
+/** A step of a transaction that has begun. See `BatonTokens` for `claim`. */
+const continuation = {
+  ...caller,
+  id: text,
+  claim: maybe(fields({ token, nextToken: token, repeatsCommit: flag })),
+};
+
 export const transactionStepSchema = kinds([
   // Waits for the writer. `foreignKeys` overrides the cluster's setting.
   fields({ ...caller, kind: Type.Literal('open'), foreignKeys: maybe(flag) }),
@@ -26,13 +36,14 @@ export const transactionStepSchema = kinds([
     baton: text,
     state: text,
   }),
+  // Only checks the claim.
+  fields({ ...continuation, kind: Type.Literal('claim') }),
   // Returns the schema changes against which the next statements must be authorized.
-  fields({ ...caller, kind: Type.Literal('inspect'), id: text }),
+  fields({ ...continuation, kind: Type.Literal('inspect') }),
   fields({
-    ...caller,
+    ...continuation,
     ...timeouts,
     kind: Type.Literal('run'),
-    id: text,
     /**
      * From `inspect`. Nothing runs if another step came in between. Without it, the command was
      * authorized for the committed schema and `foreignKeys`. If the transaction has others,
@@ -48,6 +59,6 @@ export const transactionStepSchema = kinds([
     render: count(),
   }),
   // May be repeated, on any leader. `key` is the Idempotency-Key, or empty.
-  fields({ ...caller, kind: Type.Literal('commit'), id: text, key: text }),
-  fields({ ...caller, kind: Type.Literal('rollback'), id: text }),
+  fields({ ...continuation, kind: Type.Literal('commit'), key: text }),
+  fields({ ...continuation, kind: Type.Literal('rollback') }),
 ]);

@@ -20,6 +20,7 @@ import {
 } from '#protocol/write-request.ts';
 import type { WritePath } from '#replication/write-path.ts';
 import { idleInTransaction, StatementStatistics } from '#telemetry/statement-statistics.ts';
+import { BatonTokens } from './baton-tokens.ts';
 import { IdleStreams } from './idle-streams.ts';
 import type { caller, transactionStepSchema } from './step-schema.ts';
 
@@ -110,6 +111,7 @@ export class Transactions {
   readonly statistics = new StatementStatistics();
   readonly #writes: WritePath;
   readonly #streams: IdleStreams;
+  readonly #tokens = new BatonTokens();
   readonly #random: Pick<Random, 'bytes'>;
   #open: OpenTransaction | undefined;
   /** By user, then by id. */
@@ -143,6 +145,13 @@ export class Transactions {
       });
       return;
     }
+    if (step.claim !== undefined && !this.#tokens.claim(step.user, step.id, step.claim))
+      done(noSuchTransaction);
+    else if (step.kind === 'claim') done({ kind: 'stream', state: '' });
+    else this.#continue(step, done);
+  }
+
+  #continue(step: StepOf<'inspect' | 'run' | 'commit' | 'rollback'>, done: ReplyCallback): void {
     const transaction = this.#open;
     if (transaction?.id !== step.id || transaction.user !== step.user) {
       const reason = this.#reasons.get(step.user)?.get(step.id);
@@ -192,6 +201,7 @@ export class Transactions {
         prefix: [],
         long: false,
       };
+      this.#tokens.add(user, id);
       this.#awaitNextStep(this.#open);
       done({
         kind: 'opened',

@@ -42,6 +42,8 @@ export interface Hello {
   readonly keyHistory?: Uint8Array;
   /** The newest data format that it supports; 0 from 1.0. By default, that of this release. */
   readonly dataFormat?: number;
+  /** It understands libSQL batons that carry a transaction. By default true, as since 1.3. */
+  readonly transactionBatons?: boolean;
 }
 
 const idBytes = 16;
@@ -52,6 +54,7 @@ const connectionKinds: readonly ConnectionKind[] = ['heartbeat', 'bulk', 'snapsh
 export const encodeHello = (hello: Hello): Buffer =>
   encodeProto(HelloSchema, {
     dataFormat,
+    transactionBatons: true,
     ...hello,
     cluster: Buffer.from(hello.cluster, 'hex'),
     storeId: Buffer.from(hello.storeId, 'hex'),
@@ -86,6 +89,7 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
       engine: requirePrintableText(hello.engine, engineBytesMax),
       address: requirePrintableText(hello.address, addressBytesMax),
       dataFormat: hello.dataFormat,
+      transactionBatons: hello.transactionBatons,
       ...(hello.keyHistory.length === 0 ? {} : { keyHistory: hello.keyHistory }),
     };
   });
@@ -144,6 +148,7 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
     storeId: hello.storeId,
     engine: hello.engine,
     address: hello.address,
+    transactionBatons: hello.transactionBatons ?? true,
   };
   const admission = context.admit(peer);
   if (admission.kind === 'refused') return refused(admission.reason);

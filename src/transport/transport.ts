@@ -20,6 +20,8 @@ export interface PeerIdentity extends Omit<AuthenticatedNode, 'kind' | 'chain' |
   readonly engine: string;
   /** The advertised host:port. Unverified, and may be empty. */
   readonly address: string;
+  /** See `Hello`. */
+  readonly transactionBatons?: boolean;
 }
 
 /** Whether a peer with a valid certificate may stay connected. */

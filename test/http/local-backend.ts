@@ -87,7 +87,7 @@ export class LocalBackend implements Backend {
   readonly #snapshots = new Set<string>();
   #schemaChanges = 0;
   #snapshotIndex = 0;
-  readonly #transactions: Transactions;
+  #transactions: Transactions;
   readonly #local: ReturnType<typeof openLocalWrites>;
 
   constructor(
@@ -123,6 +123,7 @@ export class LocalBackend implements Backend {
       ready: true,
       quarantined: false,
       generation: 0,
+      transactionBatons: true,
       ...this.viewOverrides,
     };
   }
@@ -132,6 +133,11 @@ export class LocalBackend implements Backend {
     this.#readers.close();
     this.#changes?.close();
     this.#writer.close();
+  }
+
+  /** Leaves only what the database knows of transactions, as another leader would have. */
+  forgetTransactions(): void {
+    this.#transactions = new Transactions(this.#local.writes, cryptoRandom);
   }
 
   viewAgeMs(): number {

@@ -51,6 +51,8 @@ export class Members extends EventEmitter<MemberEvents> {
   readonly #term: () => number;
 
   /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
+  readonly #withTransactionBatons = new Set<string>();
+
   constructor(self: NodeName, records: ClusterRecords, term: () => number) {
     super();
     this.#term = term;
@@ -185,6 +187,19 @@ export class Members extends EventEmitter<MemberEvents> {
   /** The address that a peer last advertised, if any. */
   advertisedAddress(name: string): string | undefined {
     return this.#advertisedAddresses.get(name);
+  }
+
+  /** Records what a member announced when it connected; see `Hello.transactionBatons`. */
+  setTransactionBatons(name: NodeName, areUnderstood: boolean): void {
+    if (areUnderstood) this.#withTransactionBatons.add(name);
+    else this.#withTransactionBatons.delete(name);
+  }
+
+  /** A member that has not connected since this node started may run an older release. */
+  get allKnowTransactionBatons(): boolean {
+    for (const name of this.#byName.keys())
+      if (name !== this.#self && !this.#withTransactionBatons.has(name)) return false;
+    return true;
   }
 
   /** The addresses to dial, excluding denied nodes. Advertised addresses override the record. */

@@ -75,6 +75,8 @@ export class PeerGate implements PeerPolicy {
     if (hello.engine.includes(role)) admission = engines.admit(peer, admission);
     if (admission.kind === 'refused') return admission;
     if (hello.address.includes(role)) members.setAddress(peer.name, peer.address);
+    if (hello.transactionBatons.includes(role))
+      members.setTransactionBatons(peer.name, peer.transactionBatons === true);
     return admission;
   }
 

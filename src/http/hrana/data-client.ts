@@ -110,6 +110,11 @@ export class DataClient {
     return this.#options(true).prefersThisNode === true ? backend.holder : undefined;
   }
 
+  /** Any member may get the next request of a stream, and one of 1.2 would refuse such a baton. */
+  get mayIssueTransactionBatons(): boolean {
+    return this.#request.server.services.backend.view.transactionBatons;
+  }
+
   /** Foreign keys are off in a new stream, as they are in the cluster. */
   get startsWithoutForeignKeys(): boolean {
     return this.#defaults === 'cluster' && !this.#request.server.services.foreignKeys;

@@ -32,7 +32,7 @@ import {
   type StreamRequest,
   stepsFrom,
 } from './messages.ts';
-import { Stream } from './stream.ts';
+import { ExpiredBaton, Stream } from './stream.ts';
 
 /** Writes and transactions need further permissions, which the stream checks per statement. */
 const config = { permissions: ['query'], mutates: true, hrana: true } as const;
@@ -105,11 +105,11 @@ const streamExpired = new Failure(
 );
 
 export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
-  app.setErrorHandler(async (error, _request, reply) =>
-    error instanceof FailedRequest
-      ? sendFailure(reply.code(error.status), error.failure)
-      : sendFailure(reply, requestFailure(prepareError(reply, error))),
-  );
+  app.setErrorHandler(async (error, _request, reply) => {
+    if (error instanceof ExpiredBaton) return sendFailure(reply.code(400), streamExpired);
+    if (error instanceof FailedRequest) return sendFailure(reply.code(error.status), error.failure);
+    return sendFailure(reply, requestFailure(prepareError(reply, error)));
+  });
 
   app.post('/v1/execute', { config, schema: executeSchema }, async ({ body }, reply) =>
     serveAlone(reply, await converted(reply, requestFrom({ type: 'execute', stmt: body.stmt }))),
@@ -235,16 +235,33 @@ const serve = async (
   run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
 ): Promise<void> => {
   const client = new DataClient(reply.request, defaults);
-  let stream =
-    baton === null ? Stream.create(client) : await Stream.resume(client, parseBaton(baton));
-  if (mayBeExpired) stream ??= Stream.expired(client, streamExpired);
-  if (stream === undefined) return sendFailure(reply.code(400), streamExpired);
+  let stream: Stream;
+  if (baton === null) stream = Stream.create(client);
+  else if (mayBeExpired) stream = await resumeForRollback(client, parseBaton(baton));
+  else stream = await Stream.resume(client, parseBaton(baton));
   let isComplete = false;
   try {
-    isComplete = await sendPieces(reply, client, run(new Interpreter(stream, client), stream));
+    isComplete = await sendPieces(
+      reply,
+      client,
+      stream,
+      run(new Interpreter(stream, client), stream),
+    );
     return reply;
   } finally {
     if (!isComplete) await stream.close();
+  }
+};
+
+/** Like `Stream.resume`, but an expired baton gives a stream on which ROLLBACK succeeds. */
+const resumeForRollback = async (client: DataClient, baton: Baton): Promise<Stream> => {
+  try {
+    const stream = await Stream.resume(client, baton);
+    await stream.checkBaton();
+    return stream;
+  } catch (error) {
+    if (error instanceof ExpiredBaton) return Stream.expired(client, streamExpired);
+    throw error;
   }
 };
 
@@ -252,6 +269,7 @@ const serve = async (
 const sendPieces = async (
   reply: FastifyReply,
   client: DataClient,
+  stream: Stream,
   pieces: AsyncGenerator<string>,
 ): Promise<boolean> => {
   const head: string[] = [];
@@ -259,6 +277,8 @@ const sendPieces = async (
     sendJson(reply, head.join(''));
     return true;
   }
+  // The status is sent now, and must show an expired baton.
+  await stream.checkBaton();
   let isComplete = false;
   const handOver = async (text: string): Promise<Buffer> => {
     // Building a row of megabytes took long. Requests that arrived meanwhile need two turns.

@@ -2,6 +2,10 @@
 // pragmas and at most one transaction. Between HTTP requests the leader keeps what a baton cannot
 // carry, under a random key that serves one user once. A stream that can read without the leader is
 // kept by the API server that serves its reads. See docs/guides/orms.md.
+//
+// A stream that is resumed from the baton of a transaction does not ask the leader first. Its calls
+// carry a claim instead, until one succeeds. Nothing else runs, and no response is sent, before the
+// leader has accepted that claim.
 
 import { randomUUID } from 'node:crypto';
 import { CodedError, type ErrorCode } from '#errors.ts';
@@ -11,10 +15,16 @@ import { unreachable } from '#invariant.ts';
 import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { Sql as SentSql, Statement, Value } from '#protocol/command.ts';
-import { holderOf, newHeldId } from '#protocol/forward.ts';
+import { type BatonClaim, firstBatonToken, holderOf, newHeldId } from '#protocol/forward.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
-import { type Baton, type IdleState, initialPragmas } from './batons.ts';
+import {
+  type Baton,
+  type CarriedTransaction,
+  fitsInBaton,
+  type IdleState,
+  initialPragmas,
+} from './batons.ts';
 import {
   type Counters,
   countersAfter,
@@ -41,6 +51,8 @@ interface Transaction {
   readonly readOnly: boolean;
   /** total_changes() at BEGIN. */
   readonly totalBefore: string;
+  /** For its next baton; absent until one was used. See transactions/baton-tokens.ts. */
+  readonly token?: string;
 }
 
 /**
@@ -121,6 +133,16 @@ const rolledBack = new Failure(
 );
 const bareSavepoint = sqlError('savepoints need a transaction here; send BEGIN first');
 
+/** The baton is unknown, used or another user's. Nothing of its request has taken effect. */
+export class ExpiredBaton extends Error {}
+
+const notResumed = ({ code, message }: WriteRefusal): CodedError =>
+  new CodedError(
+    code,
+    `The stream could not be resumed, so nothing of this request ran (${message})`,
+  );
+
+/** After `resume`, any method that calls the leader may throw what `checkBaton` does. */
 export class Stream {
   #client: DataClient;
   readonly #storedTexts: Map<number, string>;
@@ -129,6 +151,8 @@ export class Stream {
   #counters: Counters;
   #state: State;
   #isClosed = false;
+  /** Set until the leader is known to have accepted the baton. */
+  #claim: BatonClaim | undefined;
 
   private constructor(client: DataClient, saved: SavedStream) {
     this.#client = client;
@@ -143,28 +167,33 @@ export class Stream {
     return new Stream(client, { pragmas, counters: initialCounters });
   }
 
-  /**
-   * Resumes a stream. Undefined if the baton is unknown, used or another user's.
-   *
-   * @throws CodedError if the leader cannot be asked
-   */
-  static async resume(client: DataClient, { key, state }: Baton): Promise<Stream | undefined> {
-    const kept = key === undefined ? undefined : await Stream.#take(client, key);
-    const stream = kept ?? (state && new Stream(client, state));
-    if (stream === undefined) return undefined;
+  /** @throws ExpiredBaton; CodedError if the leader cannot be asked */
+  static async resume(client: DataClient, { key, state, transaction }: Baton): Promise<Stream> {
+    let stream = key === undefined ? undefined : await Stream.#take(client, key);
+    stream ??= transaction
+      ? Stream.#carriedIn(client, transaction)
+      : state && new Stream(client, state);
+    if (stream === undefined) throw new ExpiredBaton();
     // The user may have been given table rules since it turned foreign keys off.
-    return stream.#foreignKeys || client.checkForeignKeysOff() === undefined ? stream : undefined;
+    if (!stream.#foreignKeys && client.checkForeignKeysOff() !== undefined)
+      throw new ExpiredBaton();
+    return stream;
+  }
+
+  static #carriedIn(client: DataClient, carried: CarriedTransaction): Stream {
+    const { id, token, totalBefore, pragmas, counters } = carried;
+    const nextToken = randomUUID();
+    const transaction = { id, readOnly: false, totalBefore, token: nextToken };
+    const stored = carried.stored.map((text) => [text.id, text.sql] as const);
+    const stream = new Stream(client, { pragmas, counters, stored, transaction });
+    stream.#claim = { token, nextToken, repeatsCommit: false };
+    return stream;
   }
 
   static async #take(client: DataClient, key: string): Promise<Stream | undefined> {
     const reply = await client.send({ kind: 'stream-resume', baton: key });
     if (reply.kind === 'refused' && reply.code === 'transaction_ended') return undefined;
-    if (reply.kind === 'refused') {
-      throw new CodedError(
-        reply.code,
-        `The stream could not be resumed, so nothing of this request ran (${reply.message})`,
-      );
-    }
+    if (reply.kind === 'refused') throw notResumed(reply);
     if (reply.json.length === 0) return undefined;
     const stream = new Stream(client, JSON.parse(reply.json.toString()) as SavedStream);
     // A few bytes of baton can bring a megabyte of stored SQL into memory.
@@ -173,6 +202,21 @@ export class Stream {
       throw new CodedError('queue_full', 'Too many large streams are in use; open a new one');
     }
     return stream;
+  }
+
+  /**
+   * Has the leader accept the baton, unless a call has shown that already.
+   *
+   * @throws ExpiredBaton; CodedError if the leader cannot be asked. The stream is then closed.
+   */
+  async checkBaton(): Promise<void> {
+    if (this.#claim === undefined) return;
+    const reply = await this.#sendControl('transaction-claim');
+    if (reply.kind === 'results') return;
+    // No rollback, because the transaction may go on with a later baton.
+    this.#state = autocommit;
+    this.#isClosed = true;
+    throw reply.code === 'transaction_ended' ? new ExpiredBaton() : notResumed(reply);
   }
 
   /** Stands in for a stream that has expired. Nothing succeeds on it before ROLLBACK. */
@@ -192,9 +236,10 @@ export class Stream {
       await this.close();
       return null;
     }
+    if (this.#claim !== undefined) await this.checkBaton();
     // By its next request the client knows that BEGIN failed, but not that a statement rolled back.
     if (this.#abortReason?.code !== rolledBack.code) this.noteAutocommit();
-    const baton = sentBaton ?? this.batonBefore([]);
+    const baton = sentBaton ?? this.#transactionBaton() ?? this.batonBefore([]);
     if (baton.key === undefined) return baton;
     const saved: SavedStream = {
       stored: [...this.#storedTexts],
@@ -208,6 +253,17 @@ export class Stream {
     // The results must still be delivered. The next request will find the stream expired.
     if (reply.kind === 'refused') this.#releaseWriter();
     return baton;
+  }
+
+  /** Undefined unless the stream holds the writer, and a baton can carry all of its state. */
+  #transactionBaton(): Baton | undefined {
+    if (this.#state.kind !== 'open' || !this.#client.mayIssueTransactionBatons) return undefined;
+    const { id, readOnly, totalBefore, token = firstBatonToken } = this.#state.transaction;
+    if (readOnly) return undefined;
+    const stored = Array.from(this.#storedTexts, ([sqlId, sql]) => ({ id: sqlId, sql }));
+    const pragmas = [...this.#pragmas];
+    const transaction = { id, token, totalBefore, pragmas, counters: this.#counters, stored };
+    return fitsInBaton(transaction) ? { transaction } : undefined;
   }
 
   /** Continues with another request of the same WebSocket. */
@@ -579,7 +635,7 @@ export class Stream {
 
   async #commit(): Promise<Output> {
     if (this.isAutocommit) return sqlError('cannot commit - no transaction is active');
-    let reply = await this.#sendEnd('transaction-commit');
+    let reply = await this.#sendControl('transaction-commit');
     if (reply.kind === 'refused' && reply.code === 'permission_denied') return failureOf(reply);
     if (reply.kind === 'refused' && reply.applied !== 'no') {
       const outcome = await this.#retryCommit();
@@ -587,6 +643,7 @@ export class Stream {
       reply = outcome;
     }
     if (reply.kind === 'refused') {
+      await this.checkBaton();
       const failure = this.#abort(transactionLost(reply));
       return reply.message.endsWith(foreignKeyViolation.message) ? foreignKeyViolation : failure;
     }
@@ -597,9 +654,10 @@ export class Stream {
   /** A commit may be repeated. Refusals other than `transaction_ended` concern only the repeat. */
   async #retryCommit(): Promise<CallReply | undefined> {
     const untilMs = performance.now() + commitRetryMsMax;
+    const claim = this.#claim && { ...this.#claim, repeatsCommit: true };
     while (performance.now() < untilMs && !this.#client.isDisconnected) {
       await new Promise((resolve) => setTimeout(resolve, commitRetryMs));
-      const reply = await this.#sendEnd('transaction-commit');
+      const reply = await this.#sendControl('transaction-commit', claim);
       if (reply.kind === 'results') return reply;
       if (reply.code === 'transaction_ended' && reply.applied === 'no') return reply;
       if (isDenial(reply.code) || reply.code === 'killed') break;
@@ -607,10 +665,13 @@ export class Stream {
     return undefined;
   }
 
-  /** Succeeds whatever the leader responds, because a commit is impossible without the id. */
+  /** With a valid baton it succeeds whatever the leader responds, because no baton can commit now. */
   async #rollback(): Promise<Output> {
     if (this.#state === autocommit) return sqlError('cannot rollback - no transaction is active');
-    if (this.#state.kind === 'open') await this.#sendEnd('transaction-rollback');
+    if (this.#state.kind === 'open') {
+      await this.#sendControl('transaction-rollback');
+      await this.checkBaton();
+    }
     this.#endTransaction();
     return emptyResult;
   }
@@ -639,17 +700,29 @@ export class Stream {
 
   /** Does not wait, because the leader may be gone. */
   #releaseWriter(): void {
-    if (!this.isAutocommit) void this.#sendEnd('transaction-rollback');
+    if (!this.isAutocommit) void this.#sendControl('transaction-rollback');
   }
 
   #outcomeUnknown({ message }: WriteRefusal): Failure {
     this.#isClosed = true;
     const advice = 'The write may or may not have been committed; check before sending it again';
-    return this.#abort(new Failure('OUTCOME_UNKNOWN', `${advice} (${message})`));
+    const failure = this.#abort(new Failure('OUTCOME_UNKNOWN', `${advice} (${message})`));
+    // Nothing more runs, and a check that fails now must not report that nothing ran.
+    this.#claim = undefined;
+    return failure;
   }
 
-  #sendEnd(kind: 'transaction-commit' | 'transaction-rollback'): Promise<CallReply> {
-    return this.#client.send({ kind, transactionId: this.#transaction?.id ?? '' });
+  async #sendControl(
+    kind: 'transaction-commit' | 'transaction-rollback' | 'transaction-claim',
+    claim = this.#claim,
+  ): Promise<CallReply> {
+    const reply = await this.#client.send({
+      kind,
+      transactionId: this.#transaction?.id ?? '',
+      claim,
+    });
+    if (reply.kind === 'results') this.#claim = undefined;
+    return reply;
   }
 
   #send(
@@ -666,7 +739,17 @@ export class Stream {
     const transactionId = this.#transaction?.id;
     const foreignKeys = this.#foreignKeysOverride;
     const request = { kind, texts, statements, transaction, transactionId, foreignKeys };
-    return this.#client.send(request, hasUserLevel);
+    return this.#claim === undefined
+      ? this.#client.send(request, hasUserLevel)
+      : this.#sendWithClaim(request);
+  }
+
+  async #sendWithClaim(request: SqlRequest): Promise<CallReply> {
+    const reply = await this.#client.send({ ...request, claim: this.#claim });
+    if (reply.kind === 'results') this.#claim = undefined;
+    // A refusal may be due to the baton, or may have come before the leader saw that.
+    else await this.checkBaton();
+    return reply;
   }
 }
 

@@ -3,7 +3,7 @@ import type { Permission } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Sql } from '#protocol/command.ts';
-import type { Level } from '#protocol/forward.ts';
+import type { BatonClaim, Level } from '#protocol/forward.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
 
@@ -31,6 +31,7 @@ export interface SqlRequest extends Sql {
   readonly transaction?: boolean | undefined;
   /** The interactive transaction in which they run. */
   readonly transactionId?: string | undefined;
+  readonly claim?: BatonClaim | undefined;
   /** Writes with the same key are applied once. */
   readonly idempotencyKey?: string | undefined;
   /** Replaces `db.foreignKeys`. */
@@ -44,8 +45,10 @@ export type DataRequest =
   | { readonly kind: 'read-begin' }
   | { readonly kind: 'transaction-open'; readonly foreignKeys?: boolean | undefined }
   | {
-      readonly kind: 'transaction-commit' | 'transaction-rollback';
+      /** `transaction-claim` only checks `claim`. */
+      readonly kind: 'transaction-commit' | 'transaction-rollback' | 'transaction-claim';
       readonly transactionId: string;
+      readonly claim?: BatonClaim | undefined;
       /** Only for a commit. */
       readonly idempotencyKey?: string | undefined;
     }
@@ -99,6 +102,7 @@ export const permissionsByKind: Readonly<Record<DataRequest['kind'], readonly Pe
   'transaction-run': transactionPermissions,
   'transaction-commit': transactionPermissions,
   'transaction-rollback': transactionPermissions,
+  'transaction-claim': transactionPermissions,
   describe: ['query'],
   'stream-save': ['query'],
   'stream-resume': ['query'],
@@ -110,6 +114,9 @@ export const continuedId = (request: DataRequest): string => {
   if ('baton' in request) return request.baton;
   return 'transactionId' in request ? (request.transactionId ?? '') : '';
 };
+
+export const claimOf = (request: DataRequest): BatonClaim | undefined =>
+  'claim' in request ? request.claim : undefined;
 
 export const isHrana = ({ render }: RequestOptions): boolean => (render & renderBits.hrana) !== 0;
 

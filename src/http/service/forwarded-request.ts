@@ -7,6 +7,7 @@ import type { Sql, Value } from '#protocol/command.ts';
 import { type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
 import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';
 import {
+  claimOf,
   continuedId,
   type DataRequest,
   defaultOptions,
@@ -28,6 +29,7 @@ export const messageOf = (
     transaction: 'transaction' in request && request.transaction === true,
     // The leader keeps a stream unless its baton names a holder.
     transactionId: 'baton' in request && holder === undefined ? '' : continuedId(request),
+    claim: claimOf(request),
     idempotencyKey: 'idempotencyKey' in request ? (request.idempotencyKey ?? '') : '',
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
     doubleQuotedStrings: options.doubleQuotedStrings,
@@ -68,7 +70,7 @@ export const requestOf = (message: ForwardRequest): DataRequest | undefined => {
 };
 
 const unflatten = (message: ForwardRequest): DataRequest | undefined => {
-  const { kind, texts, statements, transaction, foreignKeys } = message;
+  const { kind, texts, statements, transaction, foreignKeys, claim } = message;
   const transactionId = message.transactionId || undefined;
   const idempotencyKey = message.idempotencyKey || undefined;
   const [first, second] = statements[0]?.positional ?? [];
@@ -79,7 +81,16 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
     case 'load':
     case 'describe':
     case 'transaction-run':
-      return { kind, texts, statements, transaction, transactionId, idempotencyKey, foreignKeys };
+      return {
+        kind,
+        texts,
+        statements,
+        transaction,
+        transactionId,
+        claim,
+        idempotencyKey,
+        foreignKeys,
+      };
     case 'load-step':
       if (first instanceof Uint8Array) return { kind, step: decodeLoadStep(first) };
       throw new CodedError('bad_request', 'this step of a load cannot be read');
@@ -88,7 +99,8 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
       return { kind, foreignKeys };
     case 'transaction-commit':
     case 'transaction-rollback':
-      return { kind, transactionId: message.transactionId, idempotencyKey };
+    case 'transaction-claim':
+      return { kind, transactionId: message.transactionId, claim, idempotencyKey };
     case 'stream-save':
     case 'stream-resume':
       return { kind, baton: String(first), state: String(second) };

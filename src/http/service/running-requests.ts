@@ -158,9 +158,13 @@ export class RunningRequest implements JobSignal {
 
 const resultClosed = new CodedError('killed', 'The rest of the result was discarded');
 
-/** A caller who has lost access must still give up its transaction, or its load's write lock. */
+/**
+ * A caller who has lost access must still give up its load's write lock, or its transaction. For
+ * that, its baton has to be checked.
+ */
 const releasesWriter = (request: DataRequest): boolean =>
   request.kind === 'transaction-rollback' ||
+  request.kind === 'transaction-claim' ||
   (request.kind === 'load-step' && request.step.kind === 'abandon');
 
 const nobody = new Principal('', { permissions: new Set() });

@@ -10,6 +10,7 @@ import type { TransactionAction, TransactionReply } from '#transactions/transact
 import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
 import {
   accepted,
+  claimOf,
   continuedId,
   type DataRequest,
   type DataResult,
@@ -89,6 +90,7 @@ const run = async (
   const action: TransactionAction = {
     kind: 'run',
     id: continuedId(request),
+    claim: request.claim,
     revision,
     foreignKeys: request.foreignKeys,
     // In Hrana a failed statement undoes only what it would undo in SQLite.
@@ -121,7 +123,11 @@ export const describe = async (
 
 const inspect = async (backend: Backend, running: RunningSql): Promise<TransactionState> => {
   const id = continuedId(running.request);
-  const state = await transact(backend, running, { kind: 'inspect', id });
+  const state = await transact(backend, running, {
+    kind: 'inspect',
+    id,
+    claim: running.request.claim,
+  });
   invariant(state.kind === 'state', 'inspecting a transaction must return its state');
   return state;
 };
@@ -138,9 +144,11 @@ const actionOf = (request: DataRequest): TransactionAction => {
   if (kind === 'stream-save') return request;
   if (kind === 'stream-resume') return { kind, baton: request.baton, state: '' };
   const id = continuedId(request);
+  const claim = claimOf(request);
+  if (kind === 'transaction-claim') return { kind: 'claim', id, claim };
   return kind === 'transaction-commit'
-    ? { kind: 'commit', id, key: request.idempotencyKey ?? '' }
-    : { kind: 'rollback', id };
+    ? { kind: 'commit', id, claim, key: request.idempotencyKey ?? '' }
+    : { kind: 'rollback', id, claim };
 };
 
 const transact = async (

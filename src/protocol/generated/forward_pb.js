@@ -102,6 +102,10 @@ const descriptor = {
          "type": "string",
          "id": 19,
          "protoName": "token_id"
+        },
+        "claim": {
+         "type": "BatonClaim",
+         "id": 20
         }
        },
        "nested": {
@@ -122,7 +126,8 @@ const descriptor = {
           "KIND_STREAM_RESUME": 12,
           "KIND_READ_BEGIN": 13,
           "KIND_RESULT_NEXT": 14,
-          "KIND_RESULT_CLOSE": 15
+          "KIND_RESULT_CLOSE": 15,
+          "KIND_TRANSACTION_CLAIM": 16
          }
         },
         "Level": {
@@ -133,6 +138,24 @@ const descriptor = {
           "LEVEL_LINEARIZABLE": 3,
           "LEVEL_STRONG": 4
          }
+        }
+       }
+      },
+      "BatonClaim": {
+       "fields": {
+        "token": {
+         "type": "string",
+         "id": 1
+        },
+        "nextToken": {
+         "type": "string",
+         "id": 2,
+         "protoName": "next_token"
+        },
+        "repeatsCommit": {
+         "type": "bool",
+         "id": 3,
+         "protoName": "repeats_commit"
         }
        }
       },
@@ -413,7 +436,8 @@ const descriptor = {
  }
 };
 export const ForwardRequestSchema = { descriptor, name: '.stockade.v1.ForwardRequest' };
-export const ForwardRequest_Kind = {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15};
+export const ForwardRequest_Kind = {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16};
 export const ForwardRequest_Level = {"UNSPECIFIED":0,"NONE":1,"WEAK":2,"LINEARIZABLE":3,"STRONG":4};
+export const BatonClaimSchema = { descriptor, name: '.stockade.v1.BatonClaim' };
 export const ForwardHeaderSchema = { descriptor, name: '.stockade.v1.ForwardHeader' };
 export const ForwardReplySchema = { descriptor, name: '.stockade.v1.ForwardReply' };

@@ -19,6 +19,7 @@ export interface Hello {
   address: string;
   keyHistory: Uint8Array;
   dataFormat: number;
+  transactionBatons: boolean;
 }
 
 export declare const HelloSchema: Schema<Hello>;

@@ -67,6 +67,11 @@ const descriptor = {
            "type": "uint32",
            "id": 11,
            "protoName": "data_format"
+          },
+          "transactionBatons": {
+           "type": "bool",
+           "id": 12,
+           "protoName": "transaction_batons"
           }
          }
         },

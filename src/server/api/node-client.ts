@@ -117,6 +117,7 @@ export class ApiServerBackend implements Backend {
       ready: false,
       quarantined: false,
       generation: 0,
+      transactionBatons: false,
     };
   }
 

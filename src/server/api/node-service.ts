@@ -59,7 +59,9 @@ export const createNodeService = (
       // Only statements add data. Refusing BEGIN or COMMIT would keep an ORM from deleting rows.
       const frees = step.kind !== 'run' || step.frees === true;
       const refusal =
-        step.kind === 'rollback' || 'baton' in step ? undefined : node.state.writeRefusal(frees);
+        step.kind === 'rollback' || step.kind === 'claim' || 'baton' in step
+          ? undefined
+          : node.state.writeRefusal(frees);
       if (!node.leadership.isLeader) reply(notLeader);
       else if (refusal === undefined) node.transactions.transact(step, reply);
       else reply(refusal);

@@ -29,6 +29,7 @@ const push = {
   leaderContactMs: 7,
   dataAgeMs: 7,
   inheritedIndex: 0,
+  transactionBatons: true,
   ready: true,
   quarantined: false,
   catchingUp: false,

@@ -32,8 +32,8 @@ export const mayChangeNothing = ({ verb }: ParsedStatement): boolean =>
 
 /**
  * Whether later statements were authorized on the assumption that this one succeeds: DDL,
- * transaction control and request-scoped pragmas. A held transaction passes those that did
- * succeed to the authorizer, as `AuthorizeRequest.prefix`.
+ * transaction control and request-scoped pragmas. A held transaction passes those that are in
+ * effect to the authorizer, as `AuthorizeRequest.prefix`.
  */
 export const affectsAuthorization = ({ access }: ParsedStatement): boolean =>
   access === 'schema' || access === 'connection';

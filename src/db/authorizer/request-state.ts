@@ -80,6 +80,11 @@ const afterTransactionControl = (
   }
   const at = isNamed ? savepoints.findLastIndex((savepoint) => savepoint.name === name) : 0;
   const target = savepoints[at];
+  if (target === undefined && state.isHeld) {
+    // The prefix omits the savepoints that precede all DDL. If this is not one of them either, the
+    // statement fails, and the writer runs nothing that was authorized after it.
+    return { ...state, changes: verb === 'ROLLBACK' ? [] : changes, savepoints: [] };
+  }
   if (target === undefined) {
     const action = verb === 'ROLLBACK' ? 'rollback' : 'commit';
     return isNamed ? `no such savepoint: ${name}` : `cannot ${action} - no transaction is active`;

@@ -56,7 +56,7 @@ export const step = kinds([
     rolledBack: flag,
     /** The step changed nothing, and is left out of the entry. */
     onlyReads: flag,
-    /** The transaction's successful DDL, pragmas and savepoint statements, for the authorizer. */
+    /** For the authorizer; see schema-prefix.ts. */
     schemaPrefix: texts,
     costs: costsSchema,
   }),

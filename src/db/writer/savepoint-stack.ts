@@ -1,5 +1,6 @@
 // The savepoints of one session. The user's BEGIN and SAVEPOINT, an atomic request or step, and a
 // write that may have to be undone each get one of SQLite's, inside the writer's transaction.
+import { SchemaPrefix } from './schema-prefix.ts';
 import type { Transactions } from './transactions.ts';
 
 /** A point to roll back to. */
@@ -8,6 +9,8 @@ export interface Level {
   readonly name: string | undefined;
   /** Of SQLite's savepoint, counted from 1. */
   readonly depth: number;
+  /** `SchemaPrefix.length` when it was opened. */
+  readonly prefixLength: number;
   readonly restoreState: () => void;
 }
 
@@ -26,6 +29,8 @@ interface AtomicStart {
 
 /** Every method may throw MachineError. */
 export class SavepointStack {
+  /** The session adds to it, and each rollback shortens it. */
+  readonly prefix = new SchemaPrefix();
   readonly #transactions: Transactions;
   readonly #saveState: () => () => void;
   readonly #outer: Level | undefined;
@@ -39,6 +44,10 @@ export class SavepointStack {
     this.#transactions = transactions;
     this.#saveState = saveState;
     this.#outer = hasOuter ? this.open() : undefined;
+  }
+
+  get userLevels(): readonly Level[] {
+    return this.#userLevels;
   }
 
   /** The user's BEGIN or SAVEPOINT is in effect. */
@@ -65,7 +74,8 @@ export class SavepointStack {
   open(name?: string): Level {
     this.#depth += 1;
     this.#transactions.nested(this.#depth).begin();
-    return { name, depth: this.#depth, restoreState: this.#saveState() };
+    const prefixLength = this.prefix.length;
+    return { name, depth: this.#depth, prefixLength, restoreState: this.#saveState() };
   }
 
   /** The user's SAVEPOINT, or BEGIN if there is no name. */
@@ -83,6 +93,7 @@ export class SavepointStack {
     this.#transactions.nested(level.depth).rollBack();
     this.#depth = level.depth;
     this.#userLevels = this.#userLevels.filter(({ depth }) => depth <= level.depth);
+    this.prefix.rollBackTo(level.prefixLength);
     level.restoreState();
   }
 

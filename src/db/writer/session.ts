@@ -128,9 +128,6 @@ export class Session {
   readonly #isInteractive: boolean;
   readonly #savepoints: SavepointStack;
   readonly #keyChecker: KeyChecker;
-  #prefix: ParsedStatement[] = [];
-  /** The length of the prefix when the current atomic request or step began. */
-  #atomicPrefixLength = 0;
   #returnsRows = false;
   #schemaChanged = false;
   #schemaTouched = false;
@@ -177,7 +174,7 @@ export class Session {
 
   /** The statements that the authorizer must replay before an interactive transaction's next. */
   get prefix(): readonly string[] {
-    return this.#prefix.map(({ text }) => text);
+    return this.#savepoints.prefix.textsWith(this.#savepoints.userLevels);
   }
 
   /** Executes the request, or all steps of an interactive transaction. */
@@ -197,7 +194,7 @@ export class Session {
     const meter = this.#options.isReplay ? undefined : this.#runner.newMeter();
     const { statements } = command;
     this.#runner.startCommand(command, this.#isInteractive);
-    if (command.transaction) this.#startAtomic(this.#isInteractive ? 'step' : 'request');
+    if (command.transaction) this.#savepoints.startAtomic(this.#isInteractive ? 'step' : 'request');
     const texts: string[] = [];
     let failure: string | undefined;
     let counters = noCounters;
@@ -224,7 +221,7 @@ export class Session {
       failure = truncateMessage(outcome.message ?? '', 1);
       this.#maybeRecord(single, outcome, failure);
       if (!this.#transactions.open) ending = 'rolled-back';
-      if (ending !== 'finished' || this.#undoAtomic()) break;
+      if (ending !== 'finished' || this.#savepoints.undoAtomic()) break;
       nextText = at - single.at + Math.max(1, single.cached.statements.length);
       const rolledBack = hadLevels && !this.#savepoints.hasUserLevels;
       if (this.#mustStop(command, statements.slice(at, nextText), rolledBack)) {
@@ -374,7 +371,7 @@ export class Session {
     } else if (outcome.code !== '') runner.afterRollback(this.#schemaTouched);
     else if (touchesSchema(parsed)) {
       this.#schemaChanged ||= runner.schemaVersion() !== version;
-      if (affectsAuthorization(parsed)) this.#prefix.push(parsed);
+      if (affectsAuthorization(parsed)) this.#savepoints.prefix.add(parsed);
     }
     if (level !== undefined) this.#savepoints.releaseUnused();
     return outcome;
@@ -398,9 +395,9 @@ export class Session {
       if (pragma.name === 'foreign_keys') this.#keyChecker.isOn = isOn;
       else this.#runner.setPragma(pragma.name, isOn);
       this.#keyChecker.hasDeferredAll ||= pragma.name === 'defer_foreign_keys';
+      this.#savepoints.prefix.add(parsed);
     }
-    this.#prefix.push(parsed);
-    if (this.#savepoints.hasLostAtomicStart) this.#startAtomic('step');
+    if (this.#savepoints.hasLostAtomicStart) this.#savepoints.startAtomic('step');
     this.#savepoints.releaseUnused();
     return undefined;
   }
@@ -446,21 +443,6 @@ export class Session {
     this.#savepoints.release(level);
     if (commits) this.#keyChecker.dropped = noDroppedParents;
     return undefined;
-  }
-
-  #startAtomic(kind: 'request' | 'step'): void {
-    this.#atomicPrefixLength = this.#prefix.length;
-    this.#savepoints.startAtomic(kind);
-  }
-
-  /** Undoes the current request or step if it is atomic, and returns whether it was. */
-  #undoAtomic(): boolean {
-    if (!this.#savepoints.undoAtomic()) return false;
-    // Pragmas are not transactional.
-    this.#prefix = this.#prefix.filter(
-      (parsed, at) => at < this.#atomicPrefixLength || isRequestPragma(parsed),
-    );
-    return true;
   }
 
   /** Returns a function that restores what a rollback to this point undoes outside SQLite. */

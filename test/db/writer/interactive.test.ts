@@ -39,11 +39,8 @@ test('a failed atomic step is undone with its savepoint statements, and the rest
   db.begin();
   db.step([insert(1), 'SAVEPOINT a', insert(2)], atomic);
   const failed = db.step(['RELEASE a', 'CREATE TABLE u(a)', insert(3), "SELECT json('x')"], atomic);
-  assert.deepEqual([failed.failed, failed.schemaPrefix], [true, ['SAVEPOINT a']]);
-  assert.deepEqual(db.step(['ROLLBACK TO a', insert(4), insert(1)], atomic).schemaPrefix, [
-    'SAVEPOINT a',
-    'ROLLBACK TO a',
-  ]);
+  assert.deepEqual([failed.failed, failed.schemaPrefix], [true, []]);
+  assert.deepEqual(db.step(['ROLLBACK TO a', insert(4), insert(1)], atomic).schemaPrefix, []);
   db.step([insert(5), insert(1), insert(6)]);
   for (const text of ['COMMIT', 'ROLLBACK', 'BEGIN']) assert.ok(db.step([text]).failed, text);
   db.finish();

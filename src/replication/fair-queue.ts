@@ -1,8 +1,12 @@
 // The leader's write queue: one queue per user, served round robin.
 //
-// Writer time above `freeMs` for one request is that user's debt. While other users are writing, a
-// user waits three times the debt, and so takes at most a quarter of the writer with slow writes.
-// SQL that was killed is refused for a while without being run, which stops retry storms.
+// Writer time above `freeMs` for one request is that user's debt. For three times the debt, the user
+// gives way to those with less, and so takes at most a quarter of the writer from a busy user. The
+// writer is not kept idle for a user who only writes now and then: that one waits for the slow write
+// that is running, and goes next.
+//
+// SQL that was killed has wasted the writer's time, so its user also gives way to occasional writers.
+// That SQL is refused for a while without being run, which stops retry storms.
 
 import { backoffMs } from '#io/timers.ts';
 import {
@@ -16,7 +20,9 @@ const freeMs = 20;
 const debtFactor = 3;
 /** Less than a request may wait in the queue, so that a long migration does not lock a user out. */
 const pauseMsMax = 20_000;
-/** A user counts as writing for this long after a request. */
+/** A client that writes without a pause sends its next request within this time of a response. */
+const followUpMs = 50;
+/** For a user whose SQL was killed, another counts as writing for this long after a request. */
 const activeMs = 10_000;
 
 const userRequestsMax = 4096;
@@ -59,7 +65,11 @@ interface UserQueue {
   writes: QueuedWrite[];
   bytes: number;
   lastWriteMs: number;
+  /** When its last turn at the writer began or ended. */
+  lastTurnMs: number;
   pausedUntilMs: number;
+  /** The part of the pause that follows killed SQL. */
+  killedUntilMs: number;
   /** By fingerprint of the SQL, oldest first. */
   readonly blocks: Map<string, Block>;
 }
@@ -68,6 +78,13 @@ interface UserQueue {
 const canShare = (first: QueuedWrite, next: QueuedWrite): boolean =>
   first.onLost === undefined && next.onLost === undefined;
 
+/** Whether a user who is in debt has to leave the writer to another. */
+const givesWay = (user: UserQueue, other: UserQueue, nowMs: number): boolean => {
+  if (user.killedUntilMs > nowMs && nowMs - other.lastWriteMs < activeMs) return true;
+  const goesFirst = other.pausedUntilMs < user.pausedUntilMs && other.killedUntilMs <= nowMs;
+  return goesFirst && (other.writes.length > 0 || nowMs - other.lastTurnMs < followUpMs);
+};
+
 /** Requests that wait for the writer. All times use the same monotonic clock. */
 export class FairQueue {
   /** Bounded by the users of the auth file. */
@@ -75,6 +92,8 @@ export class FairQueue {
   /** Users with waiting requests, in round-robin order. */
   readonly #rotation = new Set<UserQueue>();
   readonly #fingerprint: (request: WriteRequest) => string;
+  /** The users of the batch that was taken last, until `endTurn`. */
+  readonly #served: UserQueue[] = [];
   #size = 0;
   #bytes = 0;
 
@@ -127,11 +146,20 @@ export class FairQueue {
       user.writes.shift();
       this.#rotation.delete(user);
       this.#updateTotals(user, write, -1);
+      // Otherwise a slow write could join this batch, and delay it.
+      user.lastTurnMs = nowMs;
+      if (!this.#served.includes(user)) this.#served.push(user);
       batch.push(write);
       bytes += write.request.command.length;
       if (batch.length >= batchRequestsMax || bytes >= batchBytesMax) break;
     }
     return batch;
+  }
+
+  /** The requests of the last batch are about to get their responses. */
+  endTurn(nowMs: number): void {
+    for (const user of this.#served) user.lastTurnMs = nowMs;
+    this.#served.length = 0;
   }
 
   /** Removes and returns the requests that match. */
@@ -158,13 +186,22 @@ export class FairQueue {
     });
   }
 
-  /** Ends a user's turn, in which one request has occupied the writer for `wallMs`. */
+  /** Records that one request of a user has occupied the writer for `wallMs`. */
   charge(name: string, wallMs: number, nowMs: number): void {
     if (wallMs <= freeMs || name === '') return;
     const user = this.#user(name);
-    const untilMs = Math.max(user.pausedUntilMs, nowMs) + debtFactor * (wallMs - freeMs);
-    user.pausedUntilMs = Math.min(untilMs, nowMs + pauseMsMax);
+    // Debts do not add up: a user who has run in spite of one has kept no other waiting.
+    const pauseMs = Math.min(debtFactor * (wallMs - freeMs), pauseMsMax);
+    user.pausedUntilMs = Math.max(user.pausedUntilMs, nowMs + pauseMs);
     if (this.#rotation.delete(user)) this.#rotation.add(user);
+  }
+
+  /** Adds the time that it took to replace the writer, after a user's request had ended it. */
+  chargeForKill(name: string, recoveryMs: number, nowMs: number): void {
+    const user = this.#user(name);
+    const debtMs = Math.max(0, user.pausedUntilMs - nowMs) / debtFactor;
+    this.charge(name, debtMs + recoveryMs, nowMs);
+    user.killedUntilMs = user.pausedUntilMs;
   }
 
   /** Refuses this SQL for its user for 10 s, and twice as long each time it is killed again. */
@@ -204,10 +241,10 @@ export class FairQueue {
   #isPaused(user: UserQueue, nowMs: number): boolean {
     if (user.pausedUntilMs <= nowMs) return false;
     for (const [name, other] of this.#users) {
-      if (other !== user && name !== '' && nowMs - other.lastWriteMs < activeMs) return true;
+      if (other !== user && name !== '' && givesWay(user, other, nowMs)) return true;
     }
-    // Debt does not accumulate while only one user is writing.
-    user.pausedUntilMs = 0;
+    // The debts for kills would otherwise add up while only one user is writing.
+    if (user.killedUntilMs > nowMs) [user.pausedUntilMs, user.killedUntilMs] = [0, 0];
     return false;
   }
 
@@ -222,8 +259,15 @@ export class FairQueue {
   #user(name: string): UserQueue {
     let user = this.#users.get(name);
     if (user === undefined) {
-      const lastWriteMs = Number.NEGATIVE_INFINITY;
-      user = { writes: [], bytes: 0, lastWriteMs, pausedUntilMs: 0, blocks: new Map() };
+      user = {
+        writes: [],
+        bytes: 0,
+        lastWriteMs: Number.NEGATIVE_INFINITY,
+        lastTurnMs: Number.NEGATIVE_INFINITY,
+        pausedUntilMs: 0,
+        killedUntilMs: 0,
+        blocks: new Map(),
+      };
       this.#users.set(name, user);
     }
     return user;

@@ -309,6 +309,7 @@ export class Sequencer {
     const state = this.#state;
     if (state.kind === 'replicating' && index >= state.lastIndex) {
       this.#state = following;
+      this.#queue.endTurn(this.#now());
       this.#writer.commit(state.entries);
     }
     if (this.#state === following) this.#writer.applyThrough(index);
@@ -332,7 +333,7 @@ export class Sequencer {
     this.#appliedIndex = last.index;
     if (this.#recovery !== undefined) {
       const nowMs = this.#now();
-      this.#queue.charge(this.#recovery.user, nowMs - this.#recovery.sinceMs, nowMs);
+      this.#queue.chargeForKill(this.#recovery.user, nowMs - this.#recovery.sinceMs, nowMs);
       this.#recovery = undefined;
     }
     this.#proposed.reopened(last);
@@ -684,6 +685,7 @@ export class Sequencer {
 
   #follow(): void {
     this.#state = following;
+    this.#queue.endTurn(this.#now());
     if (this.#commitIndex > 0) this.#writer.applyThrough(this.#commitIndex);
     this.#options.wake();
   }

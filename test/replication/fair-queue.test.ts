@@ -52,10 +52,68 @@ test('a user in debt waits three times the debt while others write', () => {
   assert.deepEqual([take(queue, 2999), take(queue, 3000)], ['b1', 'a1']);
 });
 
-test('a user who has been alone for ten seconds does not wait', () => {
+test('the writer is kept for another user only for a moment after its response', () => {
+  const queue = queueOf('a1', 'b1');
+  queue.charge('a', 3000, 0);
+  assert.equal(take(queue, 0), 'b1');
+  queue.endTurn(200);
+  assert.deepEqual([take(queue, 249), take(queue, 250)], ['', 'a1']);
+});
+
+test('a user whose SQL was killed waits until it has been alone for ten seconds', () => {
   const queue = queueOf('a1', 'b1');
   queue.charge('a', 60_000, 0);
-  assert.deepEqual([take(queue, 9999), take(queue, 10_000)], ['b1', 'a1']);
+  queue.chargeForKill('a', 10, 0);
+  assert.deepEqual([take(queue, 0), take(queue, 9999), take(queue, 10_000)], ['b1', '', 'a1']);
+});
+
+const slowMs = 1000;
+
+/**
+ * For a minute, the slow users keep their queues filled, while user `v` sends one write at a time.
+ * Returns the longest wait of `v`, and the share of the time that the slow writes took.
+ */
+const compete = (slowUsers: readonly string[], writeMs: number, pauseMs: number) => {
+  const queue = queueOf(...slowUsers.flatMap((user) => Array<string>(100).fill(user)));
+  let dueMs = 10 * slowMs;
+  let nowMs = 0;
+  let longestWaitMs = 0;
+  let slowCount = 0;
+  for (; nowMs < 70 * slowMs; nowMs += 1) {
+    if (nowMs >= dueMs && queue.push(write('v', dueMs))) dueMs = Infinity;
+    const batch = queue.takeBatch(nowMs);
+    if (batch.length === 0) continue;
+    // The writer ends a batch with its first slow request.
+    const count = batch[0]?.request.user === 'v' && writeMs < 20 ? 2 : 1;
+    queue.putBack(batch.splice(count));
+    for (const { request } of batch) {
+      const wallMs = request.user === 'v' ? writeMs : slowMs;
+      if (wallMs === slowMs && nowMs >= 10 * slowMs) slowCount += 1;
+      nowMs += wallMs;
+      queue.charge(request.user, wallMs, nowMs);
+    }
+    queue.endTurn(nowMs);
+    const own = batch.find(({ request }) => request.user === 'v');
+    if (own === undefined) continue;
+    longestWaitMs = Math.max(longestWaitMs, nowMs - writeMs - own.queuedMs);
+    dueMs = nowMs + pauseMs;
+  }
+  return { longestWaitMs, slowShare: slowCount / 60 };
+};
+
+test('slow writes without a pause take a quarter of the writer from a busy user', () => {
+  // With 30 ms, the busy user is slightly in debt itself.
+  for (const writeMs of [1, 30]) {
+    const { slowShare } = compete(['a'], writeMs, 5);
+    assert.ok(slowShare > 0.2 && slowShare < 0.27, `${slowShare}`);
+  }
+});
+
+test('an occasional writer waits for one slow write, and leaves the writer to the others', () => {
+  for (const slowUsers of [['a'], ['a', 'b']]) {
+    const { longestWaitMs, slowShare } = compete(slowUsers, 1, 2300);
+    assert.ok(longestWaitMs <= slowMs && slowShare > 0.95, `${longestWaitMs} ms, ${slowShare}`);
+  }
 });
 
 test('one user cannot fill the queue for the others', () => {

@@ -26,9 +26,25 @@ const continuation = {
   claim: maybe(fields({ token, nextToken: token, repeatsCommit: flag })),
 };
 
+const statements = {
+  ...timeouts,
+  /** An encoded, authorized Command. With `transaction`, a failure undoes the whole step. */
+  command: bytes,
+  /** The command adds no data, so it is accepted on a nearly full disk. */
+  frees: maybe(flag),
+  /** `renderBits`. */
+  render: count(),
+};
+
 export const transactionStepSchema = kinds([
   // Waits for the writer. `foreignKeys` overrides the cluster's setting.
-  fields({ ...caller, kind: Type.Literal('open'), foreignKeys: maybe(flag) }),
+  fields({
+    ...caller,
+    kind: Type.Literal('open'),
+    foreignKeys: maybe(flag),
+    /** May run at once; the reply says if it did. If it is refused, so is the whole step. */
+    first: maybe(fields(statements)),
+  }),
   // See `IdleStreams`. Resuming ignores `state`.
   fields({
     ...caller,
@@ -42,7 +58,7 @@ export const transactionStepSchema = kinds([
   fields({ ...continuation, kind: Type.Literal('inspect') }),
   fields({
     ...continuation,
-    ...timeouts,
+    ...statements,
     kind: Type.Literal('run'),
     /**
      * From `inspect`. Nothing runs if another step came in between. Without it, the command was
@@ -51,12 +67,6 @@ export const transactionStepSchema = kinds([
      */
     revision: maybe(count()),
     foreignKeys: maybe(flag),
-    /** An encoded, authorized Command. With `transaction`, a failure undoes the whole step. */
-    command: bytes,
-    /** The command adds no data, so it is accepted on a nearly full disk. */
-    frees: maybe(flag),
-    /** `renderBits`. */
-    render: count(),
   }),
   // May be repeated, on any leader. `key` is the Idempotency-Key, or empty.
   fields({ ...continuation, kind: Type.Literal('commit'), key: text }),

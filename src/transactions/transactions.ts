@@ -7,7 +7,7 @@ import { LRUCache } from 'lru-cache';
 import { invariant, unreachable } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
 import type { Message } from '#json/message-shape.ts';
-import { transactionTotalMs } from '#limits.ts';
+import { firstStepBytesMax, transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -31,6 +31,14 @@ export type TransactionAction<Step = TransactionStep> = Step extends unknown
   ? Omit<Step, keyof typeof caller>
   : never;
 
+/** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
+export interface Ran {
+  readonly kind: 'ran';
+  readonly json: Uint8Array;
+  readonly open: boolean;
+  readonly costs: readonly StatementCost[];
+}
+
 export type TransactionReply =
   /** With the leader's `db.transaction*` settings. */
   | {
@@ -39,6 +47,8 @@ export type TransactionReply =
       readonly blockMs: number;
       readonly idleMs: number;
       readonly totalMs: number;
+      /** Absent unless the step's first statements ran. */
+      readonly first?: Ran;
     }
   /** `prefix` is the SQL that the authorizer has to replay on the committed schema. */
   | {
@@ -47,13 +57,7 @@ export type TransactionReply =
       readonly prefix: readonly string[];
       readonly foreignKeys: boolean | undefined;
     }
-  /** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
-  | {
-      readonly kind: 'ran';
-      readonly json: Uint8Array;
-      readonly open: boolean;
-      readonly costs: readonly StatementCost[];
-    }
+  | Ran
   | { readonly kind: 'committed'; readonly index: number }
   | { readonly kind: 'rolled-back' }
   /** Empty unless a stream was resumed. */
@@ -133,7 +137,7 @@ export class Transactions {
   /** Runs a step and calls `done` once. An id is valid only for the user who opened it. */
   transact(step: TransactionStep, done: ReplyCallback): void {
     if (step.kind === 'open') {
-      this.#begin(step, done);
+      this.#beginAndRun(step, done);
       return;
     }
     if ('baton' in step) {
@@ -175,6 +179,31 @@ export class Transactions {
   rollBackForUsers(users: readonly string[]): void {
     if (this.#open === undefined || !users.includes(this.#open.user)) return;
     this.#writes.sequencer.rollBackHeld(userChanged);
+  }
+
+  /** The first statements reach the writer with BEGIN, so it does not wait for a round trip. */
+  #beginAndRun({ first, ...begin }: StepOf<'open'>, done: ReplyCallback): void {
+    if (first === undefined || first.command.length > firstStepBytesMax) {
+      this.#begin(begin, done);
+      return;
+    }
+    // The command waits in a queue, where it must not retain the chunk that it came in.
+    const statements = { ...first, command: Buffer.from(first.command) };
+    this.#begin(begin, (opened) => {
+      if (opened.kind !== 'opened') {
+        done(opened);
+        return;
+      }
+      this.#continue({ ...begin, ...statements, kind: 'run', id: opened.id }, (reply) => {
+        if (reply.kind !== 'refused') {
+          done(reply.kind === 'ran' ? { ...opened, first: reply } : opened);
+          return;
+        }
+        // The client does not learn the ID, and so could not roll back.
+        if (this.#open?.id === opened.id) this.#writes.sequencer.rollBackHeld(reply);
+        done(reply);
+      });
+    });
   }
 
   #begin(step: StepOf<'open'>, done: ReplyCallback): void {

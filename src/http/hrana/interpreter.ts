@@ -255,11 +255,12 @@ export class Interpreter {
       }
       const first = outcomes.length;
       const transaction = this.#stream.isAutocommit ? batchTransactionAt(steps, first) : undefined;
-      const outputs = this.#outputsOf(step, transaction);
-      const keepsAll = transaction === undefined && step.wantRows;
+      const next = stepAfterBegin(steps, first);
+      const outputs = this.#outputsOf(step, next, transaction);
+      const keepsAll = transaction === undefined && next === undefined && step.wantRows;
       const wanted = keepsAll
         ? outputs
-        : this.#applyWantRows(outputs, transaction?.steps ?? [step]);
+        : this.#applyWantRows(outputs, transaction?.steps ?? steps.slice(first, first + 2));
       for await (const output of wanted) {
         yield [outcomes.length, output];
         if (isLast(output)) outcomes.push(output instanceof Failure ? 'error' : 'ok');
@@ -272,10 +273,15 @@ export class Interpreter {
     }
   }
 
-  /** The outputs of one step, or of a whole transaction from BEGIN to COMMIT. */
-  #outputsOf({ statement }: BoundStep, transaction: BatchTransaction | undefined): Outputs {
+  /** The outputs of one step and perhaps of `next`, or of a whole transaction. */
+  #outputsOf(
+    { statement }: BoundStep,
+    next: BoundSql | undefined,
+    transaction: BatchTransaction | undefined,
+  ): Outputs {
     if (statement instanceof Failure) return [statement];
-    if (transaction === undefined) return this.#stream.execute(statement);
+    if (transaction === undefined)
+      return next ? this.#stream.beginWith(statement, next) : this.#stream.execute(statement);
     const statements = transaction.steps.slice(1, -1).map((step) => step.statement);
     const bindFailure = statements.find((inner) => inner instanceof Failure);
     if (bindFailure !== undefined) return [bindFailure];
@@ -481,14 +487,25 @@ const batchTransactionAt = (
   return undefined;
 };
 
+/** If a step takes the writer, the statement that is certain to run once that has succeeded. */
+const stepAfterBegin = (steps: readonly BoundStep[], at: number): BoundSql | undefined => {
+  const begin = sqlOf(steps[at]);
+  const next = steps[at + 1];
+  if (begin?.kind !== 'begin' || begin.readOnly || next === undefined) return undefined;
+  const { condition, statement } = next;
+  const isCertain =
+    condition === undefined || requiresSuccessOf(at, condition) || requiresTransaction(condition);
+  return isCertain && !(statement instanceof Failure) ? statement : undefined;
+};
+
+const requiresTransaction = (condition: Condition): boolean =>
+  condition.type === 'not' && condition.cond.type === 'is_autocommit';
+
 /** Clients of version 3 add "and not in autocommit mode", which always holds after a success. */
 const requiresSuccessOf = (step: number, condition: Condition | undefined): boolean => {
   if (condition?.type !== 'and') return condition?.type === 'ok' && condition.step === step;
   const [first, ...others] = condition.conds;
-  return (
-    requiresSuccessOf(step, first) &&
-    others.every((other) => other.type === 'not' && other.cond.type === 'is_autocommit')
-  );
+  return requiresSuccessOf(step, first) && others.every(requiresTransaction);
 };
 
 const resultField = (result: Result): Result =>

@@ -14,6 +14,7 @@ import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { unreachable } from '#invariant.ts';
 import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { cryptoRandom } from '#io/random.ts';
+import { firstStepBytesMax } from '#limits.ts';
 import type { Sql as SentSql, Statement, Value } from '#protocol/command.ts';
 import { type BatonClaim, firstBatonToken, holderOf, newHeldId } from '#protocol/forward.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
@@ -360,6 +361,28 @@ export class Stream {
     return this.#read([statement], this.isAutocommit);
   }
 
+  /**
+   * Runs a BEGIN that takes the writer and, if it can, the statement after it in the same call.
+   * Yields the output of BEGIN, and that of `first` only if it has run.
+   */
+  async *beginWith(begin: BoundSql, first: BoundSql): AsyncGenerator<Output> {
+    const canBegin = this.noteAutocommit() && this.closedError === undefined;
+    if (!canBegin || !mayGoWithBegin(first) || this.#pragmaStatements().length > 0)
+      return yield* this.execute(begin);
+    yield* await this.#beginAndRun(first);
+  }
+
+  async #beginAndRun(first: BoundSql): Promise<readonly Output[]> {
+    const isAlone = this.#counters.changes !== '0';
+    const reply = await this.#send('transaction-open', [first], { isAlone });
+    if (reply.kind === 'refused') return [this.#abort(beginFailure(reply))];
+    const { json, error } = reply;
+    const newline = json.indexOf('\n');
+    this.#enterTransaction(newline < 0 ? json : json.subarray(0, newline), false);
+    if (newline < 0) return [emptyResult];
+    return [emptyResult, await this.#outputOfStep(first.sql, json.subarray(newline + 1), error)];
+  }
+
   /** Runs a statement, unless that is for a reader to do. */
   #resultUnlessRead(statement: BoundSql): Awaitable<Output> | undefined {
     const { sql } = statement;
@@ -580,9 +603,13 @@ export class Stream {
     const isAlone = isUnchanged && this.#counters.changes !== '0';
     const reply = await this.#send('transaction-run', [statement], { isAlone });
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
-    const output = onlyOutputOf(await this.#outputsOf(reply.json, statement.sql.kind === 'write'));
-    this.#counters = countersAfter(this.#counters, statement.sql, output);
-    if (reply.error !== '') this.#endTransaction({ kind: 'failed', reason: rolledBack });
+    return this.#outputOfStep(statement.sql, reply.json, reply.error);
+  }
+
+  async #outputOfStep(sql: Sql, json: Buffer, error: string): Promise<Output> {
+    const output = onlyOutputOf(await this.#outputsOf(json, sql.kind === 'write'));
+    this.#counters = countersAfter(this.#counters, sql, output);
+    if (error !== '') this.#endTransaction({ kind: 'failed', reason: rolledBack });
     return output;
   }
 
@@ -616,21 +643,20 @@ export class Stream {
     const reply = await (isReadOnly
       ? this.#client.send({ kind: 'read-begin' }, true)
       : this.#client.send({ kind: 'transaction-open', foreignKeys: this.#foreignKeysOverride }));
-    if (reply.kind === 'refused') {
-      const isBusy = reply.code === 'timeout';
-      return this.#abort(
-        isBusy ? new Failure('SQLITE_BUSY', 'database is locked') : failureOf(reply),
-      );
-    }
-    const { id, ...limits } = JSON.parse(reply.json.toString()) as {
-      readonly id: string;
-    } & TransactionLimits;
-    const transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
-    this.#state = { kind: 'open', transaction, limits };
+    if (reply.kind === 'refused') return this.#abort(beginFailure(reply));
+    this.#enterTransaction(reply.json, isReadOnly);
     const pragmas = this.#pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyResult;
     const pragmaReply = await this.#send('transaction-run', pragmas);
     return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyResult;
+  }
+
+  #enterTransaction(opened: Buffer, isReadOnly: boolean): void {
+    const { id, ...limits } = JSON.parse(opened.toString()) as {
+      readonly id: string;
+    } & TransactionLimits;
+    const transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
+    this.#state = { kind: 'open', transaction, limits };
   }
 
   async #commit(): Promise<Output> {
@@ -755,6 +781,22 @@ export class Stream {
 
 const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
   results instanceof Failure ? results : (results[0] ?? emptyResult);
+
+const mayGoWithBegin = ({ sql, args }: BoundSql): boolean => {
+  if (sql.kind !== 'read' && sql.kind !== 'write' && sql.kind !== 'savepoint') return false;
+  let size = sql.text.length;
+  for (const value of args)
+    size += typeof value === 'string' || value instanceof Uint8Array ? value.length : 1;
+  return size <= firstStepBytesMax;
+};
+
+const beginFailure = (refusal: WriteRefusal): Failure => {
+  // The first statement gets the error that a later one would.
+  if (refusal.code === 'statement_too_expensive') return transactionLost(refusal);
+  return refusal.code === 'timeout'
+    ? new Failure('SQLITE_BUSY', 'database is locked')
+    : failureOf(refusal);
+};
 
 const lossCodes: Partial<Record<ErrorCode, string>> = {
   timeout: 'TRANSACTION_TIMEOUT',

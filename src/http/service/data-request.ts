@@ -25,8 +25,18 @@ export class TextTable {
 }
 
 export interface SqlRequest extends Sql {
-  /** `load` is `execute` under the permission `load`. `describe` runs nothing. */
-  readonly kind: 'execute' | 'query' | 'request' | 'load' | 'describe' | 'transaction-run';
+  /**
+   * `load` is `execute` under the permission `load`. `describe` runs nothing. `transaction-open` may
+   * leave its statements out. If they ran, a newline and their results follow its usual result.
+   */
+  readonly kind:
+    | 'execute'
+    | 'query'
+    | 'request'
+    | 'load'
+    | 'describe'
+    | 'transaction-open'
+    | 'transaction-run';
   /** The statements succeed or fail together. */
   readonly transaction?: boolean | undefined;
   /** The interactive transaction in which they run. */

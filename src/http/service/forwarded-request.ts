@@ -95,8 +95,11 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
       if (first instanceof Uint8Array) return { kind, step: decodeLoadStep(first) };
       throw new CodedError('bad_request', 'this step of a load cannot be read');
     case 'read-begin':
+      return { kind };
     case 'transaction-open':
-      return { kind, foreignKeys };
+      return statements.length === 0
+        ? { kind, foreignKeys }
+        : { kind, texts, statements, foreignKeys };
     case 'transaction-commit':
     case 'transaction-rollback':
     case 'transaction-claim':

@@ -6,7 +6,7 @@ import type { Backend } from '#http/backend.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
 import { InvariantError, invariant } from '#invariant.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import type { TransactionAction, TransactionReply } from '#transactions/transactions.ts';
+import type { Ran, TransactionAction, TransactionReply } from '#transactions/transactions.ts';
 import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
 import {
   accepted,
@@ -45,6 +45,7 @@ export const runTransactionStep = async (
   if (!hasSql(running))
     return resultOfStep(await transact(backend, running, actionOf(running.request)));
   const { kind, transactionId } = running.request;
+  if (kind === 'transaction-open') return openAndRun(services, running);
   if (kind === 'transaction-run') return runStatements(services, running);
   return describe(
     authorizer,
@@ -53,14 +54,25 @@ export const runTransactionStep = async (
   );
 };
 
+/** Statements that are refused, or whose schema changes while they wait, are left to a later step. */
+const openAndRun = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
+  const sql = await authorizeForCommittedSchema(services.authorizer, running);
+  const reply = await (sql === undefined
+    ? transact(services.backend, running, actionOf(running.request))
+    : run(services, running, sql));
+  const opened = resultOfStep(reply);
+  if (reply.kind !== 'opened' || reply.first === undefined) return opened;
+  const first = resultOfRun(running, reply.first);
+  return { ...first, json: Buffer.concat([opened.json, Buffer.from('\n'), first.json]) };
+};
+
 /**
  * Few transactions change the schema, so a step is first authorized for the committed one. If that
  * is wrong, the node runs nothing and returns the state of the transaction.
  */
 const runStatements = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
   const { backend, authorizer } = services;
-  const authorizeGuess = async () => authorizer.authorize(running, { prefix: [] });
-  const guess = await authorizeGuess().catch(unlessRefusal);
+  const guess = await authorizeForCommittedSchema(authorizer, running);
   let reply = await (guess === undefined
     ? inspect(backend, running)
     : run(services, running, guess));
@@ -70,14 +82,24 @@ const runStatements = async (services: StepServices, running: RunningSql): Promi
   }
   if (reply.kind === 'schema-changed') throw new SchemaChanged(reply.schemaIndex);
   invariant(reply.kind === 'ran', 'a step with a revision must run or be refused');
-  const isRolledBack = !reply.open && isHrana(running.options);
-  return resultOf(reply.json, 0, isRolledBack ? 'the statement ended its transaction' : '');
+  return resultOfRun(running, reply);
 };
 
-/** The transaction's own schema may allow what the committed one does not. */
-const unlessRefusal = (error: unknown): undefined => {
-  const code = error instanceof CodedError ? error.code : undefined;
-  if (code !== 'statement_refused' && code !== 'permission_denied') throw error;
+const resultOfRun = ({ options }: RunningSql, { json, open }: Ran): DataResult =>
+  resultOf(json, 0, !open && isHrana(options) ? 'the statement ended its transaction' : '');
+
+/** Undefined for a refusal: the transaction's own schema may allow what this one does not. */
+const authorizeForCommittedSchema = async (
+  authorizer: RequestAuthorizer,
+  running: RunningSql,
+): Promise<AuthorizedSql | undefined> => {
+  try {
+    return await authorizer.authorize(running, { prefix: [] });
+  } catch (error) {
+    const code = error instanceof CodedError ? error.code : undefined;
+    if (code === 'statement_refused' || code === 'permission_denied') return undefined;
+    throw error;
+  }
 };
 
 const run = async (
@@ -87,22 +109,23 @@ const run = async (
   revision?: number,
 ): Promise<AcceptedReply> => {
   const { request, options, caller } = running;
-  const action: TransactionAction = {
-    kind: 'run',
-    id: continuedId(request),
-    claim: request.claim,
-    revision,
-    foreignKeys: request.foreignKeys,
+  const { claim, foreignKeys } = request;
+  const statements = {
     // In Hrana a failed statement undoes only what it would undo in SQLite.
     command: await commandOf(caller, sql, { transaction: !isHrana(options) }),
     frees: sql.frees,
     render: options.render,
     ...timeoutsOf(running, sql, running.checkAccess()),
   };
+  const action: TransactionAction =
+    request.kind === 'transaction-open'
+      ? { kind: 'open', foreignKeys, first: statements }
+      : { kind: 'run', id: continuedId(request), claim, revision, foreignKeys, ...statements };
   const startedMs = running.elapsedMs;
   try {
     const reply = await transact(backend, running, action);
-    if (reply.kind === 'ran') recorder.record(caller.user, sql, 'writer', reply.costs);
+    const ran = reply.kind === 'opened' ? reply.first : reply;
+    if (ran?.kind === 'ran') recorder.record(caller.user, sql, 'writer', ran.costs);
     return reply;
   } catch (error) {
     if (error instanceof CodedError)

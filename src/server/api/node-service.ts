@@ -63,8 +63,11 @@ export const createNodeService = (
           ? undefined
           : node.state.writeRefusal(frees);
       if (!node.leadership.isLeader) reply(notLeader);
-      else if (refusal === undefined) node.transactions.transact(step, reply);
-      else reply(refusal);
+      else if (refusal !== undefined) reply(refusal);
+      // BEGIN succeeds alone. The statement is then sent again, and gets its own refusal.
+      else if (step.kind === 'open' && node.state.writeRefusal(step.first?.frees === true))
+        node.transactions.transact({ ...step, first: undefined }, reply);
+      else node.transactions.transact(step, reply);
     }),
 
   /** The index that must be applied before a read. */

@@ -21,6 +21,8 @@ export interface WriteRequest {
   /** `renderBits` of the outcome. */
   readonly render: number;
   readonly limit: TimeLimit;
+  /** It changes the schema or loads data, so its COMMIT may take long too. */
+  readonly long?: boolean;
   /** How long it may wait in the queue, and how long for its commit once it is proposed. */
   readonly deadlineMs: number;
 }

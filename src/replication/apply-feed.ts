@@ -229,13 +229,19 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     this.#pump();
   }
 
-  /** The writer has executed these entries and only has to commit them. Call `committed` next. */
-  commitExecuted(entries: readonly Entry[]): void {
+  /**
+   * These entries are committed. The writer has executed them, and only has to commit them too.
+   * Returns whether it has been sent that call, which waits while the feed is paused.
+   */
+  commitExecuted(entries: readonly Entry[]): boolean {
     invariant(
       entries[0]?.index === this.#sentIndex + 1,
       'a batch must execute on a fully applied log',
     );
     this.#executed = entries;
+    const lastIndex = logIndex(this.#sentIndex + entries.length);
+    this.committed(lastIndex);
+    return this.#sentIndex >= lastIndex;
   }
 
   /** Pauses after the barrier entry with this data. Replaces an earlier request. */

@@ -6,6 +6,9 @@
 //       |            ^
 //       +-> holding -+
 //
+// The writer serves its calls in order, so the next batch may follow COMMIT without waiting for its
+// reply. It still runs on committed data only.
+//
 // There is one recovery path. Whatever goes wrong, the open transaction is rolled back or dies with
 // its process, the state returns to `following`, and committed entries are applied from the log.
 //
@@ -68,8 +71,11 @@ export interface SequencedWriter {
   run(request: WriteRequest, done: StepDone): void;
   /** Turns the held transaction into an executed batch of one request. */
   finish(batch: Batch, done: (executions: readonly Execution[]) => void): void;
-  /** Commits the open transaction, which holds exactly these entries. Reports `applied`. */
-  commit(entries: readonly Entry[]): void;
+  /**
+   * Commits the open transaction, which holds exactly these entries. Reports `applied`. Returns
+   * false if the call is held back, so that a later one would overtake it.
+   */
+  commit(entries: readonly Entry[]): boolean;
   /** Harmless if no transaction is open. */
   rollback(): void;
   /** Kills the process. `writerReady` follows for the next one. */
@@ -103,12 +109,14 @@ interface Following {
 interface Executing {
   readonly kind: 'executing';
   readonly term: number;
-  /** The last entry in the database. */
+  /** The last entry in the database when the writer begins the batch. */
   readonly baseIndex: number;
   readonly firstTicket: number;
   readonly writes: readonly QueuedWrite[];
   /** The batch finishes a held transaction, so it cannot be executed again. */
   readonly held: boolean;
+  /** One of its requests, or a step of its held transaction, is `long`. */
+  readonly long: boolean;
   /** The request that was running at the last tick, and since when. */
   running: QueuedWrite | undefined;
   sinceMs: number;
@@ -124,6 +132,8 @@ interface Holding {
   readonly sinceMs: number;
   readonly watchdog: Watchdog;
   step: QueuedWrite | undefined;
+  /** One of its steps was `long`. */
+  long: boolean;
   tickMs: number;
   runningMs: number;
   blockingMs: number;
@@ -135,6 +145,8 @@ interface Replicating {
   readonly term: number;
   readonly lastIndex: number;
   readonly entries: readonly Entry[];
+  /** It reloads the schema, loads data or does maintenance, for which no later request must pay. */
+  readonly hasLongCommit: boolean;
 }
 
 type State = Following | Executing | Holding | Replicating;
@@ -169,6 +181,8 @@ export class Sequencer {
   #state: State = following;
   /** Undefined while there is no writer. */
   #appliedIndex: number | undefined;
+  /** The last entry of a COMMIT that the next batch may follow, until the writer confirms it. */
+  #committingIndex: number | undefined;
   #commitIndex = logIndex(0);
   #nextTicket = 1;
   #lastExpiryMs = 0;
@@ -248,6 +262,7 @@ export class Sequencer {
       respond(blocked);
       return;
     }
+    state.long ||= request.long === true;
     this.#writer.run(request, this.#beginStep(state, { request, respond, queuedMs: this.#now() }));
   }
 
@@ -256,7 +271,7 @@ export class Sequencer {
     const state = this.#requireIdleHold();
     const nowMs = this.#now();
     this.#queue.charge(request.user, nowMs - state.sinceMs, nowMs);
-    this.#execute([{ request, respond, queuedMs: nowMs }], state.term, state.baseIndex, true);
+    this.#execute([{ request, respond, queuedMs: nowMs }], state.term, state.baseIndex, state);
   }
 
   /** Rolls the held transaction back, killing a step that runs. Its `onLost` gets `reason`. */
@@ -310,7 +325,9 @@ export class Sequencer {
     if (state.kind === 'replicating' && index >= state.lastIndex) {
       this.#state = following;
       this.#queue.endTurn(this.#now());
-      this.#writer.commit(state.entries);
+      const isSent = this.#writer.commit(state.entries);
+      if (isSent && !state.hasLongCommit) this.#committingIndex = state.lastIndex;
+      if (this.#queue.size > 0) this.#options.wake();
     }
     if (this.#state === following) this.#writer.applyThrough(index);
   }
@@ -318,6 +335,7 @@ export class Sequencer {
   /** The writer has committed these consecutive entries to the database. */
   applied(entries: readonly EntryId[], outcomes: readonly EntryOutcome[]): void {
     if (this.#appliedIndex !== undefined) this.#appliedIndex = entries.at(-1)?.index;
+    this.#committingIndex = undefined;
     this.#proposed.applied(entries, outcomes);
     if (this.size > 0) this.#options.wake();
   }
@@ -342,16 +360,19 @@ export class Sequencer {
 
   /** The writer process has exited. `fault` is its reported error or its crash, if any. */
   writerLost(fault?: WriteRefusal): void {
-    this.#appliedIndex = undefined;
+    const wasCommitting = this.#committingIndex !== undefined;
+    this.#forgetWriter();
     const state = this.#state;
     const chargeForCrash = (write: QueuedWrite | undefined): void => {
       if (write === undefined || fault?.code !== 'statement_too_expensive') return;
       this.#recovery = { user: write.request.user, sinceMs: this.#now() };
     };
     if (state.kind === 'holding') {
-      chargeForCrash(state.step);
-      this.#endHold(state, fault ?? writerDied);
+      if (!wasCommitting) chargeForCrash(state.step);
+      this.#endHold(state, wasCommitting ? writerDied : (fault ?? writerDied));
     } else if (state.kind !== 'executing') this.#follow();
+    // The writer had not reached this batch, so none of its requests is to blame.
+    else if (wasCommitting && !state.held) this.#abortBatch(state, undefined, writerDied);
     else {
       const write = this.#findRunningWrite(state, this.#writer.usage());
       chargeForCrash(write);
@@ -373,14 +394,15 @@ export class Sequencer {
     this.#checkLeadership();
     const { role, term } = this.#raft.softState;
     const { lastIndex } = this.#raft;
+    const writerIndex = this.#committingIndex ?? this.#appliedIndex;
     // A leader's log ends with an entry of its own term, so that entry is committed too.
-    if (this.#state !== following || role !== 'leader' || this.#appliedIndex !== lastIndex) return;
+    if (this.#state !== following || role !== 'leader' || writerIndex !== lastIndex) return;
     const writes = this.#barriersOverdue ? [] : this.#takeBatch();
     this.#barriersOverdue = this.#barriers.length > 0;
     const [first] = writes;
     if (first === undefined) this.#proposeBarrier();
     else if (first.onLost !== undefined) this.#beginHold(first, term, lastIndex);
-    else this.#execute(writes, term, lastIndex, false);
+    else this.#execute(writes, term, lastIndex);
   }
 
   /** Enforces limits and deadlines. Call it every 10 ms or so. */
@@ -438,7 +460,8 @@ export class Sequencer {
     });
   }
 
-  #execute(writes: readonly QueuedWrite[], term: number, baseIndex: number, held: boolean): void {
+  #execute(writes: readonly QueuedWrite[], term: number, baseIndex: number, hold?: Holding): void {
+    const held = hold !== undefined;
     const firstTicket = this.#nextTicket;
     this.#nextTicket += writes.length;
     const state: Executing = {
@@ -448,6 +471,7 @@ export class Sequencer {
       firstTicket,
       writes,
       held,
+      long: hold?.long ?? writes.some(({ request }) => request.long === true),
       running: undefined,
       sinceMs: this.#now(),
       watchdog: new Watchdog(this.#options.residentBytesMax),
@@ -487,10 +511,12 @@ export class Sequencer {
       else finished.push({ write, data: execution.data, outcome: execution.outcome });
     }
     const entries = finished.length === 0 ? [] : this.#propose(finished);
+    const { lastIndex } = this.#raft;
+    const hasLongCommit = state.long || finished.some(({ outcome }) => outcome === undefined);
     // The intervening entries changed no data, so a displaced held transaction has the same effect
     // when it is applied from the log.
     if (entries.length === 0 || displaced) this.#rollBack();
-    else this.#state = { kind: 'replicating', term, lastIndex: this.#raft.lastIndex, entries };
+    else this.#state = { kind: 'replicating', term, lastIndex, entries, hasLongCommit };
   }
 
   /** Appends all of the entries, or none and refuses their requests. */
@@ -535,7 +561,7 @@ export class Sequencer {
     for (const respond of this.#barriers.splice(0)) respond(reason);
   }
 
-  /** Undefined if the writer has not begun the batch: it may still be at a checkpoint. */
+  /** Undefined if the writer has not begun the batch: it may be at a COMMIT or a checkpoint. */
   #findRunningWrite(state: Executing, { ticket }: WriterUsage): QueuedWrite | undefined {
     return state.writes[state.held ? 0 : ticket - state.firstTicket];
   }
@@ -580,8 +606,13 @@ export class Sequencer {
     if (code === 'statement_too_expensive') this.#queue.block(request, message, this.#now());
   }
 
-  #killWriter(request: WriteRequest, reason: WriteRefusal): void {
+  #forgetWriter(): void {
     this.#appliedIndex = undefined;
+    this.#committingIndex = undefined;
+  }
+
+  #killWriter(request: WriteRequest, reason: WriteRefusal): void {
+    this.#forgetWriter();
     this.#recovery = { user: request.user, sinceMs: this.#now() };
     this.#writer.kill(request, reason);
   }
@@ -596,6 +627,7 @@ export class Sequencer {
       sinceMs: nowMs,
       watchdog: new Watchdog(this.#options.residentBytesMax),
       step: undefined,
+      long: false,
       tickMs: nowMs,
       runningMs: 0,
       blockingMs: 0,
@@ -636,8 +668,9 @@ export class Sequencer {
         this.rollBackHeld(notLeader);
         return;
       }
+      // The CPU time and memory of the previous COMMIT are not this transaction's.
       const reason =
-        state.step === state.holder
+        state.step === state.holder || this.#committingIndex !== undefined
           ? checkWallTime(state.runningMs, request.limit)
           : state.watchdog.check(this.#writer.usage(), state.runningMs, request.limit);
       if (reason === undefined) return;

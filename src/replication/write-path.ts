@@ -66,7 +66,7 @@ export interface WriteTimeouts {
 }
 
 /** A write as an API server or the node itself submits it. */
-export type SubmittedWrite = Omit<WriteRequest, 'limit'> & WriteTimeouts;
+export type SubmittedWrite = Omit<WriteRequest, 'limit' | 'long'> & WriteTimeouts;
 
 export interface WritePathOptions {
   readonly raft: Raft;
@@ -165,8 +165,8 @@ export class WritePath implements SequencedWriter {
 
   /** Resolves the time limit of a write. */
   requestOf(write: SubmittedWrite): WriteRequest {
-    const { user, requestId, command, render, deadlineMs } = write;
-    return { user, requestId, command, render, deadlineMs, limit: this.#limitOf(write) };
+    const { user, requestId, command, render, deadlineMs, long } = write;
+    return { user, requestId, command, render, deadlineMs, long, limit: this.#limitOf(write) };
   }
 
   stop(): void {
@@ -273,8 +273,8 @@ export class WritePath implements SequencedWriter {
     });
   }
 
-  commit(entries: readonly Entry[]): void {
-    this.feed.commitExecuted(entries);
+  commit(entries: readonly Entry[]): boolean {
+    return this.feed.commitExecuted(entries);
   }
 
   rollback(): void {

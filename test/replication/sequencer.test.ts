@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { noResults } from '#protocol/outcome.ts';
+import { refused } from '#protocol/write-request.ts';
 import { logIndex } from '#raft/types.ts';
 import { Sequencer } from '#replication/sequencer.ts';
 import { bootstrapContents, createCluster } from '#test/raft/cluster.ts';
@@ -54,7 +55,7 @@ const openLeader = () => {
     },
     usage: () => ({ ticket, cpuMs: nowMs, residentBytes: 0 }),
     applyThrough: () => undefined,
-    commit: () => undefined,
+    commit: () => true,
   });
   const last = () => ({ index: raft.lastIndex, term: raft.softState.term });
   sequencer.writerReady(last());
@@ -64,10 +65,16 @@ const openLeader = () => {
       sequencer.tick();
     }
   };
-  const submit = (user: string, command: Uint8Array = Buffer.of(1), deadlineMs = 30_000): void => {
+  const submit = (
+    user: string,
+    command: Uint8Array = Buffer.of(1),
+    deadlineMs = 30_000,
+    long = false,
+  ): void => {
     const limit = { ms: 60_000, name: 'limit' };
-    sequencer.submit({ user, requestId: '', command, render: 1, limit, deadlineMs }, (reply) =>
-      replies.push(reply.kind === 'refused' ? `${user}: ${reply.code}` : user),
+    sequencer.submit(
+      { user, requestId: '', command, render: 1, limit, deadlineMs, long },
+      (reply) => replies.push(reply.kind === 'refused' ? `${user}: ${reply.code}` : user),
     );
   };
   /** Runs the next request. */
@@ -79,8 +86,35 @@ const openLeader = () => {
     advanceClock(applySeconds);
     sequencer.applied([last()], []);
   };
-  return { sequencer, replies, advanceClock, submit, run };
+  /** Runs the next request until its COMMIT has been sent. */
+  const runUntilCommit = (): void => {
+    sequencer.advance();
+    finishExecuting();
+    sequencer.committed(logIndex(raft.lastIndex));
+    sequencer.advance();
+  };
+  return { sequencer, replies, advanceClock, submit, run, runUntilCommit, last };
 };
+
+test('the next batch follows COMMIT at once, except after a schema change', () => {
+  for (const long of [false, true]) {
+    const { sequencer, replies, submit, runUntilCommit } = openLeader();
+    submit('first', undefined, undefined, long);
+    submit('second');
+    runUntilCommit();
+    assert.deepEqual([sequencer.state, replies], [long ? 'following' : 'executing', []]);
+  }
+});
+
+test('a COMMIT that fails does not fail the batch that follows it', () => {
+  const { sequencer, replies, submit, run, runUntilCommit, last } = openLeader();
+  for (const user of ['first', 'second']) submit(user);
+  runUntilCommit();
+  sequencer.writerLost(refused('storage_failed', 'the disk failed'));
+  sequencer.writerReady(last());
+  run();
+  assert.deepEqual(replies, ['first', 'second']);
+});
 
 const vacuum = encodeMaintenance('vacuum');
 

@@ -22,6 +22,9 @@ export interface Counts {
   transfers: number;
   /** Planned transfers that found a transaction open, and those that reached the limit. */
   waitingTransfers: number;
+  /** Batches and transactions that were sent before the reply to the previous COMMIT. */
+  earlyBatches: number;
+  earlyTransactions: number;
   overdueTransfers: number;
   snapshotsSent: number;
   snapshotsInstalled: number;
@@ -81,6 +84,8 @@ export const createCounts = (): Counts => ({
   jointConfigurations: 0,
   transfers: 0,
   waitingTransfers: 0,
+  earlyBatches: 0,
+  earlyTransactions: 0,
   overdueTransfers: 0,
   snapshotsSent: 0,
   snapshotsInstalled: 0,

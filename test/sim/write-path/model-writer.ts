@@ -45,6 +45,8 @@ interface Transaction {
 interface WriterProcess {
   readonly calls: (() => void)[];
   busy: boolean;
+  /** A COMMIT that has no reply yet. While it is held back, so are entries from the log. */
+  commit?: 'held-back' | 'sent' | undefined;
   transaction?: Transaction | undefined;
   hanging?: { readonly sinceMs: number; readonly command: Command };
 }
@@ -176,6 +178,7 @@ export class ModelWriter implements SequencedWriter {
 
   execute(batch: Batch, done: (executions: readonly Execution[]) => void): void {
     if (this.#isTransferPlanned) this.#fail('begins a batch during a transfer');
+    this.#noteStart('earlyBatches');
     this.#call((process) => {
       const transaction = this.#begin(process);
       if (batch.firstIndex !== this.appliedIndex + 1) this.#fail('executes ahead of its database');
@@ -193,6 +196,7 @@ export class ModelWriter implements SequencedWriter {
 
   begin(_request: WriteRequest, done: StepDone): void {
     if (this.#isTransferPlanned) this.#fail('begins a transaction during a transfer');
+    this.#noteStart('earlyTransactions');
     this.#call((process) => {
       this.#begin(process);
       this.#reply(() => done({ kind: 'outcome', index: 0, outcome: outcomeOf('') }));
@@ -223,8 +227,31 @@ export class ModelWriter implements SequencedWriter {
     });
   }
 
-  commit(entries: readonly Entry[]): void {
-    this.#call((process) => {
+  /** Sometimes holds the call back, as the apply feed does while a content check begins. */
+  commit(entries: readonly Entry[]): boolean {
+    const process = this.#process ?? this.#fail('is told to commit after it has died');
+    const { random } = this.#world;
+    if (random.chance(0.9)) {
+      this.#sendCommit(process, entries);
+      return true;
+    }
+    process.commit = 'held-back';
+    this.later(random.below(10), () => {
+      if (this.#process !== process) return;
+      this.#sendCommit(process, entries);
+      this.#applyFromLog();
+    });
+    return false;
+  }
+
+  #noteStart(count: 'earlyBatches' | 'earlyTransactions'): void {
+    const process = this.#process ?? this.#fail('is sent a request after it has died');
+    if (process.commit === 'sent') this.#world.counts[count] += 1;
+  }
+
+  #sendCommit(process: WriterProcess, entries: readonly Entry[]): void {
+    process.commit = 'sent';
+    this.#call(() => {
       const transaction = this.#transaction();
       for (const { index, data } of transaction.entries) {
         if (this.#log[index - 1]?.data !== data) this.#fail(`commits uncommitted entry ${index}`);
@@ -232,7 +259,10 @@ export class ModelWriter implements SequencedWriter {
       if (entries.length !== transaction.entries.length) this.#fail('commits an unlogged request');
       process.transaction = undefined;
       this.#replay(entries);
-      this.#reply(() => this.sequencer.applied(entries, []));
+      this.#reply(() => {
+        process.commit = undefined;
+        this.sequencer.applied(entries, []);
+      });
     });
   }
 
@@ -284,6 +314,7 @@ export class ModelWriter implements SequencedWriter {
   }
 
   #applyFromLog(): void {
+    if (this.#process?.commit === 'held-back') return;
     const index = this.#targetIndex;
     this.#call((process) => {
       const entries = this.#log.slice(this.appliedIndex, index);

@@ -4,9 +4,15 @@
 export const sequencerMutations: Readonly<Record<string, readonly [string, string]>> = {
   'proposing without checking the term': ['if (!this.#isLeaderIn(term)) {', 'if (false) {'],
   'proposing without checking the index': ['this.#raft.lastIndex !== state.baseIndex', 'false'],
-  'executing before the log is applied': [
-    'this.#appliedIndex !== lastIndex',
-    'this.#appliedIndex === undefined',
+  'executing before the log is applied': ['writerIndex !== lastIndex', 'writerIndex === undefined'],
+  'overtaking a COMMIT that is held back': ['isSent && ', ''],
+  'following a COMMIT that does not end the log': [
+    'this.#committingIndex = state.lastIndex',
+    'this.#committingIndex = this.#raft.lastIndex',
+  ],
+  'following the COMMIT of a dead writer': [
+    'this.#appliedIndex = undefined;\n    this.#committingIndex = undefined;',
+    'this.#appliedIndex = undefined;',
   ],
   'COMMIT before the quorum': ['index >= state.lastIndex', 'true'],
   'COMMIT after stepping down': [
@@ -21,7 +27,7 @@ export const sequencerMutations: Readonly<Record<string, readonly [string, strin
   ],
   'responding before COMMIT': [
     'this.#writer.commit(state.entries);',
-    'this.#proposed.applied(state.entries, []); this.#writer.commit(state.entries);',
+    'this.#writer.commit(state.entries); this.#proposed.applied(state.entries, []);',
   ],
   'beginning a write during a transfer': [' || this.#pausedSinceMs !== undefined', ''],
   'transferring without waiting': ['this.#pausedMs >= this.#options.blockMsMax', 'true'],

@@ -43,6 +43,7 @@ export const parameterSchemas = {
   queue: flag('Queue the write and respond immediately.'),
   wait: flag('Respond only after the operation has completed.'),
   replace: flag('A dump replaces the database instead of adding to it.'),
+  leader: flag('Require this node to be the leader.'),
   noleader: flag('Do not require a leader.'),
   sync: flag('Wait until this node has caught up.'),
   linger: flag('When this node stops, keep its port open until it has drained.'),

@@ -44,7 +44,7 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
     config: { permissions: ['ready'], anonymous: true },
     schema: {
       summary: 'Reports whether this node is ready. The details need credentials.',
-      querystring: querySchema('noleader', 'sync', 'linger', 'timeout'),
+      querystring: querySchema('leader', 'noleader', 'sync', 'linger', 'timeout'),
       response: {
         200: textOf('The node is ready.', 'text/plain'),
         503: textOf('It is not.', 'text/plain'),
@@ -56,11 +56,14 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
       const { noLeader, sync } = request.state.parameters;
       // An unauthenticated client may not cause traffic between the nodes.
       const maySync = sync && request.state.login !== undefined;
-      const checks = await readinessChecks(
+      const readiness = await readinessChecks(
         app.services,
         noLeader,
         maySync ? () => catchUp(request) : undefined,
       );
+      const mustLead = 'leader' in (request.query as object);
+      const role = backend.view.role === 'leader' ? '[+]role ok' : '[+]role is not leader';
+      const checks = mustLead ? [...readiness, role] : readiness;
       const ready = checks.every(hasPassed);
       reply.code(ready ? 200 : 503);
       if (request.state.login !== undefined) return checks.join('\n');
@@ -68,7 +71,9 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
       // haproxy.cfg looks for these words.
       if (!ready && backend.viewAgeMs() > leaderContactTimeoutMsMin)
         return 'not ready: node is silent';
-      return ready ? 'ready' : 'not ready';
+      if (!ready) return 'not ready';
+      // It looks for these too, because a node of 1.2 ignores the parameter.
+      return mustLead ? 'ready: leader' : 'ready';
     },
   });
 };

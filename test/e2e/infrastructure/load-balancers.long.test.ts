@@ -1,9 +1,11 @@
-// Rolling restarts behind real load balancers, with the configurations from config/.
+// Rolling restarts behind real load balancers, with the configurations from config/. With
+// STOCKADE_UPGRADE_FROM, the nodes begin with that commit, so the first restarts are an upgrade.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
@@ -15,7 +17,13 @@ import {
   behindBalancer,
   localBalancerConfig,
 } from '#test/e2e/support/balancer-config.ts';
-import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import {
+  Cluster,
+  eventually,
+  removeDirectory,
+  steadyElectionMs,
+} from '#test/e2e/support/cluster.ts';
+import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
@@ -41,12 +49,16 @@ interface Call {
 
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
   await install(clients);
+  const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
+  const oldSources = mkdtempSync(join(tmpdir(), 'stockade-old-'));
   const cluster = await Cluster.startEdited(
     (text) =>
       `${behindBalancer(text)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
     ['--no-restart'],
+    oldCommit === undefined ? undefined : programOfCommit(oldCommit, oldSources),
   );
   t.after(() => cluster.remove());
+  t.after(() => removeDirectory(oldSources));
   await cluster.execute(0, ['CREATE TABLE t (key TEXT)']);
   const { nodes, ca } = cluster.file;
   // Its address rule shows that a WebSocket gets the client's address, not the proxy's.
@@ -151,6 +163,12 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
             await waitForWrites();
             running[at] = startNode(t, config);
             await waitUntilReady(at);
+            // In an upgrade, each release leads while the other follows.
+            if (oldCommit === undefined) continue;
+            for (const leader of [at, nodes.length - 1]) {
+              await cluster.transferTo(leader);
+              await waitForWrites();
+            }
           }
           for (const { data } of nodes.slice(1)) {
             await withLocalNode(data, (node) => node.transfer(''));
@@ -187,11 +205,46 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
     });
   }
 
+  const user = { name: 'admin', password: cluster.password };
+
+  await t.test(
+    'HAProxy prefers the leader, keeps connections when that changes, and falls back',
+    async (subtest) => {
+      await startBalancer(subtest, 'HAProxy');
+      const nodeOf = async (agent = new Agent({ ca: readFileSync(ca) })) =>
+        (await sendRequest(agent, port, '/status?key=store.node_id', { user })).json;
+      const waitUntilPreferred = (at: number) =>
+        eventually(`all new connections reach node ${at}`, async () => {
+          await cluster.transferTo(at);
+          const names = await Promise.all(Array.from({ length: 6 }, () => nodeOf()));
+          return names.every((name) => name === `n${at + 1}`);
+        });
+      const lasting = new Agent({ ca: readFileSync(ca), keepAlive: true });
+      subtest.after(() => lasting.destroy());
+      await waitUntilPreferred(0);
+      const first = await nodeOf(lasting);
+      await waitUntilPreferred(2);
+      assert.equal(await nodeOf(lasting), first);
+
+      const { config, pid } = nodes[2] ?? assert.fail();
+      const processes = processTreeOf(running[2]?.pid ?? pid);
+      spawnSync('sh', ['-c', `kill -KILL ${processes.join(' ')}`]);
+      await eventually('its port is closed', () =>
+        cluster.request(2, '/readyz').then(
+          () => false,
+          (error) => /ECONNREFUSED/.test(String(error)),
+        ),
+      );
+      assert.match(String(await nodeOf()), /^n[12]$/);
+      running[2] = startNode(t, config);
+      await waitUntilReady(2);
+    },
+  );
+
   await t.test(
     'HAProxy cuts off a silent node, but not one that has no leader or drains',
     async (subtest) => {
       await startBalancer(subtest, 'HAProxy');
-      const user = { name: 'admin', password: cluster.password };
       /** Opens an idle connection to a node. */
       const connectTo = (name: string) =>
         eventually(`a connection reaches ${name}`, async () => {
@@ -199,7 +252,10 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
           const { json } = await sendRequest(agent, port, '/status?key=store.node_id', { user });
           return json === name && Object.values(agent.freeSockets)[0]?.[0];
         });
-      const [kept, cut] = [await connectTo('n1'), await connectTo('n2')];
+      await cluster.transferTo(0);
+      const kept = await connectTo('n1');
+      await cluster.transferTo(1);
+      const cut = await connectTo('n2');
       const silent = running.slice(1).flatMap(({ pid }) => processTreeOf(pid ?? assert.fail()));
       const signalAll = (signal: string) =>
         spawnSync('sh', ['-c', `kill -${signal} ${silent.join(' ')}`]);

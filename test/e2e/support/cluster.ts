@@ -263,6 +263,7 @@ export class Cluster {
   static async startEdited(
     edit: (text: string, nodeIndex: number) => string,
     options: readonly string[] = [],
+    program = stockadeProgram,
   ): Promise<Cluster> {
     const directory = newDirectory();
     const portBase = await prepare(directory, 3);
@@ -270,7 +271,7 @@ export class Cluster {
       const path = join(directory, `n${nodeIndex + 1}`, 'node.yaml');
       writeFileSync(path, edit(readFileSync(path, 'utf8'), nodeIndex));
     }
-    return Cluster.resume(directory, portBase, 3, options);
+    return Cluster.resume(directory, portBase, 3, options, program);
   }
 
   /** Starts `stockade up` on a directory. */

@@ -84,7 +84,7 @@ export const socketLoginMs = 5000;
 export const socketCloseMs = 2000;
 /** Shorter than the idle timeout of load balancers, which is 60 s or more. */
 export const socketPingMs = 30_000;
-/** A WebSocket is not read while its unanswered requests exceed this size. */
+/** With more in unanswered requests, a WebSocket is read only for its open transaction. */
 export const socketPendingBytesMax = 2 * 1024 * 1024;
 /** What a waiting request, or a stream of a WebSocket, costs besides its text. */
 export const requestOverheadBytes = 1024;

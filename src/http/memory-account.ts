@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import type { Awaitable } from '#io/awaitable.ts';
 
 /** Each user can have this much, whatever the others hold. The auth file bounds their number. */
-const guaranteedBytes = 512 * 1024;
+export const guaranteedBytes = 512 * 1024;
 /** Such a charge may use half of the last eighth, so that a user can still end what it holds. */
 const smallBytes = 16 * 1024;
 /** Parsed, a request takes this many times the memory of a result of its size. */
@@ -77,6 +77,15 @@ export class Charge {
   constructor(account: MemoryAccount | undefined, owner: { readonly user: string }) {
     this.#account = account;
     this.#owner = owner;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The size of the account; undefined if nothing is counted. */
+  get accountBytes(): number | undefined {
+    return this.#account?.bytesMax;
   }
 
   /** Whether a stage could have this size. */

@@ -59,6 +59,8 @@ export const registerWebSockets = async (
 export interface SocketHandlers {
   /** The message's charge ends when this settles. */
   readonly onMessage: (message: Buffer, charge: Charge) => Promise<void>;
+  /** Whether the pending messages may be waiting for one that has yet to be read. */
+  readonly needsInput: () => boolean;
   /** Called every `connectionCheckMs`. */
   readonly onCheck: () => void;
   readonly onClose: () => void;
@@ -143,6 +145,11 @@ export class BoundedSocket {
     } finally {
       endTurn?.();
     }
+  }
+
+  /** Call it when `needsInput` may have become true, other than at the end of a message. */
+  maybeResume(): void {
+    if (this.#socket.isPaused) this.#account();
   }
 
   /** `reason` is cut to fit the frame. */
@@ -240,7 +247,9 @@ export class BoundedSocket {
     const fits = this.#admits(this.#arriving, this.#arrivingBytes);
     // One large request must not keep out the next, which may be what it waits for.
     const isFull = this.#isAuthenticated
-      ? this.#pendingCount > 1 && this.#pendingBytes > socketPendingBytesMax
+      ? this.#pendingCount > 1 &&
+        this.#pendingBytes > socketPendingBytesMax &&
+        !this.#handlers.needsInput()
       : this.#pendingCount > 0;
     if (isFull || !fits) this.#socket.pause();
     else if (this.#socket.isPaused) this.#resume();

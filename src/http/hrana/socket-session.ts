@@ -49,6 +49,8 @@ interface OpenStream {
   readonly stream: Stream;
   /** Settles when the requests so far have been answered. */
   queue: Promise<void>;
+  /** The requests in `queue`. */
+  unanswered: number;
   /** Resolves when another request arrives, to whether it closes the stream. */
   nextRequest: PromiseWithResolvers<boolean>;
   cursor: Cursor | undefined;
@@ -116,6 +118,9 @@ class SocketSession {
   readonly #storedTexts = new Map<number, string>();
   /** Settles when the messages so far have been dispatched, and their `hello`s answered. */
   #dispatched: Promise<void> = Promise.resolve();
+  #undispatched = 0;
+  /** Streams that hold the writer, as far as they know, and have no request to serve. */
+  readonly #idleHolders = new Set<OpenStream>();
   #requestCount = 0;
 
   constructor(socket: WebSocket, request: FastifyRequest) {
@@ -123,6 +128,9 @@ class SocketSession {
     this.#state = new Charge(request.server.services.memory, request.state);
     this.#socket = new BoundedSocket(socket, request, {
       onMessage: (message, charge) => this.#receive(message, charge),
+      // Other streams may wait for the holder, whose next request is behind theirs. The memory
+      // account bounds them, and refuses them before it is full (waiting-writes.ts).
+      needsInput: () => this.#idleHolders.size > 0 && this.#undispatched === 0,
       onCheck: () => this.#check(),
       onClose: () => this.#onClose(),
     });
@@ -133,11 +141,14 @@ class SocketSession {
     const previous = this.#dispatched;
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#dispatched = promise;
+    this.#undispatched += 1;
     await previous;
     // What precedes the login is small, and must not use up the memory of users.
     if (this.#request.state.login !== undefined && !(await charge.admit(text.length)))
       this.#socket.close(closeCodes.tryAgainLater, noMemoryError().message);
     const dispatched = await this.#parseAndDispatch(text, charge).finally(resolve);
+    this.#undispatched -= 1;
+    this.#socket.maybeResume();
     await dispatched?.answered;
     // The periodic check may never find a busy socket idle.
     const isDraining = this.#request.server.services.listener.phase === 'draining';
@@ -261,6 +272,7 @@ class SocketSession {
     this.#streams.set(id, {
       stream: Stream.create(client),
       queue: Promise.resolve(),
+      unanswered: 0,
       nextRequest: Promise.withResolvers(),
       cursor: undefined,
     });
@@ -394,7 +406,17 @@ class SocketSession {
     open.nextRequest.resolve(false);
     open.nextRequest = Promise.withResolvers();
     const { promise } = open.nextRequest;
-    open.queue = open.queue.then(() => work(promise)).catch((error) => this.#socket.fail(error));
+    open.unanswered += 1;
+    this.#idleHolders.delete(open);
+    open.queue = open.queue.then(async () => {
+      try {
+        await work(promise);
+      } catch (error) {
+        this.#socket.fail(error);
+      }
+      open.unanswered -= 1;
+      if (open.unanswered === 0 && open.stream.holdsWriter) this.#idleHolders.add(open);
+    });
     return open.queue;
   }
 

@@ -315,6 +315,10 @@ export class Stream {
     return this.isAutocommit;
   }
 
+  get holdsWriter(): boolean {
+    return this.#state.kind === 'open' && !this.#state.transaction.readOnly;
+  }
+
   get isAborted(): boolean {
     return this.#abortReason !== undefined;
   }
@@ -389,7 +393,7 @@ export class Stream {
     if (sql.kind === 'begin') this.noteAutocommit();
     const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#abortReason);
     if (failure !== undefined) return failure;
-    const holdsWriter = this.#transaction?.readOnly === false;
+    const { holdsWriter } = this;
     switch (sql.kind) {
       case 'begin':
         return this.#begin(sql.readOnly);

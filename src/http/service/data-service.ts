@@ -2,7 +2,7 @@
 // control is applied here, so none depends on the protocol or on the node that has the client:
 //
 //   credential, address, permissions   `RunningRequest.enter`, before each step and during it
-//   size and memory                    `RunningRequests.admit`
+//   size and memory                    `RunningRequests.admit`, `WaitingWrites.admit`
 //   SQL sandbox and table rules        `RequestAuthorizer.authorize`
 //   time limits                        reads.ts and writes.ts, from the caller's current rules
 //   audit                              `DataService.run`
@@ -50,6 +50,7 @@ import {
 } from './running-requests.ts';
 import type { StatementRecorder } from './statement-recorder.ts';
 import { describe, isTransactionStep, runTransactionStep } from './transaction-steps.ts';
+import { WaitingWrites } from './waiting-writes.ts';
 import { proposeLoadStep, write } from './writes.ts';
 
 export interface DataServiceOptions {
@@ -89,6 +90,7 @@ export class DataService {
   readonly #reads: Reads;
   readonly #readTransactions: ReadTransactions;
   readonly #streams: IdleStreams;
+  readonly #waitingWrites: WaitingWrites;
   /** Shared by all requests that wait for a leader. */
   #leaderPoll: Promise<void> | undefined;
   #isClosed = false;
@@ -97,6 +99,7 @@ export class DataService {
     this.#options = options;
     this.#reads = new Reads(options.backend, options.reads, options.recorder);
     this.#readTransactions = new ReadTransactions(options.backend, options.transactions);
+    this.#waitingWrites = new WaitingWrites(options.nowMs, options.transactions.idleMs);
     this.#streams = new IdleStreams(Math.max(transactionTotalMs, options.transactions.totalMs));
   }
 
@@ -178,6 +181,7 @@ export class DataService {
     if (isPlain && request.statements.length === 0) return emptyResult();
     // As in rqlite, this fails even without a leader.
     if (isPlain && dbTimeoutMs <= expiredTimeoutMs) return emptyResult('context deadline exceeded');
+    this.#waitingWrites.admit(running);
     const retries: Retries = { schemaChanges: 0, leaderLostMs: undefined, retriedMs: 0 };
     for (;;) {
       try {

@@ -97,6 +97,35 @@ test('a stream runs its requests in order, and waiting transactions do not block
   assert.equal(await lastValue(db.send(0, ids)), streams.join());
 });
 
+const insertLarge = (characters: number): object =>
+  execute('INSERT INTO t SELECT NULL WHERE ? IS NOT NULL', {
+    args: [{ type: 'text', value: 'a'.repeat(characters) }],
+  });
+
+test('concurrent transactions of 1 MB on one socket all commit', async (context) => {
+  const { db } = await open(context);
+  const transactions = [1, 2, 3, 4, 5].map(async (id) => {
+    await db.send(id, openStream, execute('BEGIN'), insertLarge(1_000_000));
+    return codes(db.send(id, execute('COMMIT'), closeStream));
+  });
+  assert.deepEqual(new Set(await Promise.all(transactions)), new Set(['ok ok']));
+  assert.equal(await lastValue(db.send(0, ids)), '1,2,3,4,5');
+});
+
+test('writes that wait for a transaction are refused before it runs out of memory', async (context) => {
+  const { db, logIn } = await open(context);
+  const other = await logIn(bob);
+  await db.send(0, execute('BEGIN'));
+  const waiters = Array.from({ length: 20 }, (_, at) =>
+    codes(db.send(1 + at, openStream, insertLarge(1_600_000), closeStream)),
+  );
+  assert.equal(await codes(db.send(0, insertLarge(1_000_000))), 'ok');
+  const small = codes(other.send(0, execute(insert(100))));
+  assert.equal(await codes(db.send(0, ids, execute('COMMIT'))), 'ok ok');
+  assert.deepEqual(new Set(await Promise.all(waiters)), new Set(['ok ok ok', 'ok SQLITE_BUSY ok']));
+  assert.equal(await small, 'ok');
+});
+
 test('a transaction ends with its stream and with its socket, and a failed BEGIN guards what follows', async (context) => {
   const { db, logIn } = await open(context);
   await db.send(1, openStream, execute('BEGIN'), execute(insert(1)), closeStream);

@@ -41,6 +41,8 @@ const scannedCharactersMax = 8 * statementCharactersMax;
 const parenthesized = (inner: string): string => String.raw`\((?:[^()]${inner})*\)`;
 const listItem = String.raw`(?:\?|${parenthesized(`|${parenthesized(`|${parenthesized('')}`)}`)})`;
 const cutItem = '(?:,[^…]{0,500})?(?=…)';
+const savepointVerb = String.raw`(?:SAVEPOINT|RELEASE|ROLLBACK(?: TRANSACTION)? TO)(?: SAVEPOINT)?\b`;
+const savepointName = /(?:(?:"[^"]*")+|(?:`[^`]*`)+|\[[^[\]]*\]|[^ ;]+)/.source;
 
 /** What ORMs vary between calls of one statement, and what replaces it, in this order. */
 const variations: readonly (readonly [RegExp, string])[] = [
@@ -55,7 +57,7 @@ const variations: readonly (readonly [RegExp, string])[] = [
   ],
   [/ (OR|UNION ALL) (.{1,200}?)(?= (?:OR|UNION|ORDER|LIMIT)\b|[);]|$)(?<=[ (]\2 \1 \2)/gi, ''],
   [/( WHEN .{1,200}?)\1+/gi, '$1'],
-  [/^((?:SAVEPOINT|RELEASE|ROLLBACK TO)(?: SAVEPOINT)?) [^ ;]+| ?;$/gi, '$1'],
+  [new RegExp(`((?:^|; ?)${savepointVerb}) ?${savepointName}| ?;$`, 'gi'), '$1'],
 ];
 
 /** A slice would keep the whole request in memory. */

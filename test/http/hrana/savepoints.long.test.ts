@@ -89,3 +89,26 @@ test('after any DDL and savepoints, the authorizer has the schema that SQLite ha
   const transactions = fc.array(step, { minLength: 8, maxLength: 12 });
   await fc.assert(fc.asyncProperty(transactions, check), { numRuns: 10, endOnFailure: true });
 });
+
+test('savepoints share their entries, whatever their names', async (context) => {
+  const server = await openTestApiServer(context);
+  const db = new HranaClient([server]);
+  const textsAfter = async (name: string) => {
+    const texts = [
+      `SAVEPOINT ${name}`,
+      `ROLLBACK TO SAVEPOINT ${name}`,
+      `ROLLBACK TRANSACTION TO ${name}`,
+      `RELEASE SAVEPOINT ${name}`,
+    ];
+    assert.equal(await db.run('BEGIN', ...texts, 'COMMIT'), 'ok ok ok ok ok ok');
+    await server.send('POST', '/db/execute', {
+      user: 'admin',
+      body: JSON.stringify([texts.join('; ')]),
+    });
+    const { statements } = await server.backend.statistics();
+    return statements.map(({ text }) => text).toSorted();
+  };
+  const first = await textsAfter('"s140_x1"');
+  for (const name of ['"s140_x2"', 'sp3', '`a b`', '"a ""; b"', "'text'"])
+    assert.deepEqual(await textsAfter(name), first, name);
+});

@@ -123,6 +123,7 @@ const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', messa
 const syntaxError = (sql: Sql): Failure => sqlError(`syntax error in ${firstKeyword(sql)}`);
 const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
 const foreignKeyViolation = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
+const databaseLocked = new Failure('SQLITE_BUSY', 'database is locked');
 const streamClosed = new Failure('STREAM_CLOSED', 'The stream is closed; open a new one');
 const tooLarge = new Failure(
   'RESPONSE_TOO_LARGE',
@@ -586,7 +587,7 @@ export class Stream {
     const reply = await this.#send('request', pragmas.concat(statements), { atomic, isAlone });
     this.#endTransaction();
     if (reply.kind === 'refused')
-      return reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : failureOf(reply);
+      return reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : writeFailure(reply);
     if (reply.rest !== undefined) {
       // A reader ran it: it was a read after all, in a form that `splitSql` does not recognize.
       reply.rest.close();
@@ -794,12 +795,15 @@ const mayGoWithBegin = ({ sql, args }: BoundSql): boolean => {
   return size <= firstStepBytesMax;
 };
 
+/** A write or BEGIN that has waited too long for the writer fails as it would in SQLite. */
+const writeFailure = (refusal: WriteRefusal): Failure =>
+  refusal.code === 'timeout' && refusal.applied === 'no' ? databaseLocked : failureOf(refusal);
+
 const beginFailure = (refusal: WriteRefusal): Failure => {
   // The first statement gets the error that a later one would.
   if (refusal.code === 'statement_too_expensive') return transactionLost(refusal);
-  return refusal.code === 'timeout'
-    ? new Failure('SQLITE_BUSY', 'database is locked')
-    : failureOf(refusal);
+  // Even if it has begun, nothing can commit a transaction whose ID was lost.
+  return writeFailure({ ...refusal, applied: 'no' });
 };
 
 const lossCodes: Partial<Record<ErrorCode, string>> = {

@@ -262,6 +262,18 @@ test('a lost response aborts a step, is looked up for COMMIT, and is reported fo
   assert.equal(await db.value(ids), '1,3,4');
 });
 
+test('a write that waited too long gets SQLITE_BUSY like BEGIN, unless it may have run', async (context) => {
+  const { leader, follower, db } = await open(context);
+  const timeout = refused('timeout', 'the writer was busy for too long; try again');
+  leader.backend.refuseProposals = timeout;
+  const requests = [execute(insert(2)), batch([insert(2)]), { type: 'sequence', sql: insert(2) }];
+  assert.deepEqual(new Set(codesOf(await db.send(...requests))), new Set(['SQLITE_BUSY']));
+  const options = { user: 'admin', body: JSON.stringify([insert(2)]) };
+  assert.match((await follower.send('POST', '/db/execute', options)).text, /"code":"timeout"/);
+  leader.backend.refuseProposals = { ...timeout, applied: 'unknown' };
+  assert.equal(await db.run(insert(2)), 'OUTCOME_UNKNOWN');
+});
+
 test('the error of a lost step does not doubt that nothing was committed', async (context) => {
   const { follower } = await open(context);
   const { forward } = follower.backend;

@@ -207,3 +207,24 @@ tests:
       - eval_time: 2h
         alertname: StockadeBackupDamaged
         exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'stockade_archive_unknown{instance="n1"}'
+        values: '1 0 1 1'
+      - series: 'stockade_node_ready{instance="n1"}'
+        values: '1x3'
+      - series: 'stockade_archive_unknown{instance="n2"}'
+        values: '1x3'
+      - series: 'stockade_node_ready{instance="n2"}'
+        values: '0x3'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: StockadeArchiveUnknown
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: StockadeArchiveUnknown
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n1 }
+            exp_annotations:
+              summary: n1 does not know whether new writes are archived
+              action: "Check that the leader has the `backup.auto` settings, and reaches the store."

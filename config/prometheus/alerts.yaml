@@ -130,6 +130,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports writes that have not been archived for 30 seconds"
           action: "Check the backup store, and `archive` in `/status`. If all nodes are lost, so are these writes."
+      - alert: StockadeArchiveUnknown
+        # The lag is absent meanwhile. A rebuild is not ready, and is not archived yet.
+        expr: stockade_archive_unknown == 1 and on (instance) stockade_node_ready == 1
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} does not know whether new writes are archived"
+          action: "Check that the leader has the `backup.auto` settings, and reaches the store."
       - alert: StockadeArchiveGap
         expr: increase(stockade_archive_gaps_total[15m]) > 0
         labels: { severity: ticket }

@@ -2,6 +2,8 @@
 // unless --apply is given.
 
 import { Option } from '@commander-js/extra-typings';
+import { compareWithStore } from '#cli/backups/compare-store.ts';
+import { storeOption } from '#cli/backups/store-options.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { integerIn, splitList } from '#command-line/parsers.ts';
 import { print } from '#command-line/process-io.ts';
@@ -21,17 +23,20 @@ import {
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
 import { formatTable } from '#text/table.ts';
-import { dataDirectoriesOf, findTarget, type TargetOptions, targetCommand } from './target.ts';
+import {
+  dataDirectoriesOf,
+  findTarget,
+  type Target,
+  type TargetOptions,
+  targetCommand,
+} from './target.ts';
 
-/** The data directories that the arguments and the options name, or else those of the default. */
-const findDataDirectories = async (
-  paths: readonly string[],
-  options: TargetOptions,
-): Promise<readonly string[]> => {
+/** The nodes that the arguments and the options name, or else the default. */
+const findTargets = (paths: readonly string[], options: TargetOptions): readonly Target[] => {
   const targets = paths.map((data) => findTarget({ data }));
   const hasOption = (options.data ?? options.config ?? options.server) !== undefined;
   if (hasOption || paths.length === 0) targets.push(findTarget(options));
-  return (await Promise.all(targets.map(dataDirectoriesOf))).flat();
+  return targets;
 };
 
 /** Opening an unused directory would create a log and a database without the node's settings. */
@@ -61,12 +66,14 @@ export const recoverCommand = targetCommand('recover')
     '--expect <HASH>',
     'with --neutralize: the hash that another machine printed for the entry',
   )
+  .addOption(storeOption)
   .option('--apply', 'make the changes; the default is a dry run')
   .addHelpText('after', '\nExample: stockade recover /var/lib/stockade/node/data --voters n1,n3')
   .action(async (directories, options) => {
+    const targets = findTargets(directories, options);
     const nodes: StoppedNode[] = [];
     try {
-      for (const directory of await findDataDirectories(directories, options)) {
+      for (const directory of (await Promise.all(targets.map(dataDirectoriesOf))).flat()) {
         finishRewrite(directory, systemEffects.files);
         requireStarted(directory);
         nodes.push(await openStoppedNode(directory, systemEffects, inspectDatabase));
@@ -74,6 +81,7 @@ export const recoverCommand = targetCommand('recover')
       requireOneCluster(nodes);
       print(formatDirectories(nodes));
       if (options.neutralize !== undefined) await runNeutralize(nodes, options.neutralize, options);
+      else await compareWithStore(nodes, targets, options.store);
       if (options.voters !== undefined) await runEpoch(nodes, options);
     } finally {
       for (const node of nodes) await node.close();

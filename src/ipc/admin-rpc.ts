@@ -47,8 +47,8 @@ export interface AdminStatus {
   readonly ready: boolean;
   /** The check of /readyz that fails. Nodes before 1.3 do not say. */
   readonly notReadyReason?: string;
-  /** Absent unless backups are configured. */
-  readonly archive?: { readonly archivedIndex: number; readonly lagSeconds: number };
+  /** Absent unless backups are configured. The lag is null without a recent report of a leader. */
+  readonly archive?: { readonly archivedIndex: number; readonly lagSeconds: number | null };
   /** Messages of the active alarms. */
   readonly alarms?: readonly string[];
   readonly members: readonly AdminMember[];

@@ -88,6 +88,13 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
     return !(feed.overdueMs > visibleWaitMs / 2 && isWriterHealthy);
   }
 
+  /** Whether this is a voter, and no restore or start keeps its leader from archiving. */
+  get expectsArchive(): boolean {
+    const { self, raft } = this.#options;
+    const isVoter = raft.membership.voters.some((name) => `${name}` === self);
+    return isVoter && !this.#isRestoring && !this.isCatchingUp;
+  }
+
   /** Why the node accepts no write now, if so. `frees`: the write can only free space. */
   writeRefusal(frees: boolean): BackendRefusal | undefined {
     if (this.phase === 'closing') return refused('shutting_down', 'this node is stopping');

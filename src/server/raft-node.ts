@@ -298,6 +298,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     neutralizedIndex: lastNeutralizedIndex(directory, files),
     mayRun: (): boolean => state.isTrustedLeader && !state.isCatchingUp,
     isFollower: () => !leadership.isLeader && raft.membership.voters.includes(nodeId(self)),
+    expectsReports: (): boolean => state.expectsArchive,
     // Twice the space at which writes are refused.
     hasDiskSpace: () =>
       levelOf({ ...disk.state, freeBytes: disk.state.freeBytes / 2 }, 'ok') === 'ok',

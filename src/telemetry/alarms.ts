@@ -30,6 +30,7 @@ export const alarmNames = [
   'issuer_unreachable',
   'backup_failed',
   'archive_failed',
+  'archive_unknown',
   'store_failed',
   'backup_damaged',
   'drill_failed',

@@ -95,6 +95,9 @@ export const families: Readonly<Record<string, Family>> = {
   ),
 
   stockade_backup_runs_total: counter('Scheduled backup attempts, by result.'),
+  stockade_archive_unknown: gauge(
+    '1 if no leader has reported on the archive in the last minute. The lag is then absent.',
+  ),
   stockade_archive_lag_entries: gauge('Applied entries that are not in the archive yet.'),
   stockade_archive_lag_seconds: gauge('For how long the oldest of them has been waiting.'),
   stockade_archive_gaps_total: counter('Times that this node had to begin a new timeline.'),

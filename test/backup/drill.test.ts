@@ -35,6 +35,7 @@ const drill = async (
       startSqlite,
       onProgress: () => undefined,
       hasSpaceFor: () => true,
+      isForeign: async () => false,
       ...overrides,
     },
   );

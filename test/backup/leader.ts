@@ -14,6 +14,7 @@ import { type AlarmName, Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
+import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { ArchivedDatabase, cluster } from './support.ts';
 
 export const minuteMs = 60_000;
@@ -21,6 +22,9 @@ export const minuteMs = 60_000;
 const exampleConfig = join(import.meta.dirname, '../../config/node.yaml');
 
 export const startLeader = async (t: TestContext, settings: Readonly<Record<string, string>>) => {
+  // The first hook, because a directory in which a drill still writes cannot be removed.
+  const cleanUp = new AsyncDisposableStack();
+  t.after(() => cleanUp.disposeAsync());
   const server = await S3Server.start(t, { plain: true });
   const database = new ArchivedDatabase(t);
   const { directory, storeFile, pending: entries } = database;
@@ -63,6 +67,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     neutralizedIndex: 0,
     mayRun: () => true,
     isFollower: () => false,
+    expectsReports: () => true,
     hasDiskSpace: () => true,
     raft: {
       cachedEntries: read,
@@ -84,9 +89,12 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
   });
   invariant(backups !== undefined, 'backups are configured');
   const beats = setInterval(() => tasks.tick(), 100);
-  t.after(() => {
+  cleanUp.defer(async () => {
     clearInterval(beats);
     tasks[Symbol.dispose]();
+    await eventually('the jobs have exited', async () =>
+      processTreeOf(process.pid).every((pid) => pid === process.pid),
+    );
   });
 
   /** Waits for a condition. For each real second, a simulated minute passes if no process works. */

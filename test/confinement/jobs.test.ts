@@ -171,7 +171,10 @@ test('BAK-09 a bug in SQLite gives a job nothing but its input and output', opti
       ['stockade-sqlite', 'stockade-sqlite'],
       async () => {
         const from = { kind: 'store', store, target: { timeline: 1 } } as const;
-        const source = await openRestoreSource(directory, from, () => undefined);
+        const source = await openRestoreSource(directory, from, {
+          progress: () => undefined,
+          outdated: assert.fail,
+        });
         source.release();
         assert.equal(source.info.content, content);
       },
@@ -187,7 +190,10 @@ test('BAK-09 a bug in SQLite gives a job nothing but its input and output', opti
         };
         const result = await withTransfer(
           '#backup/drill/drill-main.ts',
-          ({ calls }: Job<DrillService>) => calls.drill(request),
+          ({ calls, channel }: Job<DrillService>) => {
+            channel.serve({ isForeign: () => false });
+            return calls.drill(request);
+          },
         );
         assert.deepEqual(result, { checked: 'restore', corrupt: [] });
       },

@@ -1,14 +1,20 @@
 // Sends the leader's committed entries to the store, about once a second, through a child process.
-// The store is the only record of how far the archive has come. A new leader continues its newest
-// timeline if its own log has the last entry there, and otherwise begins the next timeline.
-// Followers ask the leader for its status, and keep the entries that they would have to store.
+// The store is the only record of how far the archive has come. A leader continues the timeline
+// whose last entry its own log has, and otherwise begins the next one. Followers keep the entries
+// that they would have to store.
 import { EventEmitter } from 'node:events';
 import { isDeepStrictEqual } from 'node:util';
-import type { BackupContext } from '#backup/backup-context.ts';
+import {
+  chooseTimeline,
+  hasUnmarkedRival,
+  isMarked,
+  type Origin,
+  type OwnHistory,
+} from '#backup/forks/choose-timeline.ts';
+import type { KnownEnd } from '#backup/forks/survey.ts';
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import { backupsBeyond, type Range } from '#backup/store/catalog.ts';
 import { type Segment, shortClusterId } from '#backup/store/object-names.ts';
-import { credentialEnvironment } from '#backup/store/open-store.ts';
 import type { Expectation, Inspection } from '#backup/watch/inspect-store.ts';
 import {
   type ArchiveStatus,
@@ -16,23 +22,23 @@ import {
   peerCalls,
   type StoreFindings,
 } from '#cluster/peers/peer-calls.ts';
-import { processEnvironment } from '#config/process-environment.ts';
 import { epochOf } from '#data-directory/epoch.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { formatTime } from '#io/time-text.ts';
 import { pollUntil } from '#io/timers.ts';
-import { type Job, startJob } from '#ipc/job.ts';
+import type { Job } from '#ipc/job.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, logIndex } from '#raft/types.ts';
-import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { LeaderTask } from '#replication/leader-tasks.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';
-import type { Sample } from '#telemetry/exposition.ts';
+import { type Sample, samplesOf } from '#telemetry/exposition.ts';
 import type { ArchiveService } from './archive-main.ts';
+import { startArchiveJob } from './archive-process.ts';
+import { LeaderReports, type LeaderReportsOptions } from './leader-reports.ts';
 import { archivedDigest } from './segments.ts';
 
-/** The time between uploads, and between a follower's requests for the status. */
+/** The time between uploads. */
 const intervalMs = 1000;
 const retry = { firstMs: intervalMs, maxMs: 15_000 };
 /** A store that is slow, or does not respond, raises the alarm at this lag. */
@@ -42,23 +48,31 @@ const flushMsMax = 3000;
 const uploadBytesMax = 4 * 1024 * 1024;
 /** Bounds the status. `stockade backups` shows all ranges. */
 const rangesMax = 1000;
-/** The status omits ranges that were not seen, or heard from the leader, this recently. */
+/** The status omits ranges that were not seen this recently. */
 const rangesAgeMsMax = 180_000;
 /** The barriers of strong reads wait for a write, up to this many, which every log has to keep. */
 const waitingBarriersMax = 50_000;
 const scanBytesMax = 64 * 1024;
 
-export interface ArchiverOptions extends BackupContext {
+export interface ArchiverOptions extends LeaderReportsOptions {
   /** The last entry that `stockade recover` replaced in this node's log, or 0. */
   readonly neutralizedIndex: number;
   /** Whether the log may grow for the sake of the archive. */
   readonly hasDiskSpace: () => boolean;
   readonly raft: Pick<Raft, 'cachedEntries' | 'softState' | 'commitIndex'>;
   readonly raftLog: Pick<DurableLog, 'read'>;
-  readonly feed: Pick<ApplyFeed, 'settledIndex'>;
   readonly rounds: Pick<ReadRounds, 'request'>;
   readonly calls: Pick<PeerCalls, 'serve' | 'tryCall'>;
 }
+
+/** The section `archive` of `/status`. Without a recent report, the position is the last known. */
+export type ArchiveSection =
+  | (ArchiveStatus & { readonly state: 'current' })
+  | (Omit<ArchiveStatus, 'lag_entries' | 'lag_seconds'> & {
+      readonly state: 'unknown';
+      readonly lag_entries: null;
+      readonly lag_seconds: null;
+    });
 
 /** A leader's connection to the store. It ends with the first failure. */
 interface Session {
@@ -86,23 +100,21 @@ interface SeenRanges {
 }
 
 /**
- * Emits `started` when a session has found or begun its timeline, and `moved` when the store file
- * names another location.
+ * Emits `started` when a session has found or begun its timeline, `forked` when it has marked a
+ * fork, and `moved` when the store file names another location.
  */
-export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
+export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] }> {
   /** The leader's watch and drills write them. Followers copy them, for the next leader. */
   findings: StoreFindings = { damage: [] };
   readonly #options: ArchiverOptions;
   readonly #task: LeaderTask;
+  readonly #reports: LeaderReports;
   #session: Session | undefined;
   /** The last segment that this node has seen as the leader. */
   #last: Segment | undefined;
   #seen: SeenRanges | undefined;
   /** The store of the last session. */
   #location: string | undefined;
-  /** On a follower, the leader's last status, and the monotonic time of its arrival. */
-  #leaderStatus: ArchiveStatus | undefined;
-  #leaderStatusMs = 0;
   /** The entries after the last segment and up to this one are barriers that can wait. */
   #skippedIndex = 0;
   /** The last entry in a backup. Barriers up to it cannot wait, or its range would be split. */
@@ -115,10 +127,12 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     super();
     this.#options = options;
     const { tasks, mayRun } = options;
-    tasks.add({
-      mayRun: () => !mayRun(),
-      run: (signal) => this.#follow(signal),
-      failure: "the leader's status of the archive is unknown",
+    this.#reports = new LeaderReports(options);
+    this.#reports.on('report', (findings) => {
+      // A leader that has just restarted knows of no drill.
+      this.findings = { ...this.findings, ...findings };
+      this.#last = undefined;
+      this.#seen = undefined;
     });
     tasks.add({
       mayRun,
@@ -134,14 +148,15 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
       failure: 'new writes are not archived',
       alarms: ['archive_failed'],
       onYield: () => {
+        if (this.#last !== undefined) this.#reports.remember(this.#ownStatus());
         this.#endSession();
         this.#behindSinceMs = undefined;
       },
     });
-    options.calls.serve(peerCalls.archiveStatus, () => ({
-      ...this.status(),
-      findings: this.findings,
-    }));
+    options.calls.serve(peerCalls.archiveStatus, () => {
+      if (!mayRun()) throw new CodedError('not_leader', 'this node does not archive');
+      return { ...this.#ownStatus(), findings: this.findings };
+    });
   }
 
   /** The timeline that this node is writing, if it is. */
@@ -154,35 +169,44 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     return this.#describeRanges().length > 0;
   }
 
-  /** For the log compactor. The last archived entry is kept too, for `#continues` to compare. */
+  /** For the log compactor. The last archived entry is kept too, for `originOf` to compare. */
   get heldIndex(): number | undefined {
     return this.#options.hasDiskSpace() ? Math.max(0, this.#archivedIndex - 1) : undefined;
   }
 
   /** The section of `/status`. */
-  status(): ArchiveStatus {
-    const { feed, clock, mayRun } = this.#options;
-    if (!mayRun() && this.#leaderStatus !== undefined) {
-      return { ...this.#leaderStatus, ranges: this.#leaderRanges() };
-    }
-    const nowMs = clock.monotonicMs();
+  status(): ArchiveSection {
+    const status = this.#options.mayRun() ? this.#ownStatus() : this.#reports.current;
+    if (status !== undefined) return { state: 'current', ...status };
     return {
-      timeline: this.#last?.timeline ?? this.#leaderStatus?.timeline ?? 0,
+      state: 'unknown',
+      timeline: this.#knownEnd?.timeline ?? 0,
       archived_index: this.#archivedIndex,
-      lag_entries: Math.max(0, feed.settledIndex - this.#doneIndex),
-      lag_seconds: Math.round(nowMs - (this.#behindSinceMs ?? nowMs)) / 1000,
-      ranges: this.#describeRanges(),
+      lag_entries: null,
+      lag_seconds: null,
+      ranges: [],
     };
   }
 
   /** For `/metrics`. */
   samples(): readonly Sample[] {
-    const { lag_entries: entries, lag_seconds: seconds } = this.status();
-    return [
-      { name: 'stockade_archive_lag_entries', labels: {}, value: entries },
-      { name: 'stockade_archive_lag_seconds', labels: {}, value: seconds },
-      { name: 'stockade_archive_gaps_total', labels: {}, value: this.#gaps },
-    ];
+    const { state, lag_entries: entries, lag_seconds: seconds } = this.status();
+    return samplesOf({
+      stockade_archive_unknown: Number(state === 'unknown'),
+      stockade_archive_lag_entries: entries ?? undefined,
+      stockade_archive_lag_seconds: seconds ?? undefined,
+      stockade_archive_gaps_total: this.#gaps,
+    });
+  }
+
+  /** Compares the last entry of a segment with this leader's log. */
+  async originOf({ lastIndex, lastTerm, lastDigest }: Segment): Promise<Origin> {
+    const { raft } = this.#options;
+    if (lastDigest === this.#session?.last?.lastDigest) return 'own';
+    if (lastIndex > raft.commitIndex || lastTerm > raft.softState.term) return 'foreign';
+    const [entry] = await this.#read(lastIndex, 1);
+    if (entry === undefined) return 'unknown';
+    return archivedDigest(entry) === lastDigest ? 'own' : 'foreign';
   }
 
   /** Waits briefly until the store has the entries that are applied now. */
@@ -199,7 +223,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
 
   /**
    * Compares the store with what is expected there, and updates the ranges of the status. Uploads
-   * continue meanwhile. Returns undefined if the session has ended.
+   * continue meanwhile. Returns undefined if the session or its timeline has ended.
    *
    * @throws CodedError `store_failed`, `format_too_new`, `config_invalid`
    */
@@ -217,6 +241,13 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
       // The process may have exited.
       if (result.code === 'storage_failed') this.#endSession();
       throw result;
+    }
+    const hasRival = await hasUnmarkedRival(result.survey, last.timeline, this.#ownHistory());
+    if (this.#session !== session || this.timeline !== last.timeline) return undefined;
+    if (hasRival) {
+      // The next session marks the fork, once it has confirmed that this node still leads.
+      this.#endSession();
+      return undefined;
     }
     this.#seen = { ranges: result.ranges, last, atMs };
     const forged = backupsBeyond(result.backups, last.timeline, raft.commitIndex);
@@ -236,7 +267,16 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
   }
 
   get #archivedIndex(): number {
-    return this.#last?.lastIndex ?? this.#leaderStatus?.archived_index ?? 0;
+    return this.#last?.lastIndex ?? this.#reports.last?.archived_index ?? 0;
+  }
+
+  get #knownEnd(): KnownEnd | undefined {
+    const timeline = this.#last?.timeline ?? this.#reports.last?.timeline;
+    return timeline === undefined ? undefined : { timeline, index: this.#archivedIndex };
+  }
+
+  get #cluster(): string {
+    return shortClusterId(this.#options.identity().cluster);
   }
 
   /** No entry up to this one is waiting to be stored. */
@@ -248,14 +288,22 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     return this.#options.clock.monotonicMs() - monotonicMs < rangesAgeMsMax;
   }
 
-  #leaderRanges(): ArchiveStatus['ranges'] {
-    return this.#isRecent(this.#leaderStatusMs) ? (this.#leaderStatus?.ranges ?? []) : [];
+  #ownStatus(): ArchiveStatus {
+    const { feed, clock } = this.#options;
+    const nowMs = clock.monotonicMs();
+    return {
+      timeline: this.#knownEnd?.timeline ?? 0,
+      archived_index: this.#archivedIndex,
+      lag_entries: Math.max(0, feed.settledIndex - this.#doneIndex),
+      lag_seconds: Math.round(nowMs - (this.#behindSinceMs ?? nowMs)) / 1000,
+      ranges: this.#describeRanges(),
+    };
   }
 
   /** The range that reached the end of the archive has grown since the store was listed. */
   #describeRanges(): ArchiveStatus['ranges'] {
     const [last, seen] = [this.#last, this.#seen];
-    if (last === undefined) return this.#leaderRanges();
+    if (last === undefined) return this.#reports.current?.ranges ?? [];
     if (seen === undefined || !this.#isRecent(seen.atMs)) return [];
     const growing = seen.ranges.findLast(
       ({ timeline, lastIndex }) =>
@@ -285,22 +333,6 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     return 0;
   }
 
-  async #follow(signal: AbortSignal): Promise<number> {
-    const { calls, raft, clock } = this.#options;
-    const { leader } = raft.softState;
-    const reply = await calls.tryCall(leader, peerCalls.archiveStatus, null, 5 * intervalMs);
-    // A leader that has not reached the store yet knows less than this node may.
-    if (reply === undefined || reply.timeline === 0 || signal.aborted) return intervalMs;
-    const { findings, ...status } = reply;
-    // A leader that has just restarted knows of no drill.
-    this.findings = { ...this.findings, ...findings };
-    this.#leaderStatus = status;
-    this.#leaderStatusMs = clock.monotonicMs();
-    this.#last = undefined;
-    this.#seen = undefined;
-    return intervalMs;
-  }
-
   async #lead(): Promise<number> {
     const { store, feed, alarms, clock } = this.#options;
     let settings: StoreSettings | undefined;
@@ -311,6 +343,8 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
       const [index, startMs] = [feed.settledIndex, clock.monotonicMs()];
       while (session.last !== undefined && this.#doneIndex < index) {
         if (await this.#skipBarriers(session, session.last)) continue;
+        if (await session.job.calls.isClaimLost()) await this.#findTimeline(session);
+        if (this.#doneIndex >= index) break;
         await this.#append(session, session.last.timeline, session.last.lastIndex + 1);
       }
       this.#behindSinceMs = this.#isBehind ? startMs : undefined;
@@ -342,43 +376,75 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
   }
 
   async #startSession(settings: StoreSettings): Promise<Session> {
-    const { identity, rounds, feed, clock, log } = this.#options;
-    const job = startJob<ArchiveService>(
-      new URL('./archive-main.ts', import.meta.url),
-      'stockade-archive',
-      { environment: credentialEnvironment(processEnvironment()) },
-    );
-    const session: Session = { job, settings };
+    const session: Session = { job: startArchiveJob(), settings };
     this.#session = session;
     this.#useLocation(describeStore(settings));
-    const opened = job.calls
-      .open({ settings, cluster: identity().cluster })
-      .catch((error: unknown) => {
-        this.#seen = undefined;
-        throw error;
-      });
-    const { timeline, startIndex, lastSegment } = await opened;
+    await session.job.calls.open({ settings, cluster: this.#cluster });
+    await this.#findTimeline(session);
+    return session;
+  }
+
+  /** Continues or begins a timeline, and marks those that compete with it. */
+  async #findTimeline(session: Session): Promise<void> {
+    const { calls } = session.job;
+    const previous = session.last?.timeline;
+    const own = this.#ownHistory();
+    // In this order, another writer either notices the claim, or has its segments listed.
+    await calls.takeClaim();
+    const survey = await calls.survey({ known: own.known }).catch((error: unknown) => {
+      this.#seen = undefined;
+      throw error;
+    });
+    await this.#confirmLeadership();
+    const choice = await chooseTimeline(survey, own);
+    const { timeline, rivals } = choice;
+    const forks = rivals
+      .map((rival) => ({ earlier: Math.min(rival, timeline), later: Math.max(rival, timeline) }))
+      .filter(({ earlier, later }) => !isMarked(survey, earlier, later));
+    for (const fork of forks) await calls.mark({ kind: 'fork', cluster: this.#cluster, ...fork });
+    this.#skippedIndex = 0;
+    if (choice.kind === 'continue') {
+      session.last = choice.last;
+      this.#last = choice.last;
+    } else await this.#beginTimeline(session, timeline, choice.shared);
+    if (timeline !== previous) this.emit('started');
+    else if (forks.length > 0) this.emit('forked');
+  }
+
+  async #confirmLeadership(): Promise<void> {
+    const { rounds, feed, clock } = this.#options;
     // A deposed leader would mistake the entries of its successor for another history.
     const confirmed = await rounds.request();
     const isCurrent =
       confirmed.kind === 'index' &&
       (await pollUntil(() => feed.settledIndex >= confirmed.index, intervalMs, clock));
     if (!isCurrent) throw new CodedError('not_leader', 'the leader is not confirmed');
-    if (lastSegment !== undefined && (await this.#continues(lastSegment, startIndex))) {
-      session.last = lastSegment;
-      this.#last = lastSegment;
-    } else {
-      // The store may look empty only because it is not mounted.
-      const next = Math.max(timeline, this.status().timeline) + 1;
-      await this.#append(session, next, feed.settledIndex);
-      if (next > 1) {
-        this.#gaps += 1;
-        const gap = { timeline: next, previousEnd: lastSegment?.lastIndex };
-        log.warn(gap, 'the log does not continue the archive, which begins a new timeline');
-      }
+  }
+
+  /** Begins at the last shared entry if the log still has it, so that no moment is lost. */
+  async #beginTimeline(
+    session: Session,
+    timeline: number,
+    shared: KnownEnd | undefined,
+  ): Promise<void> {
+    const { feed, log } = this.#options;
+    const { calls } = session.job;
+    let fromIndex: number | undefined;
+    if (shared !== undefined && shared.index > 0) {
+      const { timeline: parent, index } = shared;
+      await calls.mark({ kind: 'branch', cluster: this.#cluster, timeline, parent, index });
+      fromIndex = (await this.#read(index, 1))[0]?.index;
     }
-    this.emit('started');
-    return session;
+    const previousEnd = this.#knownEnd?.index;
+    await this.#append(session, timeline, fromIndex ?? feed.settledIndex);
+    if (timeline === 1) return;
+    // Another writer may have reacted to the first claim before there was anything to see.
+    await calls.takeClaim();
+    this.#gaps += 1;
+    log.warn(
+      { timeline, previousEnd },
+      'the log does not continue the archive, which begins a new timeline',
+    );
   }
 
   /** What was found in one store says nothing about another. */
@@ -391,15 +457,16 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
     this.#location = location;
   }
 
-  /** Whether this node's log continues the run of segments from `startIndex` up to `last`. */
-  async #continues(last: Segment, startIndex: number): Promise<boolean> {
+  #ownHistory(): OwnHistory {
     const { raft, neutralizedIndex } = this.#options;
-    // The run may have entries that a recovery has replaced, or the old cluster may still add some.
-    const isRecovered =
-      epochOf(last.lastTerm) !== epochOf(raft.softState.term) ||
-      (neutralizedIndex > 0 && startIndex < neutralizedIndex);
-    const [entry] = await this.#read(last.lastIndex, 1);
-    return !isRecovered && entry !== undefined && archivedDigest(entry) === last.lastDigest;
+    return {
+      known: this.#knownEnd,
+      originOf: (segment) => this.originOf(segment),
+      // The run may have entries that a recovery has replaced, or the old cluster may add some.
+      isRecovered: (last, startIndex) =>
+        epochOf(last.lastTerm) !== epochOf(raft.softState.term) ||
+        (neutralizedIndex > 0 && startIndex < neutralizedIndex),
+    };
   }
 
   async #append(session: Session, timeline: number, fromIndex: number): Promise<void> {
@@ -409,8 +476,7 @@ export class Archiver extends EventEmitter<{ started: []; moved: [] }> {
         hint: 'The archive starts again from a new backup.',
       });
     }
-    const cluster = shortClusterId(this.#options.identity().cluster);
-    session.last = await session.job.calls.append({ timeline: { cluster, timeline }, entries });
+    session.last = await session.job.calls.append({ timeline, entries });
     this.#last = session.last;
   }
 

@@ -59,7 +59,7 @@ export class SegmentWriter {
   }
 
   /**
-   * Stores entries that follow those of the previous call, and returns the segment that has them.
+   * Stores consecutive entries, and returns the segment that has them.
    *
    * @throws CodedError `store_failed`, `disk_full`, `config_invalid`
    */
@@ -68,6 +68,10 @@ export class SegmentWriter {
     const batch = encodeBatch(
       entries.map((entry) => ({ kind: 'entry', entry: withoutRecords(entry) })),
     );
+    const previous = this.#parts.at(-1)?.segment;
+    const follows =
+      previous?.timeline === own.timeline && previous.lastIndex + 1 === own.firstIndex;
+    if (!follows) this.#parts = [];
     const parts = this.#parts;
     const bytes = parts.reduce((sum, part) => sum + part.batch.length, batch.length);
     if (bytes < mergeBytes && parts.length < mergeCount) {

@@ -9,7 +9,7 @@ import { systemEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { cancellable, serveJob } from '#ipc/job.ts';
-import { type DrillResult, type DrillTask, runDrill } from './run-drill.ts';
+import { type DrillOptions, type DrillResult, type DrillTask, runDrill } from './run-drill.ts';
 
 /** The drill leaves twice the space at which a node refuses writes. */
 const reserveShare = 2;
@@ -21,6 +21,9 @@ interface DrillRequest {
   /** An unused path, for the files of the replay. */
   readonly directory: string;
 }
+
+/** What the node serves. */
+export type DrillEvents = Pick<DrillOptions, 'isForeign'>;
 
 const { files } = systemEffects;
 
@@ -44,6 +47,7 @@ const run = async (
     effects: systemEffects,
     startSqlite: confinedSqlite(signal),
     hasSpaceFor: (bytes) => hasDiskSpace(directory, bytes, files, reserveShare),
+    isForeign: channel.remote<DrillEvents>().isForeign,
     onProgress: () => signal.throwIfAborted(),
   });
 };
@@ -56,4 +60,4 @@ const service = {
 export type DrillService = typeof service;
 
 lowerPriority();
-serveJob(service);
+const channel = serveJob(service);

@@ -14,7 +14,7 @@ import { formatTime } from '#io/time-text.ts';
 import { startJob } from '#ipc/job.ts';
 import type { LeaderTask } from '#replication/leader-tasks.ts';
 import { type Sample, samplesOf } from '#telemetry/exposition.ts';
-import type { DrillService } from './drill-main.ts';
+import type { DrillEvents, DrillService } from './drill-main.ts';
 import type { DrillResult } from './run-drill.ts';
 
 /** A new leader has more urgent work. It waits this long, or for a shorter interval. */
@@ -49,6 +49,9 @@ export class Drills {
       retry: storeRetry(intervalMs),
       failure: 'the restore drill failed',
       alarms: ['drill_failed'],
+    });
+    options.watch.on('resolved', () => {
+      if (this.#task.consecutiveFailures > 0) this.#task.runBy(0);
     });
   }
 
@@ -106,7 +109,7 @@ export class Drills {
   }
 
   async #drill(round: number, signal: AbortSignal): Promise<DrillResult> {
-    const { identity, files, log } = this.#options;
+    const { archiver, identity, files, log } = this.#options;
     const store = this.#options.store();
     const directory = newBackupPath(this.#options);
     const job = startJob<DrillService>(
@@ -114,6 +117,9 @@ export class Drills {
       'stockade-drill',
       { environment: credentialEnvironment(processEnvironment()), cleanUpMs, signal },
     );
+    job.channel.serve<DrillEvents>({
+      isForeign: async (segment) => (await archiver.originOf(segment)) === 'foreign',
+    });
     // A process that was killed has left its files.
     job.exited
       .then(() => removeAll(directory, files))

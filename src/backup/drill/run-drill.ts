@@ -1,9 +1,10 @@
-// One restore drill: verifies the last two stages of a store as `stockade backups verify` does, and
-// compares the checksums of a share of the other objects.
+// One restore drill: checks that a restore would choose this cluster's history, verifies its last
+// two stages as `stockade backups verify` does, and compares the checksums of a share of the rest.
 
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import type { ReplayOptions } from '#backup/restore/replay.ts';
+import { selectHistory } from '#backup/restore/target.ts';
 import { replayStage, type Stage, stagesOf, verifyStages } from '#backup/restore/verify.ts';
 import { writeObject } from '#backup/store/backup-store.ts';
 import { type Catalog, readCatalog, withoutObjects } from '#backup/store/catalog.ts';
@@ -33,6 +34,8 @@ export interface DrillTask {
 export interface DrillOptions extends ReplayOptions {
   /** Whether the node has enough free space if this many bytes are written. */
   readonly hasSpaceFor: (bytes: number) => boolean;
+  /** Whether the node's log shows that a segment is of another history. */
+  readonly isForeign: (segment: Segment) => Promise<boolean>;
 }
 
 export interface DrillResult {
@@ -92,12 +95,26 @@ class Drill {
   /** Returns the last fault, which is the closest to the newest state. */
   async #verifyNewest(): Promise<CodedError | undefined> {
     const list = () => this.#list();
-    const stages = stagesOf(await list()).slice(-2);
+    const catalog = await list();
+    const wrongChoice = await this.#requireOwnHistory(catalog).catch(toJobError);
+    if (wrongChoice instanceof CodedError) return wrongChoice;
+    const stages = stagesOf(catalog).slice(-2);
     let error: CodedError | undefined;
     for await (const result of verifyStages(stages, list, (stage) => this.#verify(stage))) {
       if (result instanceof CodedError) error = result;
     }
     return error;
+  }
+
+  /** The replay then compares the entries with the digest in the segment's name. */
+  async #requireOwnHistory(catalog: Catalog): Promise<void> {
+    if (catalog.runs.length === 0) return;
+    const last = selectHistory(catalog, { cluster: this.#task.cluster }).at(-1)?.segments.at(-1);
+    if (last === undefined || !(await this.#options.isForeign(last))) return;
+    throw new CodedError(
+      'not_found',
+      `a restore would return another history: entry ${last.lastIndex} of timeline ${last.timeline} is not this cluster's`,
+    );
   }
 
   async #verify(stage: Stage): Promise<Stage> {

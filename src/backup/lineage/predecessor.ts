@@ -1,4 +1,6 @@
 // Decides what a new cluster with `backup.auto.rebuild` begins with.
+
+import { requireOneHistory } from '#backup/forks/histories.ts';
 import { type BackupStore, type StoreSettings, writeObject } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { describeFork, forkHint, headsOf, startingNameOf } from '#backup/store/lineage.ts';
@@ -11,19 +13,21 @@ const newDirectoryMarker = 'stockade-store';
 /**
  * The newest state in a store, or undefined if the store is empty.
  *
- * @throws CodedError `store_failed`, `backup_invalid`
+ * @throws CodedError `store_failed`, `backup_invalid`, `not_found`
  */
 export const findPredecessor = async (
   store: BackupStore,
   kind: StoreSettings['kind'],
 ): Promise<ArchivePosition | undefined> => {
-  const { clusters } = await readCatalog(store);
+  const catalog = await readCatalog(store);
+  const { clusters } = catalog;
   if (clusters.length === 0 && kind === 'directory') await requireMarker(store);
   const heads = headsOf(clusters);
   const [head] = heads;
   if (heads.length > 1) {
     throw new CodedError('backup_invalid', describeFork(heads), { hint: forkHint });
   }
+  if (head !== undefined) requireOneHistory(catalog, head.id);
   if (head === undefined || head.end !== undefined) return head?.end;
   throw new CodedError('backup_invalid', `the store has no backup of its cluster ${head.id}`, {
     hint: `Put its objects back. To do without its data, run: stockade backups discard --store FILE --cluster ${head.id}`,

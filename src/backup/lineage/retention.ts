@@ -8,6 +8,7 @@ import {
   unfinishedMsMax,
 } from '#backup/store/catalog.ts';
 import { isStarting, lineageOf } from '#backup/store/lineage.ts';
+import { markerNameOf } from '#backup/store/markers.ts';
 import { manifestNameOf } from '#backup/store/object-names.ts';
 
 /** A running predecessor lists the store at each interval. This allows for a slow listing. */
@@ -39,7 +40,16 @@ export const expiredInLineage = async (
     .filter((one) => one.id !== id && isStarting(one))
     .filter(({ startingMs = nowMs }) => nowMs - startingMs > unfinishedMsMax);
   const gone = [...lineage.slice(0, oldestKept), ...abandoned.map((one) => one.id)];
-  return [...expired, ...gone.flatMap((one) => [...contentOf(all, one), ...recordsOf(all, one)])];
+  const unusedBranches = ofClusters(all, [id]).markers.filter(
+    (marker) =>
+      marker.kind === 'branch' &&
+      !all.runs.some(({ cluster, timeline }) => cluster === id && timeline === marker.parent),
+  );
+  return [
+    ...expired,
+    ...unusedBranches.map(markerNameOf),
+    ...gone.flatMap((one) => [...contentOf(all, one), ...recordsOf(all, one)]),
+  ];
 };
 
 /** The objects to delete so that restores disregard a cluster, in deletion order. */
@@ -57,5 +67,7 @@ const contentOf = (all: Catalog, id: string): readonly string[] => {
   ];
 };
 
-const recordsOf = ({ clusters }: Catalog, id: string): readonly string[] =>
-  clusters.find((cluster) => cluster.id === id)?.recordNames ?? [];
+const recordsOf = (all: Catalog, id: string): readonly string[] => [
+  ...ofClusters(all, [id]).markers.map(markerNameOf),
+  ...(all.clusters.find((cluster) => cluster.id === id)?.recordNames ?? []),
+];

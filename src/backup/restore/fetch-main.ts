@@ -8,6 +8,7 @@ import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts
 import { confinedSqlite, type SqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
+import { findUnarchived } from '#backup/store/damage.ts';
 import { readIdentities, withStore } from '#backup/store/open-store.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { CodedError, describeFailure } from '#errors.ts';
@@ -21,7 +22,7 @@ import {
   type RestoreProgress,
   restoreTarget,
 } from './replay.ts';
-import { describeRanges, type RestoreTarget } from './target.ts';
+import { describeRanges, type RestoreTarget, selectRuns } from './target.ts';
 import { verifyStore } from './verify.ts';
 
 /** Store settings can contain credentials, so they are never command-line arguments. */
@@ -56,6 +57,8 @@ export interface FetchEvents {
   /** One step of `verify` has succeeded, or failed. */
   verified(database: RestoredDatabase): void;
   failed(reason: string): void;
+  /** The store is known to lack the cluster's newest writes. */
+  outdated(reason: string): void;
 }
 
 const { files } = systemEffects;
@@ -92,7 +95,11 @@ const withCatalog = async <Value>(
 };
 
 const restore = (request: ReplayRequest, signal: AbortSignal): Promise<RestoredDatabase> =>
-  withCatalog(request, signal, restoreTarget);
+  withCatalog(request, signal, (catalog, target, options) => {
+    const runs = selectRuns(catalog, target);
+    for (const { message } of findUnarchived({ ...catalog, runs })) parent.outdated(message);
+    return restoreTarget(catalog, target, options);
+  });
 
 const verify = (request: ReplayRequest, signal: AbortSignal): Promise<void> =>
   withCatalog(request, signal, async (catalog, target, options) => {

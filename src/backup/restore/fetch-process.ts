@@ -35,9 +35,9 @@ export interface RestoreSource {
 export const openRestoreSource = async (
   directory: string,
   origin: BackupOrigin,
-  onProgress: FetchEvents['progress'],
+  events: Pick<FetchEvents, 'progress' | 'outdated'>,
 ): Promise<RestoreSource> => {
-  const job = startFetchJob({ progress: onProgress });
+  const job = startFetchJob(events);
   const { release } = job;
   try {
     const info = await job.calls.fetch({ directory, origin });

@@ -1,10 +1,10 @@
 // Rebuilds a database from a backup and the archived entries after it. This process downloads and
 // decrypts them, and a SQLite job opens and applies them.
-import { type ArchiveSource, readEntries } from '#backup/archive/segments.ts';
+import { type ArchiveSource, archivedDigest, readEntries } from '#backup/archive/segments.ts';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import type { StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
-import { type Manifest, readManifest } from '#backup/store/object-names.ts';
+import { type Manifest, readManifest, type Segment } from '#backup/store/object-names.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -99,8 +99,10 @@ export const restoreDatabase = async (
     identities,
   );
   await job.calls.startReplay({ path: job.path, name, index });
+  const ends = Map.groupBy([...run.segments, ...run.duplicates], (segment) => segment.lastIndex);
   let done = 0;
   for await (const entries of readEntries(options, run.segments, index, lastIndex)) {
+    requireSameEntries(entries, ends);
     for (const batch of batchesOf(entries)) {
       await job.calls.apply(batch);
       done += batch.length;
@@ -121,6 +123,24 @@ export const restoreDatabase = async (
     rows,
     otherEngines: end.otherEngines,
   };
+};
+
+/** Overlapping segments of two histories in the same term cannot be told apart by their names. */
+const requireSameEntries = (
+  entries: readonly Entry[],
+  segmentsByEnd: ReadonlyMap<number, readonly Segment[]>,
+): void => {
+  for (const entry of entries) {
+    const other = segmentsByEnd
+      .get(entry.index)
+      ?.find((one) => one.lastDigest !== archivedDigest(entry));
+    if (other === undefined) continue;
+    throw new CodedError(
+      'backup_invalid',
+      `timeline ${other.timeline} mixes two histories: ${other.name} has another entry ${entry.index}`,
+      { hint: `Restore another timeline, or with --before ${other.firstIndex}.` },
+    );
+  }
 };
 
 async function* download(

@@ -1,5 +1,11 @@
 // Turns what the operator asks for into a backup to start from and the last entry to replay.
 import { type ArchiveSource, readEntries } from '#backup/archive/segments.ts';
+import {
+  findMixedIndex,
+  requireOneHistory,
+  segmentsOf,
+  withSharedPast,
+} from '#backup/forks/histories.ts';
 import { type Catalog, ofClusters, type Run, rangeOf, rangesOf } from '#backup/store/catalog.ts';
 import { describeFork, headsOf, lineageOf } from '#backup/store/lineage.ts';
 import type { Backup } from '#backup/store/object-names.ts';
@@ -27,10 +33,12 @@ export interface RestorePlan {
 }
 
 /** Whether a store still lists all that a plan needs. */
-export const isListed = ({ backup, lastIndex }: RestorePlan, { runs }: Catalog): boolean =>
-  runs.some(
-    (run) => run.lastIndex >= lastIndex && run.backups.some(({ name }) => name === backup.name),
-  );
+export const isListed = ({ backup, lastIndex }: RestorePlan, catalog: Catalog): boolean =>
+  catalog.runs
+    .map((run) => withSharedPast(catalog, run))
+    .some(
+      (run) => run.lastIndex >= lastIndex && run.backups.some(({ name }) => name === backup.name),
+    );
 
 /** An error message names at most this many ranges. */
 const rangesShownMax = 10;
@@ -70,6 +78,15 @@ export const selectRuns = (catalog: Catalog, target: RestoreTarget): readonly Ru
     : notFound(`the store holds backups of ${clusters} clusters`, 'Choose one with --cluster.');
 };
 
+/** As {@link selectRuns}. @throws CodedError `not_found` also if they are of several histories */
+export const selectHistory = (catalog: Catalog, target: RestoreTarget): readonly Run[] => {
+  const runs = selectRuns(catalog, target);
+  const newest = runs.at(-1);
+  const isChosen = (target.timeline ?? target.name) !== undefined;
+  if (newest !== undefined && !isChosen) requireOneHistory(catalog, newest.cluster);
+  return runs;
+};
+
 const newestLineage = (catalog: Catalog): Catalog => {
   const heads = headsOf(catalog.clusters);
   const [head] = heads;
@@ -87,7 +104,7 @@ export const planRestore = async (
   target: RestoreTarget,
 ): Promise<RestorePlan> => {
   const { to, before, name } = target;
-  const runs = selectRuns(catalog, target);
+  const runs = selectHistory(catalog, target);
   const named = catalog.backups.find((backup) => backup.name === name);
   let run: Run;
   let lastIndex: number;
@@ -101,6 +118,14 @@ export const planRestore = async (
     run = onlyRun(runs.slice(-1), 'the newest state');
     lastIndex = named?.index ?? run.lastIndex;
   }
+  const mixedIndex = findMixedIndex(segmentsOf(catalog, run));
+  if (mixedIndex !== undefined && lastIndex > mixedIndex && named === undefined) {
+    throw notFound(
+      `timeline ${run.timeline} mixes two histories after entry ${mixedIndex}`,
+      `Restore another timeline, add --before ${mixedIndex + 1}, or start from a later backup with --name.`,
+    );
+  }
+  run = withSharedPast(catalog, run);
   const backup = named ?? run.backups.findLast(({ index }) => index <= lastIndex);
   if (backup !== undefined && backup.index <= lastIndex) return { run, backup, lastIndex };
   throw notFound(

@@ -6,7 +6,7 @@ import { type Backup, readManifest } from '#backup/store/object-names.ts';
 import { CodedError } from '#errors.ts';
 import { toJobError } from '#ipc/job.ts';
 import { type ReplayOptions, type RestoredDatabase, restoreDatabase } from './replay.ts';
-import { isListed, type RestorePlan, type RestoreTarget, selectRuns } from './target.ts';
+import { isListed, type RestorePlan, type RestoreTarget, selectHistory } from './target.ts';
 
 /** From a backup to the next one, or to the end of its range. */
 export interface Stage extends RestorePlan {
@@ -90,7 +90,7 @@ export async function* verifyStages<Result>(
  * Replays every stage that a cluster and timeline select. Yields each database that it reached, and
  * each fault.
  *
- * @throws CodedError `store_failed`; as {@link selectRuns}
+ * @throws CodedError `store_failed`; as {@link selectHistory}
  */
 export async function* verifyStore(
   catalog: Catalog,
@@ -99,7 +99,7 @@ export async function* verifyStore(
 ): AsyncGenerator<RestoredDatabase | CodedError> {
   const select = (all: Catalog): Catalog => ({
     ...all,
-    runs: selectRuns(all, target),
+    runs: selectHistory(all, target),
     lost: all.lost.filter(({ timeline }) => timeline === (target.timeline ?? timeline)),
   });
   const list = async () => select(await readCatalog(options.store, target.cluster));

@@ -61,7 +61,7 @@ export class ScheduledBackups {
     this.#task = tasks.add({
       mayRun,
       isReady: () => archiver.timeline !== undefined,
-      run: async (signal) => this.#onSuccess(await this.#take(signal)),
+      run: (signal) => this.#run(signal),
       timeoutMs: backupMsMax,
       retry: storeRetry(Math.max(options.task.intervalMs, retryMsMin)),
       failure: 'a scheduled backup failed',
@@ -114,6 +114,18 @@ export class ScheduledBackups {
     if (!isRunning && consecutiveFailures === 0) this.#task.runBy(startMs + repairDelayMs);
   }
 
+  /** Returns the delay until the next backup. */
+  async #run(signal: AbortSignal): Promise<number> {
+    const { archiver } = this.#options;
+    const { timeline } = archiver.status();
+    try {
+      return this.#onSuccess(await this.#take(signal));
+    } catch (error) {
+      if (archiver.status().timeline === timeline) throw error;
+      return 0;
+    }
+  }
+
   #take(signal: AbortSignal): Promise<BackupRun> {
     const { identity, archiver, raft, feed } = this.#options;
     const task = {
@@ -132,9 +144,15 @@ export class ScheduledBackups {
     );
     this.#progress = { pid: job.pid };
     job.channel.serve<ScheduledEvents>({
-      // The log may discard the entry during a long copy. It is then one of this leader's own.
-      isCommitted: ({ index, term }) =>
-        index <= raft.commitIndex && term === (raft.termAt(logIndex(index)) ?? raft.softState.term),
+      isCommitted: async ({ index, term }) => {
+        // The log may discard the entry during a long copy. It is then one of this leader's own.
+        const isInLog =
+          index <= raft.commitIndex &&
+          term === (raft.termAt(logIndex(index)) ?? raft.softState.term);
+        // Archiving the entry shows whether another history has taken over the backup's timeline.
+        await archiver.flush();
+        return isInLog && archiver.status().timeline === task.timeline;
+      },
       progress: (progress) => {
         this.#progress = { pid: job.pid, ...progress };
       },

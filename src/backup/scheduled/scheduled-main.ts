@@ -19,7 +19,7 @@ interface BackupRequest {
 /** What the node serves. */
 export interface ScheduledEvents {
   progress(progress: BackupProgress): void;
-  isCommitted(position: { readonly index: number; readonly term: number }): boolean;
+  isCommitted(position: { readonly index: number; readonly term: number }): Promise<boolean>;
 }
 
 /**

@@ -3,6 +3,7 @@
 
 import { encrypt } from '#backup/encryption.ts';
 import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
+import { forkedTimelines } from '#backup/forks/histories.ts';
 import { type ArchiveIdentity, updateRecords } from '#backup/lineage/records.ts';
 import { expiredInLineage } from '#backup/lineage/retention.ts';
 import type { StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
@@ -12,6 +13,7 @@ import {
   backupsBeyond,
   type Catalog,
   ofClusters,
+  ofTimelines,
   type Retention,
   readCatalog,
   withoutObjects,
@@ -127,10 +129,15 @@ class BackupTaker {
     this.#reportPhase('pruning');
     const all = withoutObjects(await readCatalog(store), forged);
     const { fork } = await updateRecords(store, all, this.#task);
+    const isForked =
+      fork !== '' ||
+      forkedTimelines(all, id).length > 0 ||
+      // The leader may not have marked this one yet.
+      all.runs.some((run) => run.cluster === id && run.timeline > timeline);
     let pruneError = '';
     try {
       const nowMs = this.#effects.clock.wallMs();
-      const expired = fork === '' ? await expiredInLineage(store, all, id, this.#task, nowMs) : [];
+      const expired = isForked ? [] : await expiredInLineage(store, all, id, this.#task, nowMs);
       for (const name of expired) await store.remove(name);
     } catch (error) {
       pruneError = describeFailure(error);
@@ -139,7 +146,11 @@ class BackupTaker {
   }
 
   async #take(all: Catalog, id: string): Promise<BackupResult> {
-    const catalog = ofClusters(all, [id]);
+    // A later timeline is another history.
+    const catalog = ofTimelines(
+      ofClusters(all, [id]),
+      ({ timeline }) => timeline <= this.#task.timeline,
+    );
     const { directory: dataDirectory, vacuum, compress } = this.#task;
     const { files, clock, startSqlite } = this.#effects;
     const path = newBackupPath(this.#source);

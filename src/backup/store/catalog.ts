@@ -3,6 +3,7 @@
 import type { ArchivePosition } from '#protocol/member.ts';
 import type { BackupStore } from './backup-store.ts';
 import { clustersFrom, type StoredCluster } from './lineage.ts';
+import { type Marker, markerFrom } from './markers.ts';
 import {
   type Backup,
   backupFrom,
@@ -24,6 +25,7 @@ export interface Catalog {
   /** They may overlap, because two leaders can store the same entries. */
   readonly segments: readonly Segment[];
   readonly runs: readonly Run[];
+  readonly markers: readonly Marker[];
   /** All in the store, even if the rest is limited to some of them. */
   readonly clusters: readonly StoredCluster[];
 }
@@ -36,6 +38,8 @@ export interface Run extends TimelineId {
   readonly backups: Backup[];
   /** Each ends later than the one before. */
   readonly segments: Segment[];
+  /** The segments that add no entry to these. */
+  readonly duplicates: Segment[];
 }
 
 /**
@@ -62,7 +66,8 @@ export const readCatalog = async (store: BackupStore, cluster?: string): Promise
     ends,
     unfinished.map((backup) => backup.cluster),
   );
-  const all = { backups, unfinished, lost, segments, runs, clusters };
+  const markers = [...names].flatMap((name) => markerFrom(name) ?? []);
+  const all = { backups, unfinished, lost, segments, runs, markers, clusters };
   return cluster === undefined ? all : ofClusters(all, [shortClusterId(cluster)]);
 };
 
@@ -74,7 +79,7 @@ const endPositionOf = (item: Backup | Run): ArchivePosition => ({
 
 /** The objects of some clusters, in the order of their short `ids`. */
 export const ofClusters = (catalog: Catalog, ids: readonly string[]): Catalog => {
-  const select = <Item extends TimelineId>(items: readonly Item[]): Item[] =>
+  const select = <Item extends Pick<TimelineId, 'cluster'>>(items: readonly Item[]): Item[] =>
     ids.flatMap((id) => items.filter(({ cluster }) => cluster === id));
   return {
     backups: select(catalog.backups),
@@ -82,9 +87,20 @@ export const ofClusters = (catalog: Catalog, ids: readonly string[]): Catalog =>
     lost: select(catalog.lost),
     segments: select(catalog.segments),
     runs: select(catalog.runs),
+    markers: select(catalog.markers),
     clusters: catalog.clusters,
   };
 };
+
+/** The backups and segments of some timelines. */
+export const ofTimelines = (catalog: Catalog, isWanted: (id: TimelineId) => boolean): Catalog => ({
+  ...catalog,
+  backups: catalog.backups.filter(isWanted),
+  unfinished: catalog.unfinished.filter(isWanted),
+  lost: catalog.lost.filter(isWanted),
+  segments: catalog.segments.filter(isWanted),
+  runs: catalog.runs.filter(isWanted),
+});
 
 /** What is left if these objects cannot be used. */
 export const withoutObjects = (catalog: Catalog, names: ReadonlySet<string>): Catalog => {
@@ -120,14 +136,22 @@ const runsOf = (items: (Backup | Segment)[]): readonly Run[] => {
     const startIndex = startOf(item);
     let run = runs.at(-1);
     if (run?.cluster !== cluster || run.timeline !== timeline || run.lastIndex < startIndex) {
-      run = { cluster, timeline, startIndex, lastIndex: startIndex, backups: [], segments: [] };
+      run = {
+        cluster,
+        timeline,
+        startIndex,
+        lastIndex: startIndex,
+        backups: [],
+        segments: [],
+        duplicates: [],
+      };
       runs.push(run);
     }
     if ('index' in item) run.backups.push(item);
     else if (item.lastIndex > run.lastIndex) {
       run.segments.push(item);
       run.lastIndex = item.lastIndex;
-    }
+    } else run.duplicates.push(item);
   }
   return runs;
 };

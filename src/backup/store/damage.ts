@@ -51,10 +51,25 @@ const findOvertaken = ({ runs }: Catalog): readonly Damage[] =>
       return { kind: 'corrupt', name, message, timeline, index };
     });
 
+/** Entries after the newest state, of which a voter has said that they were not archived. */
+export const findUnarchived = ({ runs, markers }: Catalog): readonly Damage[] => {
+  const newest = runs.at(-1);
+  if (newest === undefined) return [];
+  const { cluster, timeline, lastIndex } = newest;
+  const indexes = markers.flatMap((marker) =>
+    marker.kind === 'unarchived' && marker.cluster === cluster ? marker.index : [],
+  );
+  const index = Math.max(0, ...indexes);
+  if (index <= lastIndex) return [];
+  const message = `the store is out of date: it ends at entry ${lastIndex}, but the cluster went on to at least entry ${index} under a leader that did not archive`;
+  return [{ kind: 'missing', name: `entries after ${lastIndex}`, message, timeline, index }];
+};
+
 /** What one listing shows to be missing. Neither a leader nor retention leaves such a state. */
 export const findLosses = (catalog: Catalog): readonly Damage[] => [
   ...findHoles(catalog),
   ...findOvertaken(catalog),
+  ...findUnarchived(catalog),
   ...catalog.lost.map(missingBackup),
 ];
 

@@ -1,14 +1,19 @@
 // Compares a store with what the leader expects there. It costs one listing and one manifest.
+
+import { forkedTimelines } from '#backup/forks/histories.ts';
+import { type Survey, surveyOf } from '#backup/forks/survey.ts';
 import { type ArchiveIdentity, type LineageState, updateRecords } from '#backup/lineage/records.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import {
   type Catalog,
+  ofTimelines,
   type Range,
   rangesOf,
   readCatalog,
   withoutObjects,
 } from '#backup/store/catalog.ts';
 import { corruptionFrom, type Damage, findHoles, missingBackup } from '#backup/store/damage.ts';
+import { markerNameOf } from '#backup/store/markers.ts';
 import { type Backup, backupFrom, readManifest, type Segment } from '#backup/store/object-names.ts';
 
 /** Bounds the status. The newest are kept. */
@@ -23,6 +28,10 @@ export interface Expectation extends Pick<ArchiveIdentity, 'record'> {
 }
 
 export interface Inspection extends LineageState {
+  /** For the leader to compare with its log. */
+  readonly survey: Survey;
+  /** Whether a restore would refuse to choose between the timelines. */
+  readonly hasOtherHistory: boolean;
   readonly backups: readonly Backup[];
   /** Oldest first. */
   readonly damage: readonly Damage[];
@@ -50,14 +59,19 @@ export const inspectStore = async (
   last: Segment,
   expected: Expectation,
 ): Promise<Inspection> => {
-  const listed = await readCatalog(store, last.cluster);
+  const all = await readCatalog(store, last.cluster);
+  const hasOtherHistory = forkedTimelines(all, last.cluster).length > 0;
+  // The objects of another history must not be missed when they are discarded.
+  const isOwn = ({ timeline }: Pick<Position, 'timeline'>): boolean =>
+    !hasOtherHistory || timeline === last.timeline;
+  const listed = ofTimelines(all, isOwn);
   const end = { timeline: last.timeline, index: last.lastIndex };
   const corrupt = await findCorrupt(store, listed, expected);
   const intact = withoutObjects(listed, new Set(corrupt.map(({ name }) => name)));
   const newest = intact.backups.at(-1);
   const holes = findHoles(listed, true).filter((hole) => compare(hole, end) < 0);
   const base = listed.backups.findLast(({ createdMs }) => createdMs < expected.keptFromMs);
-  const missing = [...holes, ...findMissingBackups(listed, expected)].filter(
+  const missing = [...holes, ...findMissingBackups(listed, expected).filter(isOwn)].filter(
     (one) => base === undefined || compare(one, base) > 0,
   );
   const known = new Map(expected.damage.map(({ name, newestBackup }) => [name, newestBackup]));
@@ -70,8 +84,11 @@ export const inspectStore = async (
   const ranges = rangesOf(intact);
   const reachesEnd = ({ timeline, lastIndex }: Pick<Range, 'timeline' | 'lastIndex'>): boolean =>
     timeline === end.timeline && lastIndex >= end.index;
+  await removeUnarchivedMarkers(store, all);
   return {
-    ...(await updateRecords(store, listed, { cluster: last.cluster, record: expected.record })),
+    survey: surveyOf(all, last.cluster, end),
+    hasOtherHistory,
+    ...(await updateRecords(store, all, { cluster: last.cluster, record: expected.record })),
     backups: listed.backups,
     damage,
     openDamage,
@@ -82,6 +99,13 @@ export const inspectStore = async (
       openDamage.some((one) => compare(one, newest) >= 0),
     hasLastSegment: listed.segments.some(reachesEnd),
   };
+};
+
+/** A leader archives again. A marker that cannot be deleted is void once the archive passes it. */
+const removeUnarchivedMarkers = async (store: BackupStore, { markers }: Catalog): Promise<void> => {
+  for (const marker of markers.filter(({ kind }) => kind === 'unarchived')) {
+    await store.remove(markerNameOf(marker)).catch(() => undefined);
+  }
 };
 
 /** Reading the newest manifest also shows that the store allows downloads. */

@@ -3,6 +3,7 @@
 import { EventEmitter } from 'node:events';
 import type { Archiver, SessionInspection } from '#backup/archive/archiver.ts';
 import type { BackupContext } from '#backup/backup-context.ts';
+import { discardHint } from '#backup/forks/histories.ts';
 import type { Damage } from '#backup/store/damage.ts';
 import type { Backup } from '#backup/store/object-names.ts';
 import type { LeaderTask } from '#replication/leader-tasks.ts';
@@ -23,8 +24,11 @@ export interface StoreWatchOptions extends BackupContext {
   readonly keepForMs: number | undefined;
 }
 
-/** Emits `repair` with the name of the newest backup, if another is needed although none is due. */
-export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
+/**
+ * Emits `repair` with the name of the newest backup, if another is needed although none is due, and
+ * `resolved` when a fork has ended.
+ */
+export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolved: [] }> {
   /** Whether the last inspection saw a backup of this cluster, and its record. */
   isRecorded = false;
   readonly #options: StoreWatchOptions;
@@ -33,6 +37,7 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
   #backups: readonly Backup[] = [];
   /** What a drill has found since the last inspection. */
   #corrupt: readonly Damage[] | undefined;
+  #isForked = false;
 
   constructor(options: StoreWatchOptions) {
     super();
@@ -47,6 +52,7 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
       alarms: ['store_failed', 'backup_damaged', 'archive_forked'],
     });
     options.archiver.on('started', () => this.inspectSoon());
+    options.archiver.on('forked', () => this.inspectSoon());
     options.archiver.on('moved', () => {
       this.#backups = [];
       this.#corrupt = undefined;
@@ -93,11 +99,26 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string] }> {
     if (this.#corrupt === corrupt) this.#corrupt = undefined;
     this.#report(result);
     this.isRecorded = result.isRecorded;
-    if (result.fork === '') alarms.clear('archive_forked');
-    else alarms.raise('archive_forked', result.fork);
+    this.#reportFork(result);
     if (result.removeError === '') alarms.clear('store_failed');
     else alarms.raise('store_failed', `merged segments are not deleted: ${result.removeError}`);
-    return result.isAhead ? catchUpMs : intervalMs;
+    if (result.isAhead) return catchUpMs;
+    // An operator who discards a history waits for the alarm to clear.
+    return result.hasOtherHistory ? retryMs : intervalMs;
+  }
+
+  #reportFork({ fork, hasOtherHistory }: SessionInspection): void {
+    const { archiver, alarms } = this.#options;
+    const wasForked = this.#isForked;
+    this.#isForked = fork !== '' || hasOtherHistory;
+    if (hasOtherHistory) {
+      alarms.raise(
+        'archive_forked',
+        `the store holds another history of this cluster, as after a copy of a node has run. This cluster writes timeline ${archiver.timeline}, and stockade backups lists the others. Nothing expires, a restore needs --timeline, and a rebuild would be refused. ${discardHint}`,
+      );
+    } else if (fork !== '') alarms.raise('archive_forked', fork);
+    else alarms.clear('archive_forked');
+    if (wasForked && !this.#isForked) this.emit('resolved');
   }
 
   #knownDamage(): Inspection['damage'] {

@@ -1,6 +1,8 @@
 // `stockade backups`: shows what a store can restore, and verifies it.
 
 import { Argument } from '@commander-js/extra-typings';
+import { discardedHistory } from '#backup/forks/discard.ts';
+import { describeHistories } from '#backup/forks/histories.ts';
 import { discardedObjects } from '#backup/lineage/retention.ts';
 import type { StoreOrigin } from '#backup/restore/fetch-main.ts';
 import type { RestoredDatabase } from '#backup/restore/replay.ts';
@@ -29,7 +31,7 @@ import {
 
 export const backupsCommand = targetCommand('backups')
   .description(
-    'show the ranges and backups that a store can restore, verify them, or discard a cluster',
+    'show the ranges and backups that a store can restore, verify them, or discard a history',
   )
   .usage('[list|verify|discard] [options]')
   .addArgument(new Argument('[ACTION]').choices(['list', 'verify', 'discard']))
@@ -38,7 +40,10 @@ export const backupsCommand = targetCommand('backups')
   .addOption(clusterOption)
   .addOption(timelineOption)
   .option('--name <NAME>', 'verify only this backup, without replaying')
-  .option('--force', 'confirm that discard deletes all backups and writes of the cluster')
+  .option(
+    '--force',
+    'confirm that discard deletes the backups and writes of the cluster or timeline',
+  )
   .addOption(jsonOption)
   .addHelpText('after', '\nExample: stockade backups --store backups.json')
   .action((action, options, command) => {
@@ -47,9 +52,14 @@ export const backupsCommand = targetCommand('backups')
     useExtensionsOf(options);
     const store = findStore(options);
     if (action === 'discard') {
-      const { cluster = command.error('--cluster is missing'), timeline, name } = target;
-      if ((timeline ?? name) !== undefined) command.error('only a whole cluster can be discarded');
-      return withStore(store, (open) => discard(open, shortClusterId(cluster), force === true));
+      const { timeline, name } = target;
+      const cluster = target.cluster && shortClusterId(target.cluster);
+      if (name !== undefined) command.error('only a cluster or a timeline can be discarded');
+      if (timeline !== undefined) {
+        return withStore(store, (open) => discardTimeline(open, timeline, cluster, force === true));
+      }
+      const id = cluster ?? command.error('--cluster or --timeline is missing');
+      return withStore(store, (open) => discardCluster(open, id, force === true));
     }
     return (action === 'verify' ? verify : list)({ store, target }, json);
   });
@@ -61,6 +71,10 @@ const list = async ({ store, target }: StoreOrigin, json: boolean): Promise<void
   for (const { message } of findLosses(catalog)) report(message);
   const heads = headsOf(all.clusters);
   if (heads.length > 1) report(describeFork(heads));
+  for (const { id } of all.clusters) {
+    const histories = describeHistories(all, id);
+    if (histories !== '') report(histories);
+  }
   const ranges = rangesOf(catalog);
   const backups = runs.flatMap((run) => run.backups);
   if (json) process.stdout.write(`${JSON.stringify({ ranges, backups }, undefined, 2)}\n`);
@@ -108,7 +122,11 @@ const verify = (origin: StoreOrigin, json: boolean): Promise<void> => {
   );
 };
 
-const discard = async (store: BackupStore, cluster: string, force: boolean): Promise<void> => {
+const discardCluster = async (
+  store: BackupStore,
+  cluster: string,
+  force: boolean,
+): Promise<void> => {
   const catalog = await readCatalog(store);
   const names = discardedObjects(catalog, cluster);
   if (names.length === 0) {
@@ -120,9 +138,30 @@ const discard = async (store: BackupStore, cluster: string, force: boolean): Pro
       hint: `Save its data first (stockade restore --store FILE --cluster ${cluster} --output FILE), then pass --force to delete them.`,
     });
   }
+  await removeObjects(store, names);
+  report(`cluster ${cluster} is discarded`);
+};
+
+const discardTimeline = async (
+  store: BackupStore,
+  timeline: number,
+  cluster: string | undefined,
+  force: boolean,
+): Promise<void> => {
+  const names = discardedHistory(await readCatalog(store), timeline, cluster);
+  if (!force) {
+    const message = `timeline ${timeline} has ${names.length} objects that no other history needs`;
+    throw new CodedError('already_exists', message, {
+      hint: `The alarm archive_forked names the timeline of the running cluster. Save this one first (stockade restore --store FILE --timeline ${timeline} --output FILE), then pass --force to delete them.`,
+    });
+  }
+  await removeObjects(store, names);
+  report(`the history of timeline ${timeline} is discarded`);
+};
+
+const removeObjects = async (store: BackupStore, names: readonly string[]): Promise<void> => {
   for (const [done, name] of names.entries()) {
     if (done % 1000 === 0) report(`deleting: ${done} of ${names.length} objects`);
     await store.remove(name);
   }
-  report(`cluster ${cluster} is discarded`);
 };

@@ -48,6 +48,9 @@ export const withReplay = <Result>(
           bar.clear();
           onVerified?.(database);
         },
+        outdated: (reason) => {
+          process.stderr.write(`warning: ${reason}\n`);
+        },
         failed: (reason) => {
           bar.clear();
           process.stderr.write(`${reason}\n`);

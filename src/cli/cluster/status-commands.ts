@@ -113,9 +113,7 @@ const formatStatus = (status: AdminStatus): string => {
     ['node', `${name}: ${role}, ${voter ? 'votes' : 'does not vote'}, ${formatReadiness(ready)}`],
     ['leader', leader === '' ? 'none' : `${leader} in term ${status.term}`],
     ['applied', `${appliedIndex}${lag > 0 ? `, ${lag} behind` : ''}`],
-    ...(archive === undefined
-      ? []
-      : [['archived', `${archive.archivedIndex}, lag ${archive.lagSeconds.toFixed(1)}s`] as const]),
+    ...(archive === undefined ? [] : [['archived', formatArchive(archive)] as const]),
     ['cluster', status.cluster],
     ['version', status.version],
     ...(status.alarms ?? []).map((alarm) => ['ALARM', alarm] as const),
@@ -123,6 +121,14 @@ const formatStatus = (status: AdminStatus): string => {
   const note = leader === '' ? `\n${noLeaderHint}\n` : '';
   return `${formatTable(rows)}\n${formatNodes(status)}${note}`;
 };
+
+const formatArchive = ({
+  archivedIndex,
+  lagSeconds,
+}: NonNullable<AdminStatus['archive']>): string =>
+  lagSeconds === null
+    ? 'unknown: the leader has not reported'
+    : `${archivedIndex}, lag ${lagSeconds.toFixed(1)}s`;
 
 const formatReadiness = (ready: boolean): string => (ready ? 'ready' : 'not ready');
 

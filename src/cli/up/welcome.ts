@@ -1,14 +1,12 @@
 // What `stockade up` prints once its cluster is ready.
 
 import { resolve } from 'node:path';
+import { quotePath } from '#cli/quote-path.ts';
 import { defaultDirectories, namedTarget } from '#cli/target.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import type { UpLayout } from './layout.ts';
 
 export type ClusterKind = 'new' | 'resumed' | 'temporary';
-
-const quotePath = (path: string): string =>
-  /^[A-Za-z0-9_./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
 
 /** The shell's command line, for another terminal in this directory. */
 const shellCommandOf = ({ root }: UpLayout): string => {

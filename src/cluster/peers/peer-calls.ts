@@ -66,7 +66,7 @@ const contentHash = Type.Object({
   tables: list(Type.Object({ name: text(10_000), rows: count(), digest }), 100_000),
 });
 
-/** The section `archive` of `/status`. Times are in RFC 3339. */
+/** A leader's report, for the section `archive` of `/status`. Times are in RFC 3339. */
 const archiveStatus = Type.Object({
   /** 0 until a leader has reached the store. */
   timeline: count(),

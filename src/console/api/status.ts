@@ -26,8 +26,9 @@ export interface Status {
     } | null;
   };
   readonly archive?: {
-    readonly lag_entries: number;
-    readonly lag_seconds: number;
+    readonly state: 'current' | 'unknown';
+    readonly lag_entries: number | null;
+    readonly lag_seconds: number | null;
     readonly ranges?: readonly {
       readonly timeline: number;
       readonly first_index: number;

@@ -31,6 +31,16 @@ const drillFigure = ({ drill }: NonNullable<Status['backups']>) => {
   return [title, <Time key="drill" time={at} />, note] as const;
 };
 
+const lagFigure = (archive: Status['archive']) => {
+  const title = 'Archive lag';
+  const { lag_seconds: seconds = null, lag_entries: entries = null } = archive ?? {};
+  if (seconds === null || entries === null) {
+    return [title, 'Unknown', 'The leader has not reported'] as const;
+  }
+  const note = `Entries not yet archived: ${formatCount(entries)}`;
+  return [title, formatDuration(seconds * 1000), note] as const;
+};
+
 type ClusterBackups = ClusterOverview['backups'];
 
 const newestFigure = (backups: ClusterBackups, note: string) =>
@@ -109,11 +119,7 @@ export const BackupsPage = () => {
                 ofCluster,
                 `One every ${formatDuration(backups.interval_seconds * 1000)}`,
               ),
-              [
-                'Archive lag',
-                archive ? formatDuration(archive.lag_seconds * 1000) : '–',
-                archive && `Entries not yet archived: ${formatCount(archive.lag_entries)}`,
-              ],
+              lagFigure(archive),
               drillFigure(backups),
               failureFigure(ofCluster),
             ]}
@@ -121,7 +127,11 @@ export const BackupsPage = () => {
           <Card title="Restorable ranges" note="any moment within them can be restored">
             <List
               items={archive?.ranges?.toReversed() ?? []}
-              empty="There is none before the first backup is stored."
+              empty={
+                archive?.state === 'unknown'
+                  ? 'Unknown, because the leader has not reported.'
+                  : 'There is none before the first backup is stored.'
+              }
               columns={{
                 From: ({ from }) => formatTime(from),
                 To: ({ to }) => formatTime(to),

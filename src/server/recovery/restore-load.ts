@@ -33,7 +33,10 @@ export const fetchBackup = async (
   log: Logger,
 ): Promise<RestoreSource> => {
   using progress = logProgress(log);
-  const source = await openRestoreSource(directory, origin, progress.update);
+  const source = await openRestoreSource(directory, origin, {
+    progress: progress.update,
+    outdated: (reason) => log.warn(reason),
+  });
   log.info({ name: source.info.name }, 'fetched and verified the backup to restore');
   const { otherEngines = [] } = source.info;
   if (otherEngines.length > 0) log.warn(describeOtherEngines(otherEngines));

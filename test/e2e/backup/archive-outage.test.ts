@@ -67,7 +67,7 @@ test('the archive through outages of its store and a recovery', async (t) => {
       });
       return response.status === 200 && response;
     });
-    const keys = ['archived_index', 'lag_entries', 'lag_seconds', 'timeline'];
+    const keys = ['archived_index', 'lag_entries', 'lag_seconds', 'state', 'timeline'];
     assert.deepEqual(Object.keys(json as object), keys);
     const { stdout } = await stockade(['status', '--data', nodes[0]?.data ?? '']);
     assert.match(stdout, /^archived +\d+, lag [\d.]+s$/m);
@@ -119,6 +119,15 @@ test('the archive through outages of its store and a recovery', async (t) => {
     await insert(at, 20);
     await awaitArchived(at, 2);
     for (const { pid } of nodes) if (pid !== survivor.pid) await killPid(pid, 'SIGKILL');
+    const inspect = async (data = ''): Promise<string> => {
+      const { code, stdout, stderr } = await stockade(['recover', data]);
+      assert.equal(code, 0, stderr);
+      return stdout;
+    };
+    assert.match(await inspect(nodes[at]?.data), /The backup store is not ahead/);
+    renameSync(path, `${path}.away`);
+    assert.match(await inspect(survivor.data), /store was not checked.*no such directory/);
+    renameSync(`${path}.away`, path);
     const recovery = await stockade([
       'recover',
       survivor.data,
@@ -131,6 +140,10 @@ test('the archive through outages of its store and a recovery', async (t) => {
     const before = (await awaitArchived((at + 1) % 3, 3)).store.raft.applied_index + 1;
     await assert.rejects(countRows({ before }), refusal('not_found', /timelines 2 and 3/));
     assert.deepEqual([await countRows({ timeline: 2 }), await countRows({})], [54, 34]);
+    assert.match(recovery.stdout, /store is ahead.*replaces all writes since the recovery/s);
+    const [, command = ''] = /^ {2}stockade (restore .*)$/m.exec(recovery.stdout) ?? [];
+    const saving = await stockade(command.split(' '), directory);
+    assert.match(saving.stderr, / 54 rows.*saved to timeline-2\.sqlite/s);
 
     // A neutralized entry ends the timeline too.
     await insert((at + 1) % 3, 2);
@@ -138,6 +151,7 @@ test('the archive through outages of its store and a recovery', async (t) => {
     await killAndWait(recovered, 'SIGTERM');
     mkdirSync(join(survivor.data, `raft.before-neutralize-${before}`));
     startNode(t, survivor.config);
-    await awaitArchived((at + 1) % 3, 4);
+    const { alarms } = await awaitArchived((at + 1) % 3, 4);
+    assert.ok(!alarms.some(({ name }) => name === 'archive_forked'), 'no new timeline was a fork');
   });
 });

@@ -1,0 +1,66 @@
+// The small objects with which a cluster says what its backups and segments cannot
+// (docs/internals/formats/backup.md). Releases before 1.3 ignore them.
+import { unreachable } from '#invariant.ts';
+import { type BackupStore, writeObject } from './backup-store.ts';
+
+/** `cluster` is a short ID. */
+export type Marker = { readonly cluster: string } & (
+  | {
+      /** Its content identifies the process that archives. */
+      readonly kind: 'claim';
+    }
+  | {
+      /** Both timelines were in use at once. */
+      readonly kind: 'fork';
+      readonly earlier: number;
+      readonly later: number;
+    }
+  | {
+      /** Up to `index`, the entries of `timeline` are those of `parent`. */
+      readonly kind: 'branch';
+      readonly timeline: number;
+      readonly parent: number;
+      readonly index: number;
+    }
+  | {
+      /** A voter had applied the entry `index`, and its leader did not archive. */
+      readonly kind: 'unarchived';
+      readonly index: number;
+    }
+);
+
+export const markerNameOf = (marker: Marker): string => {
+  const stem = `stockade-${marker.kind}-${marker.cluster}`;
+  switch (marker.kind) {
+    case 'claim':
+      return stem;
+    case 'fork':
+      return `${stem}-${marker.earlier}-${marker.later}`;
+    case 'branch':
+      return `${stem}-${marker.timeline}-${marker.parent}-${marker.index}`;
+    case 'unarchived':
+      return `${stem}-${marker.index}`;
+    default:
+      return unreachable(marker);
+  }
+};
+
+const markerPattern = /^stockade-[a-z]+-[0-9a-f]{8}(?:-\d{1,16}){0,3}$/;
+
+/** Undefined if `name` is not that of a marker. */
+export const markerFrom = (name: string): Marker | undefined => {
+  if (!markerPattern.test(name)) return undefined;
+  const [, , cluster = '', ...numbers] = name.split('-');
+  const [first = 0, second = 0, third = 0] = numbers.map(Number);
+  const candidates: readonly Marker[] = [
+    { kind: 'claim', cluster },
+    { kind: 'fork', cluster, earlier: first, later: second },
+    { kind: 'branch', cluster, timeline: first, parent: second, index: third },
+    { kind: 'unarchived', cluster, index: first },
+  ];
+  return candidates.find((marker) => markerNameOf(marker) === name);
+};
+
+/** @throws CodedError `store_failed`, `disk_full` */
+export const writeMarker = (store: BackupStore, marker: Marker): Promise<void> =>
+  writeObject(store, markerNameOf(marker), Buffer.from('\n'));

@@ -17,7 +17,7 @@ export class InputTurns {
   readonly #meters = new WeakMap<Socket, InputMeter>();
   /** Connections that have used up their bytes, and are not being read. */
   readonly #waiting = new RoundRobin<Socket>();
-  #timer: NodeJS.Timeout | undefined;
+  #isTurnScheduled = false;
 
   /** Call it during 'secureConnection'. A client with a verified certificate is not limited. */
   add(socket: TLSSocket, source: string): void {
@@ -40,11 +40,13 @@ export class InputTurns {
   }
 
   #schedule(): void {
-    this.#timer ??= setTimeout(() => this.#resumeNext(), pauseMs);
+    if (this.#isTurnScheduled) return;
+    this.#isTurnScheduled = true;
+    setTimeout(() => this.#resumeNext(), pauseMs);
   }
 
   #resumeNext(): void {
-    this.#timer = undefined;
+    this.#isTurnScheduled = false;
     const socket = this.#waiting.shift();
     if (socket === undefined) return;
     this.#meters.get(socket)?.allow(bytesPerTurn);

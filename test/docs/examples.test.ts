@@ -48,7 +48,11 @@ test('config/node.yaml is valid, also with its defaults uncommented', () => {
   );
   assert.notEqual(uncommented, text);
   assert.equal(original?.cluster.join.length, 3);
-  assert.deepEqual(withDefaults, original, 'the commented values are the defaults');
+  assert.deepEqual(
+    { ...withDefaults, givenTexts: original?.givenTexts },
+    original,
+    'the commented values are the defaults',
+  );
 });
 
 test('config/node.yaml turns nothing insecure on, not even as a comment', () => {

@@ -16,6 +16,7 @@ import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { type ClusterFile, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import { runtimeOf } from '#test/e2e/support/old-release.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
 import { rows, tablesOf } from './workloads.ts';
@@ -144,7 +145,7 @@ export const startEdited = async (
 const startUp = async (program: string, directory: string, options: readonly string[]) => {
   const path = join(directory, 'cluster.json');
   rmSync(path, { force: true });
-  const pid = startServer(process.execPath, [program, 'up', '--data', directory, ...options]);
+  const pid = startServer(runtimeOf(program), [program, 'up', '--data', directory, ...options]);
   await eventually('Stockade has started', () => Promise.resolve(existsSync(path)));
   const file: ClusterFile = JSON.parse(readFileSync(path, 'utf8'));
   return { pid, file };

@@ -117,6 +117,15 @@ const ways: readonly Way[] = [
     ),
   },
   {
+    // The first statement goes to the leader with BEGIN.
+    name: 'libsql-transaction-batch',
+    perms: transactor,
+    run: pipeline((statements) => [
+      inOneBatch([{ sql: 'BEGIN' }, ...statements]),
+      execute('COMMIT'),
+    ]),
+  },
+  {
     name: 'libsql-read-transaction',
     perms: ['query'],
     onlyReads: true,

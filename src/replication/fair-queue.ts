@@ -1,12 +1,12 @@
 // The leader's write queue: one queue per user, served round robin.
 //
-// Writer time above `freeMs` for one request is that user's debt. For three times the debt, the user
-// gives way to those with less, and so takes at most a quarter of the writer from a busy user. The
-// writer is not kept idle for a user who only writes now and then: that one waits for the slow write
-// that is running, and goes next.
+// Writer time above `freeMs` for one request is that user's debt. For three times the debt, the
+// user gives way to those with less, and so takes at most a quarter of the writer from a busy user.
+// The writer is not kept idle for a user who only writes now and then: that one waits for the slow
+// write that is running, and goes next.
 //
-// SQL that was killed has wasted the writer's time, so its user also gives way to occasional writers.
-// That SQL is refused for a while without being run, which stops retry storms.
+// SQL that was killed has wasted the writer's time, so its user also gives way to occasional
+// writers. That SQL is refused for a while without being run, which stops retry storms.
 
 import { backoffMs } from '#io/timers.ts';
 import {

@@ -696,7 +696,7 @@ export class Stream {
     return undefined;
   }
 
-  /** With a valid baton it succeeds whatever the leader responds, because no baton can commit now. */
+  /** With a valid baton it succeeds whatever the leader responds: no baton can commit now. */
   async #rollback(): Promise<Output> {
     if (this.#state === autocommit) return sqlError('cannot rollback - no transaction is active');
     if (this.#state.kind === 'open') {

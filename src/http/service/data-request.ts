@@ -26,8 +26,8 @@ export class TextTable {
 
 export interface SqlRequest extends Sql {
   /**
-   * `load` is `execute` under the permission `load`. `describe` runs nothing. `transaction-open` may
-   * leave its statements out. If they ran, a newline and their results follow its usual result.
+   * `load` is `execute` under the permission `load`. `describe` runs nothing. `transaction-open`
+   * may leave its statements out. If they ran, a newline and their results follow its own.
    */
   readonly kind:
     | 'execute'

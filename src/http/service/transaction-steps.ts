@@ -54,7 +54,7 @@ export const runTransactionStep = async (
   );
 };
 
-/** Statements that are refused, or whose schema changes while they wait, are left to a later step. */
+/** Statements that are refused, or whose schema changes meanwhile, are left to a later step. */
 const openAndRun = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
   const sql = await authorizeForCommittedSchema(services.authorizer, running);
   const reply = await (sql === undefined

@@ -1,4 +1,4 @@
-// BEGIN and the statement after it share one call to the leader, with the results that two would give.
+// BEGIN and the statement after it share one call to the leader, with the results of two.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { eventually } from '#test/e2e/support/cluster.ts';

@@ -1,4 +1,4 @@
-// Savepoints leave the authorization cache valid, and the authorizer still sees the writer's schema.
+// Savepoints leave the authorization cache valid, and the authorizer sees the writer's schema.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
@@ -72,8 +72,8 @@ test('after any DDL and savepoints, the authorizer has the schema that SQLite ha
           .prepare('SELECT * FROM t')
           .columns()
           .map((column) => column.name);
-        // The authorizer makes a string of a quoted name that is not a column in its schema, and the
-        // writer fails on one that is not in its own.
+        // The authorizer makes a string of a quoted name that is not a column in its schema, and
+        // the writer fails on one that is not in its own.
         const probe = `SELECT ${columns.map((column) => `"${column}" IS NOT '${column}'`).join()} FROM t`;
         const expected = [columns.map((column) => Number(present.includes(column)))];
         assert.deepEqual((await post(path, [...texts, probe])).results.at(-1).values, expected);

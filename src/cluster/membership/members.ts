@@ -50,9 +50,10 @@ export class Members extends EventEmitter<MemberEvents> {
 
   readonly #term: () => number;
 
-  /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
+  /** The members that have announced that they understand the batons of transactions. */
   readonly #withTransactionBatons = new Set<string>();
 
+  /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
   constructor(self: NodeName, records: ClusterRecords, term: () => number) {
     super();
     this.#term = term;

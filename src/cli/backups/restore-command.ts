@@ -7,12 +7,12 @@ import { readIdentities } from '#backup/store/open-store.ts';
 import { withClient } from '#cli/client/api-client.ts';
 import { clientCommand, findServer } from '#cli/client/connection-options.ts';
 import { loadFile, saveFile } from '#cli/client/transfer.ts';
-import { findTarget, namedTarget } from '#cli/target.ts';
+import { findTarget, isUrl, namedTarget } from '#cli/target.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { followLink, systemFiles } from '#io/file-system.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
 import {
   clusterOption,
@@ -84,6 +84,8 @@ export const restoreCommand = clientCommand('restore')
       requireUnused(resolve(output), force === true);
       return restoreFrom(origin, (path) => saveFile(path, resolve(output)), `saved to ${output}`);
     }
+    if (config !== undefined && server !== undefined && (data ?? named) === undefined)
+      requireSameCluster(config, server);
     if (!force) {
       throw new CodedError(
         'already_exists',
@@ -102,6 +104,18 @@ export const restoreCommand = clientCommand('restore')
       inform(`${file} is loaded`);
     });
   });
+
+/**
+ * `backup --config B` reads from B, so whoever types `restore --config B` may well mean B too, and
+ * must not lose the data of the default cluster.
+ */
+const requireSameCluster = (config: string, server: string): void => {
+  const clusterOf = (data: string): string => followLink(findTarget({ data }).shared);
+  if (!isUrl(server) && clusterOf(config) === clusterOf(server)) return;
+  throw new CodedError('usage', `this could replace the data of ${config} or of ${server}`, {
+    hint: 'Add --data with the one that you mean. Nothing was changed.',
+  });
+};
 
 /** SQLite would apply an old journal or WAL to the new file, so not even `--force` allows one. */
 const requireUnused = (path: string, force: boolean): void => {

@@ -61,6 +61,17 @@ test('--store takes the directory of the backups', async () => {
   assert.equal(JSON.parse(await succeed(args, '/')).backups.length, 1);
 });
 
+test("restore with another node's --config leaves the default cluster alone", async () => {
+  const other = join((await prepareNode()).directory, 'node.yaml');
+  writeFileSync(join(project, 'once.sql'), 'CREATE TABLE once (id);');
+  const restore = ['restore', 'once.sql', '--force', '--config'];
+  assert.match((await stockade([...restore, other], project)).stderr, /Add --data/);
+  // This would fail if the table had been created.
+  await succeed([...restore, 'stockade-data/n1/node.yaml'], project);
+  writeFileSync(join(project, 'once.sql'), 'DROP TABLE once;');
+  await succeed([...restore, other, '--data', 'stockade-data'], project);
+});
+
 test('the earlier default of each command still wins, unless the variable is set', async () => {
   mkdirSync(join(project, 'stockade', 'data'), { recursive: true });
   writeFileSync(join(project, 'stockade', 'node.yaml'), '');

@@ -86,6 +86,9 @@ export const restoreCommand = clientCommand('restore')
     }
     if (config !== undefined && server !== undefined && (data ?? named) === undefined)
       requireSameCluster(config, server);
+    // Without an option, `backup` prefers the cluster of `up`, and `history` the node of `init`.
+    if (usesOwnStore && server !== undefined)
+      requireSameCluster(findServer(options) ?? server, server);
     if (!force) {
       throw new CodedError(
         'already_exists',
@@ -109,10 +112,10 @@ export const restoreCommand = clientCommand('restore')
  * `backup --config B` reads from B, so whoever types `restore --config B` may well mean B too, and
  * must not lose the data of the default cluster.
  */
-const requireSameCluster = (config: string, server: string): void => {
+const requireSameCluster = (other: string, server: string): void => {
   const clusterOf = (data: string): string => followLink(findTarget({ data }).shared);
-  if (!isUrl(server) && clusterOf(config) === clusterOf(server)) return;
-  throw new CodedError('usage', `this could replace the data of ${config} or of ${server}`, {
+  if (!isUrl(server) && clusterOf(other) === clusterOf(server)) return;
+  throw new CodedError('usage', `this could replace the data of ${other} or of ${server}`, {
     hint: 'Add --data with the one that you mean. Nothing was changed.',
   });
 };

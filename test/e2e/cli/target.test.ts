@@ -61,6 +61,15 @@ test('--store takes the directory of the backups', async () => {
   assert.equal(JSON.parse(await succeed(args, '/')).backups.length, 1);
 });
 
+test('a restore of a moment does not choose between two default clusters', async () => {
+  const both = join(project, 'both');
+  mkdirSync(join(both, 'stockade-data'), { recursive: true });
+  writeFileSync(join(both, 'stockade-data', 'cluster.json'), '{}');
+  symlinkSync(join(cluster.directory, 'n1'), join(both, 'stockade'));
+  assert.match((await stockade(['restore', '--to', '1s', '--force'], both)).stderr, /Add --data/);
+  assert.match((await stockade(['restore', '--to', '1s'], project)).stderr, /pass --force/);
+});
+
 test("restore with another node's --config leaves the default cluster alone", async () => {
   const other = join((await prepareNode()).directory, 'node.yaml');
   writeFileSync(join(project, 'once.sql'), 'CREATE TABLE once (id);');

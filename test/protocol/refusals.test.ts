@@ -218,7 +218,7 @@ test('a negative or fractional time cannot be encoded', () => {
 });
 
 test('FRM-05 a request or level of unknown kind is refused', () => {
-  for (const hex of ['0801', '0801 1001', '0801 1801', '0801 1010 1801', '0801 1001 1805']) {
+  for (const hex of ['0801', '0801 1001', '0801 1801', '0801 107f 1801', '0801 1001 1805']) {
     assert.throws(() => atOnce(decodeForwardRequest(bytesOf(hex))), badRequest, hex);
   }
   for (const hex of ['0801 1001 1801 208002', '0801 1001 1801 308080808010']) {

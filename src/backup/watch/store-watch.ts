@@ -114,7 +114,7 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolve
     if (hasOtherHistory) {
       alarms.raise(
         'archive_forked',
-        `the store holds another history of this cluster, as after a copy of a node has run. This cluster writes timeline ${archiver.timeline}, and stockade backups lists the others. Nothing expires, a restore needs --timeline, and a rebuild would be refused. ${discardHint}`,
+        `the store holds another history of this cluster, as after a copy of a node has run. This cluster writes timeline ${archiver.timeline}: keep that one. stockade backups lists the others. Nothing expires, a restore needs --timeline, and a rebuild would be refused. ${discardHint}`,
       );
     } else if (fork !== '') alarms.raise('archive_forked', fork);
     else alarms.clear('archive_forked');

@@ -152,7 +152,7 @@ const discardTimeline = async (
   if (!force) {
     const message = `timeline ${timeline} has ${names.length} objects that no other history needs`;
     throw new CodedError('already_exists', message, {
-      hint: `The alarm archive_forked names the timeline of the running cluster. Save this one first (stockade restore --store FILE --timeline ${timeline} --output FILE), then pass --force to delete them.`,
+      hint: `The alarm archive_forked names the timeline to keep, which must be another. Save this one first (stockade restore --store FILE --timeline ${timeline} --output FILE), then pass --force to delete them.`,
     });
   }
   await removeObjects(store, names);

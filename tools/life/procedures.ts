@@ -1,11 +1,15 @@
 // The procedures of the manual, done correctly. Each names its guide in docs/guides.
 import assert from 'node:assert/strict';
-import { readFileSync, rmSync } from 'node:fs';
+import { execFile } from 'node:child_process';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { promisify } from 'node:util';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
+import { certsProgram } from '#test/programs.ts';
 import type { Machine } from './machine.ts';
 import type { Site } from './site.ts';
 import type { Step, StepContext } from './step.ts';
+import type { Terminal } from './terminal.ts';
 
 const namesOf = (machines: readonly Machine[]): string => machines.map(({ name }) => name).join();
 
@@ -123,6 +127,18 @@ const renew: Step = {
   },
 };
 
+/** Once the first node is gone, a rotation stops for the certificate of `admin` that it had. */
+const finishRotation = async (renewer: Machine, terminal: Terminal): Promise<void> => {
+  const args = ['rotate-ca', '--clients-ready', '--data', renewer.directory];
+  const { code, output } = await terminal.attempt(...args);
+  if (code === exitCodes.done) return;
+  const isLost = !existsSync(renewer.pathOf('admin.crt'));
+  assert.ok(isLost && output.includes('still valid: user:admin'), output);
+  const revoke = ['revoke', 'user:admin', '--authority', renewer.pathOf('authority')];
+  await promisify(execFile)(process.execPath, [certsProgram, ...revoke]);
+  await terminal.run(...args);
+};
+
 /** certificates.md, "Replacing a CA". */
 const rotateCa: Step = {
   name: 'rotate-ca',
@@ -133,7 +149,7 @@ const rotateCa: Step = {
       const { code, output } = await terminal.attempt('rotate-ca', '--data', renewer.directory);
       assert.ok(code === exitCodes.safetyCheck && output.includes('--clients-ready'), output);
       client.trust(clientCa);
-      await renewer.run('rotate-ca', '--clients-ready');
+      await finishRotation(renewer, terminal);
     });
     client.trust(clientCa);
     site.backUpAuthority();

@@ -86,6 +86,22 @@ test('AZ-09 a step is authorized with the foreign key setting of its transaction
   );
 });
 
+test('a subquery in a FULL JOIN needs no table rule, but what it reads does', async (context) => {
+  const { post } = await open(context, { app: without('secret') }, family);
+  for (const sql of [
+    'SELECT v FROM (SELECT v FROM front) FULL JOIN log USING (v)',
+    'SELECT v FROM (SELECT v FROM front) AS f NATURAL FULL JOIN log',
+    'WITH f AS (SELECT v FROM front) SELECT v FROM f FULL JOIN log USING (v)',
+    'SELECT v FROM front AS f FULL JOIN log USING (v)',
+  ]) {
+    assert.doesNotMatch(await post('app', '/db/query', sql), /error/, sql);
+    for (const table of ['SECRET', "(SELECT name AS v FROM pragma_table_info('secret'))"]) {
+      const denied = sql.replace('front', table);
+      assert.match(await post('app', '/db/query', denied), /permission_denied/, denied);
+    }
+  }
+});
+
 test('checking a foreign key needs no rights on the other table', async (context) => {
   const schema = `CREATE TABLE parent(id INTEGER PRIMARY KEY); CREATE TABLE child(id REFERENCES parent);
     INSERT INTO parent VALUES (1), (2)`;

@@ -269,6 +269,18 @@ const namesIn = (
   ]);
 
 /**
+ * Since 3.54, SQLite reports a column that FULL JOIN merges as a read of each side, even of a
+ * subquery. Table rules would then refuse the subquery's alias as if it were a table.
+ */
+const markAliases = (schemaDb: SchemaDb, { reads, columnlessReads }: AccessedObjects): void => {
+  for (const name of reads) {
+    if (schemaDb.has(name) || isTableFunction(foldCase(name))) continue;
+    reads.delete(name);
+    columnlessReads.add(name);
+  }
+};
+
+/**
  * Authorizes the tables that a statement's bytecode opens but SQLite did not report.
  *
  * @param isContentQuery the statement is the content query of a full-text index
@@ -305,6 +317,7 @@ const authorizeOpenedTables = (
     ...mentionedNames,
   ]);
   if (virtual === undefined) return unknownTableRefusal;
+  if (mentionedNames.has('full')) markAliases(schemaDb, accessed);
   const rankRefusal = refuseChosenRank(code, (at) => schemaDb.isFullText(virtual.get(at) ?? ''));
   if (rankRefusal !== undefined) return rankRefusal;
   if (

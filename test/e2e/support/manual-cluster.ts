@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import type { TestContext } from 'node:test';
-import { withLocalNode } from '#cli/cluster/admin-client.ts';
+import { withTargetNode } from '#cli/target.ts';
 import { stockadeProgram } from '#test/programs.ts';
 import { Cluster, eventually } from './cluster.ts';
 import { killAndWait, startNode } from './run-node.ts';
@@ -16,7 +16,7 @@ export const waitUntilReady = (cluster: Cluster, at: number): Promise<unknown> =
 /** Does what `stockade transfer NAME --data DATA` does, until it succeeds. */
 export const transferLeadership = (data: string, name: string): Promise<unknown> =>
   eventually(`${name} leads`, () =>
-    withLocalNode(data, (node) => node.transfer(name)).catch(() => undefined),
+    withTargetNode({ data }, (node) => node.transfer(name)).catch(() => undefined),
   );
 
 /** Prepares a cluster, with `settings` (YAML) for each node. No node is running yet. */

@@ -61,7 +61,10 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
   await t.test('a dry run describes each directory and changes nothing', async () => {
     const inspection = await stockade(documentedArgs('look', { SURVIVOR: n1.data }));
     assert.equal(inspection.code, 0, inspection.stderr);
-    assert.match(inspection.stdout, /^node +epoch +last entry .*\nn1 +0 +\d+ .* n1,n2,n3\n$/);
+    assert.match(
+      inspection.stdout,
+      /^node +epoch +last entry .*\nn1 +0 +\d+ .* n1,n2,n3\nThe backup store was not checked.*\n$/,
+    );
     const [recover, directory, voters, name] = documentedArgs('epoch', { SURVIVOR: n1.data });
     const dryRun = await stockade([recover ?? '', directory ?? '', voters ?? '', name ?? '']);
     assert.equal(dryRun.code, 0, dryRun.stderr);

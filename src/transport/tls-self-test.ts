@@ -107,11 +107,17 @@ const runProbe = async (
 /** Without TLS 1.2 suites the probe would fail on the client side. */
 const suites12 = 'ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256';
 
+const dialOptionsOf = ({ host, port, storeId }: SelfTestOptions, material: PeerMaterial) => ({
+  ...peerDialOptions(material),
+  host,
+  port,
+  servername: priorityName(storeId),
+});
+
 /** Runs all probes in parallel. The node must not start unless each result is 'refused'. */
 export const runTlsSelfTest = async (options: SelfTestOptions): Promise<readonly ProbeResult[]> => {
   const { host, port, cluster, self, material, nowMs } = options;
-  const servername = priorityName(options.storeId);
-  const validOptions = { ...peerDialOptions(material), host, port, servername };
+  const validOptions = dialOptionsOf(options, material);
   const { cert: _certificate, key: _key, ...anonymous } = validOptions;
   const foreign = foreignCertificate({ kind: 'node', cluster, name: self }, nowMs);
   const tlsProbes: readonly (readonly [Probe, ConnectionOptions])[] = [
@@ -137,12 +143,11 @@ export const probeChainLimit = async (
   options: SelfTestOptions,
   chainBytes: number,
 ): Promise<void> => {
-  const { host, port, cluster, self, material, nowMs } = options;
+  const { cluster, self, material, nowMs } = options;
   // The name is in the certificate twice.
   const name = 'x'.repeat(chainBytes / 2);
   const large = foreignCertificate({ kind: 'node', cluster, name: self }, nowMs, name);
-  const servername = priorityName(options.storeId);
-  const tlsOptions = { ...peerDialOptions({ ...material, ...large }), host, port, servername };
+  const tlsOptions = dialOptionsOf(options, { ...material, ...large });
   await runProbe('secureConnect', options, () => dialTls(tlsOptions));
 };
 

@@ -1,5 +1,5 @@
 // Limits a CA to the hosts of one cluster (RFC 5280, 4.2.1.10). A browser that trusts an unlimited
-// CA accepts any site from whoever has read its key.
+// CA accepts any site from an attacker who has read its key.
 
 import { isIP } from 'node:net';
 import forge from 'node-forge';

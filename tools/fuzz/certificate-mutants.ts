@@ -74,7 +74,7 @@ export class Mutator {
     const kind = this.#pick(['forged', 'forged', 'forged', 'limbo', 'limbo', 'valid leaf']);
     const original = this.#pick(kind === 'limbo' ? limboIdentities : this.#trusted);
     const [leaf = Buffer.of(), ...issuers] = original.chain;
-    // Whoever once had a valid certificate, such as a removed member, can still add others to it.
+    // The holder of a valid certificate, such as a removed member, can still add others to it.
     if (kind === 'valid leaf') {
       const mutants = issuers.map((der) => this.#mutate(parseTree(der)));
       return { chain: [leaf, ...mutants], key: original.key };

@@ -109,7 +109,7 @@ export const restoreCommand = clientCommand('restore')
   });
 
 /**
- * `backup --config B` reads from B, so whoever types `restore --config B` may well mean B too, and
+ * `backup --config B` reads from B, so `restore --config B` may well mean B too, and
  * must not lose the data of the default cluster.
  */
 const requireSameCluster = (other: string, server: string): void => {

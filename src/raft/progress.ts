@@ -179,8 +179,11 @@ export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
  */
 export const backOff = (progress: Progress, rejected: LogIndex, matchHint: LogIndex): boolean => {
   if (progress.state === 'snapshot') return false;
+  // The follower has acknowledged this entry, so either the rejection is stale or its disk was
+  // rolled back. In that case, an immediate retry would get the same rejection, and the two nodes
+  // would exchange them as fast as the network allows.
+  if (rejected <= progress.match) return false;
   if (progress.state === 'replicate') {
-    if (rejected <= progress.match) return false;
     becomeProbe(progress);
     progress.window = 1;
     return true;

@@ -225,6 +225,27 @@ test('both sides detect a rolled-back disk, and it no longer counts', () => {
   assert.equal(cluster.member('b').node.raft.commitIndex, 0);
 });
 
+test('a follower that rejects what it acknowledged gets one probe per heartbeat', () => {
+  const node = createLeaderOfThree();
+  const reply = { from: b, to: a, term: term(2) };
+  const rejection: Message = {
+    ...reply,
+    kind: 'append-reply',
+    accepted: false,
+    rejectedIndex: logIndex(2),
+    hintIndex: logIndex(1),
+    hintTerm: term(1),
+    lastIndex: logIndex(1),
+  };
+  node.raft.reportUnreachable(b);
+  propose(node, 'x');
+  for (let round = 0; round < 3; round += 1) {
+    const afterHeartbeat = node.receive({ ...reply, kind: 'heartbeat-reply', readContext: 0 });
+    assert.equal(appendsTo('b', afterHeartbeat).length, 1);
+    assert.deepEqual(appendsTo('b', node.receive(rejection)), []);
+  }
+});
+
 test('entries that contradict committed ones are refused with an alarm', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));

@@ -62,6 +62,10 @@ test('a strong read on a removed leader gets a response', () => {
   runWorkloads(328_521_514);
 });
 
+test('a follower with a rolled-back disk is not flooded with appends', () => {
+  runWorkloads(3_248_920_022);
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

@@ -116,7 +116,7 @@ export class Leader {
       results.push({ ...result, wallMs: Math.round(endedMs - startedMs) });
       if (result.kind === 'executed') {
         entries.push(entryOf(entry, result, request.render));
-        entryBytes += entryBytesOf(result.proposal);
+        entryBytes += result.entryBytes;
         outcomeBytes += outcomeBytesOf(result.outcome);
         if (!this.#machine.acceptsMoreEntries) break;
       }
@@ -196,7 +196,7 @@ export class Leader {
     const machine = this.#machine;
     if (request.command.length === 0) {
       machine.record({ ...entry, kind: 'barrier', data: noBytes, render: 0 });
-      return { kind: 'executed', proposal: undefined, findings: {} };
+      return { kind: 'executed', proposal: undefined, findings: {}, entryBytes: 0 };
     }
     const { timeMs, seed } = request;
     const { clusterTimeMs, engine } = this.#timeAndEngine(batch);
@@ -205,7 +205,7 @@ export class Leader {
     if (!isSql(request.command)) {
       // Maintenance and loads cannot be rolled back, so they run when their entry is committed.
       if (machine.hasOpenEntries) return postponed;
-      return { kind: 'executed', proposal, findings: {} };
+      return { kind: 'executed', proposal, findings: {}, entryBytes: proposalBytesOf(proposal) };
     }
     const startedCpuMs = this.#clock.cpuMs();
     const command = decodeCommand(request.command);
@@ -250,8 +250,10 @@ export class Leader {
     const cpuMs = Math.round(this.#clock.cpuMs() - startedCpuMs);
     const execution = { ...executed.execution, cpuMs };
     const proposal = { execution, ...inputs };
-    if (entryBytesOf(proposal) > entryBytesMax) return tooLarge;
-    return { kind: 'executed', proposal, findings: { execution }, outcome: executed.outcome };
+    const entryBytes = proposalBytesOf(proposal);
+    if (entryBytes > entryBytesMax) return tooLarge;
+    const { outcome } = executed;
+    return { kind: 'executed', proposal, findings: { execution }, entryBytes, outcome };
   }
 
   /** Runs a call of the interactive transaction. A refusal ends the transaction. */
@@ -310,8 +312,7 @@ export class Leader {
 const headerBytesMax = 256;
 
 /** At least the size of the entry's data. Only failures and stored outcomes need to be measured. */
-const entryBytesOf = (proposal: Proposal | undefined): number => {
-  if (proposal === undefined) return 0;
+const proposalBytesOf = (proposal: Proposal): number => {
   const { execution, command } = proposal;
   const hasTexts = execution?.stored !== undefined || execution?.failures[0] !== undefined;
   return hasTexts ? encodeProposal(proposal).length : command.length + headerBytesMax;

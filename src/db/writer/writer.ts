@@ -18,7 +18,7 @@ export interface CommittedEntry {
   readonly term: number;
   readonly kind: EntryKind;
   readonly data: Uint8Array;
-  /** Replaces `data` in the writer's own entries, which it never encodes. */
+  /** Replaces `data` in the writer's own entries, so that it need not decode them. */
   readonly proposal?: Proposal | undefined;
   /** `renderBits` of the outcome; 0 if no client of this node waits for it. */
   readonly render: number;
@@ -72,6 +72,8 @@ export interface ExecutedRequest {
   /** Undefined for a barrier. The node builds its own from `findings`. */
   readonly proposal: Proposal | undefined;
   readonly findings: Findings;
+  /** An upper bound on the size of the entry's data, in bytes. */
+  readonly entryBytes: number;
   /**
    * To be sent after `commit`. It is absent for a barrier, and for work that cannot be rolled back
    * (maintenance, loading a file): `commit` does that and reports its outcome.

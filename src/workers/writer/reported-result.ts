@@ -2,12 +2,13 @@
 // which the node builds itself.
 import type { ExecutedRequest, RefusedRequest, StaleRequest } from '#db/writer/writer.ts';
 
-export type ReportedExecution = Omit<ExecutedRequest, 'proposal'>;
+export type ReportedExecution = Omit<ExecutedRequest, 'proposal' | 'entryBytes'>;
 
 export type ReportedResult = ReportedExecution | StaleRequest | RefusedRequest;
 
-/** Drops the proposal of an executed request. */
+/** Drops the proposal of an executed request, and its size. */
 export const withoutProposal = <Result extends ExecutedRequest>({
   proposal: _proposal,
+  entryBytes: _entryBytes,
   ...reported
-}: Result): Omit<Result, 'proposal'> => reported;
+}: Result): Omit<Result, 'proposal' | 'entryBytes'> => reported;

@@ -8,7 +8,6 @@ export type BackendRefusal = WriteRefusal;
 /** The part of an AbortSignal that cancels one job. Creating a real one is slow. */
 export interface JobSignal {
   readonly aborted: boolean;
-  onabort: AbortSignal['onabort'];
 }
 
 /** What every job of a reader has. */

@@ -46,7 +46,6 @@ export class RunningRequest implements JobSignal {
   state: RunningQuery['state'] = 'waiting';
   /** Why the request was stopped, if it was. */
   stoppedBy: CodedError | undefined;
-  onabort: (() => void) | null = null;
   /** Fails the step in progress. */
   #interrupt: ((reason: CodedError) => void) | undefined;
   /** Undefined once the request has ended. */
@@ -127,7 +126,6 @@ export class RunningRequest implements JobSignal {
     this.state = 'sending';
     // They would keep the chunk in memory.
     this.#interrupt = undefined;
-    this.onabort = null;
     this.#sendingSinceMs = this.#nowMs();
     return { next, close: () => this.abort(resultClosed) };
   }
@@ -151,7 +149,6 @@ export class RunningRequest implements JobSignal {
     this.stoppedBy = reason;
     this.#interrupt?.(reason);
     this.aborted = true;
-    this.onabort?.();
     this.end();
   }
 }

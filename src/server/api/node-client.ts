@@ -301,7 +301,13 @@ export class ApiServerBackend implements Backend {
         this.#nodeCalls.take(slot);
         resolve(reply as NodeReply<Method>);
       };
-      this.#channel.call(method, request, settle, () => settle(nodeLost()));
+      try {
+        this.#channel.call(method, request, settle, () => settle(nodeLost()));
+      } catch (error) {
+        // The request could not be encoded, so no reply will free the slot.
+        this.#nodeCalls.take(slot);
+        throw error;
+      }
     });
   }
 

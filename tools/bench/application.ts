@@ -174,26 +174,35 @@ const runOnce = async (phase: string, subject: Subject, row: Row, seconds: numbe
   }
 };
 
-/** Returns for each row the median rate of each subject, and shows every run on standard error. */
+/** The rate of each round, per second. Empty if the subject lacks the workload. */
+export type Rates = readonly number[];
+
+/** The median of the rounds' ratios. Within a round, a machine's speed drifts least. */
+export const medianRatio = (own: Rates, other: Rates): number =>
+  median(own.map((rate, round) => rate / (other[round] ?? Number.NaN)));
+
+/** The rates of each row, in the order of `subjects`. Shows every run on standard error. */
 export const measureRows = async (
   subjects: readonly Subject[],
   rows: readonly Row[],
   { rounds, seconds, warmUp }: Schedule,
-): Promise<ReadonlyMap<Row, readonly (number | undefined)[]>> => {
-  const cells = rows.flatMap((row) =>
-    subjects.map((subject) => ({ row, subject, rates: [] as number[] })),
-  );
-  if (warmUp > 0)
-    for (const { row, subject } of cells) await runOnce('warm-up', subject, row, warmUp);
+): Promise<ReadonlyMap<Row, readonly Rates[]>> => {
+  const table = rows.map((row) => ({
+    row,
+    cells: subjects.map((subject) => ({ subject, rates: [] as number[] })),
+  }));
+  if (warmUp > 0) {
+    for (const row of rows)
+      for (const subject of subjects) await runOnce('warm-up', subject, row, warmUp);
+  }
   for (let round = 1; round <= rounds; round++) {
-    for (const { row, subject, rates } of cells) {
-      const rate = await runOnce(`round ${round} of ${rounds}`, subject, row, seconds);
-      if (rate !== undefined) rates.push(rate);
+    for (const { row, cells } of table) {
+      // A run pays for what the previous one left, such as a checkpoint, so the order alternates.
+      for (const { subject, rates } of round % 2 === 0 ? cells.toReversed() : cells) {
+        const rate = await runOnce(`round ${round} of ${rounds}`, subject, row, seconds);
+        if (rate !== undefined) rates.push(rate);
+      }
     }
   }
-  const mediansOf = (row: Row) =>
-    cells
-      .filter((cell) => cell.row === row)
-      .map(({ rates }) => (rates.length === 0 ? undefined : median(rates)));
-  return new Map(rows.map((row) => [row, mediansOf(row)]));
+  return new Map(table.map(({ row, cells }) => [row, cells.map(({ rates }) => rates)]));
 };

@@ -16,8 +16,10 @@ import {
   type Build,
   baseRow,
   measureRows,
+  medianRatio,
   needsHaproxy,
   postgresSubject,
+  type Rates,
   type Schedule,
   type Subject,
   stockadeSubject,
@@ -26,6 +28,7 @@ import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
 import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
+import { median } from './timing.ts';
 import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
 import { loads, schemaChanges, transactions } from './waits.ts';
@@ -176,6 +179,11 @@ const namedBuild = async (commit: string | undefined): Promise<Build> => {
   return { name: commit, programs, sources: dirname(programs) };
 };
 
+const rateCell = (rates: Rates): number | string => (rates.length === 0 ? '-' : median(rates));
+
+const ratioCell = (own: Rates, other: Rates): string =>
+  own.length === 0 || other.length === 0 ? '-' : medianRatio(own, other).toFixed(2);
+
 const application = async (options: ApplicationOptions): Promise<void> => {
   const { commit, postgres, accounts } = options;
   const rows = applicationRows.filter(({ name }) => name.match(options.only));
@@ -191,15 +199,16 @@ const application = async (options: ApplicationOptions): Promise<void> => {
   }
   if (postgres !== undefined) subjects.push(await postgresSubject(postgres, accounts));
   const rates = await measureRows(subjects, rows, options);
-  const [baseRate] = rates.get(baseRow) ?? [];
+  const [baseRates = []] = rates.get(baseRow) ?? [];
   const headings = subjects.flatMap(({ name }, at) => [
     name,
     `Ratio to ${at === 0 ? baseRow.name : name}`,
   ]);
   printHeadings('Per second', ...headings);
-  for (const [{ name, kind }, [own, ...others]] of rates) {
-    const comparisons = others.flatMap((other) => [other ?? '-', ratio(own, other)]);
-    printRow(name, own ?? '-', kind === 'inserts' ? '-' : ratio(own, baseRate), ...comparisons);
+  for (const [{ name, kind }, [own = [], ...others]] of rates) {
+    const comparisons = others.flatMap((other) => [rateCell(other), ratioCell(own, other)]);
+    const toBase = kind === 'inserts' ? '-' : ratioCell(own, baseRates);
+    printRow(name, rateCell(own), toBase, ...comparisons);
   }
 };
 

@@ -33,7 +33,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: stockade }
       containers:
         - name: stockade
-          image: stockade:1.2.0
+          image: stockade:1.3.0
           command: [/bin/sh, /start/start.sh]
           env:
             - name: POD_NAME

@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { splitSql } from '#sql/split-sql.ts';
+import { splitScript } from '#sql/split-sql.ts';
 import { type Reply, resolveTarget, type ServerTarget, sendRequest } from './server-target.ts';
 
 interface SqlStatement {
@@ -17,7 +17,7 @@ interface SqlStatement {
 const readStatements = (path: string): readonly SqlStatement[] => {
   const sql = readFileSync(path, 'utf8');
   let [line, offset] = [1, 0];
-  return splitSql(sql).map(({ text, start }) => {
+  return splitScript(sql).map(({ text, start }) => {
     line += sql.slice(offset, start).split('\n').length - 1;
     offset = start;
     return { text, line, verb: /^[a-z]*/i.exec(text)?.[0].toUpperCase() ?? '' };

@@ -12,7 +12,7 @@ import {
   type UserName,
   userNameFrom,
 } from '#identity/names.ts';
-import type { Extension } from '#tls/build-certificate.ts';
+import type { CertificateExtension } from '#tls/build-certificate.ts';
 import { purpose } from '#tls/certificate.ts';
 import { parseHost } from './host.ts';
 import { altNamesOf } from './parse.ts';
@@ -59,7 +59,7 @@ export const altNamesExtension = (
   holder: Holder,
   cluster: ClusterId,
   hosts: readonly string[],
-): Extension => {
+): CertificateExtension => {
   const uri = holderUri(holder, cluster);
   return {
     name: 'subjectAltName',

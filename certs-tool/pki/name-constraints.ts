@@ -4,7 +4,7 @@
 import { isIP } from 'node:net';
 import forge from 'node-forge';
 import { CodedError } from '#errors.ts';
-import { type Extension, sequenceOf } from '#tls/build-certificate.ts';
+import { type CertificateExtension, sequenceOf } from '#tls/build-certificate.ts';
 import { parseHosts } from './host.ts';
 
 const { asn1, util } = forge;
@@ -32,7 +32,7 @@ const subtreeOf = (host: string): forge.asn1.Asn1 => {
  * The extensions of a CA that may certify only these hosts and their subdomains. `hosts` needs both
  * a name and an address, because a type of name that is not listed stays unlimited.
  */
-export const constraintExtensions = (hosts: readonly string[]): readonly Extension[] => [
+export const constraintExtensions = (hosts: readonly string[]): readonly CertificateExtension[] => [
   {
     name: 'nameConstraints',
     id: '2.5.29.30',

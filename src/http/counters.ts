@@ -9,7 +9,7 @@ import { Histogram } from '#telemetry/histogram.ts';
  * Why a connection was closed: a failed TLS handshake, an unacceptable certificate, a bad PROXY
  * header, or eviction by a newer connection.
  */
-export type RefusalCause = 'handshake' | 'certificate' | 'proxy' | 'displaced';
+export type ApiRefusalCause = 'handshake' | 'certificate' | 'proxy' | 'displaced';
 
 /** The fields of `RequestState` that the metrics use. */
 interface CompletedRequest {
@@ -27,7 +27,7 @@ interface RouteCounts {
 export class ApiServerCounters {
   readonly #routes = new Map<string, RouteCounts>();
   readonly #refusals = new Map<string, number>();
-  readonly #refusedConnections = new Map<RefusalCause, number>();
+  readonly #refusedConnections = new Map<ApiRefusalCause, number>();
   readonly #nowMs: () => number;
   #inFlight = 0;
 
@@ -51,7 +51,7 @@ export class ApiServerCounters {
   }
 
   /** Counts a refused connection. */
-  countRefusedConnection(reason: RefusalCause): void {
+  countRefusedConnection(reason: ApiRefusalCause): void {
     increment(this.#refusedConnections, reason);
   }
 

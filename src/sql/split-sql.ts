@@ -10,7 +10,7 @@ export interface SqlStatement {
 }
 
 /** The statements of a text, in order; empty ones are left out. */
-export const splitSql = (sql: string): readonly SqlStatement[] => {
+export const splitScript = (sql: string): readonly SqlStatement[] => {
   // An unterminated comment is an illegal token to the server, but a comment to the shell.
   const tokens = tokensOf(sql).filter(({ start }) => !sql.startsWith('/*', start));
   const statements: SqlStatement[] = [];
@@ -30,7 +30,7 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
  */
 export const scriptStatementOf = (stored: string): string => {
   // Nothing after a NUL or the first statement is part of the definition.
-  const sql = splitSql(stored.replace(/\0.*/s, ''))[0]?.text ?? '';
+  const sql = splitScript(stored.replace(/\0.*/s, ''))[0]?.text ?? '';
   // A comment at the end, even an unterminated one, would swallow the semicolon.
   const tokens = tokensOf(sql).filter(({ start }) => !sql.startsWith('/*', start));
   const parts = tokens.map(({ start, end }, at) => {

@@ -24,7 +24,7 @@ declare module 'node-forge' {
 export type Name = Readonly<Record<string, string>>;
 
 /** An extension in the notation of node-forge's `setExtensions`. */
-export type Extension = { readonly name: string } & Readonly<Record<string, unknown>>;
+export type CertificateExtension = { readonly name: string } & Readonly<Record<string, unknown>>;
 
 export interface CertificateFields {
   readonly subject: Name;
@@ -32,7 +32,7 @@ export interface CertificateFields {
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
   readonly publicKey: KeyObject;
-  readonly extensions: readonly Extension[];
+  readonly extensions: readonly CertificateExtension[];
 }
 
 /** Generates an ECDSA P-256 key, as PKCS#8 PEM. */
@@ -68,7 +68,7 @@ export const buildCertificate = (fields: CertificateFields, issuerKey: KeyObject
 /** Returns a certificate signing request (RFC 2986) as PEM. */
 export const buildRequest = (
   subject: Name,
-  extensions: readonly Extension[],
+  extensions: readonly CertificateExtension[],
   key: KeyObject,
 ): string => {
   const request = pki.createCertificationRequest();

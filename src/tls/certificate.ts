@@ -5,7 +5,7 @@ import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { type CertificateIdentity, identityFromUri } from '#identity/certificate-uri.ts';
 import { type ClusterId, clusterIdFrom } from '#identity/names.ts';
-import { childrenOf, type DerElement, explicitTag, firstElementIn } from './der-elements.ts';
+import { childElementsOf, type DerElement, explicitTag, firstElementIn } from './der-elements.ts';
 
 /** Extended key usages (RFC 5280, 4.2.1.12). */
 export const purpose = {
@@ -106,10 +106,10 @@ const booleanTag = 1;
 
 /** The value of an extension that Node has no accessor for. */
 const extensionOf = (certificate: X509Certificate, oid: Buffer): DerElement | undefined => {
-  const [toBeSigned] = childrenOf(firstElementIn(certificate.raw));
-  const [extensions] = childrenOf(childrenOf(toBeSigned).find(({ tag }) => tag === explicitTag(3)));
-  const fields = childrenOf(extensions)
-    .map(childrenOf)
+  const [toBeSigned] = childElementsOf(firstElementIn(certificate.raw));
+  const [extensions] = childElementsOf(childElementsOf(toBeSigned).find(({ tag }) => tag === explicitTag(3)));
+  const fields = childElementsOf(extensions)
+    .map(childElementsOf)
     .find(([id]) => id?.content.equals(oid));
   const value = fields?.at(-1);
   return value && firstElementIn(value.content);
@@ -117,7 +117,7 @@ const extensionOf = (certificate: X509Certificate, oid: Buffer): DerElement | un
 
 /** Node's `ca` is false for a certificate that has CA:TRUE but lacks keyCertSign. */
 const hasCaConstraint = (certificate: X509Certificate): boolean => {
-  const [isCa] = childrenOf(extensionOf(certificate, basicConstraintsOid));
+  const [isCa] = childElementsOf(extensionOf(certificate, basicConstraintsOid));
   return isCa?.tag === booleanTag && isCa.content[0] !== 0;
 };
 

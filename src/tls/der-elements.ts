@@ -34,7 +34,7 @@ export const firstElementIn = (bytes: Buffer): DerElement | undefined => {
 };
 
 /** The elements directly inside `parent`. Empty if it is missing or one of them is malformed. */
-export const childrenOf = (parent: DerElement | undefined): readonly DerElement[] => {
+export const childElementsOf = (parent: DerElement | undefined): readonly DerElement[] => {
   const children: DerElement[] = [];
   let rest = parent?.content;
   while (rest !== undefined && rest.length > 0) {

@@ -17,7 +17,7 @@ import { pauseTolerantTimeout } from '#io/timers.ts';
 import { clientHelloBytesMax, handshakeTimeoutMs } from '#limits.ts';
 import { containErrors, describeContainedError, stopContainingErrors } from './contain-errors.ts';
 import { type FirstBytes, Lane, type LaneSizes } from './handshake-lane.ts';
-import { boundServer, describeFailure } from './secure-context.ts';
+import { boundServer, handshakeFailureOf } from './secure-context.ts';
 import { stopReadingAtEnd } from './socket-input.ts';
 
 /** The most connections in each stage. */
@@ -100,7 +100,7 @@ export class HandshakeQueue {
       const tcpSocket = tcpSocketOf(socket);
       socket.destroy();
       if (this.#timeouts.has(tcpSocket))
-        this.#refuse(tcpSocket, describeFailure(socket, error), cause);
+        this.#refuse(tcpSocket, handshakeFailureOf(socket, error), cause);
     });
     server.prependListener('secureConnection', (socket) => this.#onSecure(socket));
   }

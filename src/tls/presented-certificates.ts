@@ -7,7 +7,7 @@ import type { X509Certificate } from 'node:crypto';
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
 import { chainLengthMax } from '#limits.ts';
 import { parseCertificateDer } from './certificate.ts';
-import { childrenOf, explicitTag, firstElementIn } from './der-elements.ts';
+import { childElementsOf, explicitTag, firstElementIn } from './der-elements.ts';
 
 /** The other end's own certificate. Undefined unless it is verified and the socket is open. */
 export const verifiedCertificate = (socket: TLSSocket): X509Certificate | undefined => {
@@ -39,7 +39,7 @@ const sessionPeerTag = explicitTag(3);
  */
 export const clientCertificateBytes = (socket: TLSSocket): Buffer | undefined => {
   const session = socket.getSession();
-  const fields = childrenOf(session && firstElementIn(session));
+  const fields = childElementsOf(session && firstElementIn(session));
   // If a certificate keeps the session from being encoded, it must not pass for a missing one.
   if (fields.length === 0) return Buffer.alloc(0);
   return fields.find(({ tag }) => tag === sessionPeerTag)?.content;

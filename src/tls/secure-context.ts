@@ -75,13 +75,13 @@ export const describeExcess = ({ code }: NodeJS.ErrnoException): string | undefi
 };
 
 /** Why the handshake of a socket failed, for the log. */
-export const describeFailure = (socket: TLSSocket, error: Error): string => {
+export const handshakeFailureOf = (socket: TLSSocket, error: Error): string => {
   // For a rejected certificate, the error is "socket hang up" or advises trusting the system CAs.
   if (socket.authorizationError) return String(socket.authorizationError);
   return describeExcess(error) ?? (wasCostly(error) ? costlyChain : error.message);
 };
 
-/** Whether a result of `describeFailure` names a limit on chains. */
+/** Whether a result of `handshakeFailureOf` names a limit on chains. */
 export const isChainLimit = (reason: string): boolean =>
   [longChain(), costlyChain].includes(reason);
 

@@ -1,21 +1,21 @@
 // What joining takes from a certificate that no CA has vouched for: a digest of the bytes of its
 // key. Nothing here throws, or hands an attacker's bytes to a native parser of certificates.
 import { hash, verify } from 'node:crypto';
-import { childrenOf, type DerElement, explicitTag, firstElementIn } from './der-elements.ts';
+import { childElementsOf, type DerElement, explicitTag, firstElementIn } from './der-elements.ts';
 
 const bitStringTag = 0x03;
 const sequenceTag = 0x30;
 
 /** subjectPublicKeyInfo, which follows five fields and an optional version (RFC 5280, 4.1). */
 const publicKeyIn = (toBeSigned: DerElement | undefined): Buffer | undefined => {
-  const fields = childrenOf(toBeSigned);
+  const fields = childElementsOf(toBeSigned);
   const hasVersion = fields[0]?.tag === explicitTag(0);
   return fields[hasVersion ? 6 : 5]?.encoding;
 };
 
 /** Like `keyPinOf`, for a certificate in DER. Undefined if it is malformed. */
 export const unverifiedKeyPinOf = (der: Buffer): string | undefined => {
-  const [toBeSigned] = childrenOf(firstElementIn(der));
+  const [toBeSigned] = childElementsOf(firstElementIn(der));
   const key = publicKeyIn(toBeSigned);
   return key && hash('sha256', key, 'hex');
 };
@@ -29,10 +29,10 @@ export const isPinnedAuthority = (der: Buffer, pin: string): boolean => {
   if (certificate?.tag !== sequenceTag) return false;
   // OpenSSL would read bytes after a CA's certificate as settings for how far it is trusted.
   if (certificate.encoding.length !== der.length || unverifiedKeyPinOf(der) !== pin) return false;
-  const [toBeSigned, algorithm, signature, ...rest] = childrenOf(certificate);
+  const [toBeSigned, algorithm, signature, ...rest] = childElementsOf(certificate);
   const key = publicKeyIn(toBeSigned);
   if (!toBeSigned || !algorithm || !signature || !key || rest.length > 0) return false;
-  const [_version, _serial, signedAlgorithm] = childrenOf(toBeSigned);
+  const [_version, _serial, signedAlgorithm] = childElementsOf(toBeSigned);
   if (!signedAlgorithm?.encoding.equals(algorithm.encoding)) return false;
   // A BIT STRING begins with the number of its unused bits.
   if (signature.tag !== bitStringTag || signature.content[0] !== 0) return false;

@@ -6,7 +6,7 @@ import { backoffMs } from '#io/timers.ts';
 import { handshakeGraceMs } from '#limits.ts';
 import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyPeer } from '#tls/peer-identity.ts';
-import { describeFailure, dialTls } from '#tls/secure-context.ts';
+import { handshakeFailureOf, dialTls } from '#tls/secure-context.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { dialTimeoutMs, redialFirstMs, redialMaxMs } from './limits.ts';
@@ -87,7 +87,7 @@ export class Dialer {
     };
     socket.setTimeout(dialTimeoutMs, () => socket.setTimeout(handshakeGraceMs, onTimeout));
     const onError = (error: Error): void => {
-      reason = describeFailure(socket, error);
+      reason = handshakeFailureOf(socket, error);
     };
     const onClose = (): void => this.#onFailure(reason);
     socket.on('error', onError);

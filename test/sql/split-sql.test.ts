@@ -4,9 +4,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { outlineOf, scriptStatementOf, splitSql } from '#sql/split-sql.ts';
+import { outlineOf, scriptStatementOf, splitScript } from '#sql/split-sql.ts';
 
-const textsOf = (sql: string): readonly string[] => splitSql(sql).map(({ text }) => text);
+const textsOf = (sql: string): readonly string[] => splitScript(sql).map(({ text }) => text);
 
 test('a semicolon in a string, quoted name or comment does not end a statement', () => {
   for (const statement of [
@@ -52,7 +52,7 @@ test('Chinook gives the same database whether it is split or run as one text', (
   const splitDb = new Database(':memory:');
   try {
     unsplitDb.exec(sql);
-    const statements = splitSql(sql);
+    const statements = splitScript(sql);
     assert.ok(statements.length > 50);
     for (const { text } of statements) splitDb.prepare(text).run();
     assert.deepEqual(splitDb.serialize(), unsplitDb.serialize());

@@ -1,6 +1,6 @@
 // DER as a tree that can be edited into something malformed, and encoded with correct lengths.
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { childrenOf, type DerElement, firstElementIn } from '#tls/der-elements.ts';
+import { childElementsOf, type DerElement, firstElementIn } from '#tls/der-elements.ts';
 
 /** Its content is `bytes`, followed by `children`. */
 export interface DerNode {
@@ -23,7 +23,7 @@ export const derNode = (
 /** An OCTET STRING is opened too, since that is where an extension has its value. */
 const nodeOf = (element: DerElement): DerNode => {
   const { tag, content } = element;
-  const children = tag & constructed || tag === octetString ? childrenOf(element).map(nodeOf) : [];
+  const children = tag & constructed || tag === octetString ? childElementsOf(element).map(nodeOf) : [];
   return derNode(tag, children.length > 0 ? Buffer.of() : Buffer.from(content), children);
 };
 

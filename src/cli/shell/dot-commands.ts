@@ -12,9 +12,9 @@ import { formatTable } from '#text/table.ts';
 import { levels } from './connection.ts';
 import { importCsv } from './import-csv.ts';
 import { modes, setMode } from './render.ts';
-import type { RunCommand, Session } from './session.ts';
+import type { RunDotCommand, ShellSession } from './session.ts';
 
-type Run = (session: Session, ...args: readonly string[]) => unknown;
+type Run = (session: ShellSession, ...args: readonly string[]) => unknown;
 
 /** `usage` is the name, and then the arguments, of which those in brackets are optional. */
 type DotCommand = readonly [usage: string, description: string, run: Run];
@@ -55,7 +55,7 @@ const mode: Run = ({ format }, word?: string, table = 'table') => {
 };
 
 /** One column of the rows of sqlite_schema that match a condition. */
-const fromSchema = async (session: Session, column: string, where: string): Promise<string[]> => {
+const fromSchema = async (session: ShellSession, column: string, where: string): Promise<string[]> => {
   const result = await session.run(`SELECT ${column} FROM sqlite_schema WHERE ${where}`);
   if (result.kind === 'failed') throw new CodedError('bad_request', result.message);
   return result.kind === 'rows' ? result.rows.map(([text]) => String(text)) : [];
@@ -87,7 +87,7 @@ const schema: Run = async (session, pattern = '%') => {
     );
 };
 
-const get = async (session: Session, path: string): Promise<void> =>
+const get = async (session: ShellSession, path: string): Promise<void> =>
   session.write((await session.client.request({ path })).replace(/\n?$/, '\n'));
 
 const restore: Run = async ({ client, connection }, file) => {
@@ -158,7 +158,7 @@ const help: Run = (session) =>
   session.write(formatTable(dotCommands.map(([usage, description]) => [usage, description])));
 
 const assign =
-  (settings: (...args: readonly string[]) => Partial<Session['format']>): Run =>
+  (settings: (...args: readonly string[]) => Partial<ShellSession['format']>): Run =>
   ({ format }, ...args) =>
     Object.assign(format, settings(...args));
 
@@ -248,7 +248,7 @@ const alternatives: Readonly<Record<string, string>> = {
 };
 
 /** Runs a dot command. @throws CodedError `usage` for an unknown one, with a suggestion */
-export const runCommand: RunCommand = async (session, name, args) => {
+export const runDotCommand: RunDotCommand = async (session, name, args) => {
   const found =
     dotCommands.find((command) => nameOfCommand(command) === name) ??
     sqliteCommands.find((command) => name !== '.' && nameOfCommand(command).startsWith(name));

@@ -2,7 +2,7 @@
 // enforce them. A person who expects a DELETE to cascade has to be told.
 
 import { CodedError } from '#errors.ts';
-import type { Connection } from './connection.ts';
+import type { ShellConnection } from './connection.ts';
 
 export const unenforcedKeysMessage =
   'The schema has foreign keys, which this shell does not enforce. Turn them on with: PRAGMA foreign_keys = ON;';
@@ -11,7 +11,7 @@ const keysQuery = `SELECT 1 FROM sqlite_schema s JOIN pragma_foreign_key_list(s.
   WHERE s.type = 'table' LIMIT 1`;
 
 /** False also if the user may not find out. */
-export const hasUnenforcedKeys = async (connection: Connection): Promise<boolean> => {
+export const hasUnenforcedKeys = async (connection: ShellConnection): Promise<boolean> => {
   const firstValueOf = async (statement: string) => {
     // At this level, the shell also starts at once when there is no leader.
     const result = await connection.run(statement, { level: 'none' });

@@ -6,8 +6,8 @@ import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import { type CsvRecord, readCsvRecords } from './csv-records.ts';
-import { readChunks } from './script.ts';
-import type { Session } from './session.ts';
+import { readInputFile } from './script.ts';
+import type { ShellSession } from './session.ts';
 import { mayHaveRun } from './stream-connection.ts';
 
 /** A batch holds the writer for some milliseconds, and stays far below the limits of a request. */
@@ -49,7 +49,7 @@ const parseArguments = (args: readonly string[]): ImportOptions => {
 };
 
 /** Runs `.import`. @throws CodedError whose hint says what was imported */
-export const importCsv = async (session: Session, ...args: readonly string[]): Promise<void> => {
+export const importCsv = async (session: ShellSession, ...args: readonly string[]): Promise<void> => {
   const options = parseArguments(args);
   const job = new Import(session, options);
   const progress = setInterval(
@@ -84,7 +84,7 @@ const linesOf = (first: Row | undefined, last: Row | undefined): string => {
 };
 
 class Import {
-  readonly #session: Session;
+  readonly #session: ShellSession;
   readonly #options: ImportOptions;
   readonly #interruptsBefore: number;
   /** The number of columns of the table. */
@@ -102,7 +102,7 @@ class Import {
   #insertedCount = 0;
   rowCount = 0;
 
-  constructor(session: Session, options: ImportOptions) {
+  constructor(session: ShellSession, options: ImportOptions) {
     this.#session = session;
     this.#options = options;
     this.#interruptsBefore = session.interrupts;
@@ -118,7 +118,7 @@ class Import {
     const separators = isCsv ? { separator: ',' } : format;
     this.#width = await this.#tableWidth();
     const width = /\.csv$/i.test(path) ? undefined : this.#width;
-    for await (const records of readCsvRecords(readChunks(path, 'it'), separators, width)) {
+    for await (const records of readCsvRecords(readInputFile(path, 'it'), separators, width)) {
       for (const record of records) {
         index += 1;
         if (record.kind === 'bad' || index >= this.#options.skip) await this.#add(record, index);

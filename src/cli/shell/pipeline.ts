@@ -1,7 +1,7 @@
 // The messages of /db/pipeline, which are those of libSQL's protocol, Hrana.
 import type { SqlError, SqlValue } from '#db/sqlite/connection.ts';
 import type { TransactionStatus } from '#http/hrana/stream.ts';
-import type { StatementResult } from './results.ts';
+import type { ShellResult } from './results.ts';
 
 type HranaValue =
   | { readonly type: 'null' }
@@ -53,7 +53,7 @@ export const atomicRequest = (sql: string, values: readonly string[]): object =>
 };
 
 /** The result of the only request of a pipeline. */
-export const resultFrom = ({ results: [first] }: PipelineResponse): StatementResult => {
+export const resultFrom = ({ results: [first] }: PipelineResponse): ShellResult => {
   if (first?.type === 'error') return { kind: 'failed', ...first.error };
   const result = first?.response.result;
   if (result === undefined || 'cols' in result) return convertResult(result);
@@ -61,7 +61,7 @@ export const resultFrom = ({ results: [first] }: PipelineResponse): StatementRes
   return error === undefined ? convertResult(result.step_results[1]) : { kind: 'failed', ...error };
 };
 
-const convertResult = (result: HranaResult | null | undefined): StatementResult => {
+const convertResult = (result: HranaResult | null | undefined): ShellResult => {
   if (!result?.cols.length) return { kind: 'done', changes: result?.affected_row_count ?? 0 };
   return {
     kind: 'rows',

@@ -9,7 +9,7 @@ export interface RowsResult {
   readonly rows: readonly (readonly SqlValue[])[];
 }
 
-export type StatementResult =
+export type ShellResult =
   | RowsResult
   /** `changes` is 0 for a statement that is not a write. */
   | { readonly kind: 'done'; readonly changes: number }
@@ -26,7 +26,7 @@ interface JsonResult {
 }
 
 /** Parses the response to one statement that was sent with `raw_values`. @throws SyntaxError */
-export const parseResult = (text: string): StatementResult => {
+export const parseResult = (text: string): ShellResult => {
   const response = JSON.parse(text, (_key, value: unknown, context?: { source?: string }) =>
     /^-?\d+$/.test(context?.source ?? '') ? BigInt(context?.source ?? '') : value,
   ) as JsonResult;

@@ -11,7 +11,7 @@ import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 const lineFeed = 0x0a;
 
 /** @param name stands for the file in the error. @throws CodedError `usage` */
-export async function* readChunks(path: string, name = path): AsyncGenerator<Buffer> {
+export async function* readInputFile(path: string, name = path): AsyncGenerator<Buffer> {
   try {
     yield* (await openStream(path)).stream;
   } catch (error) {
@@ -72,7 +72,7 @@ export const beginsTransaction = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement);
 
 /** Whether it cannot change anything. */
-export const isRead = (statement: string): boolean =>
+export const isReadStatement = (statement: string): boolean =>
   atOnce(splitSql(statement)).every(({ kind }) => kind === 'read');
 
 /** Whether it creates a TEMP object, which ends with its request or transaction. */

@@ -7,22 +7,22 @@ import { inform } from '#command-line/process-io.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import { writeContent } from '#io/file-streams.ts';
 import { statementBytesMax } from '#limits.ts';
-import { outlineOf, splitSql } from '#sql/split-sql.ts';
+import { outlineOf, splitScript } from '#sql/split-sql.ts';
 import {
-  type Connection,
-  type Level,
-  type TransactionLimits,
+  type ShellConnection,
+  type ShellLevel,
+  type ReportedLimits,
   transactionLost,
 } from './connection.ts';
 import { hasUnenforcedKeys, unenforcedKeysMessage } from './foreign-keys.ts';
 import { type Format, formatRows } from './render.ts';
-import type { StatementResult } from './results.ts';
+import type { ShellResult } from './results.ts';
 import {
   beginsTransaction,
   createsTemporary,
   disablesForeignKeys,
-  isRead,
-  readChunks,
+  isReadStatement,
+  readInputFile,
   readScriptLines,
   splitArguments,
   temporaryNameOf,
@@ -30,16 +30,16 @@ import {
 } from './script.ts';
 
 /** Runs a dot command. @throws CodedError */
-export type RunCommand = (session: Session, name: string, args: readonly string[]) => Promise<void>;
+export type RunDotCommand = (session: ShellSession, name: string, args: readonly string[]) => Promise<void>;
 
-export interface SessionOptions {
-  readonly runCommand: RunCommand;
+export interface ShellSessionOptions {
+  readonly runDotCommand: RunDotCommand;
   readonly client: ApiClient;
-  readonly connection: Connection;
+  readonly connection: ShellConnection;
   /** A person types the input. */
   readonly isInteractive: boolean;
   readonly format: Format;
-  readonly level: Level;
+  readonly level: ShellLevel;
 }
 
 /** That of sqlite3. It ends a script that reads itself. */
@@ -69,13 +69,13 @@ const dumpPattern = /^PRAGMA (?:foreign_keys=OFF|writable_schema=ON)$/;
 /** Harmless commands, allowed while execution is suspended. */
 const allowedWhileSuspended = /^\.(?:exit|q|qu|qui|quit|help)$/;
 
-export class Session {
+export class ShellSession {
   readonly client: ApiClient;
-  readonly connection: Connection;
+  readonly connection: ShellConnection;
   readonly format: Format;
   /** What dot commands switch. `bail` skips the rest of a script or a paste after an error. */
-  readonly state: { level: Level } & Record<'timer' | 'changes' | 'bail' | 'echo', boolean>;
-  readonly #options: SessionOptions;
+  readonly state: { level: ShellLevel } & Record<'timer' | 'changes' | 'bail' | 'echo', boolean>;
+  readonly #options: ShellSessionOptions;
   /** The lines that have not run yet. */
   #text = '';
   /** Their outline, followed by those that it does not cover yet. */
@@ -96,7 +96,7 @@ export class Session {
   /** Cancels the running statement, if that is a read outside a transaction. */
   #runningRead: AbortController | undefined;
 
-  constructor(options: SessionOptions) {
+  constructor(options: ShellSessionOptions) {
     this.#options = options;
     this.client = options.client;
     this.connection = options.connection;
@@ -155,7 +155,7 @@ export class Session {
   /** Runs the buffered input, even without a final semicolon. */
   async finish(): Promise<void> {
     const text = this.#takeText();
-    const statements = splitSql(text);
+    const statements = splitScript(text);
     if (statements.length === 0) return this.#echo(text.trim() && text);
     await this.#runInput(text, async () => {
       for (const statement of statements) {
@@ -180,7 +180,7 @@ export class Session {
       throw new CodedError('usage', '.read is nested too deeply');
     this.#readDepth += 1;
     try {
-      await this.runScript(readChunks(file));
+      await this.runScript(readInputFile(file));
     } finally {
       this.#readDepth -= 1;
       this.#takeText();
@@ -211,7 +211,7 @@ export class Session {
   }
 
   /** Runs one statement without printing its result. @throws CodedError */
-  run(statement: string): Promise<StatementResult> {
+  run(statement: string): Promise<ShellResult> {
     return this.connection.run(statement, { level: this.state.level });
   }
 
@@ -278,7 +278,7 @@ export class Session {
   async #runStatement(statement: string): Promise<void> {
     const startMs = performance.now();
     const before = this.connection.transaction;
-    const isCancellable = this.#options.isInteractive && before === 'none' && isRead(statement);
+    const isCancellable = this.#options.isInteractive && before === 'none' && isReadStatement(statement);
     const result = await (isCancellable ? this.#read(statement) : this.run(statement));
     if (result.kind === 'rows') await this.write(formatRows(result, this.format));
     else if (result.kind === 'failed') {
@@ -294,7 +294,7 @@ export class Session {
       await this.noteUnenforcedKeys();
   }
 
-  async #read(statement: string): Promise<StatementResult> {
+  async #read(statement: string): Promise<ShellResult> {
     this.#runningRead = new AbortController();
     const { signal } = this.#runningRead;
     try {
@@ -313,7 +313,7 @@ export class Session {
       if (this.#isSuspended()) return;
       if (this.connection.transaction === 'lost') throw transactionLost();
     }
-    await this.#options.runCommand(this, name, args);
+    await this.#options.runDotCommand(this, name, args);
   }
 
   async #reportErrors(work: () => Promise<void>): Promise<void> {
@@ -334,7 +334,7 @@ export class Session {
   }
 }
 
-const describeLimits = (limits: TransactionLimits): string => {
+const describeLimits = (limits: ReportedLimits): string => {
   const { idle_ms: idleMs = 0, total_ms: totalMs = 0, block_ms: blockMs } = limits;
   const times = `idle for ${idleMs / 1000} s or open for ${totalMs / 1000} s`;
   return blockMs === undefined

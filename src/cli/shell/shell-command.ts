@@ -4,10 +4,10 @@ import { Option } from '@commander-js/extra-typings';
 import { type ApiClient, withClient } from '#cli/client/api-client.ts';
 import { clientCommand } from '#cli/client/connection-options.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
-import { type Connection, levels } from './connection.ts';
-import { runCommand } from './dot-commands.ts';
+import { type ShellConnection, levels } from './connection.ts';
+import { runDotCommand } from './dot-commands.ts';
 import { type Format, type Mode, modes, setMode } from './render.ts';
-import { Session } from './session.ts';
+import { ShellSession } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
 import { addSqliteOptions } from './sqlite-options.ts';
 import { StreamConnection } from './stream-connection.ts';
@@ -23,7 +23,7 @@ const initialFormat = (mode: Mode | undefined, isForPeople: boolean): Format => 
 };
 
 /** @throws CodedError if the server is unreachable or rejects the credentials */
-const connect = async (client: ApiClient): Promise<Connection> => {
+const connect = async (client: ApiClient): Promise<ShellConnection> => {
   const { permissions } = JSON.parse(await client.request({ path: '/whoami' })) as {
     readonly permissions: readonly string[];
   };
@@ -36,7 +36,7 @@ const connect = async (client: ApiClient): Promise<Connection> => {
   return new SingleStatements(client, mayRead ? '/db/query' : '/db/execute');
 };
 
-const runInput = async (session: Session, statements: readonly string[]): Promise<void> => {
+const runInput = async (session: ShellSession, statements: readonly string[]): Promise<void> => {
   for (const argument of statements) {
     await session.addLine(argument);
     await session.finish();
@@ -66,7 +66,7 @@ export const shellCommand = clientCommand('shell')
         ...initialFormat(mode, isForPeople && sqliteFormat.mode === undefined),
         ...sqliteFormat,
       };
-      const session = new Session({ runCommand, client, connection, isInteractive, format, level });
+      const session = new ShellSession({ runDotCommand, client, connection, isInteractive, format, level });
       try {
         if (isForPeople) await session.noteUnenforcedKeys();
         await (isInteractive ? runTerminal(session) : runInput(session, statements));

@@ -1,12 +1,12 @@
 // Sends each statement as a separate request: for a user who may not read, and so has no stream,
 // and for a server of version 1.0.
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
-import type { Connection, RunOptions } from './connection.ts';
-import { parseResult, type StatementResult } from './results.ts';
+import type { ShellConnection, RunOptions } from './connection.ts';
+import { parseResult, type ShellResult } from './results.ts';
 
 type DataPath = '/db/request' | '/db/query' | '/db/execute';
 
-export class SingleStatements implements Connection {
+export class SingleStatements implements ShellConnection {
   readonly keepsState = false;
   readonly transaction = 'none';
   readonly limits = {};
@@ -18,11 +18,11 @@ export class SingleStatements implements Connection {
     this.#path = path;
   }
 
-  run(statement: string, { level, signal }: RunOptions): Promise<StatementResult> {
+  run(statement: string, { level, signal }: RunOptions): Promise<ShellResult> {
     return this.#send(`level=${level}&raw_values`, statement, signal);
   }
 
-  writeAtomically(statement: string, values: readonly string[]): Promise<StatementResult> {
+  writeAtomically(statement: string, values: readonly string[]): Promise<ShellResult> {
     return this.#send('transaction', [statement, ...values]);
   }
 
@@ -30,7 +30,7 @@ export class SingleStatements implements Connection {
     query: string,
     statement: string | readonly string[],
     signal?: AbortSignal,
-  ): Promise<StatementResult> {
+  ): Promise<ShellResult> {
     const request = { path: `${this.#path}?${query}`, body: JSON.stringify([statement]), signal };
     return parseResult(await this.#client.request({ timeoutMs: workTimeoutMs, ...request }));
   }

@@ -7,14 +7,14 @@ import { atOnce } from '#protocol/sliced.ts';
 import { quoteName } from '#sql/names.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';
 import {
-  type Connection,
+  type ShellConnection,
   type RunOptions,
-  type TransactionLimits,
+  type ReportedLimits,
   type TransactionState,
   transactionLost,
 } from './connection.ts';
 import { atomicRequest, executeRequest, type PipelineResponse, resultFrom } from './pipeline.ts';
-import type { StatementResult } from './results.ts';
+import type { ShellResult } from './results.ts';
 import { temporaryNameOf, usesPreviousStatement } from './script.ts';
 import { SingleStatements } from './single-statements.ts';
 
@@ -24,14 +24,14 @@ const path = '/db/pipeline';
 const rollbackTimeoutMs = 10_000;
 
 const plainOptions: RunOptions = { level: 'weak' };
-const failed = (message: string): StatementResult => ({ kind: 'failed', message });
+const failed = (message: string): ShellResult => ({ kind: 'failed', message });
 
 const untilRollback = 'Nothing runs until ROLLBACK.';
 
-export class StreamConnection implements Connection {
+export class StreamConnection implements ShellConnection {
   readonly keepsState = true;
   transaction: TransactionState = 'none';
-  limits: TransactionLimits = {};
+  limits: ReportedLimits = {};
   readonly #client: ApiClient;
   readonly #mayWrite: boolean;
   /** The last baton outside a transaction. It carries the pragmas, and never expires. */
@@ -59,7 +59,7 @@ export class StreamConnection implements Connection {
     return new StreamConnection(client, mayWrite);
   }
 
-  async run(statement: string, options: RunOptions): Promise<StatementResult> {
+  async run(statement: string, options: RunOptions): Promise<ShellResult> {
     const [sql = noOperation] = atOnce(splitSql(statement));
     if (sql.kind === 'rollback' && this.transaction !== 'none') return this.#rollback();
     if (this.transaction === 'lost') throw transactionLost();
@@ -77,7 +77,7 @@ export class StreamConnection implements Connection {
     return result;
   }
 
-  async writeAtomically(statement: string, values: readonly string[]): Promise<StatementResult> {
+  async writeAtomically(statement: string, values: readonly string[]): Promise<ShellResult> {
     if (this.transaction === 'lost') throw transactionLost();
     if (this.transaction === 'none') return this.#send(atomicRequest(statement, values));
     const saved = await this.#send(executeRequest('SAVEPOINT shell_write'));
@@ -91,14 +91,14 @@ export class StreamConnection implements Connection {
     return result;
   }
 
-  async #begin(statement: string, options: RunOptions): Promise<StatementResult> {
+  async #begin(statement: string, options: RunOptions): Promise<ShellResult> {
     this.#savepoints = [];
     this.#temporaryNames.clear();
     const request = executeRequest(this.#mayWrite ? statement : 'BEGIN READONLY');
     return this.#send(request, options, 'open');
   }
 
-  async #commit(): Promise<StatementResult> {
+  async #commit(): Promise<ShellResult> {
     // A script could otherwise go on to drop the table whose only copy has just disappeared.
     for (const name of this.#temporaryNames) {
       const found = await this.#send(
@@ -118,7 +118,7 @@ export class StreamConnection implements Connection {
   }
 
   /** Cannot fail: without its baton, the transaction can never be committed. */
-  async #rollback(): Promise<StatementResult> {
+  async #rollback(): Promise<ShellResult> {
     await this.#abandon();
     this.transaction = 'none';
     return { kind: 'done', changes: 0 };
@@ -137,7 +137,7 @@ export class StreamConnection implements Connection {
   }
 
   /** As in SQLite, SAVEPOINT outside a transaction begins one, and its RELEASE commits. */
-  async #runSavepoint(sql: Sql, options: RunOptions): Promise<StatementResult> {
+  async #runSavepoint(sql: Sql, options: RunOptions): Promise<ShellResult> {
     const verb = firstKeyword(sql);
     const name = nameOf(sql.text, tokensOf(sql.text).at(-1)) ?? '';
     const beginsTransaction = this.transaction === 'none';
@@ -161,7 +161,7 @@ export class StreamConnection implements Connection {
     request: object,
     { level, signal } = plainOptions,
     expected = this.transaction,
-  ): Promise<StatementResult> {
+  ): Promise<ShellResult> {
     const isTransactional = this.transaction === 'open' || expected === 'open';
     const baton = this.transaction === 'open' ? this.#transactionBaton : this.#idleBaton;
     const body = JSON.stringify({ baton, requests: [request] });
@@ -194,7 +194,7 @@ export class StreamConnection implements Connection {
     return result;
   }
 
-  async #lose(result: StatementResult): Promise<StatementResult> {
+  async #lose(result: ShellResult): Promise<ShellResult> {
     await this.#abandon();
     if (result.kind !== 'failed') throw transactionLost();
     return { ...result, message: `${result.message}\n  ${untilRollback}` };

@@ -11,7 +11,7 @@ import { escapeForTerminal } from '#text/escape.ts';
 import type { TransactionState } from './connection.ts';
 import { dotCommands, nameOfCommand } from './dot-commands.ts';
 import { modes } from './render.ts';
-import type { Session } from './session.ts';
+import type { ShellSession } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
 
 /** The marks are those of psql. */
@@ -26,7 +26,7 @@ const stillRunningMessage =
   'Still running. A write takes effect unless `stockade kill` stops it. Ctrl-C again exits the shell.';
 
 /** Runs until Ctrl-D or `.exit`. Ctrl-C discards the current input, and cancels a read. */
-export const runTerminal = async (session: Session): Promise<void> => {
+export const runTerminal = async (session: ShellSession): Promise<void> => {
   const { origin } = session.client.connection.url;
   inform(`${origin}; a statement ends with a semicolon, .help lists commands, Ctrl-D exits`);
   const historyFile = join(homedir(), '.stockade_history');
@@ -121,11 +121,11 @@ const lastWordPattern = /[\p{L}\p{N}_.$]*$/u;
 
 /** Completes dot commands, table and column names, and SQL keywords. */
 class Completion {
-  readonly #session: Session;
+  readonly #session: ShellSession;
   #names: readonly string[] = [];
   #cachedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(session: Session) {
+  constructor(session: ShellSession) {
     this.#session = session;
   }
 

@@ -11,7 +11,7 @@ import { formatDuration, plural } from '#console/widgets/format.ts';
 import { ExportButtons, Grid } from '#console/widgets/grid.tsx';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
 import { PlanSteps } from '#console/widgets/plan.tsx';
-import { splitSql } from '#sql/split-sql.ts';
+import { splitScript } from '#sql/split-sql.ts';
 
 interface Result {
   readonly sql: string;
@@ -96,7 +96,7 @@ export const QueryPage = () => {
     const { state } = editor.current;
     const { from, to, empty } = state.selection.main;
     const text = empty ? state.doc.toString() : state.sliceDoc(from, to);
-    const statements = splitSql(text).map((statement) => prefix + statement.text);
+    const statements = splitScript(text).map((statement) => prefix + statement.text);
     if (statements.length === 0) return editor.current.focus();
     store(
       'history',

@@ -1,5 +1,5 @@
 // Query plans of recorded statements, and the tables that they scan.
-import { splitSql } from '#sql/split-sql.ts';
+import { splitScript } from '#sql/split-sql.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 const plannedVerbs = new Set(['SELECT', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
@@ -10,7 +10,7 @@ const plannedVerbs = new Set(['SELECT', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', '
  */
 export const explainOf = (text: string): { sql: string; parameters: number } | undefined => {
   const tokens = tokensOf(text);
-  if (splitSql(text).length !== 1 || !plannedVerbs.has(keywordOf(text, tokens[0])))
+  if (splitScript(text).length !== 1 || !plannedVerbs.has(keywordOf(text, tokens[0])))
     return undefined;
   const parameters = tokens.filter(({ kind }) => kind === 'parameter');
   let sql = text;

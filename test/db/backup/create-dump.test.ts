@@ -9,7 +9,7 @@ import { createDump, type SqlDump } from '#db/backup/create-dump.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
-import { splitSql } from '#sql/split-sql.ts';
+import { splitScript } from '#sql/split-sql.ts';
 import { fileOf } from '#test/db/load/support.ts';
 import { effects, execute, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
@@ -180,7 +180,7 @@ test('no part of a schema becomes a dot command in a dump', requires('sqlite3'),
     const dump = dumpOfFile(path);
     assert.equal(runSqlite3(`${dump}SELECT name FROM sqlite_schema;`), 'go\na\nb\n', ending);
     // Stockade's shell finds the same statements.
-    const keywords = splitSql(dump).map(({ text }) => text.split(' ')[0]);
+    const keywords = splitScript(dump).map(({ text }) => text.split(' ')[0]);
     assert.deepEqual(keywords, ['PRAGMA', 'BEGIN', 'CREATE', 'CREATE', 'CREATE', 'COMMIT'], ending);
   }
 });

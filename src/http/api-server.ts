@@ -16,6 +16,7 @@ import type { Backend, RunningQuery } from './backend.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
 import { ConnectionTable } from './connections/connection-table.ts';
 import { Listener } from './connections/listener.ts';
+import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import { ApiServerCounters } from './counters.ts';
 import { MemoryAccount } from './memory-account.ts';
 import { type AuditOptions, RequestAudit } from './plugins/audit.ts';
@@ -76,7 +77,7 @@ export interface ApiServerOptions extends AppOptions {
   readonly foreignKeys?: boolean;
   readonly onSlow: (slow: SlowRequest) => void;
   readonly onQueueFailure: (failure: QueueFailure & RequestOrigin) => void;
-  readonly onHandshakeFailed?: (address: string, reason: string) => void;
+  readonly onHandshakeFailed?: (address: string, reason: string, code?: HandshakeFailureCode) => void;
   /** Logs an unexpected error. */
   readonly onFault: (requestId: string, error: unknown) => void;
 }
@@ -218,7 +219,7 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     proxies: options.proxies,
     responseWaitMs: options.reads.deadlineMs,
     onRefused: (cause) => counters.countRefusedConnection(cause),
-    onHandshakeFailed: (address, reason) => options.onHandshakeFailed?.(address, reason),
+    onHandshakeFailed: (address, reason, code) => options.onHandshakeFailed?.(address, reason, code),
     isRefused: (socket) => certificates?.isRefused(socket) === true,
   });
   const queue = new WriteQueue({

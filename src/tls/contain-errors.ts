@@ -9,8 +9,11 @@ const label = 'internal error: ';
 /** The reason for closing a connection whose listener threw, for the log. */
 export const describeContainedError = (error: unknown): string => label + messageOf(error);
 
-/** Whether a text reports such an error, which is a bug of ours. */
-export const isContainedError = (text: string): boolean => text.includes(label);
+/**
+ * Whether a line of a log reports such an error, which is a bug of ours. This is for the fuzzer,
+ * which sees only the output of other processes. A server gets the code `internal_error`.
+ */
+export const mentionsContainedError = (text: string): boolean => text.includes(label);
 
 /**
  * Passes what any listener of `socket` throws to `onError`, which must close the socket. That

@@ -17,7 +17,7 @@ import { pauseTolerantTimeout } from '#io/timers.ts';
 import { clientHelloBytesMax, handshakeTimeoutMs } from '#limits.ts';
 import { containErrors, describeContainedError, stopContainingErrors } from './contain-errors.ts';
 import { type FirstBytes, Lane, type LaneSizes } from './handshake-lane.ts';
-import { boundServer, handshakeFailureOf } from './secure-context.ts';
+import { boundServer, type HandshakeFailureCode, handshakeFailureOf } from './secure-context.ts';
 import { stopReadingAtEnd } from './socket-input.ts';
 
 /** The most connections in each stage. */
@@ -44,6 +44,9 @@ export const priorityName = (secret: string): string =>
 /** The category of a refusal: a TLS or protocol error, a rejected identity, or a limit. */
 export type RefusalCause = 'handshake' | 'certificate' | 'limit';
 
+/** Reports a refused connection. `reason` is for the log: decide by `cause` and `code` instead. */
+export type OnRefused<From = string> = (from: From, reason: string, cause: RefusalCause, code?: HandshakeFailureCode) => void;
+
 /** Finds the TLS bytes in all that has arrived, if there are any yet. */
 type Screen = (received: Buffer) => FirstBytes | undefined;
 
@@ -58,7 +61,7 @@ export interface HandshakeQueueOptions {
   /** The handshake is complete. The connection can be evicted until it is released. */
   readonly onSecure: (socket: TLSSocket, tcpSocket: Socket) => void;
   /** The queue closes this socket. */
-  readonly onRefused: (tcpSocket: Socket, reason: string, cause: RefusalCause) => void;
+  readonly onRefused: OnRefused<Socket>;
 }
 
 /** The TCP socket under a TLS socket, from a field that Node does not document. */
@@ -99,8 +102,10 @@ export class HandshakeQueue {
       const cause = socket.authorizationError ? 'certificate' : 'handshake';
       const tcpSocket = tcpSocketOf(socket);
       socket.destroy();
-      if (this.#timeouts.has(tcpSocket))
-        this.#refuse(tcpSocket, handshakeFailureOf(socket, error), cause);
+      // Without an entry, the connection was already reported as refused, or as secure.
+      if (!this.#timeouts.has(tcpSocket)) return;
+      const { reason, code } = handshakeFailureOf(socket, error);
+      this.#refuse(tcpSocket, reason, cause, code);
     });
     server.prependListener('secureConnection', (socket) => this.#onSecure(socket));
   }
@@ -193,13 +198,13 @@ export class HandshakeQueue {
   }
 
   #fail(tcpSocket: Socket, error: unknown): void {
-    this.#refuse(tcpSocket, describeContainedError(error), 'handshake');
+    this.#refuse(tcpSocket, describeContainedError(error), 'handshake', 'internal_error');
   }
 
-  #refuse(socket: Socket, reason: string, cause: RefusalCause): void {
+  #refuse(socket: Socket, reason: string, cause: RefusalCause, code?: HandshakeFailureCode): void {
     this.#timeouts.get(socket)?.();
     this.#timeouts.delete(socket);
-    this.#options.onRefused(socket, reason, cause);
+    this.#options.onRefused(socket, reason, cause, code);
     socket.destroy();
   }
 }

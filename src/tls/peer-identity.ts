@@ -195,17 +195,17 @@ const externalIdentityOf = (
 /**
  * Returns the user that a client certificate identifies. A missing certificate is not an error,
  * since other credentials may follow. An invalid one is reported so that it can be audited.
- * `authorized` is the result of OpenSSL's chain verification.
+ * @param certificate must come from `verifiedCertificate`, because its chain is not checked here
+ * @param field `http.certificateUser`: where a certificate without a Stockade URI names its user
  */
 export const userIdentityOf = (
   certificate: X509Certificate | undefined,
-  handshake: { readonly authorized: boolean; readonly sessionReused: boolean },
+  handshake: { readonly sessionReused: boolean },
   cluster: ClusterId,
   field?: UserField,
 ): ClientCertificate => {
   if (handshake.sessionReused) return refusedFor('session_reused');
   if (certificate === undefined) return { kind: 'none' };
-  if (!handshake.authorized) return refusedFor('not_authorized');
   if (!stockadeUri.test(certificate.subjectAltName ?? '')) {
     return externalIdentityOf(certificate, field);
   }
@@ -221,15 +221,21 @@ export const userIdentityOf = (
   };
 };
 
+const hasUnverifiedCertificate = (socket: TLSSocket): boolean => {
+  if (socket.authorized) return false;
+  // A server that asks for no certificate has verified nothing, and need not encode the session.
+  const wasRequested = socket.authorizationError !== null;
+  // A missing certificate also sets `authorizationError`, so only the bytes tell the two apart.
+  return wasRequested && clientCertificateBytes(socket) !== undefined;
+};
+
 /** Identifies the user on an API socket. The result is constant for the connection. */
 export const identifyUser = (
   socket: TLSSocket,
   cluster: ClusterId,
   field?: UserField,
 ): ClientCertificate => {
-  const { authorized } = socket;
-  if (!authorized && clientCertificateBytes(socket) !== undefined)
-    return refusedFor('not_authorized');
-  const handshake = { authorized, sessionReused: socket.isSessionReused() };
+  if (hasUnverifiedCertificate(socket)) return refusedFor('not_authorized');
+  const handshake = { sessionReused: socket.isSessionReused() };
   return userIdentityOf(verifiedCertificate(socket), handshake, cluster, field);
 };

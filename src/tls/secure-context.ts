@@ -68,22 +68,36 @@ const longChain = (): string =>
   `its certificate chain exceeds ${bytesMax} bytes: shorten it, or raise tls.chainBytes`;
 
 /** If a connection failed for a limit on its input, says which. */
-export const describeExcess = ({ code }: NodeJS.ErrnoException): string | undefined => {
-  if (code === 'ERR_SSL_DATA_LENGTH_TOO_LONG')
+export const describeExcess = (error: NodeJS.ErrnoException): string | undefined => {
+  if (error.code === 'ERR_SSL_DATA_LENGTH_TOO_LONG')
     return 'it sent too much before it was authenticated';
-  return code === 'ERR_SSL_EXCESSIVE_MESSAGE_SIZE' ? longChain() : undefined;
+  return wasChainTooLong(error) ? longChain() : undefined;
 };
 
-/** Why the handshake of a socket failed, for the log. */
-export const handshakeFailureOf = (socket: TLSSocket, error: Error): string => {
-  // For a rejected certificate, the error is "socket hang up" or advises trusting the system CAs.
-  if (socket.authorizationError) return String(socket.authorizationError);
-  return describeExcess(error) ?? (wasCostly(error) ? costlyChain : error.message);
+/**
+ * Marks the failures that callers tell apart from an ordinary failed handshake. `chain_limit`: the
+ * certificate chain was too large or too costly. `internal_error`: our own code threw.
+ */
+export type HandshakeFailureCode = 'chain_limit' | 'internal_error';
+
+interface HandshakeFailure {
+  /** For the log. */
+  readonly reason: string;
+  readonly code?: HandshakeFailureCode;
+}
+
+/** Explains the `error` with which the handshake of `socket` failed. */
+export const handshakeFailureOf = (socket: TLSSocket, error: Error): HandshakeFailure => {
+  // For a rejected certificate, `error` would mislead: it says "socket hang up", or advises
+  // trusting the system's CAs.
+  if (socket.authorizationError) return { reason: String(socket.authorizationError) };
+  if (wasChainTooLong(error)) return { reason: longChain(), code: 'chain_limit' };
+  if (wasCostly(error)) return { reason: costlyChain, code: 'chain_limit' };
+  return { reason: describeExcess(error) ?? error.message };
 };
 
-/** Whether a result of `handshakeFailureOf` names a limit on chains. */
-export const isChainLimit = (reason: string): boolean =>
-  [longChain(), costlyChain].includes(reason);
+const wasChainTooLong = ({ code }: NodeJS.ErrnoException): boolean =>
+  code === 'ERR_SSL_EXCESSIVE_MESSAGE_SIZE';
 
 const costlyChain = `its certificate chain is malformed, has more than ${chainLengthMax} certificates, or has explicit curve parameters or a relative CRL distribution point`;
 

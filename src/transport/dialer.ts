@@ -87,7 +87,7 @@ export class Dialer {
     };
     socket.setTimeout(dialTimeoutMs, () => socket.setTimeout(handshakeGraceMs, onTimeout));
     const onError = (error: Error): void => {
-      reason = handshakeFailureOf(socket, error);
+      reason = handshakeFailureOf(socket, error).reason;
     };
     const onClose = (): void => this.#onFailure(reason);
     socket.on('error', onError);

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket, type TlsOptions } from 'node:tls';
-import { HandshakeQueue, nodePortSizes, type RefusalCause } from '#tls/handshake-queue.ts';
+import { HandshakeQueue, nodePortSizes, type OnRefused } from '#tls/handshake-queue.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { listenError } from './peer-address.ts';
 
@@ -27,7 +27,7 @@ export interface NodePortOptions {
   readonly tlsOptionsOf: (material: PeerMaterial) => TlsOptions;
   readonly priorityNames: () => readonly string[];
   readonly onSecure: (socket: TLSSocket, accepted: Accepted) => void;
-  readonly onRefused: (from: string, reason: string, cause: RefusalCause) => void;
+  readonly onRefused: OnRefused;
 }
 
 export interface NodePort {
@@ -62,7 +62,7 @@ export const openNodePort = async (options: NodePortOptions): Promise<NodePort> 
         ca: handshakeCas.get(tcpSocket) ?? '',
         release: () => queue.release(socket),
       }),
-    onRefused: (socket, reason, cause) => options.onRefused(endpointOf(socket), reason, cause),
+    onRefused: (socket, reason, cause, code) => options.onRefused(endpointOf(socket), reason, cause, code),
   });
   const server = createServer((socket) => queue.accept(socket)).listen({ host, port, backlog });
   await once(server, 'listening').catch((cause: NodeJS.ErrnoException) => {

@@ -2,7 +2,7 @@
 // resources that unauthenticated clients can use.
 import type { TLSSocket } from 'node:tls';
 import type { ClusterId } from '#identity/names.ts';
-import { priorityName, type RefusalCause } from '#tls/handshake-queue.ts';
+import { priorityName, type OnRefused } from '#tls/handshake-queue.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
 import {
   introductionAlpn,
@@ -25,7 +25,7 @@ export interface PeerListenerOptions {
   ) => void;
   /** Receives a connection for an introduction. It remains subject to eviction. */
   readonly onIntroduction: (socket: TLSSocket, authenticated: AuthenticatedNode) => void;
-  readonly onRefused: (remoteAddress: string, reason: string, cause: RefusalCause) => void;
+  readonly onRefused: OnRefused;
   /** This node's store id. Members know it from the cluster record, and get priority with it. */
   readonly storeId: string;
 }

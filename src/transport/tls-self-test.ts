@@ -7,7 +7,7 @@ import type { ConnectionOptions } from 'node:tls';
 import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
 import { withTimeout } from '#io/timers.ts';
 import { priorityName } from '#tls/handshake-queue.ts';
-import { dialTls, isChainLimit } from '#tls/secure-context.ts';
+import { dialTls, type HandshakeFailureCode } from '#tls/secure-context.ts';
 import { foreignCertificate } from '#tls/self-signed-certificate.ts';
 import { type PeerMaterial, peerDialOptions } from '#tls/tls-options.ts';
 import { frameKind } from './frame-kind.ts';
@@ -170,9 +170,9 @@ export class ProbeTracker {
   }
 
   /** Whether a rejection belongs to a probe. True once per probe. */
-  isRefusalOf(from: string, reason = ''): boolean {
+  isRefusalOf(from: string, code?: HandshakeFailureCode): boolean {
     const isOwn = this.#pendingSources.delete(from);
-    if (isOwn && isChainLimit(reason)) this.hasSeenChainLimit = true;
+    if (isOwn && code === 'chain_limit') this.hasSeenChainLimit = true;
     if (isOwn && this.#pendingSources.size === 0) this.#onReported?.();
     return isOwn;
   }

@@ -6,7 +6,7 @@ import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import type { ClusterId, NodeName, StoreId } from '#identity/names.ts';
 import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
-import type { RefusalCause } from '#tls/handshake-queue.ts';
+import type { OnRefused } from '#tls/handshake-queue.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { FrameName, PeerMessage } from './frame-kind.ts';
@@ -130,7 +130,7 @@ export interface TransportOptions {
   /** Reports that a peer is up or down, and each distinct reason why dialing fails. */
   readonly onLink: (name: NodeName, up: boolean, reason: string) => void;
   /** Reports a rejected connection, for logging, audit and metrics. */
-  readonly onRefused: (remoteAddress: string, reason: string, cause: RefusalCause) => void;
+  readonly onRefused: OnRefused;
   /** A monotonic clock, milliseconds. */
   readonly monotonicMs: () => number;
   /** Milliseconds since 1970, for certificate expiry. */

@@ -112,17 +112,16 @@ test('ID-07 ID-09 users and nodes of other clusters are refused as peers', () =>
 });
 
 test('ID-08 only a user certificate of this cluster with clientAuth identifies a user', () => {
-  const evaluate = (changes: Changes, checkResult = { authorized: true, sessionReused: false }) => {
+  const evaluate = (changes: Changes, checkResult = { sessionReused: false }) => {
     const result = userIdentityOf(certificateOf(changes), checkResult, cluster);
     return result.kind === 'refused' ? result.reason : result.kind;
   };
   const ada = { names: urisOf(uriOf('ada', 'user')), purposes: [oidClientAuth] };
   assert.equal(evaluate(ada), 'user');
-  assert.equal(evaluate(ada, { authorized: false, sessionReused: false }), 'not_authorized');
-  assert.equal(evaluate(ada, { authorized: true, sessionReused: true }), 'session_reused');
+  assert.equal(evaluate(ada, { sessionReused: true }), 'session_reused');
   assert.equal(evaluate({ ...ada, purposes: [oidServerAuth] }), 'wrong_purpose');
   assert.equal(evaluate({ ...ada, names: urisOf(uriOf('ada', 'user', other)) }), 'other_cluster');
   assert.equal(evaluate({}), 'other_kind');
-  const none = userIdentityOf(undefined, { authorized: false, sessionReused: false }, cluster);
+  const none = userIdentityOf(undefined, { sessionReused: false }, cluster);
   assert.deepEqual(none, { kind: 'none' });
 });

@@ -166,8 +166,8 @@ test('DOS-16 no probe waits behind the stalled handshakes of 315 addresses', asy
   const probes = new ProbeTracker();
   let evictions = 0;
   const node = await openNode('n1', {
-    onRefused: (from, reason) => {
-      if (!probes.isRefusalOf(from, reason)) evictions += 1;
+    onRefused: (from, _reason, _cause, code) => {
+      if (!probes.isRefusalOf(from, code)) evictions += 1;
     },
   });
   t.after(() => node.transport.close());

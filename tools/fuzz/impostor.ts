@@ -6,7 +6,7 @@ import { encodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
 import { messageOf } from '#errors.ts';
 import { type RawIdentity, RawTls, recordType } from '#test/tls/raw-tls.ts';
 import { encodePem } from '#tls/certificate.ts';
-import { isContainedError } from '#tls/contain-errors.ts';
+import { mentionsContainedError } from '#tls/contain-errors.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { frameOf } from '#transport/frame-link.ts';
 
@@ -52,7 +52,7 @@ export class Impostor {
       const [reasons] = await once(child, 'message', { signal: exited }).catch(() => {
         throw new Error('the dialing process exited');
       });
-      if (isContainedError(String(reasons))) throw new Error(`the dialing process: ${reasons}`);
+      if (mentionsContainedError(String(reasons))) throw new Error(`the dialing process: ${reasons}`);
     }
   }
 

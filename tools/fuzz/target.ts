@@ -13,7 +13,7 @@ import { childOf } from '#test/e2e/support/process-tree.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
 import type { RawIdentity } from '#test/tls/raw-tls.ts';
-import { isContainedError } from '#tls/contain-errors.ts';
+import { mentionsContainedError } from '#tls/contain-errors.ts';
 import { memoryMiBOf } from '../bench/process-tree.ts';
 import { type Action, partsOf, perform } from './actions.ts';
 import { type Address, Attacker } from './attacker.ts';
@@ -152,7 +152,7 @@ compat: { plaintextPasswords: true }
     const logs = this.#cluster.file.nodes.map(({ config }) =>
       readFileSync(join(config, '..', 'node.log'), 'utf8'),
     );
-    return logs.flatMap((log) => log.split('\n').filter(isContainedError));
+    return logs.flatMap((log) => log.split('\n').filter(mentionsContainedError));
   }
 
   #addressOf(at: number, bearer: string): Address {

@@ -17,6 +17,7 @@ import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { RefusalCause } from '#tls/handshake-queue.ts';
+import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { linkLogFields } from '#transport/link-fields.ts';
@@ -115,7 +116,7 @@ export class Peers extends EventEmitter<PeerEvents> {
         void this.calls.dispatch(from, method, payload).then(reply),
       onSnapshot: (from, offer, incoming) => this.emit('snapshot', from, offer, incoming),
       onLink: (name, up, reason) => this.#onLink(name, up, reason),
-      onRefused: (address, reason, cause) => this.#onRefused(address, reason, cause),
+      onRefused: (address, reason, cause, code) => this.#onRefused(address, reason, cause, code),
       monotonicMs: () => clock.monotonicMs(),
       wallMs: () => clock.wallMs(),
       random: () => random.below(2 ** 32) / 2 ** 32,
@@ -186,8 +187,8 @@ export class Peers extends EventEmitter<PeerEvents> {
     }
   }
 
-  #onRefused(address: string, reason: string, cause: RefusalCause): void {
-    if (this.probes.isRefusalOf(address, reason)) return;
+  #onRefused(address: string, reason: string, cause: RefusalCause, code?: HandshakeFailureCode): void {
+    if (this.probes.isRefusalOf(address, code)) return;
     this.refusals.set(cause, (this.refusals.get(cause) ?? 0) + 1);
     this.#warnings.warn(cause, { address, reason }, 'a connection to the peer port was refused');
   }

@@ -19,6 +19,7 @@ import { invariant } from '#invariant.ts';
 import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#io/addresses.ts';
 import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#limits.ts';
 import { containServerErrors, describeContainedError } from '#tls/contain-errors.ts';
+import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import type { FirstBytes } from '#tls/handshake-lane.ts';
 import { HandshakeQueue } from '#tls/handshake-queue.ts';
 import { InputTurns } from '#tls/input-turns.ts';
@@ -35,7 +36,7 @@ export interface ListenerOptions {
   /** Called for each connection that the server closes before TLS is established. */
   readonly onRefused: (cause: 'handshake' | 'proxy' | 'displaced') => void;
   /** Called for each failed handshake, with the client's address. */
-  readonly onHandshakeFailed: (address: string, reason: string) => void;
+  readonly onHandshakeFailed: (address: string, reason: string, code?: HandshakeFailureCode) => void;
   /** Whether a connection presented a certificate that is not acceptable. */
   readonly isRefused: (socket: TLSSocket) => boolean;
 }
@@ -74,7 +75,7 @@ export class Listener {
     const server = createHttpsServer(options);
     this.server = server;
     containServerErrors(server, (socket, error) => {
-      options.onHandshakeFailed(socket.remoteAddress ?? '', describeContainedError(error));
+      options.onHandshakeFailed(socket.remoteAddress ?? '', describeContainedError(error), 'internal_error');
       socket.destroy();
     });
 
@@ -82,9 +83,9 @@ export class Listener {
       server,
       sizes: stageSizes,
       onSecure: (socket, tcpSocket) => this.#establish(socket, tcpSocket),
-      onRefused: (socket, reason, cause) => {
+      onRefused: (socket, reason, cause, code) => {
         options.onRefused(cause === 'limit' ? 'displaced' : 'handshake');
-        options.onHandshakeFailed(this.#pending.get(socket)?.address ?? '', reason);
+        options.onHandshakeFailed(this.#pending.get(socket)?.address ?? '', reason, code);
       },
     });
     server.on('connection', (socket: Socket) => this.#accept(socket));

@@ -32,11 +32,10 @@ import { ProcessMetrics, residentSamples } from '#telemetry/process-metrics.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { certificateBlocksIn, knownHosts } from '#tls/certificate.ts';
 import { httpsExpiries } from '#tls/certificate-expiry.ts';
-import { isContainedError } from '#tls/contain-errors.ts';
 import { findDenial } from '#tls/deny-list.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
-import { isChainLimit, limitChains } from '#tls/secure-context.ts';
+import { limitChains } from '#tls/secure-context.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
@@ -162,11 +161,9 @@ const openApiServer = async (
       record: (event) => node.recordAudit(event).catch(() => false),
     },
     onDenied: (denial) => denials.warn(denial.code, denial, 'denied'),
-    // Scanners and health checks fail handshakes all day, so only what a limit refused is logged.
-    onHandshakeFailed: (address, reason) => {
-      if (isChainLimit(reason)) denials.warn('chain', { address, reason }, 'a client was refused');
-      if (isContainedError(reason))
-        denials.warn('fault', { address, reason }, 'a client was refused');
+    // Scanners and health checks fail handshakes all day, so ordinary failures are not logged.
+    onHandshakeFailed: (address, reason, code) => {
+      if (code !== undefined) denials.warn(code, { address, reason }, 'a client was refused');
     },
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
   });

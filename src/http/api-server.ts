@@ -11,12 +11,12 @@ import { connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { StatementStatistics } from '#telemetry/statement-statistics.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
+import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import { type AppOptions, startApp } from './app.ts';
 import type { Backend, RunningQuery } from './backend.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
 import { ConnectionTable } from './connections/connection-table.ts';
 import { Listener } from './connections/listener.ts';
-import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import { ApiServerCounters } from './counters.ts';
 import { MemoryAccount } from './memory-account.ts';
 import { type AuditOptions, RequestAudit } from './plugins/audit.ts';
@@ -77,7 +77,11 @@ export interface ApiServerOptions extends AppOptions {
   readonly foreignKeys?: boolean;
   readonly onSlow: (slow: SlowRequest) => void;
   readonly onQueueFailure: (failure: QueueFailure & RequestOrigin) => void;
-  readonly onHandshakeFailed?: (address: string, reason: string, code?: HandshakeFailureCode) => void;
+  readonly onHandshakeFailed?: (
+    address: string,
+    reason: string,
+    code?: HandshakeFailureCode,
+  ) => void;
   /** Logs an unexpected error. */
   readonly onFault: (requestId: string, error: unknown) => void;
 }
@@ -219,7 +223,8 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     proxies: options.proxies,
     responseWaitMs: options.reads.deadlineMs,
     onRefused: (cause) => counters.countRefusedConnection(cause),
-    onHandshakeFailed: (address, reason, code) => options.onHandshakeFailed?.(address, reason, code),
+    onHandshakeFailed: (address, reason, code) =>
+      options.onHandshakeFailed?.(address, reason, code),
     isRefused: (socket) => certificates?.isRefused(socket) === true,
   });
   const queue = new WriteQueue({

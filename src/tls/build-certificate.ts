@@ -29,11 +29,16 @@ export type CertificateExtension = { readonly name: string } & Readonly<Record<s
 export interface CertificateFields {
   readonly subject: Name;
   readonly issuer: Name;
+  /** Milliseconds since 1970, like `notAfterMs`. */
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
   readonly publicKey: KeyObject;
   readonly extensions: readonly CertificateExtension[];
 }
+
+/** The positions of the fields that node-forge cannot encode (RFC 5280, 4.1; RFC 2986, 4.1). */
+const certificateField = { signatureAlgorithm: 2, publicKey: 6 };
+const requestField = { publicKey: 2 };
 
 /** Generates an ECDSA P-256 key, as PKCS#8 PEM. */
 export const newPrivateKey = (): string =>
@@ -44,7 +49,7 @@ export const newPrivateKey = (): string =>
 /** Returns a certificate as PEM. It has a random serial number and both key identifiers. */
 export const buildCertificate = (fields: CertificateFields, issuerKey: KeyObject): string => {
   const certificate = pki.createCertificate();
-  // The first byte keeps the number positive and 16 bytes long.
+  // A random first digit could make the number negative, or give it a leading zero byte.
   certificate.serialNumber = `4${randomBytes(16).toString('hex').slice(1)}`;
   certificate.validity.notBefore = new Date(fields.notBeforeMs);
   certificate.validity.notAfter = new Date(fields.notAfterMs);
@@ -58,10 +63,9 @@ export const buildCertificate = (fields: CertificateFields, issuerKey: KeyObject
   ]);
   certificate.publicKey = placeholderKey;
   certificate.siginfo.algorithmOid = ecdsaWithSha256Oid;
-  // The positions of `signature` and `subjectPublicKeyInfo` (RFC 5280, 4.1).
   const toBeSigned = fieldsOf(pki.getTBSCertificate(certificate))
-    .with(2, ecdsaWithSha256)
-    .with(6, keyInfoOf(fields.publicKey));
+    .with(certificateField.signatureAlgorithm, ecdsaWithSha256)
+    .with(certificateField.publicKey, keyInfoOf(fields.publicKey));
   return signFields('CERTIFICATE', toBeSigned, issuerKey);
 };
 
@@ -76,7 +80,8 @@ export const buildRequest = (
   request.setAttributes([{ name: 'extensionRequest', extensions: [...extensions] }]);
   request.publicKey = placeholderKey;
   const info = fieldsOf(pki.getCertificationRequestInfo(request));
-  return signFields('CERTIFICATE REQUEST', info.with(2, keyInfoOf(createPublicKey(key))), key);
+  const toBeSigned = info.with(requestField.publicKey, keyInfoOf(createPublicKey(key)));
+  return signFields('CERTIFICATE REQUEST', toBeSigned, key);
 };
 
 /** The elements of a constructed ASN.1 value; none for a primitive or missing one. */
@@ -101,7 +106,7 @@ export const ecdsaWithSha256 = sequenceOf([
 /** Stands in for the real key while node-forge encodes the other fields. */
 const placeholderKey = pki.setRsaPublicKey(forge.jsbn.BigInteger.ONE, forge.jsbn.BigInteger.ONE);
 
-/** The default string type cannot hold all characters of user names. */
+/** Uses UTF8String: the default, PrintableString, lacks characters of user names such as `_`. */
 const attributesOf = (name: Name): forge.pki.CertificateField[] =>
   Object.entries(name).map(([shortName, value]) => ({
     shortName,
@@ -109,7 +114,10 @@ const attributesOf = (name: Name): forge.pki.CertificateField[] =>
     valueTagClass: Number(asn1.Type.UTF8),
   }));
 
-/** Going through JWK normalizes a key that was parsed from an unusual encoding. */
+/**
+ * The key as DER. Node would keep the encoding that it was parsed from, such as a compressed point,
+ * which `keyIdOf` would misread. Going through JWK always gives the usual encoding.
+ */
 const spkiOf = (key: KeyObject): Buffer =>
   createPublicKey({ key: key.export({ format: 'jwk' }), format: 'jwk' }).export({
     type: 'spki',

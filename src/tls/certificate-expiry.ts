@@ -22,9 +22,13 @@ export type ExpiryState = 'good' | 'warning' | 'critical' | 'expired';
 
 export const dayMs = 86_400_000;
 
-/** How long before expiry the warning starts. Automatic renewal comes earlier, at a third. */
+/**
+ * How long before expiry the warning starts. Automatic renewal begins earlier, when a third of the
+ * lifetime is left, so a cluster whose renewal works never warns.
+ */
 export const warningPeriodMs = (lifetimeMs: number): number => Math.min(lifetimeMs / 5, 90 * dayMs);
 
+/** `critical` is the second half of the warning period. `nowMs` is milliseconds since 1970. */
 export const expiryStateOf = (expiry: CertificateExpiry, nowMs: number): ExpiryState => {
   const leftMs = expiry.notAfterMs - nowMs;
   if (leftMs <= 0) return 'expired';
@@ -61,12 +65,12 @@ export const readyLines = (
   expiries: readonly CertificateExpiry[],
   nowMs: number,
 ): readonly string[] =>
-  expiries
-    .filter((expiry) => expiryStateOf(expiry, nowMs) !== 'good')
-    .map(
-      (expiry) =>
-        `[+]${describeExpiry(expiry, nowMs)}${expiryStateOf(expiry, nowMs) === 'expired' ? '' : ' ok'}`,
-    );
+  expiries.flatMap((expiry) => {
+    const state = expiryStateOf(expiry, nowMs);
+    if (state === 'good') return [];
+    const line = `[+]${describeExpiry(expiry, nowMs)}`;
+    return [state === 'expired' ? line : `${line} ok`];
+  });
 
 /** The certificate section of `/status`. */
 export const expiryStatus = (expiries: readonly CertificateExpiry[], nowMs: number): unknown =>
@@ -88,7 +92,11 @@ export const expirySamples = (
     value: Math.round((expiry.notAfterMs - nowMs) / 1000),
   }));
 
-/** A chain expires with its earliest certificate (`Math.min`), a CA bundle with its latest. */
+/**
+ * The expiry of a file with several certificates.
+ * @param pick `Math.min` for a chain, which needs all of them; `Math.max` for a CA bundle, which is
+ *   usable while any is valid
+ */
 const expiryOf = (
   name: string,
   certificates: readonly X509Certificate[],
@@ -117,13 +125,13 @@ const expiryCache = new WeakMap<HttpsMaterial, readonly CertificateExpiry[]>();
 
 /** The expiry of each file of the API. The material must have been validated. */
 export const httpsExpiries = (material: HttpsMaterial): readonly CertificateExpiry[] => {
+  const cached = expiryCache.get(material);
+  if (cached !== undefined) return cached;
   const { certificate, clientCa } = material;
-  const expiries = expiryCache.get(material) ?? [
-    expiryOf('https', parseCertificateBlocks(certificate), Math.min),
-    ...(clientCa === undefined
-      ? []
-      : [expiryOf('client-ca', parseCertificateBlocks(clientCa), Math.max)]),
-  ];
+  const expiries = [expiryOf('https', parseCertificateBlocks(certificate), Math.min)];
+  if (clientCa !== undefined) {
+    expiries.push(expiryOf('client-ca', parseCertificateBlocks(clientCa), Math.max));
+  }
   expiryCache.set(material, expiries);
   return expiries;
 };

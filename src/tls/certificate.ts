@@ -43,18 +43,25 @@ const pemBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 /** Splits PEM text into its certificate blocks. */
 export const certificateBlocksIn = (pem: string): readonly string[] => pem.match(pemBlock) ?? [];
 
+/** The certificates of a PEM text, in order. @throws OpenSSL's error if one is malformed */
 export const parseCertificateBlocks = (pem: string): readonly X509Certificate[] =>
   certificateBlocksIn(pem).map((block) => new X509Certificate(block));
 
 /** A PEM block, with lines of 64 characters. */
-export const encodePem = (type: string, bytes: Buffer): string =>
-  `-----BEGIN ${type}-----\n${bytes.toString('base64').replace(/.{1,64}/g, '$&\n')}-----END ${type}-----\n`;
+export const encodePem = (type: string, bytes: Buffer): string => {
+  const lines = bytes.toString('base64').replace(/.{1,64}/g, '$&\n');
+  return `-----BEGIN ${type}-----\n${lines}-----END ${type}-----\n`;
+};
 
 /** The bytes of one PEM block. */
 export const decodePem = (block: string): Buffer =>
   Buffer.from(block.replaceAll(/-----[^-]+-----/g, ''), 'base64');
 
-/** Node first searches DER for PEM, and would return a certificate that is hidden in a field. */
+/**
+ * Use this instead of `new X509Certificate(der)`, which first searches the bytes for PEM text. If a
+ * field held such text, it would return that inner certificate, which has not been verified.
+ * @throws OpenSSL's error if the certificate is malformed
+ */
 export const parseCertificateDer = (der: Buffer): X509Certificate =>
   new X509Certificate(encodePem('CERTIFICATE', der));
 
@@ -93,6 +100,7 @@ export const isIssuedBy = (certificate: X509Certificate, issuer: X509Certificate
 export const publicKeyPinOf = (key: KeyObject): string =>
   hash('sha256', key.export({ type: 'spki', format: 'der' }), 'hex');
 
+/** The {@link publicKeyPinOf} of a certificate's key. */
 export const keyPinOf = ({ publicKey }: X509Certificate): string => publicKeyPinOf(publicKey);
 
 /** Milliseconds since 1970 after which the certificate is expired. */
@@ -107,10 +115,12 @@ const booleanTag = 1;
 /** The value of an extension that Node has no accessor for. */
 const extensionOf = (certificate: X509Certificate, oid: Buffer): DerElement | undefined => {
   const [toBeSigned] = childElementsOf(firstElementIn(certificate.raw));
-  const [extensions] = childElementsOf(childElementsOf(toBeSigned).find(({ tag }) => tag === explicitTag(3)));
+  const extensionsField = childElementsOf(toBeSigned).find(({ tag }) => tag === explicitTag(3));
+  const [extensions] = childElementsOf(extensionsField);
   const fields = childElementsOf(extensions)
     .map(childElementsOf)
     .find(([id]) => id?.content.equals(oid));
+  // An extension is its OID, an optional flag `critical`, and a string with the DER of its value.
   const value = fields?.at(-1);
   return value && firstElementIn(value.content);
 };
@@ -121,6 +131,7 @@ const hasCaConstraint = (certificate: X509Certificate): boolean => {
   return isCa?.tag === booleanTag && isCa.content[0] !== 0;
 };
 
+/** Bits in the first byte of keyUsage (RFC 5280, 4.2.1.3). */
 const digitalSignature = 0x80;
 const certificateOrCrlSign = 0x04 | 0x02;
 
@@ -148,9 +159,9 @@ export const leafRefusal = (
   const usages: readonly string[] = certificate.keyUsage ?? [];
   if (!purposes.every((oid) => usages.includes(oid))) return refusedFor('wrong_purpose');
   if (!mayOnlySign(certificate)) return refusedFor('wrong_key_usage');
-  if (!/^[0-9A-F]+$/.test(certificate.serialNumber) || /^0+$/.test(certificate.serialNumber)) {
-    return refusedFor('bad_serial');
-  }
+  const { serialNumber } = certificate;
+  const isPositive = /^[0-9A-F]+$/.test(serialNumber) && !/^0+$/.test(serialNumber);
+  if (!isPositive) return refusedFor('bad_serial');
   return undefined;
 };
 
@@ -162,7 +173,8 @@ export const certificateIdentityOf = (
   const refusal = leafRefusal(certificate, purposes);
   if (refusal !== undefined) return refusal;
   const names = certificate.subjectAltName ?? '';
-  // Node quotes names that contain commas, quotes or control characters. Valid names have none.
+  // Node quotes names that contain commas, quotes or control characters. Valid names have none, and
+  // refusing them here means that the split below cannot take part of a name for a URI.
   if (/["\\]/.test(names)) return refusedFor('names_unreadable');
   const uris = names.split(', ').filter((token) => token.startsWith('URI:'));
   const [uri] = uris;
@@ -209,10 +221,10 @@ export const knownHosts = (
       cache = { pem, parsed: new X509Certificate(pem), matchedHosts: new Set() };
     const { parsed, matchedHosts } = cache;
     if (matchedHosts.has(host)) return true;
+    // `checkHost` would take a leading dot to mean any subdomain, and would throw on a NUL.
     if (!/^[\w:][\w.:-]*$/.test(host)) return false;
-    if ((isIP(host) === 0 ? parsed.checkHost(host) : parsed.checkIP(host)) === undefined) {
-      return false;
-    }
+    const matchedName = isIP(host) === 0 ? parsed.checkHost(host) : parsed.checkIP(host);
+    if (matchedName === undefined) return false;
     if (matchedHosts.size < cachedHostsMax) matchedHosts.add(host);
     return true;
   };

@@ -31,8 +31,10 @@ export const containErrors = (socket: Socket, onError: (error: unknown) => void)
 };
 
 /**
- * The same for an HTTP server. Its parser reads from a socket's handle, so events such as 'request'
- * do not begin as an event of the socket. Errors of events without a connection are thrown.
+ * Passes what a listener of an HTTP server throws to `onError`, which must close the socket.
+ * `containErrors` would miss these: the HTTP parser reads directly from a socket's handle, so
+ * events such as 'request' do not run inside the socket's `emit`. If an event has no connection
+ * that could be closed, its error is thrown as usual.
  */
 export const containServerErrors = (
   server: Server,
@@ -42,14 +44,19 @@ export const containServerErrors = (
     try {
       return Reflect.apply(plainEmit, server, event);
     } catch (error) {
-      const sockets = event.map((value) => Reflect.get(Object(value), 'socket') ?? value);
-      const socket = sockets.find((value) => value instanceof Socket);
+      const socket = socketOfEvent(event);
       if (socket === undefined) throw error;
       onError(socket, error);
       return true;
     }
   };
 };
+
+/** An event passes either the socket itself, as 'clientError' does, or a request that has it. */
+const socketOfEvent = (eventArguments: readonly unknown[]): Socket | undefined =>
+  eventArguments
+    .map((value) => Reflect.get(Object(value), 'socket') ?? value)
+    .find((value) => value instanceof Socket);
 
 /** Undoes `containErrors`, from the next event on. */
 export const stopContainingErrors = (socket: Socket): void => {

@@ -7,13 +7,29 @@ import type { DeniedRecord } from '#protocol/member.ts';
 export interface CertificateId {
   /** Serial number, upper-case hexadecimal without leading zeros. */
   readonly serial: string;
-  /** The authority key identifier in lower-case hexadecimal, or empty if absent. */
+  /** The authority key identifier in lower-case hexadecimal, or empty if none was found. */
   readonly issuer: string;
 }
 
-/** authorityKeyIdentifier with a keyIdentifier (RFC 5280, 4.2.1.1), its DER in hexadecimal. */
-const authorityKeyIdentifier =
-  /0603551d2304[0-9a-f]{2}30[0-9a-f]{2}80([0-9a-f]{2})((?:[0-9a-f]{2}){1,64})/;
+const hexByte = '[0-9a-f]{2}';
+
+/**
+ * Finds the authority key identifier (RFC 5280, 4.2.1.1) in the hexadecimal DER of a certificate.
+ *
+ * Do not replace this with a parser. The result is stored in the deny-list, so every release must
+ * compute the same one, or a certificate that one release has denied would be accepted by another.
+ * A parser would differ, for example, on an extension of 128 bytes or more, which this misses. A
+ * miss is safe: an entry without an issuer denies its serial number for every issuer.
+ */
+const authorityKeyIdentifier = new RegExp(
+  [
+    '0603551d23', // The OID 2.5.29.35.
+    `04${hexByte}`, // The OCTET STRING of the value, and its length.
+    `30${hexByte}`, // The SEQUENCE in it, and its length.
+    `80(${hexByte})`, // The field keyIdentifier, and its length.
+    `((?:${hexByte}){1,64})`, // Its content, and whatever follows.
+  ].join(''),
+);
 
 /** Normalizes a serial number to the form stored in the deny-list. */
 export const canonicalSerial = (serial: string): string =>
@@ -22,6 +38,7 @@ export const canonicalSerial = (serial: string): string =>
     .toUpperCase()
     .replace(/^0+(?=.)/, '');
 
+/** What the deny-list stores about a certificate, and what a presented one is compared by. */
 export const certificateIdOf = (certificate: X509Certificate): CertificateId => {
   const [, size = '00', rest = ''] =
     authorityKeyIdentifier.exec(certificate.raw.toString('hex')) ?? [];
@@ -36,11 +53,12 @@ export const isDeniedBy = (
   denial: Pick<DeniedRecord, 'name' | 'serial' | 'issuer'>,
   { serial, issuer }: CertificateId,
   node?: string,
-): boolean =>
-  (denial.name !== '' && denial.name === node) ||
-  (denial.serial !== '' &&
-    denial.serial === serial &&
-    (denial.issuer === '' || denial.issuer === issuer));
+): boolean => {
+  const matchesName = denial.name !== '' && denial.name === node;
+  const matchesSerial = denial.serial !== '' && denial.serial === serial;
+  const matchesIssuer = denial.issuer === '' || denial.issuer === issuer;
+  return matchesName || (matchesSerial && matchesIssuer);
+};
 
 /** The first entry that matches the node name or the certificate. */
 export const findDenial = (

@@ -7,13 +7,14 @@ export interface DerElement {
   /** The identifier octet: class, form and number. */
   readonly tag: number;
   readonly content: Buffer;
-  /** With the tag and the length. */
+  /** The whole element: its tag, its length and its content. */
   readonly encoding: Buffer;
 }
 
 /** From X.690, 8.1.2.4 and 8.1.3.5. */
 const longTag = 0x1f;
 const longLength = 0x80;
+/** Enough for 16 MiB, the most that a TLS handshake message can hold. */
 const lengthBytesMax = 3;
 
 /** The tag of `[number] EXPLICIT`. */
@@ -25,10 +26,12 @@ export const firstElementIn = (bytes: Buffer): DerElement | undefined => {
   if (tag === undefined || lengthByte === undefined) return undefined;
   const isIndefinite = lengthByte === longLength;
   if ((tag & longTag) === longTag || isIndefinite) return undefined;
+  // A byte below `longLength` is the length. One above it says how many bytes of length follow.
   const lengthBytes = Math.max(0, lengthByte - longLength);
   const start = 2 + lengthBytes;
   if (lengthBytes > lengthBytesMax || start > bytes.length) return undefined;
-  const end = start + (lengthBytes === 0 ? lengthByte : bytes.readUIntBE(2, lengthBytes));
+  const contentBytes = lengthBytes === 0 ? lengthByte : bytes.readUIntBE(2, lengthBytes);
+  const end = start + contentBytes;
   if (end > bytes.length) return undefined;
   return { tag, content: bytes.subarray(start, end), encoding: bytes.subarray(0, end) };
 };

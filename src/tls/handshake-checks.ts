@@ -21,9 +21,8 @@ export interface HandshakePolicy {
   readonly acceptsExpired: boolean;
 }
 
-/** From RFC 8446, appendix B, and from OpenSSL's headers. */
+// From RFC 8446, appendix B.
 const handshakeRecord = 22;
-const recordHeader = 0x100;
 const recordHeaderBytes = 5;
 const messageType = {
   helloRequest: 0,
@@ -34,28 +33,48 @@ const messageType = {
 };
 const messageHeaderBytes = 4;
 const tls13 = 0x304;
-const setMessageCallbackArgument = 16;
-const setMaxCertList = 51;
-const receivedShutdown = 2;
-const sslLibrary = 20;
-const reason = { dataLengthTooLong: 146, unexpectedMessage: 244 };
-const noCheckTime = 0x200000;
-const noCompressedCertificates = 1n << 33n;
-const distributionPointsNid = 103;
-const relativeName = 1;
+/** The sizes of the length fields in a Certificate message. */
+const lengthBytes = { requestContext: 1, list: 3, certificate: 3, extensions: 2 };
 
-/** Starts the OID of every field type. Only explicit curves have one, which RFC 5480 forbids. */
+// From OpenSSL's headers, where they have the names on the right.
+const recordHeader = 0x100; // SSL3_RT_HEADER
+const setMessageCallbackArgument = 16; // SSL_CTRL_SET_MSG_CALLBACK_ARG
+const setMaxCertList = 51; // SSL_CTRL_SET_MAX_CERT_LIST
+const receivedShutdown = 2; // SSL_RECEIVED_SHUTDOWN
+const sslLibrary = 20; // ERR_LIB_SSL
+const reason = { dataLengthTooLong: 146, unexpectedMessage: 244 }; // SSL_R_*
+const noCheckTime = 0x200000; // X509_V_FLAG_NO_CHECK_TIME
+const noCompressedCertificates = 1n << 33n; // SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+const distributionPointsNid = 103; // NID_crl_distribution_points
+const relativeName = 1; // The `type` of a DIST_POINT_NAME
+
+/**
+ * The OID prefix 1.2.840.10045.1, which appears only in a key that spells out its curve instead of
+ * naming it. RFC 5480 forbids such keys, and parsing one can take half a second. The bytes are
+ * searched for, because asking OpenSSL would cost that time, and another parser could overlook a
+ * key in an unusual encoding that OpenSSL accepts.
+ */
 const fieldTypeOid = Buffer.from('2a8648ce3d01', 'hex');
+/** The OID 2.5.29.31. A certificate without these bytes need not be parsed for that extension. */
 const distributionPointsOid = Buffer.from('551d1f', 'hex');
 
-/** An RSA 4096 key has 550. Checking a signature of a larger one can take 15 ms. */
+/**
+ * The largest key of an untrusted certificate, as DER. The handshake checks a signature with it,
+ * which can take 15 ms for a huge key. RSA 4096, with 550 bytes, still fits.
+ */
 const untrustedKeyBytesMax = 560;
-/** Among all connections. An honest one updates its keys after gigabytes. */
+/**
+ * Each key update makes OpenSSL derive new keys, so a flood of them would occupy the process.
+ * Connections can share one limit, because an honest one updates its keys only after gigabytes.
+ */
 const keyUpdateIntervalMsMin = 10;
 
-/** A record of one byte costs almost as much as one of this size, so it counts as one. */
+/**
+ * A smaller record counts as this many bytes, because it takes almost as long to process. Otherwise
+ * a sender could get far more work out of its limit with records of one byte.
+ */
 const recordBytesMin = 512;
-/** In place of the bytes that a connection may still send. */
+/** The value of `bytesLeft` for a connection whose input is no longer counted. */
 const unlimited = 0;
 
 /** The certificates in the body of a Certificate message. OpenSSL checks its form later. */
@@ -63,17 +82,26 @@ const certificatesIn = (body: Buffer, version: number): readonly Buffer[] => {
   const numberAt = (at: number, bytes: number): number =>
     at + bytes <= body.length ? body.readUIntBE(at, bytes) : 0;
   const certificates: Buffer[] = [];
+  /** The offset after a field that begins with its own length. */
+  const endOfField = (at: number, prefixBytes: number): number =>
+    at + prefixBytes + numberAt(at, prefixBytes);
   // TLS 1.3 adds a request context before the list, and extensions after each certificate.
-  let offset = version === tls13 ? numberAt(0, 1) + 4 : 3;
+  const listStart = version === tls13 ? endOfField(0, lengthBytes.requestContext) : 0;
+  let offset = listStart + lengthBytes.list;
+  // One certificate beyond the limit is enough for the caller to refuse the chain.
   while (offset < body.length && certificates.length <= chainLengthMax) {
-    const end = offset + 3 + numberAt(offset, 3);
-    certificates.push(body.subarray(offset + 3, end));
-    offset = version === tls13 ? end + 2 + numberAt(end, 2) : end;
+    const end = endOfField(offset, lengthBytes.certificate);
+    certificates.push(body.subarray(offset + lengthBytes.certificate, end));
+    offset = version === tls13 ? endOfField(end, lengthBytes.extensions) : end;
   }
   return certificates;
 };
 
-/** OpenSSL copies the issuer's name for each. RFC 5280, 4.2.1.13 advises against them. */
+/**
+ * Whether a certificate names a CRL distribution point relative to its issuer. OpenSSL copies the
+ * issuer's name for each such point, so 16 KiB of them can take two seconds. Honest CAs have no
+ * need for them: RFC 5280, 4.2.1.13 advises against them.
+ */
 const hasRelativeDistributionPoint = (ssl: OpenSsl, der: Buffer): boolean => {
   if (!der.includes(distributionPointsOid)) return false;
   const { address, decode } = ssl.koffi;
@@ -88,9 +116,13 @@ const hasRelativeDistributionPoint = (ssl: OpenSsl, der: Buffer): boolean => {
   return isFound;
 };
 
-/** Kept apart, or an attacker's key updates would close the connections of users. */
+/**
+ * When the last key update was accepted, by `performance.now`. With one time for both kinds of
+ * sender, an attacker could use up the limit, and a user's next update would close its connection.
+ */
 const lastKeyUpdateMs = { authenticated: -Infinity, unauthenticated: -Infinity };
 
+/** Whether OpenSSL must not process a handshake message. Also records an accepted key update. */
 const isCostly = (
   ssl: OpenSsl,
   message: Buffer,
@@ -104,6 +136,7 @@ const isCostly = (
     case messageType.certificate: {
       const chain = certificatesIn(body, version);
       if (chain.length > chainLengthMax || body.includes(fieldTypeOid)) return true;
+      // This parses the certificates, so it must come after the check for explicit curves.
       return chain.some((der) => hasRelativeDistributionPoint(ssl, der));
     }
     case messageType.keyUpdate:
@@ -137,7 +170,10 @@ const stopCounting = (ssl: OpenSsl, connection: Pointer): void => {
   ssl.watchConnection(connection, null);
 };
 
-/** A header ends with the length of its record, also the shorter one of SSL 2. */
+/**
+ * The bytes that a record counts as. Its length is read from the end of the header, because a
+ * header in the format of SSL 2 is shorter, and a fixed offset would be out of its bounds.
+ */
 const costOfRecord = (header: Buffer): number =>
   Math.max(recordHeaderBytes + header.readUInt16BE(header.length - 2), recordBytesMin);
 
@@ -169,19 +205,33 @@ const chainCallback = (ssl: OpenSsl): Pointer => {
       dropUnusedCertificates(ssl, store);
       return 1;
     }
-    // Joining needs the handshake to continue. OpenSSL keeps the error, and Node reports it.
-    return Number(ssl.encodeKey(ssl.keyOf(ssl.leafOf(store)), null) <= untrustedKeyBytesMax);
+    // A joining node has only a self-signed certificate, so the handshake must be able to go on.
+    // This grants no trust: OpenSSL keeps the error, and `socket.authorized` stays false.
+    const keyBytes = ssl.encodeKey(ssl.keyOf(ssl.leafOf(store)), null);
+    return keyBytes <= untrustedKeyBytesMax ? 1 : 0;
   });
 };
 
-type MessageArguments = [number, number, number, Pointer, number, Pointer, number];
+/** What OpenSSL passes to the callback of `SSL_CTX_set_msg_callback`. */
+type MessageArguments = [
+  isSent: number,
+  version: number,
+  type: number,
+  bytes: Pointer,
+  length: number,
+  connection: Pointer,
+  bytesLeft: number,
+];
 
 interface MeteredConnection {
   readonly socket: TLSSocket;
   readonly onExhausted: () => void;
 }
 
-/** A process can have only one, because its callbacks are never unregistered. */
+/**
+ * The callbacks that all TLS contexts share. Create only one in a process: its callbacks stay
+ * registered with koffi, which refuses a second registration of their type names.
+ */
 export class HandshakeChecks {
   readonly #ssl = loadOpenSsl();
   readonly #onInput: Pointer;
@@ -231,16 +281,20 @@ export class HandshakeChecks {
   }
 
   /**
-   * Takes over the limit of a connection whose handshake has just ended. Each record beyond the
-   * limit then calls `onExhausted`, instead of closing it. Undefined if it has no limit.
+   * Lets the caller control the input limit of a connection. Each record beyond the limit then
+   * calls `onExhausted`, instead of closing the connection. Call it during 'secureConnection',
+   * because only the latest handshake is remembered.
+   * @returns undefined if the other end has a verified certificate, and so has no limit
    */
   takeMeter(socket: TLSSocket, onExhausted: () => void): InputMeter | undefined {
-    // Node does not reveal a socket's `SSL`, but no two handshakes have the same Finished.
+    // Node does not reveal which `SSL` belongs to a socket. The Finished message links them: both
+    // our callback and Node have seen it, and it differs for every handshake.
     const last = this.#lastUnverified;
     if (last === undefined || !socket.getPeerFinished()?.equals(last.finished)) return undefined;
     const { connection } = last;
     this.#metered.set(connection, { socket, onExhausted });
-    // The `SSL` of a destroyed socket may be freed, and its address may belong to another.
+    // Once a socket is destroyed, its `SSL` may be freed and the address reused. Without the three
+    // checks below, we could write to freed memory or change the limit of another connection.
     socket.once('close', () => {
       if (this.#metered.get(connection)?.socket === socket) this.#metered.delete(connection);
     });
@@ -265,14 +319,21 @@ export class HandshakeChecks {
     const ssl = this.#ssl;
     const sender = bytesLeft === unlimited ? 'authenticated' : 'unauthenticated';
     if (message[0] === messageType.helloRequest) {
-      // A client would skip any number of these, and one record of zeros holds 4,096.
+      // As a client, OpenSSL skips any number of these. A record of zeros holds 4,096, and each
+      // would run this callback, so a hostile server could keep the process busy with few bytes.
       abort(ssl, connection, reason.unexpectedMessage);
     } else if (message[0] === messageType.finished) {
+      // A copy, because `message` is a view of a buffer that OpenSSL reuses.
       const finished = Buffer.from(message.subarray(messageHeaderBytes));
-      this.#lastUnverified = isVerified(ssl, connection) ? undefined : { connection, finished };
-      if (this.#lastUnverified === undefined) stopCounting(ssl, connection);
+      if (isVerified(ssl, connection)) {
+        this.#lastUnverified = undefined;
+        stopCounting(ssl, connection);
+      } else {
+        this.#lastUnverified = { connection, finished };
+      }
     } else if (isCostly(ssl, message, version, sender)) {
-      // OpenSSL would parse this message even after `abort`. These bytes are invalid in any type.
+      // `abort` stops only later input, so OpenSSL would still parse this message. Overwriting its
+      // body in OpenSSL's buffer makes the parser fail at once, which ends the connection.
       message.fill(0xff, messageHeaderBytes);
     }
   }

@@ -10,13 +10,15 @@ import { setReading } from './socket-input.ts';
 
 /** The most connections of a lane in each stage. */
 export interface LaneSizes {
+  /** Connections that have sent their first bytes, and have no TLS state yet. */
   readonly waiting: number;
+  /** Connections whose handshake has started, and that have not been released. */
   readonly authenticating: number;
   /** Handshakes whose input is read in one turn of the event loop, besides a new one. */
   readonly reading: number;
 }
 
-/** The TLS bytes that a client has sent, and the source whose turns it takes. */
+/** The TLS bytes that a client has sent before its handshake starts. */
 export interface FirstBytes {
   /** The result of `sourceOf`. */
   readonly source: string;
@@ -24,19 +26,26 @@ export interface FirstBytes {
 }
 
 /**
- * Parsed certificates take up to 60 times their size. Only this many connections may stay that
- * have sent more than `lightBytesMax` of a handshake, or have completed one without being trusted.
+ * A connection is heavy if it may hold untrusted certificates: it has sent more than
+ * `lightBytesMax` of a handshake, or has completed one without being trusted. Parsed certificates
+ * take up to 60 times their size, so without a lower limit these connections could fill the memory.
  */
 const heavyConnectionsMax = 32;
 const lightBytesMax = 3 * 1024;
 /** A lane gets this share of the time, and can save up `burstMs` of it. */
 const timeShare = 1 / 3;
 const burstMs = 100;
-/** A longer turn has other causes. Charging all of it would make handshakes time out. */
+/**
+ * The most that one turn is charged. The cost of a handshake is bounded, so a longer turn was spent
+ * on other work. Charging all of it would stop the lane until honest handshakes time out.
+ */
 const chargeMsMax = 3 * burstMs;
-/** What an honest handshake and its login cost. A lane gets it back, so only failures slow it. */
+/** About what an honest handshake and its login cost. See `refund`. */
 const refundMs = 5;
-/** A handshake is not evicted for a waiting one before this age, or none would ever finish. */
+/**
+ * A handshake is not evicted for a waiting one before this age. In a flood, each would otherwise be
+ * evicted by the next before it could finish.
+ */
 const patienceMs = 1000;
 /** More handshakes at once slow each other down enough to need a longer timeout. */
 const stormSize = 16;
@@ -55,6 +64,10 @@ interface Handshake {
   isComplete: boolean;
 }
 
+/**
+ * A queue of handshakes with its own budget of CPU time. It works in turns: each charges the time
+ * of the last turn, pauses the sockets that were read, and lets the next few be read.
+ */
 export class Lane {
   /** When it last had more than `stormSize` handshakes, by `performance.now`. */
   lastStormMs = -Infinity;
@@ -66,7 +79,7 @@ export class Lane {
   readonly #handshakes = new WeakMap<Socket, Handshake>();
   /** Unfinished handshakes that are not read in this turn. */
   readonly #paused = new RoundRobin<Handshake>();
-  /** Those that are. */
+  /** The handshakes whose sockets are read in this turn. */
   readonly #reading: Handshake[] = [];
   readonly #readingMax: number;
   /** CPU time that handshakes may still use. No socket is read while it is negative. */
@@ -94,7 +107,7 @@ export class Lane {
   enqueue(socket: Socket, first: FirstBytes): void {
     this.#firstBytes.set(socket, first);
     this.#waiting.admit(socket, first.source);
-    this.#hurry();
+    this.#scheduleTurnNow();
   }
 
   /**
@@ -106,32 +119,34 @@ export class Lane {
     if (handshake === undefined) return;
     handshake.isComplete = true;
     if (!isTrusted && this.#authenticating.has(socket)) this.#heavy.admit(socket, handshake.source);
-    this.#hurry();
+    this.#scheduleTurnNow();
   }
 
-  /** The socket no longer counts, and is never evicted. */
+  /** Frees the socket's place in the lane, which then neither evicts nor closes it. */
   release(socket: Socket): void {
     this.#authenticating.delete(socket);
     this.#heavy.delete(socket);
   }
 
+  /** Gives back the time of a handshake that led to a login, so that users do not slow the lane. */
   refund(): void {
     this.#creditMs += refundMs;
   }
 
+  /** Destroys every socket that was not released. */
   close(): void {
     this.#waiting.destroyAll();
     this.#authenticating.destroyAll();
   }
 
-  #hurry(): void {
+  #scheduleTurnNow(): void {
     if (this.#nextTurn === 'immediate') return;
     if (this.#nextTurn !== 'none') clearTimeout(this.#nextTurn);
     this.#nextTurn = 'immediate';
     setImmediate(() => this.#turn());
   }
 
-  #sleep(ms: number): void {
+  #scheduleTurnIn(ms: number): void {
     this.#nextTurn = setTimeout(() => this.#turn(), ms).unref();
   }
 
@@ -141,12 +156,15 @@ export class Lane {
     this.#pauseAll();
     if (this.#waiting.size + this.#paused.size === 0) return;
     if (this.#creditMs < 0) {
-      this.#sleep(-this.#creditMs / timeShare);
+      const untilRepaidMs = -this.#creditMs / timeShare;
+      this.#scheduleTurnIn(untilRepaidMs);
       return;
     }
     this.#resumeNext();
-    if (this.#startNext()) this.#hurry();
-    else this.#sleep(1);
+    // No event reports input on a paused socket, so the lane has to poll. Without the delay, one
+    // stalled handshake would keep the event loop spinning.
+    if (this.#startNext()) this.#scheduleTurnNow();
+    else this.#scheduleTurnIn(1);
   }
 
   /**
@@ -183,13 +201,19 @@ export class Lane {
     }
   }
 
+  /** Whether starting a handshake would evict one that is younger than `patienceMs`. */
+  #wouldEvictTooEarly(nowMs: number): boolean {
+    const { victim } = this.#authenticating;
+    const handshake = victim && this.#handshakes.get(victim);
+    return handshake !== undefined && nowMs - handshake.startedMs < patienceMs;
+  }
+
   /** Returns whether a handshake was started. */
   #startNext(): boolean {
-    const { victim } = this.#authenticating;
-    const victimStartedMs = (victim && this.#handshakes.get(victim)?.startedMs) ?? -Infinity;
     const startedMs = performance.now();
-    if (startedMs - victimStartedMs < patienceMs) return false;
+    if (this.#wouldEvictTooEarly(startedMs)) return false;
     let socket = this.#waiting.shift();
+    // A destroyed socket stays in the pool until its 'close' event.
     while (socket?.destroyed === true) socket = this.#waiting.shift();
     const first = socket && this.#firstBytes.get(socket);
     if (socket === undefined || first === undefined) return false;
@@ -200,7 +224,8 @@ export class Lane {
     this.#reading.push(handshake);
     socket.once('close', () => this.#paused.delete(handshake));
     this.#start(socket);
-    // The queue has already read these bytes. Node passes them to OpenSSL in the next tick.
+    // The queue has consumed these bytes, so OpenSSL would never see the ClientHello. Putting them
+    // back after the start is in time: Node passes buffered input on in the next tick.
     socket.unshift(first.bytes);
     return true;
   }

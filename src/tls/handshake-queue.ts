@@ -26,15 +26,21 @@ export interface StageSizes extends LaneSizes {
   readonly silent: number;
 }
 
-/** For the peer and join ports, which together leave a node half of its file descriptors. */
+/**
+ * The sizes for the peer and join ports. They shrink with the limit on open files, so that a flood
+ * of both ports leaves the node about half of its file descriptors for its own work.
+ */
 export const nodePortSizes = (): StageSizes => {
   const scale = Math.min(1, openFilesMax() / 8192);
   return { silent: 1024 * scale, waiting: 256 * scale, authenticating: 64, reading: 1 };
 };
 
-/** A member opens several connections at once. */
+/** `reading` of the priority lane. A member opens several connections at once. */
 const priorityReading = 4;
-/** Many clients that connect at once slow each other down, so their timeout is repeated. */
+/**
+ * How many periods of `handshakeTimeoutMs` a connection gets while many handshakes run at once.
+ * They slow each other down, so with a single period honest clients would time out together.
+ */
 const stormTimeoutsMax = 6;
 
 /** The TLS server name that selects the priority lane of a listener that knows the same secret. */
@@ -45,13 +51,21 @@ export const priorityName = (secret: string): string =>
 export type RefusalCause = 'handshake' | 'certificate' | 'limit';
 
 /** Reports a refused connection. `reason` is for the log: decide by `cause` and `code` instead. */
-export type OnRefused<From = string> = (from: From, reason: string, cause: RefusalCause, code?: HandshakeFailureCode) => void;
+export type OnRefused<From = string> = (
+  from: From,
+  reason: string,
+  cause: RefusalCause,
+  code?: HandshakeFailureCode,
+) => void;
 
-/** Finds the TLS bytes in all that has arrived, if there are any yet. */
+/**
+ * Gets all bytes that have arrived, and returns the TLS bytes among them, for example those after a
+ * PROXY header. Returns undefined if there are none yet.
+ */
 type Screen = (received: Buffer) => FirstBytes | undefined;
 
 export interface HandshakeQueueOptions {
-  /** From now on it gets connections only from the queue. */
+  /** The queue takes over its 'connection' listeners. Pass new connections to `accept`. */
   readonly server: Server;
   readonly sizes: StageSizes;
   /** The current results of {@link priorityName}. */
@@ -60,13 +74,14 @@ export interface HandshakeQueueOptions {
   readonly beforeHandshake?: (tcpSocket: Socket) => void;
   /** The handshake is complete. The connection can be evicted until it is released. */
   readonly onSecure: (socket: TLSSocket, tcpSocket: Socket) => void;
-  /** The queue closes this socket. */
+  /** Called with a TCP socket, which the queue closes afterwards. */
   readonly onRefused: OnRefused<Socket>;
 }
 
 /** The TCP socket under a TLS socket, from a field that Node does not document. */
 const tcpSocketOf = (socket: TLSSocket): Socket => Reflect.get(socket, '_parent');
 
+/** Takes the TCP connections of one port, and starts their handshakes when their turn comes. */
 export class HandshakeQueue {
   readonly #options: HandshakeQueueOptions;
   readonly #silent: SocketPool<Socket>;
@@ -78,7 +93,8 @@ export class HandshakeQueue {
     const { server, sizes } = options;
     this.#options = options;
     boundServer(server);
-    // Node starts TLS in its own 'connection' listener.
+    // Node starts TLS in its own 'connection' listener. Left in place, it would start every
+    // handshake at once, so it is removed here and called when a lane gives the socket its turn.
     const tlsListeners = server.listeners('connection');
     server.removeAllListeners('connection');
     const start = (socket: Socket): void => {
@@ -121,12 +137,15 @@ export class HandshakeQueue {
     this.#readFirstBytes(socket, screen ?? ((bytes) => ({ source, bytes })));
   }
 
-  /** The connection no longer counts, and is never evicted. */
+  /** Frees the connection's place in its lane. From now on the caller must limit and close it. */
   release(socket: TLSSocket): void {
     for (const lane of this.#lanes) lane.release(tcpSocketOf(socket));
   }
 
-  /** A client has logged in on this TLS socket, so the time of its handshake no longer counts. */
+  /**
+   * A client has logged in on this TLS socket: the time of its handshake is refunded, and errors in
+   * the socket's listeners are no longer contained.
+   */
   recordLogin(socket: Socket): void {
     stopContainingErrors(socket);
     for (const lane of this.#lanes) lane.refund();
@@ -149,11 +168,8 @@ export class HandshakeQueue {
         this.#refuse(socket, 'the ClientHello is too large', 'handshake');
         return;
       }
-      // The server name is near the start of a ClientHello, so no TLS parser is needed.
-      const names = this.#options.priorityNames?.() ?? [];
-      const isExpected = () => names.some((name) => first.bytes.includes(name));
-      const lane =
-        this.#lanes.find((one) => one.isWaiting(socket)) ?? this.#lanes[isExpected() ? 0 : 1];
+      const lane = this.#laneFor(socket, first);
+      // The wait for a turn is not the client's fault. A new timeout starts with the handshake.
       this.#timeouts.get(socket)?.();
       this.#silent.delete(socket);
       lane.enqueue(socket, first);
@@ -164,12 +180,24 @@ export class HandshakeQueue {
     });
   }
 
+  #laneFor(socket: Socket, { bytes }: FirstBytes): Lane {
+    const names = this.#options.priorityNames?.() ?? [];
+    // If later bytes could change the lane, the socket would wait in both and be started twice.
+    const current = this.#lanes.find((lane) => lane.isWaiting(socket));
+    if (current !== undefined) return current;
+    // A ClientHello has the server name in plain text, so no TLS parser is needed.
+    const isExpected = names.some((name) => bytes.includes(name));
+    const [priority, ordinary] = this.#lanes;
+    return isExpected ? priority : ordinary;
+  }
+
   #onSecure(socket: TLSSocket): void {
     const tcpSocket = tcpSocketOf(socket);
     this.#timeouts.get(tcpSocket)?.();
     this.#timeouts.delete(tcpSocket);
     stopReadingAtEnd(socket);
-    // OpenSSL would buffer a ClientHello of 128 KiB before it declines to renegotiate.
+    // `SSL_OP_NO_RENEGOTIATION` is not enough: OpenSSL would buffer a ClientHello of up to 128 KiB
+    // for each connection before it declines.
     socket.disableRenegotiation();
     const fail = (error: unknown): void => {
       // The TLS socket first. If the TCP socket were closed already, Node would at once free the

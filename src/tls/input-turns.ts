@@ -13,13 +13,18 @@ const bytesPerTurn = 32 * 1024;
 /** Between two turns, so that the process also has time for its users. */
 const pauseMs = 2;
 
+/** Pauses a connection after each `bytesPerTurn`, and resumes one paused connection at a time. */
 export class InputTurns {
   readonly #meters = new WeakMap<Socket, InputMeter>();
   /** Connections that have used up their bytes, and are not being read. */
   readonly #waiting = new RoundRobin<Socket>();
   #isTurnScheduled = false;
 
-  /** Call it during 'secureConnection'. A client with a verified certificate is not limited. */
+  /**
+   * Starts to limit a connection, unless its client has a verified certificate. Call it during
+   * 'secureConnection': after the next handshake, the meter of this one can no longer be found.
+   * @param source the result of `sourceOf`. Connections of one source share their turns.
+   */
   add(socket: TLSSocket, source: string): void {
     const meter = takeInputMeter(socket, () => {
       setReading(socket, false);
@@ -32,7 +37,7 @@ export class InputTurns {
     socket.once('close', () => this.#waiting.delete(socket));
   }
 
-  /** From now on the connection is read without limit or cost. */
+  /** Ends the limit after a login, and resumes the connection if it was waiting for a turn. */
   remove(socket: Socket): void {
     this.#meters.get(socket)?.end();
     this.#meters.delete(socket);

@@ -12,7 +12,7 @@ const historyBytesMax = helloBytesMax - 2048;
 const signedMessage = (name: string, nextPin: string): Buffer =>
   Buffer.from(`stockade-key-change/1 ${name} ${nextPin}`);
 
-/** EdDSA has its digest built in. */
+/** EdDSA has its digest built in, and `sign` and `verify` throw if they are given another. */
 const digestFor = (key: KeyObject): string | null =>
   key.asymmetricKeyType?.startsWith('ed') === true ? null : 'sha256';
 
@@ -39,7 +39,11 @@ export const withKeyChange = (
   }
 };
 
-/** The pins of the keys that provably led to `keyPin`, newest first. `history` is untrusted. */
+/**
+ * The pins of the keys that provably led to `keyPin`, newest first.
+ * @param history an encoded KeyHistory from the node `name`. It is untrusted: if it is malformed or
+ *   too large, the result is empty.
+ */
 export const formerKeyPins = (
   history: Uint8Array,
   name: string,
@@ -51,8 +55,10 @@ export const formerKeyPins = (
     const { changes } = decodeProto(KeyHistorySchema, history);
     for (const { publicKey, signature } of changes.toReversed()) {
       const key = createPublicKey({ key: Buffer.from(publicKey), type: 'spki', format: 'der' });
-      // A change that does not verify may lead to a key that the operator has since withdrawn.
-      if (verify(digestFor(key), signedMessage(name, pins.at(-1) ?? keyPin), key, signature)) {
+      const nextPin = pins.at(-1) ?? keyPin;
+      // A change that does not verify is skipped: it may lead to a key that the operator has since
+      // withdrawn. Stopping there would lose the valid changes before it.
+      if (verify(digestFor(key), signedMessage(name, nextPin), key, signature)) {
         pins.push(hash('sha256', publicKey, 'hex'));
       }
     }

@@ -65,8 +65,8 @@ export interface ExpectedNode {
   readonly name: NodeName;
 }
 
-/** Generous: stockade-certs issues leaves directly from the root. */
-const chainLengthMax = 5;
+/** Certificates in one of this node's own files. Those of stockade-certs need no intermediates. */
+const ownChainLengthMax = 5;
 /** Several times the size of an operating system's bundle. */
 const authoritiesMax = 500;
 const rsaBitsMin = 2048;
@@ -132,7 +132,7 @@ const requireStrength = (certificate: X509Certificate, label: string): void => {
     type === 'ed25519' ||
     type === 'ed448' ||
     ((type === 'rsa' || type === 'rsa-pss') && (details?.modulusLength ?? 0) >= rsaBitsMin);
-  // Nothing relies on the signature of a root.
+  // A root is trusted because it is in the CA file, so a weak signature on it does no harm.
   const hasWeakHash =
     !isRoot(certificate) && /md5|sha1/i.test(certificate.signatureAlgorithm ?? '');
   if (hasStrongKey && !hasWeakHash) return;
@@ -147,7 +147,7 @@ const requireChain = (
   authorities: readonly X509Certificate[],
   label: string,
 ): void => {
-  const brokenLinkIndex = chain.findIndex((certificate, index) => {
+  const hasBrokenLink = chain.some((certificate, index) => {
     const issuer = chain[index + 1];
     return issuer !== undefined && !isIssuedBy(certificate, issuer);
   });
@@ -158,12 +158,9 @@ const requireChain = (
       'Add the self-signed root. An intermediate CA alone is not a trust anchor.',
     );
   }
-  if (
-    brokenLinkIndex === -1 &&
-    last &&
-    authorities.some((authority) => isIssuedBy(last, authority))
-  )
-    return;
+  const endsAtAuthority =
+    last !== undefined && authorities.some((authority) => isIssuedBy(last, authority));
+  if (!hasBrokenLink && endsAtAuthority) return;
   throw certificateError(
     `${label} does not chain to a trusted CA`,
     'Use the CA file of the issuer. Put intermediate certificates after the leaf in the certificate file.',
@@ -177,7 +174,7 @@ const validateChain = (
   label: string,
   nowMs: number,
 ): readonly [X509Certificate, ...X509Certificate[]] => {
-  const [leaf, ...rest] = parseCertificates(pem, label, chainLengthMax);
+  const [leaf, ...rest] = parseCertificates(pem, label, ownChainLengthMax);
   if (leaf === undefined) throw certificateError(`${label} is empty`, 'Copy the file again.');
   if (!leaf.checkPrivateKey(parsePrivateKey(keyPem, label))) {
     throw certificateError(
@@ -225,7 +222,7 @@ const validateAuthorities = (
 
 /** The identity that a peer certificate (PEM) claims. @throws CodedError `certificate_invalid` */
 export const peerCertificateIdentity = (pem: string): CertificateIdentity => {
-  const [leaf] = parseCertificates(pem, 'the peer certificate', chainLengthMax);
+  const [leaf] = parseCertificates(pem, 'the peer certificate', ownChainLengthMax);
   invariant(leaf !== undefined, 'parseCertificates returns at least one');
   const identity = certificateIdentityOf(leaf, [purpose.serverAuth, purpose.clientAuth]);
   if (identity.kind !== 'refused') return identity;
@@ -237,6 +234,8 @@ export const peerCertificateIdentity = (pem: string): CertificateIdentity => {
 
 /**
  * Validates a certificate, its key and its chain to a CA in `ca`.
+ * @param label names the certificate in errors, for example "the peer certificate"
+ * @param nowMs milliseconds since 1970
  * @throws CodedError `certificate_invalid`
  */
 export const checkIssuedMaterial = (material: PeerMaterial, label: string, nowMs: number): void => {

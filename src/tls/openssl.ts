@@ -7,9 +7,13 @@ export type Pointer = bigint;
 
 export type OpenSsl = ReturnType<typeof loadOpenSsl>;
 
-/** @throws if koffi is missing, or this Node.js does not export its OpenSSL */
+/**
+ * Binds the functions. Nothing checks their pointers, so a wrong or freed one crashes the process.
+ * @throws if koffi is missing, or this Node.js does not export its OpenSSL
+ */
 export const loadOpenSsl = () => {
   const koffi = loadKoffi();
+  // Null means the running program. Another copy of OpenSSL could not work on Node's objects.
   const library = koffi.load(null);
   const declare = (definition: string) => library.func(definition);
   return {

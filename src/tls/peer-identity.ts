@@ -51,7 +51,11 @@ export interface AuthenticatedNode extends CertificateId {
   readonly notAfterMs: number;
   /** The node's certificate, followed by its issuers. */
   readonly chain: readonly X509Certificate[];
-  /** The CA file (PEM) of an accepted handshake, from whose chain Node removes the issuers. */
+  /**
+   * The CA file (PEM) that verified the handshake, if this node accepted the connection. On that
+   * side `chain` can lack the issuers, so by itself it would make a peer with an intermediate CA
+   * look untrusted.
+   */
   readonly verifiedBy?: string;
 }
 
@@ -158,15 +162,20 @@ interface UnnamedCertificate extends CertificateId {
   readonly notAfterMs: number;
 }
 
+/** What the certificate of an API client proves. With `none`, the client presented none. */
 export type ClientCertificate =
   | CertificateUser
   | UnnamedCertificate
   | { readonly kind: 'none' }
   | Refused;
 
-/** A certificate that claims a Stockade identity is identified by that claim alone. */
+/**
+ * Deliberately looser than a valid URI. A malformed claim to a Stockade identity must be refused,
+ * and would otherwise pass as a certificate of another PKI, which names its user in another field.
+ */
 const stockadeUri = /URI:"?spiffe:\/\/[0-9a-f]{32}\//i;
 
+/** The common name, or the first DNS name or email address. Empty if there is none. */
 const fieldOf = (certificate: X509Certificate, field: UserField): string => {
   if (field === 'cn') {
     // Several common names arrive as an array, and identify no user.

@@ -16,12 +16,12 @@ export const verifiedCertificate = (socket: TLSSocket): X509Certificate | undefi
   return der && parseCertificateDer(der);
 };
 
-/** That certificate, followed by its issuers. Empty unless it is verified. */
+/** The other end's certificate, followed by its issuers. Empty unless it is verified. */
 export const verifiedChain = (socket: TLSSocket): readonly X509Certificate[] => {
   if (!socket.authorized) return [];
   const links = new Set<DetailedPeerCertificate>();
   let link = socket.getPeerCertificate(true);
-  // A root is its own issuer.
+  // A root is its own issuer, so the walk must stop at a certificate that it has already seen.
   while (link?.raw !== undefined && !links.has(link) && links.size < chainLengthMax) {
     links.add(link);
     link = link.issuerCertificate;
@@ -40,7 +40,8 @@ const sessionPeerTag = explicitTag(3);
 export const clientCertificateBytes = (socket: TLSSocket): Buffer | undefined => {
   const session = socket.getSession();
   const fields = childElementsOf(session && firstElementIn(session));
-  // If a certificate keeps the session from being encoded, it must not pass for a missing one.
+  // A malformed certificate may keep the session from being encoded. Undefined would admit the
+  // client as one without a certificate, whereas callers refuse empty bytes.
   if (fields.length === 0) return Buffer.alloc(0);
   return fields.find(({ tag }) => tag === sessionPeerTag)?.content;
 };

@@ -15,23 +15,26 @@ import { containErrors, describeContainedError, stopContainingErrors } from './c
 import { HandshakeChecks, type InputMeter } from './handshake-checks.ts';
 import { stopReadingAtEnd } from './socket-input.ts';
 
-let bytesMax = chainBytesMax;
+let configuredChainBytes = chainBytesMax;
 
 /** Applies `tls.chainBytes` to the contexts that this process makes from now on. */
 export const limitChains = (bytes: number): void => {
-  bytesMax = bytes;
+  configuredChainBytes = bytes;
 };
 
-/** OpenSSL's own default. For a job that reads no `tls.chainBytes`, and can delay only itself. */
+/**
+ * The limit on chains in a job's process, which does not know `tls.chainBytes`. It can be as high
+ * as OpenSSL's default, because a costly chain delays only that job.
+ */
 export const jobChainBytes = 100 * 1024;
 
 /** Adds a context to the options of a client. It lacks the bounds if koffi is not available. */
 export const withBoundedContext = <Options extends SecureContextOptions>(
   options: Options,
-  chainBytes = bytesMax,
+  chainBytes = configuredChainBytes,
 ) => ({
   ...options,
-  secureContext: bound(createSecureContext(options), chainBytes),
+  secureContext: installChecks(createSecureContext(options), chainBytes),
 });
 
 /**
@@ -41,7 +44,11 @@ export const withBoundedContext = <Options extends SecureContextOptions>(
  * With `acceptsExpired`, the server's chain is verified except for its dates. That needs koffi.
  */
 export const dialTls = (options: ConnectionOptions, { acceptsExpired = false } = {}): TLSSocket => {
-  const secureContext = bound(createSecureContext(options), bytesMax, acceptsExpired);
+  const secureContext = installChecks(
+    createSecureContext(options),
+    configuredChainBytes,
+    acceptsExpired,
+  );
   const socket = connect({ ...options, secureContext });
   containErrors(socket, (cause) => {
     socket.destroy(new Error(describeContainedError(cause), { cause }));
@@ -55,7 +62,9 @@ export const dialTls = (options: ConnectionOptions, { acceptsExpired = false } =
 
 /** Bounds the context of a server, and each one that `setSecureContext` gives it later. */
 export const boundServer = (server: Server): void => {
-  const boundCurrent = (): void => void bound(Reflect.get(server, '_sharedCreds'), bytesMax);
+  // A server creates its context itself, and keeps it in a field that Node does not document.
+  const boundCurrent = (): void =>
+    void installChecks(Reflect.get(server, '_sharedCreds'), configuredChainBytes);
   const replace = server.setSecureContext.bind(server);
   server.setSecureContext = (options) => {
     replace(options);
@@ -65,7 +74,7 @@ export const boundServer = (server: Server): void => {
 };
 
 const longChain = (): string =>
-  `its certificate chain exceeds ${bytesMax} bytes: shorten it, or raise tls.chainBytes`;
+  `its certificate chain exceeds ${configuredChainBytes} bytes: shorten it, or raise tls.chainBytes`;
 
 /** If a connection failed for a limit on its input, says which. */
 export const describeExcess = (error: NodeJS.ErrnoException): string | undefined => {
@@ -101,12 +110,16 @@ const wasChainTooLong = ({ code }: NodeJS.ErrnoException): boolean =>
 
 const costlyChain = `its certificate chain is malformed, has more than ${chainLengthMax} certificates, or has explicit curve parameters or a relative CRL distribution point`;
 
+/** OpenSSL's errors for a Certificate message that handshake-checks.ts has overwritten. */
 const wasCostly = ({ code }: NodeJS.ErrnoException): boolean =>
   code === 'ERR_SSL_LENGTH_MISMATCH' || code === 'ERR_SSL_INVALID_CONTEXT';
 
 let checks: HandshakeChecks | 'unavailable' | undefined;
 
-/** If they are unavailable or have no effect, the self-test at startup raises an alarm. */
+/**
+ * Undefined if the checks cannot be loaded, for example without koffi. TLS then works without them.
+ * That is not silent: the self-test at startup raises the alarm `handshakes_unbounded`.
+ */
 const loadChecks = (): HandshakeChecks | undefined => {
   try {
     checks ??= new HandshakeChecks();
@@ -122,13 +135,15 @@ export const takeInputMeter = (
   onExhausted: () => void,
 ): InputMeter | undefined => loadChecks()?.takeMeter(socket, onExhausted);
 
-const bound = (
+const installChecks = (
   secureContext: SecureContext,
   chainBytes: number,
   acceptsExpired = false,
 ): SecureContext => {
-  // Node does not document this pointer to the `SSL_CTX`, and shows its value only in this way.
-  const address = /^\[External: ([0-9a-f]+)\]$/.exec(inspect(secureContext.context._external))?.[1];
+  // `_external` is Node's undocumented pointer to the `SSL_CTX`. JavaScript cannot read the address
+  // in such a value, but `inspect` prints it.
+  const printedPointer = inspect(secureContext.context._external);
+  const address = /^\[External: ([0-9a-f]+)\]$/.exec(printedPointer)?.[1];
   if (address !== undefined)
     loadChecks()?.install(BigInt(`0x${address}`), { chainBytes, acceptsExpired });
   return secureContext;

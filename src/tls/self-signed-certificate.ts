@@ -5,6 +5,8 @@ import { type CertificateIdentity, certificateUriOf } from '#identity/certificat
 import { buildCertificate, newPrivateKey } from './build-certificate.ts';
 
 const hourMs = 3_600_000;
+/** The choice `uniformResourceIdentifier` of a GeneralName (RFC 5280, 4.2.1.6). */
+const uriNameType = 6;
 
 export interface SelfSignedOptions {
   readonly identity: CertificateIdentity;
@@ -14,7 +16,7 @@ export interface SelfSignedOptions {
   readonly nowMs: number;
 }
 
-/** The certificate, PEM, valid for an hour around `nowMs`. */
+/** Returns the certificate as PEM, valid from an hour before `nowMs` until an hour after it. */
 export const selfSignedCertificate = (options: SelfSignedOptions): string => {
   const { identity, commonName, key, nowMs } = options;
   return buildCertificate(
@@ -26,7 +28,10 @@ export const selfSignedCertificate = (options: SelfSignedOptions): string => {
       publicKey: createPublicKey(key),
       extensions: [
         { name: 'extKeyUsage', serverAuth: true, clientAuth: true },
-        { name: 'subjectAltName', altNames: [{ type: 6, value: certificateUriOf(identity) }] },
+        {
+          name: 'subjectAltName',
+          altNames: [{ type: uriNameType, value: certificateUriOf(identity) }],
+        },
       ],
     },
     createPrivateKey(key),

@@ -3,8 +3,12 @@
 import { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 
-export const setReading = (socket: Socket, isReading: boolean): void =>
-  void Reflect.get(socket, '_handle')?.[isReading ? 'readStart' : 'readStop']();
+/** Starts or stops reading from the kernel. Does nothing if the socket is closed. */
+export const setReading = (socket: Socket, isReading: boolean): void => {
+  const handle = Reflect.get(socket, '_handle');
+  if (isReading) handle?.readStart();
+  else handle?.readStop();
+};
 
 /** Undoes `setReading(socket, false)`, unless Node has meanwhile paused the socket itself. */
 export const resumeReading = (socket: Socket): void =>
@@ -16,14 +20,15 @@ export const resumeReading = (socket: Socket): void =>
  */
 export const stopReadingAtEnd = (socket: TLSSocket): void => {
   socket.on('error', () => socket.destroy());
-  // The event 'end' would not do: it waits until all earlier data has been consumed.
+  // Node calls `push(null)` as soon as the input ends. The event 'end' would be too late: it waits
+  // until all earlier data has been consumed.
   socket.push = pushUntilEnd;
 };
 
 function pushUntilEnd(this: Socket, chunk: unknown, encoding?: BufferEncoding): boolean {
   if (chunk === null) {
     setReading(this, false);
-    // The HTTP server would start it again when a response has drained.
+    // Disables `readStart` for good, or the HTTP server would call it when a response has drained.
     Reflect.set(Reflect.get(this, '_handle') ?? {}, 'readStart', () => 0);
   }
   return Socket.prototype.push.call(this, chunk, encoding);

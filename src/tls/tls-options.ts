@@ -134,8 +134,9 @@ export const introductionDialOptions = (material: PeerMaterial): ConnectionOptio
 export const httpsServerOptions = (material: HttpsMaterial, verifyClient = false): TlsOptions => ({
   ...base,
   minVersion: 'TLSv1.2',
-  // TLS 1.2 requires the certificate's curve in this list, and public CAs also issue P-384.
-  // Its key exchange costs several times a whole handshake, so the slash makes it a last resort.
+  // TLS 1.2 requires the certificate's curve in this list, and public CAs also issue P-384. A key
+  // exchange on P-384 costs several ordinary handshakes. After a slash, OpenSSL chooses it only if
+  // the client supports none of the other groups.
   ecdhCurve: `${groups}/P-384`,
   ciphers: [...suites13, ...suites12].join(':'),
   ALPNProtocols: [httpAlpn],

@@ -32,6 +32,8 @@ export const isPinnedAuthority = (der: Buffer, pin: string): boolean => {
   const [toBeSigned, algorithm, signature, ...rest] = childElementsOf(certificate);
   const key = publicKeyIn(toBeSigned);
   if (!toBeSigned || !algorithm || !signature || !key || rest.length > 0) return false;
+  // The signature covers only `toBeSigned`, so an attacker could alter the fields around it. They
+  // are checked here, before the caller hands the certificate to a native parser.
   const [_version, _serial, signedAlgorithm] = childElementsOf(toBeSigned);
   if (!signedAlgorithm?.encoding.equals(algorithm.encoding)) return false;
   // A BIT STRING begins with the number of its unused bits.

@@ -6,7 +6,7 @@ import { backoffMs } from '#io/timers.ts';
 import { handshakeGraceMs } from '#limits.ts';
 import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyPeer } from '#tls/peer-identity.ts';
-import { handshakeFailureOf, dialTls } from '#tls/secure-context.ts';
+import { dialTls, handshakeFailureOf } from '#tls/secure-context.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { dialTimeoutMs, redialFirstMs, redialMaxMs } from './limits.ts';

@@ -62,7 +62,8 @@ export const openNodePort = async (options: NodePortOptions): Promise<NodePort> 
         ca: handshakeCas.get(tcpSocket) ?? '',
         release: () => queue.release(socket),
       }),
-    onRefused: (socket, reason, cause, code) => options.onRefused(endpointOf(socket), reason, cause, code),
+    onRefused: (socket, reason, cause, code) =>
+      options.onRefused(endpointOf(socket), reason, cause, code),
   });
   const server = createServer((socket) => queue.accept(socket)).listen({ host, port, backlog });
   await once(server, 'listening').catch((cause: NodeJS.ErrnoException) => {

@@ -2,7 +2,7 @@
 // resources that unauthenticated clients can use.
 import type { TLSSocket } from 'node:tls';
 import type { ClusterId } from '#identity/names.ts';
-import { priorityName, type OnRefused } from '#tls/handshake-queue.ts';
+import { type OnRefused, priorityName } from '#tls/handshake-queue.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
 import {
   introductionAlpn,

@@ -23,7 +23,8 @@ export const derNode = (
 /** An OCTET STRING is opened too, since that is where an extension has its value. */
 const nodeOf = (element: DerElement): DerNode => {
   const { tag, content } = element;
-  const children = tag & constructed || tag === octetString ? childElementsOf(element).map(nodeOf) : [];
+  const children =
+    tag & constructed || tag === octetString ? childElementsOf(element).map(nodeOf) : [];
   return derNode(tag, children.length > 0 ? Buffer.of() : Buffer.from(content), children);
 };
 

@@ -52,7 +52,8 @@ export class Impostor {
       const [reasons] = await once(child, 'message', { signal: exited }).catch(() => {
         throw new Error('the dialing process exited');
       });
-      if (mentionsContainedError(String(reasons))) throw new Error(`the dialing process: ${reasons}`);
+      if (mentionsContainedError(String(reasons)))
+        throw new Error(`the dialing process: ${reasons}`);
     }
   }
 

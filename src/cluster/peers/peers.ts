@@ -17,8 +17,8 @@ import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { RefusalCause } from '#tls/handshake-queue.ts';
-import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
+import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { linkLogFields } from '#transport/link-fields.ts';
 import { PeerTransport } from '#transport/peer-transport.ts';
@@ -187,7 +187,12 @@ export class Peers extends EventEmitter<PeerEvents> {
     }
   }
 
-  #onRefused(address: string, reason: string, cause: RefusalCause, code?: HandshakeFailureCode): void {
+  #onRefused(
+    address: string,
+    reason: string,
+    cause: RefusalCause,
+    code?: HandshakeFailureCode,
+  ): void {
     if (this.probes.isRefusalOf(address, code)) return;
     this.refusals.set(cause, (this.refusals.get(cause) ?? 0) + 1);
     this.#warnings.warn(cause, { address, reason }, 'a connection to the peer port was refused');

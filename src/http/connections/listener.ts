@@ -19,10 +19,10 @@ import { invariant } from '#invariant.ts';
 import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#io/addresses.ts';
 import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#limits.ts';
 import { containServerErrors, describeContainedError } from '#tls/contain-errors.ts';
-import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import type { FirstBytes } from '#tls/handshake-lane.ts';
 import { HandshakeQueue } from '#tls/handshake-queue.ts';
 import { InputTurns } from '#tls/input-turns.ts';
+import type { HandshakeFailureCode } from '#tls/secure-context.ts';
 import type { Connection, ConnectionTable } from './connection-table.ts';
 import { parseProxyHeader } from './proxy-protocol.ts';
 
@@ -36,7 +36,11 @@ export interface ListenerOptions {
   /** Called for each connection that the server closes before TLS is established. */
   readonly onRefused: (cause: 'handshake' | 'proxy' | 'displaced') => void;
   /** Called for each failed handshake, with the client's address. */
-  readonly onHandshakeFailed: (address: string, reason: string, code?: HandshakeFailureCode) => void;
+  readonly onHandshakeFailed: (
+    address: string,
+    reason: string,
+    code?: HandshakeFailureCode,
+  ) => void;
   /** Whether a connection presented a certificate that is not acceptable. */
   readonly isRefused: (socket: TLSSocket) => boolean;
 }
@@ -75,7 +79,11 @@ export class Listener {
     const server = createHttpsServer(options);
     this.server = server;
     containServerErrors(server, (socket, error) => {
-      options.onHandshakeFailed(socket.remoteAddress ?? '', describeContainedError(error), 'internal_error');
+      options.onHandshakeFailed(
+        socket.remoteAddress ?? '',
+        describeContainedError(error),
+        'internal_error',
+      );
       socket.destroy();
     });
 

@@ -7,10 +7,16 @@ import type { ShellResult } from './results.ts';
 export const levels = ['none', 'weak', 'linearizable', 'strong', 'auto'] as const;
 export type ShellLevel = (typeof levels)[number];
 
-/** `lost`: the server ended the transaction, or did not begin it. Only ROLLBACK runs. */
+/**
+ * `lost`: the user has begun a transaction, but the server has ended it or did not begin it. Only
+ * ROLLBACK runs then, because the remaining statements would otherwise commit one by one.
+ */
 export type TransactionState = 'none' | 'open' | 'lost';
 
-/** A read-only transaction has no `block_ms`. */
+/**
+ * The time limits that the server reports at BEGIN, in milliseconds. A read-only transaction keeps
+ * no write waiting, so it has no `block_ms`.
+ */
 export type ReportedLimits = Omit<TransactionStatus, 'state'>;
 
 export interface RunOptions {
@@ -24,9 +30,12 @@ export interface ShellConnection {
   /** Whether a statement sees the transaction, pragmas and counters of the one before it. */
   readonly keepsState: boolean;
   readonly transaction: TransactionState;
-  /** Those of the latest transaction. */
+  /** The limits of the latest transaction. Empty before the first. */
   readonly limits: ReportedLimits;
-  /** @throws CodedError if the request fails as a whole */
+  /**
+   * Runs one statement. An error of the statement itself is a result of the kind `failed`.
+   * @throws CodedError if the request fails as a whole, or the transaction is `lost`
+   */
   run(statement: string, options: RunOptions): Promise<ShellResult>;
   /**
    * Runs a write that leaves nothing behind if it fails, even with ON CONFLICT FAIL.
@@ -36,6 +45,6 @@ export interface ShellConnection {
   writeAtomically(statement: string, values: readonly string[]): Promise<ShellResult>;
 }
 
-/** The statements that were meant for a lost transaction must not commit one by one. */
+/** The error for input other than ROLLBACK while the transaction is `lost`. */
 export const transactionLost = (): CodedError =>
   new CodedError('transaction_ended', 'the transaction has ended, so nothing runs until ROLLBACK');

@@ -16,7 +16,10 @@ import type { RunDotCommand, ShellSession } from './session.ts';
 
 type Run = (session: ShellSession, ...args: readonly string[]) => unknown;
 
-/** `usage` is the name, and then the arguments, of which those in brackets are optional. */
+/**
+ * `usage` is the name followed by the arguments. It also decides how many are accepted: those in
+ * brackets are optional, and `...` allows any number.
+ */
 type DotCommand = readonly [usage: string, description: string, run: Run];
 
 /** Thrown by a command, and replaced with an error that shows its usage. */
@@ -39,6 +42,7 @@ const integerFrom = (word: string): number => {
   return Number(word);
 };
 
+/** A command that switches a setting, or shows it if there is no argument. */
 const toggle =
   (key: 'timer' | 'changes' | 'bail' | 'echo'): Run =>
   ({ state }, word?: string) => {
@@ -48,6 +52,7 @@ const toggle =
 
 const mode: Run = ({ format }, word?: string, table = 'table') => {
   if (word === undefined) return inform(`mode is ${format.mode}; there are ${modes.join(', ')}`);
+  // sqlite3 also accepts "lines" and "columns".
   const chosen = choose(word.replace(/^(line|column)s$/, '$1'), modes);
   if (chosen !== 'insert' && table !== 'table') throw invalidArguments;
   setMode(format, chosen);
@@ -55,7 +60,11 @@ const mode: Run = ({ format }, word?: string, table = 'table') => {
 };
 
 /** One column of the rows of sqlite_schema that match a condition. */
-const fromSchema = async (session: ShellSession, column: string, where: string): Promise<string[]> => {
+const fromSchema = async (
+  session: ShellSession,
+  column: string,
+  where: string,
+): Promise<string[]> => {
   const result = await session.run(`SELECT ${column} FROM sqlite_schema WHERE ${where}`);
   if (result.kind === 'failed') throw new CodedError('bad_request', result.message);
   return result.kind === 'rows' ? result.rows.map(([text]) => String(text)) : [];
@@ -68,7 +77,8 @@ const listNames =
     const condition = `${where} AND tbl_name LIKE ${quoteString(pattern)} ORDER BY name`;
     const names = await fromSchema(session, 'name', condition);
     const width = names.reduce((max, name) => Math.max(max, name.length), 0);
-    const height = Math.ceil(names.length / (Math.floor(80 / (width + 2)) || 1));
+    const namesPerLine = Math.max(1, Math.floor(80 / (width + 2)));
+    const height = Math.ceil(names.length / namesPerLine);
     for (let line = 0; line < height; line++) {
       const shown = names.filter((_, at) => at % height === line);
       await session.write(`${shown.map((name) => name.padEnd(width)).join('  ')}\n`);
@@ -80,18 +90,24 @@ const indexes = listNames("type = 'index'");
 
 const schema: Run = async (session, pattern = '%') => {
   if (pattern.startsWith('-')) throw invalidArguments;
-  const where = `sql NOT NULL AND tbl_name ${/[*?[]/.test(pattern) ? 'GLOB' : 'LIKE'} ${quoteString(pattern)}`;
-  for (const sql of await fromSchema(session, 'sql', where))
-    await session.write(
-      scriptStatementOf(sql).replace(/^CREATE TABLE (?=["'])/, '$&IF NOT EXISTS '),
-    );
+  const operator = /[*?[]/.test(pattern) ? 'GLOB' : 'LIKE';
+  const where = `sql NOT NULL AND tbl_name ${operator} ${quoteString(pattern)}`;
+  for (const sql of await fromSchema(session, 'sql', where)) {
+    // As in sqlite3. Virtual tables create their shadow tables with quoted names, so when this
+    // output is run as a script, such a table may exist already.
+    const statement = scriptStatementOf(sql).replace(/^CREATE TABLE (?=["'])/, '$&IF NOT EXISTS ');
+    await session.write(statement);
+  }
 };
 
-const get = async (session: ShellSession, path: string): Promise<void> =>
-  session.write((await session.client.request({ path })).replace(/\n?$/, '\n'));
+const printResponse = async (session: ShellSession, path: string): Promise<void> => {
+  const body = await session.client.request({ path });
+  await session.write(body.endsWith('\n') ? body : `${body}\n`);
+};
 
 const restore: Run = async ({ client, connection }, file) => {
-  // The load would wait for the transaction, and so end it.
+  // The load is a separate request, and would wait for the writer until the server rolled this
+  // shell's own transaction back for keeping it waiting.
   if (connection.transaction === 'open') {
     const hint = 'Run COMMIT or ROLLBACK first.';
     throw new CodedError('usage', '.restore cannot run in a transaction', { hint });
@@ -100,9 +116,13 @@ const restore: Run = async ({ client, connection }, file) => {
   inform(`loaded ${file}`);
 };
 
-/** The argument is a file, as in rqlite. In sqlite3 it is a table, so that is refused. */
+/**
+ * The first argument is a file, as in rqlite. In sqlite3 it is a table, so a table's name is
+ * refused: `.dump users` would otherwise save the whole database in a file named "users".
+ */
 const dump: Run = async (session, file = '-', tables = '') => {
-  const path = `/db/backup?fmt=sql${tables && `&tables=${encodeURIComponent(tables)}`}`;
+  const tableFilter = tables === '' ? '' : `&tables=${encodeURIComponent(tables)}`;
+  const path = `/db/backup?fmt=sql${tableFilter}`;
   if (file.startsWith('--')) throw invalidArguments;
   if (file === '-') {
     const { body } = await session.client.openSuccessful({ path, timeoutMs: workTimeoutMs });
@@ -113,7 +133,7 @@ const dump: Run = async (session, file = '-', tables = '') => {
     }
     return;
   }
-  // A user may have the permission to dump, but not to query.
+  // A failure of this check must not stop the dump: a user may be allowed to dump but not to query.
   const named = await fromSchema(session, 'name', `name LIKE ${quoteString(file)}`).catch(() => []);
   if (named.length === 0) return saveBackup(session.client, path, file);
   throw new CodedError('usage', `${file} is a table, but .dump takes the name of a file first`, {
@@ -124,14 +144,16 @@ const dump: Run = async (session, file = '-', tables = '') => {
 const redirect =
   (scope: 'output' | 'once'): Run =>
   (session, file = 'stdout') => {
+    // In sqlite3 these begin an option or a pipe to a program. Neither must become a file's name.
     if (/^[-|]/.test(file)) throw invalidArguments;
     return session.redirect(file, scope);
   };
 
 const exit: Run = (session, code = '0') => {
-  const isPlain = integerFrom(code) === 0;
-  if (!isPlain) process.exitCode = Number(code);
-  session.ending = isPlain ? 'input' : 'shell';
+  // As in sqlite3, only a code other than 0 also ends the scripts that are reading this one.
+  const exitCode = integerFrom(code);
+  if (exitCode !== 0) process.exitCode = exitCode;
+  session.ending = exitCode === 0 ? 'input' : 'shell';
 };
 
 const show: Run = (session) => {
@@ -157,18 +179,23 @@ const snapshot: Run = async ({ client }, kept = '0') =>
 const help: Run = (session) =>
   session.write(formatTable(dotCommands.map(([usage, description]) => [usage, description])));
 
-const assign =
+/** A command that changes the output format. `settings` turns its arguments into the changes. */
+const formatCommand =
   (settings: (...args: readonly string[]) => Partial<ShellSession['format']>): Run =>
   ({ format }, ...args) =>
     Object.assign(format, settings(...args));
 
-const headers = assign((word) => ({ headers: booleanFrom(word) }));
-const nullValue = assign((text) => ({ nullValue: text }));
-const separators = assign((separator, row) => ({ separator, ...(row && { rowSeparator: row }) }));
-const widths = assign((...words) => ({ widths: words.map(integerFrom) }));
+const headers = formatCommand((word) => ({ headers: booleanFrom(word) }));
+const nullValue = formatCommand((text) => ({ nullValue: text }));
+const separators = formatCommand((separator, row) => ({
+  separator,
+  ...(row && { rowSeparator: row }),
+}));
+const widths = formatCommand((...words) => ({ widths: words.map(integerFrom) }));
 const backup: Run = ({ client }, file) => saveBackup(client, '/db/backup', file);
 const print: Run = (session, ...words) => session.write(`${words.join(' ')}\n`);
-const nodes: Run = (session, all) => get(session, `/nodes?pretty${all ? '&nonvoters' : ''}`);
+const nodes: Run = (session, all) =>
+  printResponse(session, `/nodes?pretty${all ? '&nonvoters' : ''}`);
 
 const consistency: Run = ({ state }, word?: string) => {
   if (word === undefined) inform(`consistency is ${state.level}; there are ${levels.join(', ')}`);
@@ -213,20 +240,24 @@ const sqliteCommands: readonly DotCommand[] = [
 export const dotCommands: readonly DotCommand[] = [
   ...sqliteCommands,
   [`.consistency [${levels.join('|')}]`, 'set the read consistency level', consistency],
-  ['.leader', 'show the leader', (session) => get(session, '/leader?pretty')],
+  ['.leader', 'show the leader', (session) => printResponse(session, '/leader?pretty')],
   ['.nodes [all]', 'list the members; "all" includes read replicas', nodes],
-  ['.ready', 'show whether this node is ready', (session) => get(session, '/readyz')],
+  ['.ready', 'show whether this node is ready', (session) => printResponse(session, '/readyz')],
   ['.reap', 'remove obsolete files', async (session) => session.write(await reap(session.client))],
   ['.remove NAME', 'remove a member permanently', remove],
   ['.snapshot [N]', 'make applied entries durable and compact the log, keeping N', snapshot],
-  ['.status', 'show the status of this node', (session) => get(session, '/status?pretty')],
+  [
+    '.status',
+    'show the status of this node',
+    (session) => printResponse(session, '/status?pretty'),
+  ],
   ['.stepdown [NAME]', 'transfer leadership to another node', stepDown],
 ];
 
 /** The name of a command, with its dot. */
 export const nameOfCommand = ([usage]: DotCommand): string => usage.replace(/ .*/, '');
 
-/** What to use instead of the other commands of sqlite3 and rqlite. */
+/** What to use instead of the other commands of sqlite3 and rqlite. A key lists their names. */
 const alternatives: Readonly<Record<string, string>> = {
   'archive auth check dbconfig dbinfo dbtotxt expert filectrl imposter intck limit lint log nonce progress recover selftest session sha3sum testcase testctrl vfsinfo vfslist vfsname':
     'It needs a local database: save one with .backup FILE, and open that with sqlite3.',
@@ -247,25 +278,38 @@ const alternatives: Readonly<Record<string, string>> = {
   version: 'Use SELECT sqlite_version().',
 };
 
-/** Runs a dot command. @throws CodedError `usage` for an unknown one, with a suggestion */
+/** A full name wins over an abbreviation. A lone dot would otherwise abbreviate `.backup`. */
+const findCommand = (name: string): DotCommand | undefined =>
+  dotCommands.find((command) => nameOfCommand(command) === name) ??
+  sqliteCommands.find((command) => name !== '.' && nameOfCommand(command).startsWith(name));
+
+const hintForUnknown = (name: string): string => {
+  const withoutDot = name.slice(1);
+  for (const [names, alternative] of Object.entries(alternatives)) {
+    if (names.split(' ').includes(withoutDot)) return alternative;
+  }
+  return `Did you mean ${closestName(name, dotCommands.map(nameOfCommand))}? .help lists them.`;
+};
+
+const acceptsArgumentCount = (usage: string, count: number): boolean => {
+  const argumentsIn = (text: string): number => text.split(' ').length - 1;
+  const withoutOptional = usage.replace(/ \[.*\]/, '');
+  const countMax = usage.includes('...') ? Infinity : argumentsIn(usage);
+  return count >= argumentsIn(withoutOptional) && count <= countMax;
+};
+
+/**
+ * Runs a dot command. `name` includes the dot.
+ * @throws CodedError `usage` for an unknown command or invalid arguments, or the command's error
+ */
 export const runDotCommand: RunDotCommand = async (session, name, args) => {
-  const found =
-    dotCommands.find((command) => nameOfCommand(command) === name) ??
-    sqliteCommands.find((command) => name !== '.' && nameOfCommand(command).startsWith(name));
+  const found = findCommand(name);
   if (found === undefined) {
-    const [
-      ,
-      hint = `Did you mean ${closestName(name, dotCommands.map(nameOfCommand))}? .help lists them.`,
-    ] =
-      Object.entries(alternatives).find(([names]) => names.split(' ').includes(name.slice(1))) ??
-      [];
-    throw new CodedError('usage', `there is no command ${name}`, { hint });
+    throw new CodedError('usage', `there is no command ${name}`, { hint: hintForUnknown(name) });
   }
   const [usage, description, run] = found;
-  const countMin = usage.replace(/ \[.*\]/, '').split(' ').length - 1;
-  const countMax = usage.includes('...') ? Infinity : usage.split(' ').length - 1;
   try {
-    if (args.length < countMin || args.length > countMax) throw invalidArguments;
+    if (!acceptsArgumentCount(usage, args.length)) throw invalidArguments;
     await run(session, ...args);
   } catch (error) {
     if (error !== invalidArguments) throw error;

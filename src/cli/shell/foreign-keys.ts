@@ -10,20 +10,22 @@ export const unenforcedKeysMessage =
 const keysQuery = `SELECT 1 FROM sqlite_schema s JOIN pragma_foreign_key_list(s.name)
   WHERE s.type = 'table' LIMIT 1`;
 
-/** False also if the user may not find out. */
+/**
+ * Whether the schema has foreign keys while this connection has them turned off. False if that
+ * cannot be determined, for example because the user may not read the schema.
+ */
 export const hasUnenforcedKeys = async (connection: ShellConnection): Promise<boolean> => {
   const firstValueOf = async (statement: string) => {
-    // At this level, the shell also starts at once when there is no leader.
+    // `none` needs no leader. A level that waits for one would delay the first prompt.
     const result = await connection.run(statement, { level: 'none' });
     return result.kind === 'rows' ? result.rows[0]?.[0] : undefined;
   };
   if (!connection.keepsState) return false;
   try {
-    return (
-      (await firstValueOf('PRAGMA foreign_keys')) === 0n && (await firstValueOf(keysQuery)) === 1n
-    );
+    const areKeysOff = (await firstValueOf('PRAGMA foreign_keys')) === 0n;
+    return areKeysOff && (await firstValueOf(keysQuery)) === 1n;
   } catch (error) {
-    // The user's own statement will report it.
+    // A mere notice must not end the shell. A lasting fault also fails the user's next statement.
     if (error instanceof CodedError) return false;
     throw error;
   }

@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
-import { type CsvRecord, readCsvRecords } from './csv-records.ts';
+import { type CsvRecord, lineCountOf, readCsvRecords } from './csv-records.ts';
 import { readInputFile } from './script.ts';
 import type { ShellSession } from './session.ts';
 import { mayHaveRun } from './stream-connection.ts';
@@ -36,9 +36,14 @@ interface ImportOptions {
 }
 
 const parseArguments = (args: readonly string[]): ImportOptions => {
+  // As in sqlite3, an option has one dash or two. Its `-v` is accepted and ignored.
   const words = args.filter((word) => !/^--?(?:csv|v)$/.test(word));
   const skipAt = words.findIndex((word) => /^--?skip$/.test(word));
-  const [, skip = ''] = skipAt < 0 ? ['', '0'] : words.splice(skipAt, 2);
+  let skip = '0';
+  if (skipAt >= 0) {
+    skip = words[skipAt + 1] ?? '';
+    words.splice(skipAt, 2);
+  }
   const [file, table, ...extra] = words;
   if (file === undefined || table === undefined || extra.length > 0 || !/^\d{1,15}$/.test(skip)) {
     const hint = 'usage: .import [--csv] [--skip N] FILE TABLE';
@@ -49,14 +54,18 @@ const parseArguments = (args: readonly string[]): ImportOptions => {
 };
 
 /** Runs `.import`. @throws CodedError whose hint says what was imported */
-export const importCsv = async (session: ShellSession, ...args: readonly string[]): Promise<void> => {
+export const importCsv = async (
+  session: ShellSession,
+  ...args: readonly string[]
+): Promise<void> => {
   const options = parseArguments(args);
   const job = new Import(session, options);
   const progress = setInterval(
     () => inform(`importing: ${job.rowCount} rows so far`),
     progressIntervalMs,
   );
-  // A terminal delivers Ctrl-C to the prompt instead. A script must report before it exits.
+  // In a script, Ctrl-C would end the process before it has said which rows were imported. At the
+  // prompt there is no signal: readline gets the key, and terminal.ts interrupts the session.
   const onInterrupt = (): void => {
     session.interrupts += 1;
     session.ending = 'shell';
@@ -64,7 +73,7 @@ export const importCsv = async (session: ShellSession, ...args: readonly string[
   process.once('SIGINT', onInterrupt);
   try {
     await job.run();
-    inform(`${job.summary}`);
+    inform(job.summary);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     const hint = job.reportAfterFailure;
@@ -78,28 +87,51 @@ export const importCsv = async (session: ShellSession, ...args: readonly string[
 const badLine = (line: number, reason: string): CodedError =>
   new CodedError('bad_request', `line ${line}: ${reason}`);
 
-const linesOf = (first: Row | undefined, last: Row | undefined): string => {
-  const lastLine = (last?.line ?? 0) + (last?.fields.join().split('\n').length ?? 1) - 1;
+const describeLines = (first: Row | undefined, last: Row | undefined): string => {
+  const lastLine = last === undefined ? 0 : last.line + lineCountOf(last.fields) - 1;
   return first?.line === lastLine ? `line ${lastLine}` : `lines ${first?.line} to ${lastLine}`;
 };
 
+/** The CREATE TABLE that sqlite3 makes of a header, with its layout, which `.schema` shows. */
+const tableDefinitionOf = (table: string, header: readonly string[]): string => {
+  const columnsPerLine = 4;
+  const foldedNames = header.map(foldCase);
+  const columns = foldedNames.map((folded, at) => {
+    const isDuplicate = foldedNames.indexOf(folded) !== foldedNames.lastIndexOf(folded);
+    const name = header[at] || '?';
+    const uniqueName = isDuplicate ? `${name}_${at + 1}` : name;
+    const column = `${quoteName(uniqueName)} TEXT`;
+    if (at === 0) return column;
+    return at % columnsPerLine === 0 ? `\n ${column}` : ` ${column}`;
+  });
+  return `CREATE TABLE ${quoteName(table)}(\n${columns.join()})`;
+};
+
+/** For example `(?,?,NULL)` for two fields and three columns. */
+const placeholdersFor = (fieldCount: number, columnCount: number): string => {
+  const values = Array.from({ length: columnCount }, (_, at) => (at < fieldCount ? '?' : 'NULL'));
+  return `(${values.join()})`;
+};
+
+/** One run of `.import`. It tracks its progress, so that an error can say how to continue. */
 class Import {
   readonly #session: ShellSession;
   readonly #options: ImportOptions;
   readonly #interruptsBefore: number;
-  /** The number of columns of the table. */
-  #width: number | undefined;
+  /** Undefined until the table exists. */
+  #columnCount: number | undefined;
   #batch: Row[] = [];
   #batchCharacters = 0;
   #isTableNew = false;
-  #first: Row | undefined;
-  #last: Row | undefined;
-  /** The number of records that need not be read again. */
+  #firstImported: Row | undefined;
+  #lastImported: Row | undefined;
+  /** The records up to the last imported one: the `--skip` with which a second run continues. */
   #doneCount = 0;
   /** Rows that were sent without a known outcome. */
   #uncertain: readonly Row[] = [];
   /** Less than `rowCount` if a trigger or ON CONFLICT IGNORE took some rows. */
   #insertedCount = 0;
+  /** The rows of all batches that have succeeded. */
   rowCount = 0;
 
   constructor(session: ShellSession, options: ImportOptions) {
@@ -112,12 +144,15 @@ class Import {
     let index = -1;
     const { path, isCsv } = this.#options;
     const { format } = this.#session;
-    // A side effect that sqlite3 has, and that decides the bytes of a later export.
+    // In the mode csv, sqlite3's `.import` changes the row separator from CRLF to LF for good.
+    // Without the same side effect, a script's later export would differ from that of sqlite3.
     if (format.style === 'sqlite3' && format.mode === 'csv' && !isCsv)
       format.rowSeparator = format.rowSeparator?.replace('\r\n', '\n') ?? '\n';
     const separators = isCsv ? { separator: ',' } : format;
-    this.#width = await this.#tableWidth();
-    const width = /\.csv$/i.test(path) ? undefined : this.#width;
+    this.#columnCount = await this.#countColumns();
+    // A file named .csv is not taken for one with bars just because they would fit the table.
+    const width = /\.csv$/i.test(path) ? undefined : this.#columnCount;
+    // `importCsv` puts the path before each error, so the file is called "it" here.
     for await (const records of readCsvRecords(readInputFile(path, 'it'), separators, width)) {
       for (const record of records) {
         index += 1;
@@ -129,7 +164,8 @@ class Import {
 
   get summary(): string {
     const rows = `${this.rowCount} ${this.rowCount === 1 ? 'row' : 'rows'}`;
-    const lines = this.rowCount === 0 ? '' : ` (${linesOf(this.#first, this.#last)})`;
+    const lines =
+      this.rowCount === 0 ? '' : ` (${describeLines(this.#firstImported, this.#lastImported)})`;
     const table = `${this.#isTableNew ? 'the new table ' : ''}${this.#options.table}`;
     const notes = [`imported ${rows}${lines} into ${table}`];
     const diverted = this.rowCount - this.#insertedCount;
@@ -143,7 +179,7 @@ class Import {
       return 'Nothing was imported, because the transaction has ended.';
     const uncertain = this.#uncertain;
     if (uncertain.length > 0)
-      return `${this.summary}; ${linesOf(uncertain[0], uncertain.at(-1))} may or may not have been imported`;
+      return `${this.summary}; ${describeLines(uncertain[0], uncertain.at(-1))} may or may not have been imported`;
     if (this.#doneCount === 0) return 'Nothing was imported.';
     return `${this.summary}; to continue, use --skip ${this.#doneCount}`;
   }
@@ -154,26 +190,31 @@ class Import {
       throw badLine(record.line, record.reason);
     }
     const { line, fields } = record;
+    // Only in a table of one column can an empty line be a row.
     const isEmptyLine = fields.length === 1 && fields[0] === '';
-    if (isEmptyLine && this.#width !== 1) return;
-    if (this.#width === undefined) {
+    if (isEmptyLine && this.#columnCount !== 1) return;
+    if (this.#columnCount === undefined) {
       await this.#createTable(fields, line);
       this.#doneCount = index + 1;
       return;
     }
-    if (fields.length !== this.#width) {
-      const remedy = fields.length < this.#width ? 'filling the rest with NULL' : 'extras ignored';
-      const counts = `expected ${this.#width} columns but found ${fields.length}`;
+    if (fields.length !== this.#columnCount) {
+      const remedy =
+        fields.length < this.#columnCount ? 'filling the rest with NULL' : 'extras ignored';
+      const counts = `expected ${this.#columnCount} columns but found ${fields.length}`;
       inform(`${this.#options.path}:${line}: ${counts} - ${remedy}`);
     }
     this.#batch.push({ line, fields, index });
     for (const field of fields) this.#batchCharacters += field.length;
-    const isFull = this.#batch.length * this.#width >= batchValuesMax;
+    const isFull = this.#batch.length * this.#columnCount >= batchValuesMax;
     if (isFull || this.#batchCharacters >= batchCharactersMax) await this.#flush();
   }
 
-  /** Undefined if there is no such table. This needs no permission to read. */
-  async #tableWidth(): Promise<number | undefined> {
+  /**
+   * Undefined if there is no such table. Reading the schema would need the permission `query`, so
+   * this inserts zero rows of one value, and takes the count from SQLite's error.
+   */
+  async #countColumns(): Promise<number | undefined> {
     const table = quoteName(this.#options.table);
     const probe = await this.#session.run(`INSERT INTO ${table} SELECT NULL WHERE 0`);
     if (probe.kind !== 'failed') return 1;
@@ -185,16 +226,10 @@ class Import {
 
   /** As in sqlite3, the first record names the columns. */
   async #createTable(fields: readonly string[], line: number): Promise<void> {
-    const table = quoteName(this.#options.table);
-    const folded = fields.map(foldCase);
-    const columns = folded.map((name, at) => {
-      const suffix = folded.indexOf(name) === folded.lastIndexOf(name) ? '' : `_${at + 1}`;
-      return `${at > 0 && at % 4 === 0 ? '\n' : ''}${at > 0 ? ' ' : ''}${quoteName((fields[at] || '?') + suffix)} TEXT`;
-    });
-    const created = await this.#session.run(`CREATE TABLE ${table}(\n${columns.join()})`);
+    const created = await this.#session.run(tableDefinitionOf(this.#options.table, fields));
     if (created.kind === 'failed') throw badLine(line, created.message);
     this.#isTableNew = true;
-    this.#width = fields.length;
+    this.#columnCount = fields.length;
   }
 
   async #flush(): Promise<void> {
@@ -202,17 +237,17 @@ class Import {
     await this.#insert(this.#batch.splice(0));
   }
 
-  /** Halves a batch that fails, until it has found the bad row. */
+  /**
+   * SQLite does not say which row made a statement fail. A failed batch leaves nothing behind, so
+   * its halves are tried in order, which imports all rows before the bad one and finds its line.
+   */
   async #insert(rows: readonly Row[]): Promise<void> {
     const [first, last] = [rows[0], rows.at(-1)];
     if (first === undefined || last === undefined) return;
     const { connection, interrupts } = this.#session;
     if (interrupts > this.#interruptsBefore) throw new CodedError('killed', 'interrupted');
-    const width = this.#width ?? 0;
-    const tuples = rows.map(
-      ({ fields }) =>
-        `(${Array.from({ length: width }, (_, at) => (at < fields.length ? '?' : 'NULL')).join()})`,
-    );
+    const width = this.#columnCount ?? 0;
+    const tuples = rows.map(({ fields }) => placeholdersFor(fields.length, width));
     const statement = `INSERT INTO ${quoteName(this.#options.table)} VALUES ${tuples.join()}`;
     const values = rows.flatMap(({ fields }) => fields.slice(0, width));
     const result = await connection.writeAtomically(statement, values).catch((error: unknown) => {
@@ -220,8 +255,8 @@ class Import {
       throw error;
     });
     if (result.kind !== 'failed') {
-      this.#first ??= first;
-      this.#last = last;
+      this.#firstImported ??= first;
+      this.#lastImported = last;
       this.#doneCount = last.index + 1;
       this.rowCount += rows.length;
       if (result.kind === 'done') this.#insertedCount += result.changes;
@@ -230,7 +265,7 @@ class Import {
     if (result.code === 'OUTCOME_UNKNOWN') this.#uncertain = rows;
     const isRowError = result.code === undefined || rowErrorCodes.test(result.code);
     if (rows.length === 1 || !isRowError || connection.transaction === 'lost')
-      throw new CodedError('bad_request', `${linesOf(first, last)}: ${result.message}`);
+      throw new CodedError('bad_request', `${describeLines(first, last)}: ${result.message}`);
     const half = Math.ceil(rows.length / 2);
     await this.#insert(rows.slice(0, half));
     await this.#insert(rows.slice(half));

@@ -21,7 +21,7 @@ interface BatchResult {
 }
 
 export interface PipelineResponse {
-  /** Null if the stream is closed. */
+  /** The token with which the next request continues the stream. Null if the stream is closed. */
   readonly baton: string | null;
   readonly transaction: TransactionStatus;
   readonly results: readonly (
@@ -35,19 +35,26 @@ const statementOf = (sql: string, values: readonly string[]): object => ({
   args: values.map((value) => ({ type: 'text', value })),
 });
 
+/** A request that runs one statement. `values` are bound to its `?` parameters as text. */
 export const executeRequest = (sql: string, values: readonly string[] = []): object => ({
   type: 'execute',
   stmt: statementOf(sql, values),
 });
 
-/** The server runs a batch of this form as one write, without the permission `transaction`. */
+/** The positions of the steps of an `atomicRequest`. */
+const atomicStep = { begin: 0, statement: 1, commit: 2 };
+
+/**
+ * Like `executeRequest`, in a transaction of its own. The server recognizes this form and runs it
+ * as one write. Separate requests for BEGIN and COMMIT would need the permission `transaction`.
+ */
 export const atomicRequest = (sql: string, values: readonly string[]): object => {
   const succeeded = (step: number): object => ({ type: 'ok', step });
   const steps = [
     { stmt: { sql: 'BEGIN' } },
-    { stmt: statementOf(sql, values), condition: succeeded(0) },
-    { stmt: { sql: 'COMMIT' }, condition: succeeded(1) },
-    { stmt: { sql: 'ROLLBACK' }, condition: { type: 'not', cond: succeeded(2) } },
+    { stmt: statementOf(sql, values), condition: succeeded(atomicStep.begin) },
+    { stmt: { sql: 'COMMIT' }, condition: succeeded(atomicStep.statement) },
+    { stmt: { sql: 'ROLLBACK' }, condition: { type: 'not', cond: succeeded(atomicStep.commit) } },
   ];
   return { type: 'batch', batch: { steps } };
 };
@@ -58,7 +65,8 @@ export const resultFrom = ({ results: [first] }: PipelineResponse): ShellResult 
   const result = first?.response.result;
   if (result === undefined || 'cols' in result) return convertResult(result);
   const error = result.step_errors.find((candidate) => candidate !== null);
-  return error === undefined ? convertResult(result.step_results[1]) : { kind: 'failed', ...error };
+  if (error !== undefined) return { kind: 'failed', ...error };
+  return convertResult(result.step_results[atomicStep.statement]);
 };
 
 const convertResult = (result: HranaResult | null | undefined): ShellResult => {

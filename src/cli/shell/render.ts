@@ -6,11 +6,20 @@ import { quoteName, quoteString } from '#sql/names.ts';
 import { escapeForTerminal } from '#text/escape.ts';
 import type { RowsResult } from './results.ts';
 
-/** An abbreviation stands for the first one that it matches. */
+/** The order matters: `.mode` takes the first one that begins with its argument. */
 export const modes = [
-  ...(['line', 'column', 'list', 'csv', 'tabs', 'insert'] as const),
-  ...(['quote', 'markdown', 'table', 'box', 'json'] as const),
-];
+  'line',
+  'column',
+  'list',
+  'csv',
+  'tabs',
+  'insert',
+  'quote',
+  'markdown',
+  'table',
+  'box',
+  'json',
+] as const;
 export type Mode = (typeof modes)[number];
 
 /** The settings that dot commands change. Those that are absent have sqlite3's default. */
@@ -43,37 +52,22 @@ export const setMode = (format: Format, mode: Mode): void => {
 
 /** The rows of one statement as text. Modes that are meant for people escape control characters. */
 export const formatRows = (result: RowsResult, format: Format): string => {
-  const { columns, types, rows } = result;
-  const { style, mode, headers, separator = '|', rowSeparator = '\n' } = format;
-  if (rows.length === 0 && style === 'sqlite3') return '';
-  const delimited = (field: (value: SqlValue) => string): string =>
-    [...(headers ? [columns] : []), ...rows]
-      .map((row) => row.map(field).join(separator) + rowSeparator)
-      .join('');
+  const { style, mode } = format;
+  if (result.rows.length === 0 && style === 'sqlite3') return '';
   switch (mode) {
     case 'list':
     case 'tabs':
-      return delimited((value) => textOf(value, format));
+      return formatDelimited(result, format, textOf);
     case 'quote':
-      return delimited(literalOf);
+      return formatDelimited(result, format, literalOf);
     case 'csv':
-      return delimited((value) => csvField(value, format));
-    case 'insert': {
-      const names = headers ? `(${columns.map(quoteIfNeeded).join()})` : '';
-      const into = `INSERT INTO ${quoteIfNeeded(format.table ?? 'table')}${names}`;
-      return rows.map((row) => `${into} VALUES(${row.map(literalOf).join()});\n`).join('');
-    }
-    case 'json': {
-      const member = (value: SqlValue, at: number): string =>
-        `${JSON.stringify(columns[at])}:${jsonOf(value, types[at] ?? '', format)}`;
-      return `[${rows.map((row) => `{${row.map(member).join()}}`).join(',\n')}]\n`;
-    }
-    case 'line': {
-      const width = Math.max(5, ...columns.map(widthOf));
-      const line = (value: SqlValue, at: number): string =>
-        `${pad(columns[at] ?? '', -width)} = ${textOf(value, format)}${rowSeparator}`;
-      return escapeForTerminal(rows.map((row) => row.map(line).join('')).join(rowSeparator), true);
-    }
+      return formatDelimited(result, format, csvField);
+    case 'insert':
+      return formatInserts(result, format);
+    case 'json':
+      return formatJson(result, format);
+    case 'line':
+      return formatLines(result, format);
     case 'box':
     case 'column':
     case 'markdown':
@@ -82,11 +76,47 @@ export const formatRows = (result: RowsResult, format: Format): string => {
   }
 };
 
+const formatDelimited = (
+  { columns, rows }: RowsResult,
+  format: Format,
+  fieldOf: (value: SqlValue, format: Format) => string,
+): string => {
+  const { headers, separator = '|', rowSeparator = '\n' } = format;
+  const lineOf = (row: readonly SqlValue[]): string =>
+    row.map((value) => fieldOf(value, format)).join(separator) + rowSeparator;
+  const heading = headers ? lineOf(columns) : '';
+  return heading + rows.map(lineOf).join('');
+};
+
+const formatInserts = ({ columns, rows }: RowsResult, format: Format): string => {
+  const names = format.headers ? `(${columns.map(quoteIfNeeded).join()})` : '';
+  const into = `INSERT INTO ${quoteIfNeeded(format.table ?? 'table')}${names}`;
+  return rows.map((row) => `${into} VALUES(${row.map(literalOf).join()});\n`).join('');
+};
+
+/** Built as text, because an object would lose columns that have the same name. */
+const formatJson = ({ columns, types, rows }: RowsResult, format: Format): string => {
+  const memberOf = (value: SqlValue, at: number): string =>
+    `${JSON.stringify(columns[at])}:${jsonOf(value, types[at] ?? '', format)}`;
+  const objects = rows.map((row) => `{${row.map(memberOf).join()}}`);
+  return `[${objects.join(',\n')}]\n`;
+};
+
+/** One `name = value` on each line. As in sqlite3, names take at least five cells. */
+const formatLines = ({ columns, rows }: RowsResult, format: Format): string => {
+  const { rowSeparator = '\n' } = format;
+  const nameWidth = Math.max(5, ...columns.map(widthOf));
+  const lineOf = (value: SqlValue, at: number): string =>
+    `${alignRight(columns[at] ?? '', nameWidth)} = ${textOf(value, format)}${rowSeparator}`;
+  const paragraphs = rows.map((row) => row.map(lineOf).join(''));
+  return escapeForTerminal(paragraphs.join(rowSeparator), true);
+};
+
 /** Keywords need quotes too, but the only one that is likely here is the default table's name. */
 const quoteIfNeeded = (name: string): string =>
   /^(?!table$)[a-z_]\w*$/i.test(name) ? name : quoteName(name);
 
-/** A real never looks like an integer. */
+/** Turns `2` into `2.0`, so that a real is not read back as an integer. Also before an exponent. */
 const withPoint = (digits: string): string => digits.replace(/^-?\d+(?=e|$)/, '$&.0');
 
 const literalOf = (value: SqlValue): string => {
@@ -96,19 +126,22 @@ const literalOf = (value: SqlValue): string => {
   return String(value ?? 'NULL');
 };
 
-/** SQLite's `%!.15g`. */
+/** A real with 15 significant digits, as sqlite3 prints it with the format `%!.15g`. */
 const roundedReal = (value: number): string => {
   if (!Number.isFinite(value)) return value > 0 ? 'Inf' : '-Inf';
   const [mantissa, exponent = ''] = value.toExponential(14).split('e');
-  if (Number(exponent) >= -4 && Number(exponent) < 15)
-    return withPoint(String(Number(value.toPrecision(15))));
-  return withPoint(`${Number(mantissa)}e${exponent.replace(/\b\d$/, '0$&')}`);
+  const needsExponent = Number(exponent) < -4 || Number(exponent) >= 15;
+  // Converting the digits back to a number drops their trailing zeros.
+  if (!needsExponent) return withPoint(String(Number(value.toPrecision(15))));
+  const twoDigitExponent = exponent.replace(/\b\d$/, '0$&');
+  return withPoint(`${Number(mantissa)}e${twoDigitExponent}`);
 };
 
 const textOf = (value: SqlValue, { style, nullValue = '' }: Format): string => {
   if (typeof value === 'number') return style === 'sqlite3' ? roundedReal(value) : literalOf(value);
   if (!(value instanceof Uint8Array)) return String(value ?? nullValue);
-  // sqlite3 would cut the others at a zero byte, or print what is not text.
+  // sqlite3 prints every BLOB as text, which cuts it at a zero byte and can give invalid UTF-8.
+  // Such BLOBs are shown in hexadecimal instead.
   const isText = style === 'sqlite3' && isUtf8(value) && !value.includes(0);
   return isText ? Buffer.from(value).toString() : literalOf(value).toLowerCase();
 };
@@ -121,8 +154,13 @@ const jsonOf = (value: SqlValue, type: string, format: Format): string => {
     : JSON.stringify(textOf(value, format));
 };
 
-/** RFC 4180 needs fewer quotes than sqlite3 writes. An empty text has them, unlike NULL. */
-const needsQuotes = { stockade: /^$|["\r\n]/, sqlite3: /^$|[^!#-&(-~]/ };
+/** Both styles quote an empty text, which could otherwise not be told from NULL. */
+const needsQuotes = {
+  // What RFC 4180 requires.
+  stockade: /^$|["\r\n]/,
+  // Both kinds of quote, and all that is not visible ASCII.
+  sqlite3: /^$|["']|[^!-~]/,
+};
 
 const csvField = (value: SqlValue, format: Format): string => {
   const text = textOf(value, format);
@@ -136,87 +174,139 @@ const wideCharacters =
 /** The approximate display width. East Asian wide characters and emoji take two cells. */
 const widthOf = (text: string): number => Array.from(text.replace(wideCharacters, '  ')).length;
 
-/** A negative width aligns right. */
-const pad = (text: string, width: number): string => {
-  const padding = ' '.repeat(Math.max(0, Math.abs(width) - widthOf(text)));
-  return width < 0 ? padding + text : text + padding;
+const paddingFor = (text: string, width: number): string =>
+  ' '.repeat(Math.max(0, width - widthOf(text)));
+
+const alignLeft = (text: string, width: number): string => text + paddingFor(text, width);
+const alignRight = (text: string, width: number): string => paddingFor(text, width) + text;
+
+const center = (text: string, width: number): string => {
+  const textEnd = Math.floor((width + widthOf(text)) / 2);
+  return alignLeft(alignRight(text, textEnd), width);
 };
+
+const tabWidth = 8;
+/** As in sqlite3, a column without a `.width` wraps here. */
+const defaultWrapWidth = 60;
 
 /** The lines of a cell, with tabs expanded. */
 const wrap = (text: string, widthMax: number): readonly string[] => {
+  const printable = escapeForTerminal(text, true).replaceAll('\r', '').replace(/\n$/, '');
   const lines: string[] = [];
-  let [line, width] = ['', 0];
-  for (const character of escapeForTerminal(text, true).replaceAll('\r', '').replace(/\n$/, '')) {
+  let line = '';
+  let width = 0;
+  for (const character of printable) {
     if (character === '\n' || width >= widthMax) {
       lines.push(line);
-      [line, width] = ['', 0];
+      line = '';
+      width = 0;
     }
     if (character === '\n') continue;
-    const shown =
-      character === '\t' ? pad('', Math.min(8 - (width % 8), widthMax - width)) : character;
-    [line, width] = [line + shown, width + widthOf(shown)];
+    const toTabStop = Math.min(tabWidth - (width % tabWidth), widthMax - width);
+    const shown = character === '\t' ? ' '.repeat(toTabStop) : character;
+    line += shown;
+    width += widthOf(shown);
   }
   return [...lines, line];
 };
 
-/** A row of markdown is one line. A bar would end its cell, and a backslash cancel that escape. */
+/**
+ * Escapes what would break a table in Markdown: a line break would end the row, and a bar the cell.
+ * Backslashes before a bar are escaped too, or one of them would cancel the bar's escape.
+ */
 const markdownCell = (text: string): string =>
   escapeForTerminal(text).replace(/\\+\|?|\|/g, (run) =>
     run.endsWith('|') ? run.replace(/./g, '\\$&') : run,
   );
 
-/** The left end, the line, the crossing and the right end of the top, middle and bottom rule. */
-const rules = {
-  column: [],
-  box: ['┌─┬┐', '├─┼┤', '└─┴┘'],
-  table: ['+-++', '+-++', '+-++'],
-  markdown: ['', '|-||'],
+type GridMode = 'column' | keyof typeof borders;
+
+/** A horizontal rule is four characters: its left end, line, crossing and right end. */
+const borders = {
+  box: { bar: '│', top: '┌─┬┐', middle: '├─┼┤', bottom: '└─┴┘' },
+  table: { bar: '|', top: '+-++', middle: '+-++', bottom: '+-++' },
+  markdown: { bar: '|', top: undefined, middle: '|-||', bottom: undefined },
 };
 
-const formatGrid = (result: RowsResult, format: Format, mode: keyof typeof rules): string => {
-  const given = result.columns.map((_, at) => format.widths?.[at] ?? 0);
-  const linesOf = (value: SqlValue, at: number): readonly string[] =>
-    mode === 'markdown'
-      ? [markdownCell(textOf(value, format))]
-      : wrap(textOf(value, format), Math.abs(given[at] || 60));
-  const headings = result.columns.map((name, at) => linesOf(name, at)[0] ?? '');
-  const rows = result.rows.map((row) => row.map(linesOf));
-  const widths = headings.map((heading, at) =>
-    rows
-      .flatMap((row) => row[at] ?? [])
-      .reduce(
-        (max, text) => Math.max(max, widthOf(text)),
-        Math.max(widthOf(heading), Math.abs(given[at] ?? 0)),
-      ),
-  );
-  const bar = mode === 'box' ? '│' : '|';
-  const line = (cell: (width: number, at: number) => string): string => {
-    const cells = widths.map((width, at) =>
-      pad(cell(width, at), width * Math.sign(given[at] || 1)),
-    );
-    return mode === 'column'
-      ? `${cells.join('  ')}\n`
-      : `${bar} ${cells.join(` ${bar} `)} ${bar}\n`;
+interface GridColumn {
+  readonly heading: string;
+  /** The display width, without the spaces around a bar. */
+  readonly width: number;
+  readonly align: typeof alignLeft;
+}
+
+/** The lines of one value. */
+type Cell = readonly string[];
+
+interface Grid {
+  readonly mode: GridMode;
+  readonly columns: readonly GridColumn[];
+  readonly rows: readonly (readonly Cell[])[];
+}
+
+/** Wraps the values, and makes each column wide enough for its longest line. */
+const layOutGrid = (result: RowsResult, format: Format, mode: GridMode): Grid => {
+  const cellOf = (value: SqlValue, at: number): Cell => {
+    const text = textOf(value, format);
+    if (mode === 'markdown') return [markdownCell(text)];
+    return wrap(text, Math.abs(format.widths?.[at] || defaultWrapWidth));
   };
-  const [top = '', middle = '\n', bottom = ''] = rules[mode].map(
-    ([left, dash = '', cross, right]) =>
-      left === undefined
-        ? ''
-        : `${left}${widths.map((width) => dash.repeat(width + 2)).join(cross)}${right}\n`,
-  );
-  const heights = rows.map((row) => Math.max(...row.map((lines) => lines.length)));
-  const body = rows
-    .map((row, at) =>
-      Array.from({ length: heights[at] ?? 0 }, (_, y) => line((_, x) => row[x]?.[y] ?? '')).join(
-        '',
-      ),
-    )
-    .join(heights.some((height) => height > 1) ? middle : '');
-  if (mode === 'column')
-    return format.headers
-      ? line((_, at) => headings[at] ?? '') + line((width) => '-'.repeat(width)) + body
-      : body;
-  const center = (text: string, width: number): string =>
-    pad(pad(text, -Math.floor((width + widthOf(text)) / 2)), width);
-  return top + line((width, at) => center(headings[at] ?? '', width)) + middle + body + bottom;
+  const rows = result.rows.map((row) => row.map(cellOf));
+  const columns = result.columns.map((name, at) => {
+    const givenWidth = format.widths?.[at] ?? 0;
+    const [heading = ''] = cellOf(name, at);
+    const lines = [heading, ...rows.flatMap((row) => row[at] ?? [])];
+    // Spreading a large result into `Math.max` would overflow the stack.
+    const width = lines.reduce((max, line) => Math.max(max, widthOf(line)), Math.abs(givenWidth));
+    return { heading, width, align: givenWidth < 0 ? alignRight : alignLeft };
+  });
+  return { mode, columns, rows };
+};
+
+/** One line of output, from a text for each column. */
+const drawLine = ({ mode, columns }: Grid, texts: readonly string[]): string => {
+  const padded = columns.map(({ width, align }, at) => align(texts[at] ?? '', width));
+  if (mode === 'column') return `${padded.join('  ')}\n`;
+  const { bar } = borders[mode];
+  const inner = padded.join(` ${bar} `);
+  return `${bar} ${inner} ${bar}\n`;
+};
+
+const drawRule = ({ columns }: Grid, rule: string | undefined): string => {
+  if (rule === undefined) return '';
+  const [left, dash = '', crossing, right] = rule;
+  const segments = columns.map(({ width }) => dash.repeat(width + 2));
+  return `${left}${segments.join(crossing)}${right}\n`;
+};
+
+const drawRow = (grid: Grid, row: readonly Cell[]): string => {
+  const height = Math.max(...row.map((cell) => cell.length));
+  let drawn = '';
+  for (let line = 0; line < height; line++) {
+    const texts = row.map((cell) => cell[line] ?? '');
+    drawn += drawLine(grid, texts);
+  }
+  return drawn;
+};
+
+/** If any row has several lines, `divider` goes between all rows, to show where each ends. */
+const drawRows = (grid: Grid, divider: string): string => {
+  const hasTallRow = grid.rows.some((row) => row.some((cell) => cell.length > 1));
+  return grid.rows.map((row) => drawRow(grid, row)).join(hasTallRow ? divider : '');
+};
+
+const formatGrid = (result: RowsResult, format: Format, mode: GridMode): string => {
+  const grid = layOutGrid(result, format, mode);
+  if (mode === 'column') {
+    const body = drawRows(grid, '\n');
+    if (!format.headers) return body;
+    const headings = grid.columns.map(({ heading }) => heading);
+    const underlines = grid.columns.map(({ width }) => '-'.repeat(width));
+    return drawLine(grid, headings) + drawLine(grid, underlines) + body;
+  }
+  const { top, middle, bottom } = borders[mode];
+  const headings = grid.columns.map(({ heading, width }) => center(heading, width));
+  const divider = drawRule(grid, middle);
+  const head = drawRule(grid, top) + drawLine(grid, headings) + divider;
+  return head + drawRows(grid, divider) + drawRule(grid, bottom);
 };

@@ -25,11 +25,15 @@ interface JsonResult {
   readonly results?: readonly JsonResult[];
 }
 
+/** Reads integers from their source text, because a number would round those beyond 2^53. */
+const reviveIntegers = (_key: string, value: unknown, context?: { source?: string }): unknown => {
+  const source = context?.source ?? '';
+  return /^-?\d+$/.test(source) ? BigInt(source) : value;
+};
+
 /** Parses the response to one statement that was sent with `raw_values`. @throws SyntaxError */
 export const parseResult = (text: string): ShellResult => {
-  const response = JSON.parse(text, (_key, value: unknown, context?: { source?: string }) =>
-    /^-?\d+$/.test(context?.source ?? '') ? BigInt(context?.source ?? '') : value,
-  ) as JsonResult;
+  const response = JSON.parse(text, reviveIntegers) as JsonResult;
   const result = response.results?.[0] ?? response;
   const { error = response.error, columns, types = [], values = [] } = result;
   if (error !== undefined) return { kind: 'failed', message: error };
@@ -43,5 +47,6 @@ const storedValue = (value: SqlValue, type: string): SqlValue => {
   if (typeof value === 'bigint' && type === 'real') return Number(value);
   if (typeof value !== 'string' || type !== 'blob') return value;
   const bytes = Buffer.from(value, 'base64');
+  // A BLOB column can also hold text, and decoding silently skips what is not base64.
   return bytes.toString('base64') === value ? bytes : value;
 };

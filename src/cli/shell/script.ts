@@ -10,7 +10,11 @@ import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 const lineFeed = 0x0a;
 
-/** @param name stands for the file in the error. @throws CodedError `usage` */
+/**
+ * Yields the bytes of a file that the user has named, in chunks.
+ * @param name what the error calls the file
+ * @throws CodedError `usage` if it cannot be read
+ */
 export async function* readInputFile(path: string, name = path): AsyncGenerator<Buffer> {
   try {
     yield* (await openStream(path)).stream;
@@ -33,12 +37,16 @@ const decodeLine = (parts: readonly Buffer[], line: number): string => {
  * @throws CodedError `bad_request` for invalid UTF-8, which decoding would silently alter
  */
 export async function* readScriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<string> {
-  let [parts, line]: [Buffer[], number] = [[], 1];
+  // A line is decoded only when it is complete, because a chunk can end inside a character.
+  let parts: Buffer[] = [];
+  let line = 1;
   for await (const chunk of chunks) {
     let from = 0;
     for (let end = chunk.indexOf(lineFeed); end >= 0; end = chunk.indexOf(lineFeed, from)) {
       yield decodeLine([...parts, chunk.subarray(from, end)], line);
-      [parts, line, from] = [[], line + 1, end + 1];
+      parts = [];
+      line += 1;
+      from = end + 1;
     }
     parts.push(chunk.subarray(from));
   }
@@ -52,52 +60,70 @@ const resolveEscapes = (text: string): string =>
     octal ? String.fromCharCode(Number.parseInt(octal, 8)) : (escapes[letter] ?? letter),
   );
 
+/** Text in single quotes, text in double quotes, or a word. A closing quote may be missing. */
+const argumentPattern = /'([^']*)'?|"((?:\\.|[^"])*)"?|\S+/g;
+
 /** Splits a dot command as sqlite3 does. A backslash escapes, except between single quotes. */
 export const splitArguments = (line: string): readonly string[] =>
-  [...line.matchAll(/'([^']*)'?|"((?:\\.|[^"])*)"?|\S+/g)].map(
-    ([word, literal, quoted]) => literal ?? resolveEscapes(quoted ?? word),
+  [...line.matchAll(argumentPattern)].map(
+    ([word, singleQuoted, doubleQuoted]) => singleQuoted ?? resolveEscapes(doubleQuoted ?? word),
   );
 
 const tokenTextsOf = (sql: string): readonly string[] =>
   tokensOf(sql).map(({ start, end }) => sql.slice(start, end));
 
+/** Matches `PRAGMA foreign_keys` with any value that is not clearly "on". */
 const foreignKeysOffPattern = /^PRAGMA .*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b)/is;
 
-/** Whether later statements depend on this one to disable cascading. */
+/** Whether a statement turns foreign keys off. If it fails, a later DROP TABLE could cascade. */
 export const disablesForeignKeys = (statement: string): boolean =>
   /^PRAGMA/i.test(statement) && foreignKeysOffPattern.test(tokenTextsOf(statement).join(' '));
 
-/** Whether later statements depend on this one for rollback. */
+/** Whether a statement can begin a transaction. If it fails, later ones would commit at once. */
 export const beginsTransaction = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement);
 
-/** Whether it cannot change anything. */
+/** Whether a statement only reads, so that cancelling it leaves no outcome in doubt. */
 export const isReadStatement = (statement: string): boolean =>
   atOnce(splitSql(statement)).every(({ kind }) => kind === 'read');
 
-/** Whether it creates a TEMP object, which ends with its request or transaction. */
-export const createsTemporary = (statement: string): boolean =>
-  /^CREATE\s+(?:TEMP(?:ORARY)?\b|\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?\W?temp\W?\s*\.)/i.test(statement);
+const tempKeywordPattern = /^CREATE\s+TEMP(?:ORARY)?\b/i;
+/** As in `CREATE TABLE temp.t`, where the schema's name may be quoted. */
+const tempSchemaPattern = /^CREATE\s+\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?\W?temp\W?\s*\./i;
 
-/** The name of the TEMP table or view that it creates, or of a table that it renames. */
+/** Whether a statement creates a TEMP object, which ends with its request or transaction. */
+export const createsTemporary = (statement: string): boolean =>
+  tempKeywordPattern.test(statement) || tempSchemaPattern.test(statement);
+
+/**
+ * The name, in lower case, that a statement may give to a TEMP table or view. That includes the new
+ * name of any renamed table, because ALTER TABLE does not show whether the table is temporary.
+ */
 export const temporaryNameOf = (statement: string): string | undefined => {
   const isAlter = /^ALTER\b/i.test(statement);
   if (!isAlter && !createsTemporary(statement)) return undefined;
   const tokens = tokensOf(statement);
   const words = tokens.map((token) => keywordOf(statement, token));
-  if (isAlter) return words.at(-3) === 'RENAME' ? nameOf(statement, tokens.at(-1)) : undefined;
-  if (!words.slice(1, 3).some((word) => word === 'TABLE' || word === 'VIEW')) return undefined;
-  const end = tokens.findIndex(({ kind }, at) => kind === 'open' || words[at] === 'AS');
-  return nameOf(statement, tokens[end - 1]);
+  if (isAlter) {
+    const endsWithRenameTo = words.at(-3) === 'RENAME';
+    return endsWithRenameTo ? nameOf(statement, tokens.at(-1)) : undefined;
+  }
+  const isTableOrView = words.slice(1, 3).some((word) => word === 'TABLE' || word === 'VIEW');
+  if (!isTableOrView) return undefined;
+  const afterName = tokens.findIndex(({ kind }, at) => kind === 'open' || words[at] === 'AS');
+  return nameOf(statement, tokens[afterName - 1]);
 };
 
 const counterFunctionPattern = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
 
-/** Whether it calls last_insert_rowid() or changes(), which depend on the previous statement. */
-export const usesPreviousStatement = (statement: string): boolean =>
-  /last_insert_rowid|changes/i.test(statement) &&
-  !/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement) &&
-  tokenTextsOf(statement).some(
+/** Whether a statement calls last_insert_rowid() or changes(), which depend on the one before. */
+export const usesPreviousStatement = (statement: string): boolean => {
+  // Spares most statements the tokenizer.
+  if (!/last_insert_rowid|changes/i.test(statement)) return false;
+  // These only store the call, and do not make it now.
+  if (/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement)) return false;
+  return tokenTextsOf(statement).some(
     (text, index, tokens) =>
       counterFunctionPattern.test(text) && tokens[index + 1] === '(' && tokens[index + 2] === ')',
   );
+};

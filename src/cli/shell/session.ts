@@ -9,9 +9,9 @@ import { writeContent } from '#io/file-streams.ts';
 import { statementBytesMax } from '#limits.ts';
 import { outlineOf, splitScript } from '#sql/split-sql.ts';
 import {
+  type ReportedLimits,
   type ShellConnection,
   type ShellLevel,
-  type ReportedLimits,
   transactionLost,
 } from './connection.ts';
 import { hasUnenforcedKeys, unenforcedKeysMessage } from './foreign-keys.ts';
@@ -30,7 +30,11 @@ import {
 } from './script.ts';
 
 /** Runs a dot command. @throws CodedError */
-export type RunDotCommand = (session: ShellSession, name: string, args: readonly string[]) => Promise<void>;
+export type RunDotCommand = (
+  session: ShellSession,
+  name: string,
+  args: readonly string[],
+) => Promise<void>;
 
 export interface ShellSessionOptions {
   readonly runDotCommand: RunDotCommand;
@@ -42,7 +46,7 @@ export interface ShellSessionOptions {
   readonly level: ShellLevel;
 }
 
-/** That of sqlite3. It ends a script that reads itself. */
+/** How deeply `.read` can nest, as in sqlite3. A script that reads itself would never end. */
 const readDepthMax = 25;
 
 /** Why execution is suspended: `.bail`, Ctrl-C, or a failed statement that later ones depend on. */
@@ -69,6 +73,10 @@ const dumpPattern = /^PRAGMA (?:foreign_keys=OFF|writable_schema=ON)$/;
 /** Harmless commands, allowed while execution is suspended. */
 const allowedWhileSuspended = /^\.(?:exit|q|qu|qui|quit|help)$/;
 
+/**
+ * Takes input through `addLine` or `runScript`. An error of a statement or dot command is not
+ * thrown: it is printed, and counted in `failures`.
+ */
 export class ShellSession {
   readonly client: ApiClient;
   readonly connection: ShellConnection;
@@ -78,18 +86,27 @@ export class ShellSession {
   readonly #options: ShellSessionOptions;
   /** The lines that have not run yet. */
   #text = '';
-  /** Their outline, followed by those that it does not cover yet. */
+  /**
+   * Stands in for `#text` when deciding whether its last statement is complete: the result of
+   * `outlineOf`, plus the lines added since. Scanning all of `#text` for each line would take time
+   * quadratic in the length of a statement.
+   */
   #outline = '';
+  /** Set by `.output` and `.once`. `file` can also be `stderr` or `off`. Undefined is stdout. */
   #output: { readonly file: string; readonly scope: 'output' | 'once' } | undefined;
   #readDepth = 0;
-  #mayBeDump = false;
+  /** The input looks like a dump, or its transaction timed out. The next error has a hint. */
+  #shouldSuggestRestore = false;
   #hasNotedKeys = false;
   /** The number of errors, which determines the exit code of a script. */
   failures = 0;
-  /** What is to end: the current script or terminal, or also the scripts that read it. */
+  /**
+   * A request to stop, as by `.exit`. `input` ends the current script or terminal, so a script that
+   * has `.read` this one continues. `shell` ends them all.
+   */
   ending: 'input' | 'shell' | undefined;
   /** Input was skipped because of an error, so a script should end. */
-  hasStopped = false;
+  #hasSkippedInput = false;
   #suspendReason: SuspendReason | undefined;
   /** How often Ctrl-C was pressed. A long command stops when this changes. */
   interrupts = 0;
@@ -107,7 +124,7 @@ export class ShellSession {
   }
 
   /** Whether an incomplete statement is buffered. */
-  get pending(): boolean {
+  get hasIncompleteStatement(): boolean {
     this.#outline = outlineOf(this.#outline);
     return this.#outline !== '';
   }
@@ -115,7 +132,7 @@ export class ShellSession {
   /** Discards buffered input and resumes execution. */
   reset(): void {
     this.#suspendReason = undefined;
-    this.hasStopped = false;
+    this.#hasSkippedInput = false;
     this.#takeText();
   }
 
@@ -129,17 +146,21 @@ export class ShellSession {
 
   /** Called when all interactive input has been processed, so the user has seen any errors. */
   onInputDrained(): void {
-    if (this.#suspendReason === 'error' && !this.pending) this.reset();
+    if (this.#suspendReason === 'error' && !this.hasIncompleteStatement) this.reset();
   }
 
   /** Adds a line and runs the statements that it completes. */
   async addLine(line: string): Promise<void> {
-    // As in psql and mysql. No statement begins with one of these words.
+    // These work without a dot, as in psql and mysql. No statement begins with one of them.
     const word = /^\s*(help|exit|quit)\s*(?:;\s*)?$/i.exec(line)?.[1];
-    if (word !== undefined && !this.pending) return this.addLine(`.${word.toLowerCase()}`);
-    if (/^\s*[.#]/.test(line) && !this.pending) {
+    if (word !== undefined && !this.hasIncompleteStatement)
+      return this.addLine(`.${word.toLowerCase()}`);
+    const isComment = /^\s*#/.test(line);
+    const isDotCommand = /^\s*\./.test(line);
+    // Inside a statement, such a line is SQL: it could be part of a string, or the number .5.
+    if ((isComment || isDotCommand) && !this.hasIncompleteStatement) {
       await this.finish();
-      if (/^\s*#/.test(line)) return this.#echo(`${line}\n`);
+      if (isComment) return this.#echo(`${line}\n`);
       return this.#runInput(`${line}\n`, () => this.#runDotCommand(line.trim()));
     }
     this.#text += `${line}\n`;
@@ -149,17 +170,21 @@ export class ShellSession {
       // The remainder would otherwise be parsed as new statements.
       this.#suspendReason = 'prerequisite';
       this.#fail(`a statement is longer than ${statementBytesMax} bytes; it was dropped`);
-    } else if (/;|\*\//.test(line) && !this.pending) await this.finish();
+      return;
+    }
+    // The end of a comment counts too, because the comment may have begun after the semicolon.
+    const mayEndStatement = line.includes(';') || line.includes('*/');
+    if (mayEndStatement && !this.hasIncompleteStatement) await this.finish();
   }
 
   /** Runs the buffered input, even without a final semicolon. */
   async finish(): Promise<void> {
     const text = this.#takeText();
     const statements = splitScript(text);
-    if (statements.length === 0) return this.#echo(text.trim() && text);
+    if (statements.length === 0) return this.#echo(text.trim() === '' ? '' : text);
     await this.#runInput(text, async () => {
       for (const statement of statements) {
-        if (this.#isSuspended()) return;
+        if (this.#refuseIfSuspended()) return;
         await this.#checkAndRun(statement.text);
       }
     });
@@ -169,7 +194,7 @@ export class ShellSession {
   async runScript(chunks: AsyncIterable<Buffer>): Promise<void> {
     for await (const line of readScriptLines(chunks)) {
       await this.addLine(line);
-      if (this.ending !== undefined || this.hasStopped) return;
+      if (this.ending !== undefined || this.#hasSkippedInput) return;
     }
     await this.finish();
   }
@@ -188,7 +213,11 @@ export class ShellSession {
     }
   }
 
-  /** Empties a file and sends results there, for `once` only those of the next input. */
+  /**
+   * Empties a file and sends results there: all from now on, or with `once` those of the next
+   * input. The names `stdout`, `stderr` and `off` are not files.
+   * @throws CodedError `usage` if the file cannot be written. Results then go to stdout.
+   */
   async redirect(file: string, scope: 'output' | 'once'): Promise<void> {
     this.#output = file === 'stdout' ? undefined : { file, scope };
     await this.write('', 'w').catch((error: unknown) => {
@@ -201,7 +230,8 @@ export class ShellSession {
   async write(text: string | Buffer, flag: 'a' | 'w' = 'a'): Promise<void> {
     const file = this.#output?.file;
     if (file === undefined || file === 'stderr') {
-      // As bytes, results reach a pipe unescaped.
+      // The standard streams escape control characters in strings, which would alter exported data.
+      // Bytes reach a pipe unchanged.
       process[file ?? 'stdout'].write(Buffer.from(text));
     } else if (file !== 'off') {
       await writeContent(file, text, flag).catch((error: unknown) => {
@@ -217,7 +247,8 @@ export class ShellSession {
 
   /** Says, once, that the schema has foreign keys which this connection does not enforce. */
   async noteUnenforcedKeys(): Promise<void> {
-    // A transaction must not be lost to a statement that the user did not enter.
+    // The check sends queries. If one failed inside a transaction, the user could lose that
+    // transaction to a statement that they did not enter.
     if (this.#hasNotedKeys || this.connection.transaction !== 'none') return;
     if (!(await hasUnenforcedKeys(this.connection))) return;
     this.#hasNotedKeys = true;
@@ -233,7 +264,8 @@ export class ShellSession {
 
   #takeText(): string {
     const text = this.#text;
-    [this.#text, this.#outline] = ['', ''];
+    this.#text = '';
+    this.#outline = '';
     return text;
   }
 
@@ -243,58 +275,74 @@ export class ShellSession {
 
   /** Runs a dot command, or the statements that one line has completed. */
   async #runInput(text: string, work: () => Promise<void>): Promise<void> {
-    const once = this.#output?.scope === 'once' && this.#output;
+    const outputBefore = this.#output;
     await this.#echo(text);
     await this.#reportErrors(work);
-    if (this.#output === once) this.#output = undefined;
+    // If this input was itself `.once`, the output that it has set must last for the next one.
+    const hasUsedOnce = outputBefore?.scope === 'once' && this.#output === outputBefore;
+    if (hasUsedOnce) this.#output = undefined;
   }
 
   async #checkAndRun(statement: string): Promise<void> {
-    const { connection, failures } = this;
-    // COMMIT checks for tables and views, but a trigger would disappear unnoticed.
-    const isChecked = connection.transaction !== 'none' && temporaryNameOf(statement) !== undefined;
-    if (createsTemporary(statement) && !isChecked) return this.#fail(temporaryMessage);
+    const { connection, failures: failuresBefore } = this;
+    // Unlike in sqlite3, a TEMP object disappears with its transaction. COMMIT fails while a TEMP
+    // table or view remains, so those are safe in a transaction. Any other would vanish unnoticed.
+    const isCheckedAtCommit =
+      connection.transaction !== 'none' && temporaryNameOf(statement) !== undefined;
+    if (createsTemporary(statement) && !isCheckedAtCommit) return this.#fail(temporaryMessage);
     if (!connection.keepsState && usesPreviousStatement(statement)) {
       this.#fail(noPreviousStatementMessage);
+      // Later statements may rely on the write that was refused, so stop even with `.bail off`.
       if (!/^SELECT\b/i.test(statement)) this.#suspendReason = 'prerequisite';
       return;
     }
-    this.#mayBeDump ||= !this.#options.isInteractive && dumpPattern.test(statement);
+    this.#shouldSuggestRestore ||= !this.#options.isInteractive && dumpPattern.test(statement);
     await this.#reportErrors(() => this.#runStatement(statement));
-    // After a lost transaction, the connection itself refuses statements.
-    if (this.failures === failures || connection.transaction !== 'none') return;
+    if (this.failures === failuresBefore) return;
+    // An open transaction can still be rolled back, and a lost one refuses statements by itself.
+    if (connection.transaction !== 'none') return;
     if (beginsTransaction(statement) || disablesForeignKeys(statement))
       this.#suspendReason = 'prerequisite';
   }
 
   /** Whether the next input must be skipped. Reports the reason if so. */
-  #isSuspended(): boolean {
+  #refuseIfSuspended(): boolean {
     if (this.#suspendReason === undefined) return false;
     this.#fail(suspendMessages[this.#suspendReason]);
-    this.hasStopped = true;
+    this.#hasSkippedInput = true;
     return true;
   }
 
   async #runStatement(statement: string): Promise<void> {
     const startMs = performance.now();
-    const before = this.connection.transaction;
-    const isCancellable = this.#options.isInteractive && before === 'none' && isReadStatement(statement);
-    const result = await (isCancellable ? this.#read(statement) : this.run(statement));
-    if (result.kind === 'rows') await this.write(formatRows(result, this.format));
-    else if (result.kind === 'failed') {
-      this.#mayBeDump ||= result.code === 'TRANSACTION_TIMEOUT';
-      this.#fail(result.message + (result.code === 'NO_LEADER' ? `\n  ${noLeaderHint}` : ''));
-    } else if (this.state.changes && result.changes > 0)
-      inform(`${result.changes} ${result.changes === 1 ? 'row' : 'rows'} changed`);
+    const { isInteractive } = this.#options;
+    const wasInTransaction = this.connection.transaction !== 'none';
+    // Cancelling drops the response. That would lose a transaction, or the outcome of a write.
+    const isCancellable = isInteractive && !wasInTransaction && isReadStatement(statement);
+    const result = await (isCancellable ? this.#runCancellable(statement) : this.run(statement));
+    await this.#printResult(result);
     const { transaction, limits } = this.connection;
-    if (this.#options.isInteractive && before === 'none' && transaction === 'open')
-      inform(describeLimits(limits));
+    const hasBegunTransaction = !wasInTransaction && transaction === 'open';
+    if (isInteractive && hasBegunTransaction) inform(describeLimits(limits));
     if (this.state.timer) inform(`${((performance.now() - startMs) / 1000).toFixed(3)} s`);
-    if (this.#options.isInteractive && /\bREFERENCES\b|^COMMIT\b/i.test(statement))
+    // The schema may have got its first foreign key. In a transaction, the check waits for COMMIT.
+    if (isInteractive && /\bREFERENCES\b|^COMMIT\b/i.test(statement))
       await this.noteUnenforcedKeys();
   }
 
-  async #read(statement: string): Promise<ShellResult> {
+  async #printResult(result: ShellResult): Promise<void> {
+    if (result.kind === 'rows') {
+      await this.write(formatRows(result, this.format));
+    } else if (result.kind === 'failed') {
+      this.#shouldSuggestRestore ||= result.code === 'TRANSACTION_TIMEOUT';
+      const hint = result.code === 'NO_LEADER' ? `\n  ${noLeaderHint}` : '';
+      this.#fail(result.message + hint);
+    } else if (this.state.changes && result.changes > 0) {
+      inform(`${result.changes} ${result.changes === 1 ? 'row' : 'rows'} changed`);
+    }
+  }
+
+  async #runCancellable(statement: string): Promise<ShellResult> {
     this.#runningRead = new AbortController();
     const { signal } = this.#runningRead;
     try {
@@ -310,7 +358,7 @@ export class ShellSession {
   async #runDotCommand(line: string): Promise<void> {
     const [name = '', ...args] = splitArguments(line);
     if (!allowedWhileSuspended.test(name)) {
-      if (this.#isSuspended()) return;
+      if (this.#refuseIfSuspended()) return;
       if (this.connection.transaction === 'lost') throw transactionLost();
     }
     await this.#options.runDotCommand(this, name, args);
@@ -329,8 +377,8 @@ export class ShellSession {
   #fail(message: string): void {
     this.failures += 1;
     if (this.state.bail) this.#suspendReason ??= 'error';
-    inform(`Error: ${message}${this.#mayBeDump ? dumpMessage : ''}`);
-    this.#mayBeDump = false;
+    inform(`Error: ${message}${this.#shouldSuggestRestore ? dumpMessage : ''}`);
+    this.#shouldSuggestRestore = false;
   }
 }
 

@@ -4,7 +4,7 @@ import { Option } from '@commander-js/extra-typings';
 import { type ApiClient, withClient } from '#cli/client/api-client.ts';
 import { clientCommand } from '#cli/client/connection-options.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
-import { type ShellConnection, levels } from './connection.ts';
+import { levels, type ShellConnection } from './connection.ts';
 import { runDotCommand } from './dot-commands.ts';
 import { type Format, type Mode, modes, setMode } from './render.ts';
 import { ShellSession } from './session.ts';
@@ -13,7 +13,10 @@ import { addSqliteOptions } from './sqlite-options.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { runTerminal } from './terminal.ts';
 
-/** Scripts start as they do in sqlite3. People get a table, and `--mode` gets headings. */
+/**
+ * Without `--mode`, a script gets sqlite3's format, because other programs may parse its output. A
+ * person gets a table, and any `--mode` comes with headings.
+ */
 const initialFormat = (mode: Mode | undefined, isForPeople: boolean): Format => {
   if (mode === undefined && !isForPeople) return { style: 'sqlite3', mode: 'list' };
   const format: Format = { style: 'stockade', mode: 'column', headers: true };
@@ -28,12 +31,14 @@ const connect = async (client: ApiClient): Promise<ShellConnection> => {
     readonly permissions: readonly string[];
   };
   const has = (name: string): boolean => permissions.includes(name) || permissions.includes('all');
-  const [mayRead, mayWrite] = [has('query'), has('execute')];
+  const mayRead = has('query');
+  const mayWrite = has('execute');
   const stream = mayRead ? await StreamConnection.open(client, mayWrite) : undefined;
   if (stream !== undefined) return stream;
-  // For a user with neither permission, the error of /db/request names what is missing.
-  if (mayRead === mayWrite) return new SingleStatements(client, '/db/request');
-  return new SingleStatements(client, mayRead ? '/db/query' : '/db/execute');
+  if (mayRead && !mayWrite) return new SingleStatements(client, '/db/query');
+  if (mayWrite && !mayRead) return new SingleStatements(client, '/db/execute');
+  // This route needs both permissions. For a user with neither, its error names what is missing.
+  return new SingleStatements(client, '/db/request');
 };
 
 const runInput = async (session: ShellSession, statements: readonly string[]): Promise<void> => {
@@ -66,7 +71,14 @@ export const shellCommand = clientCommand('shell')
         ...initialFormat(mode, isForPeople && sqliteFormat.mode === undefined),
         ...sqliteFormat,
       };
-      const session = new ShellSession({ runDotCommand, client, connection, isInteractive, format, level });
+      const session = new ShellSession({
+        runDotCommand,
+        client,
+        connection,
+        isInteractive,
+        format,
+        level,
+      });
       try {
         if (isForPeople) await session.noteUnenforcedKeys();
         await (isInteractive ? runTerminal(session) : runInput(session, statements));
@@ -75,4 +87,6 @@ export const shellCommand = clientCommand('shell')
       }
     }),
   );
+
+/** Filled in while the arguments are parsed, which is before the action above reads it. */
 const sqliteFormat: Partial<Format> = addSqliteOptions(shellCommand);

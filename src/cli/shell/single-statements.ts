@@ -1,11 +1,12 @@
 // Sends each statement as a separate request: for a user who may not read, and so has no stream,
 // and for a server of version 1.0.
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
-import type { ShellConnection, RunOptions } from './connection.ts';
+import type { RunOptions, ShellConnection } from './connection.ts';
 import { parseResult, type ShellResult } from './results.ts';
 
 type DataPath = '/db/request' | '/db/query' | '/db/execute';
 
+/** A connection without state: no transaction or pragma lasts beyond its statement. */
 export class SingleStatements implements ShellConnection {
   readonly keepsState = false;
   readonly transaction = 'none';

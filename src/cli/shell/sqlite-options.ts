@@ -31,7 +31,7 @@ export const addSqliteOptions = (command: CommandUnknownOpts): Partial<Format> =
   add('nullvalue <TEXT>', (nullValue) => ({ nullValue }));
   command.addHelpText('after', `\nAs in sqlite3: ${[...spellings].join(' ')}`);
 
-  // Commander would read `-csv` as `-c -s -v`.
+  // Commander would read `-csv` as `-c -s -v`, so these options get a second dash first.
   const parseOptions = command.parseOptions.bind(command);
   command.parseOptions = (args) =>
     parseOptions(args.map((word) => (spellings.has(word) ? `-${word}` : word)));

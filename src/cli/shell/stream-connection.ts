@@ -7,9 +7,9 @@ import { atOnce } from '#protocol/sliced.ts';
 import { quoteName } from '#sql/names.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';
 import {
-  type ShellConnection,
-  type RunOptions,
   type ReportedLimits,
+  type RunOptions,
+  type ShellConnection,
   type TransactionState,
   transactionLost,
 } from './connection.ts';
@@ -28,6 +28,10 @@ const failed = (message: string): ShellResult => ({ kind: 'failed', message });
 
 const untilRollback = 'Nothing runs until ROLLBACK.';
 
+/**
+ * Each response has a baton, a token with which the next request continues the stream. Two are
+ * kept, so that after a lost transaction the shell can go on from the state before it.
+ */
 export class StreamConnection implements ShellConnection {
   readonly keepsState = true;
   transaction: TransactionState = 'none';
@@ -36,7 +40,7 @@ export class StreamConnection implements ShellConnection {
   readonly #mayWrite: boolean;
   /** The last baton outside a transaction. It carries the pragmas, and never expires. */
   #idleBaton: string | null = null;
-  /** Valid once, and only while the transaction is open. */
+  /** The baton for the next request of the open transaction. It can be used only once. */
   #transactionBaton: string | null = null;
   /** The open savepoints, outermost first, if one of them began the transaction. */
   #savepoints: string[] = [];
@@ -71,7 +75,8 @@ export class StreamConnection implements ShellConnection {
     const result = await this.#send(executeRequest(statement), options);
     const isTooLarge = result.kind === 'failed' && result.code === 'RESPONSE_TOO_LARGE';
     const isPlainRead = sql.kind === 'read' && this.transaction === 'none';
-    // The same rows take far fewer bytes in the JSON of /db/query.
+    // The same rows take far fewer bytes in the JSON of /db/query, so they may fit there. That runs
+    // the statement again outside the stream, which is only right for a read that needs no state.
     if (isTooLarge && isPlainRead && !usesPreviousStatement(statement))
       return new SingleStatements(this.#client, '/db/query').run(statement, options);
     return result;
@@ -80,10 +85,12 @@ export class StreamConnection implements ShellConnection {
   async writeAtomically(statement: string, values: readonly string[]): Promise<ShellResult> {
     if (this.transaction === 'lost') throw transactionLost();
     if (this.transaction === 'none') return this.#send(atomicRequest(statement, values));
+    // ON CONFLICT FAIL would keep the rows before the bad one. The savepoint undoes them.
     const saved = await this.#send(executeRequest('SAVEPOINT shell_write'));
     if (saved.kind === 'failed') return saved;
     const result = await this.#send(executeRequest(statement, values));
-    for (const verb of result.kind === 'failed' ? ['ROLLBACK TO', 'RELEASE'] : ['RELEASE']) {
+    const closingVerbs = result.kind === 'failed' ? ['ROLLBACK TO', 'RELEASE'] : ['RELEASE'];
+    for (const verb of closingVerbs) {
       if (this.transaction !== 'open') break;
       const ended = await this.#send(executeRequest(`${verb} shell_write`));
       if (ended.kind === 'failed') return ended;
@@ -99,7 +106,8 @@ export class StreamConnection implements ShellConnection {
   }
 
   async #commit(): Promise<ShellResult> {
-    // A script could otherwise go on to drop the table whose only copy has just disappeared.
+    // TEMP tables disappear at COMMIT, which a script for sqlite3 does not expect. If it has copied
+    // rows into one, it could go on to drop the original and lose them. So COMMIT is refused.
     for (const name of this.#temporaryNames) {
       const found = await this.#send(
         executeRequest(`SELECT 1 FROM temp.${quoteName(name)} LIMIT 0`),
@@ -117,13 +125,17 @@ export class StreamConnection implements ShellConnection {
     }
   }
 
-  /** Cannot fail: without its baton, the transaction can never be committed. */
+  /**
+   * Succeeds even if the server cannot be reached. The shell forgets the baton, without which the
+   * transaction can never be committed.
+   */
   async #rollback(): Promise<ShellResult> {
     await this.#abandon();
     this.transaction = 'none';
     return { kind: 'done', changes: 0 };
   }
 
+  /** Marks the transaction `lost`, and tries to roll it back so that other writes need not wait. */
   async #abandon(): Promise<void> {
     const baton = this.#transactionBaton;
     this.#transactionBaton = null;
@@ -147,16 +159,26 @@ export class StreamConnection implements ShellConnection {
       if (begun.kind === 'failed') return begun;
     }
     const at = this.#savepoints.lastIndexOf(name);
-    if (verb === 'RELEASE' && at === 0) return this.#commit();
+    const isOutermost = at === 0;
+    if (verb === 'RELEASE' && isOutermost) return this.#commit();
     const result = await this.#send(executeRequest(sql.text), options);
     if (result.kind === 'failed') return beginsTransaction ? this.#lose(result) : result;
-    if (verb !== 'SAVEPOINT' && at >= 0) this.#savepoints.length = verb === 'RELEASE' ? at : at + 1;
-    if (verb === 'SAVEPOINT' && (beginsTransaction || this.#savepoints.length > 0))
-      this.#savepoints.push(name);
+    if (verb === 'SAVEPOINT') {
+      // After a BEGIN the list stays empty, or releasing the first savepoint would commit.
+      if (beginsTransaction || this.#savepoints.length > 0) this.#savepoints.push(name);
+    } else if (at >= 0) {
+      // Both end all later savepoints, but ROLLBACK TO keeps the one that it names.
+      this.#savepoints.length = verb === 'RELEASE' ? at : at + 1;
+    }
     return result;
   }
 
-  /** @param expected the state after the request, if it succeeds */
+  /**
+   * Sends one request on the stream, and updates `transaction` and the batons from the response.
+   * @param expected the state after the request, if it succeeds
+   * @throws CodedError if the request fails as a whole. A transaction is then `lost`, because the
+   *   baton for its next request would have been in the response.
+   */
   async #send(
     request: object,
     { level, signal } = plainOptions,
@@ -179,9 +201,14 @@ export class StreamConnection implements ShellConnection {
     }
     const result = resultFrom(response);
     const { state, ...limits } = response.transaction;
-    // A transaction that the server reports is never ignored: what follows would commit at once.
-    if (isTransactional ? state === 'none' && expected === 'none' : state !== 'open') {
-      // A write with an unknown outcome closes the stream. The pragmas must survive that.
+    // The shell must not wrongly believe that it is outside a transaction, or the next statements
+    // would commit at once. So a transaction ends cleanly only if this request was meant to end it,
+    // and one that the server reports as open counts even if the shell did not expect it.
+    const hasEndedAsExpected = state === 'none' && expected === 'none';
+    const isOutsideTransaction = isTransactional ? hasEndedAsExpected : state !== 'open';
+    if (isOutsideTransaction) {
+      // A write with an unknown outcome closes the stream, and returns no baton. Without the
+      // previous one, the next statement would start a new stream, and lose the pragmas.
       if (state === 'none') this.#idleBaton = response.baton ?? this.#idleBaton;
       this.#transactionBaton = null;
       this.transaction = 'none';
@@ -194,6 +221,7 @@ export class StreamConnection implements ShellConnection {
     return result;
   }
 
+  /** Abandons the transaction, and reports that with the error in `result`, or else by throwing. */
   async #lose(result: ShellResult): Promise<ShellResult> {
     await this.#abandon();
     if (result.kind !== 'failed') throw transactionLost();

@@ -2,7 +2,7 @@
 
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline/promises';
+import { createInterface, type Interface } from 'node:readline/promises';
 import { unescaped } from '#command-line/escaped-output.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { inform } from '#command-line/process-io.ts';
@@ -14,7 +14,7 @@ import { modes } from './render.ts';
 import type { ShellSession } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
 
-/** The marks are those of psql. */
+/** As in psql, `*` marks an open transaction, and `!` one that needs a ROLLBACK. */
 const prompts: Readonly<Record<TransactionState, string>> = {
   none: 'stockade> ',
   open: 'stockade*> ',
@@ -32,76 +32,118 @@ export const runTerminal = async (session: ShellSession): Promise<void> => {
   const historyFile = join(homedir(), '.stockade_history');
   // The file has the oldest line first, and readline the newest. It may be missing or unwritable.
   const saved = await readTextFile(historyFile, fileBytesMax).catch(() => '');
+  const savedLines = saved.match(/.+/g) ?? [];
   const completion = new Completion(session);
   const terminal = createInterface({
     input: process.stdin,
+    // readline moves the cursor with control sequences, which stdout would otherwise escape.
     output: unescaped(process.stdout),
     terminal: true,
-    history: saved.match(/.+/g)?.slice(-historyLinesMax).reverse() ?? [],
+    history: savedLines.slice(-historyLinesMax).reverse(),
     historySize: historyLinesMax,
     removeHistoryDuplicates: true,
     completer: (line: string) => completion.complete(line),
   });
   let history: readonly string[] = [];
   terminal.on('history', (lines: string[]) => {
+    // The file has one entry on each line, so an entry with line breaks would come back as several.
     history = lines.filter((line) => !line.includes('\n')).reverse();
   });
-  const showPrompt = (): void => {
-    terminal.setPrompt(
-      session.pending ? continuationPrompt : prompts[session.connection.transaction],
-    );
-    terminal.prompt();
-  };
-  const ending = await new Promise<'finished' | 'abandoned'>((resolve) => {
-    let work: Promise<void> = Promise.resolve();
-    let [queuedLines, isClosed] = [0, false];
-    let activity: 'prompting' | 'running' | 'interrupted' = 'prompting';
-    terminal.on('line', (line) => {
-      const interruptsBefore = session.interrupts;
-      queuedLines += 1;
-      // Pasted lines arrive together. Run them in order; Ctrl-C discards the rest.
-      work = work.then(async () => {
-        queuedLines -= 1;
-        if (session.ending !== undefined || session.interrupts > interruptsBefore) return;
-        activity = 'running';
-        await session.addLine(line);
-        activity = 'prompting';
-        if (session.interrupts > interruptsBefore) session.reset();
-        // The last pasted line may still be waiting for Enter.
-        if (queuedLines === 0 && terminal.line === '') session.onInputDrained();
-        if (session.ending !== undefined) terminal.close();
-        else if (!isClosed) showPrompt();
-      });
-    });
-    terminal.on('SIGINT', () => {
-      // readline keeps the typed line, so go to its end and delete it.
-      if (terminal.line !== '')
-        for (const name of ['e', 'u']) terminal.write(null, { ctrl: true, name });
-      process.stdout.write('\n');
-      const isCancelled = session.interrupt();
-      if (activity === 'prompting') {
-        session.reset();
-        showPrompt();
-      } else if (activity === 'interrupted') {
-        resolve('abandoned');
-        terminal.close();
-      } else if (!isCancelled) {
-        activity = 'interrupted';
-        inform(stillRunningMessage);
-      }
-    });
-    terminal.on('close', () => {
-      isClosed = true;
-      void work.then(() => resolve('finished'));
-    });
-    showPrompt();
-  });
+  const ending = await new PromptLoop(session, terminal).run();
   if (history.length > 0)
     await writePrivateText(historyFile, `${history.join('\n')}\n`).catch(() => undefined);
-  // The server rolls back an open transaction when it reaches a limit.
+  // The request that is still running would keep the process alive. This skips the ROLLBACK of an
+  // open transaction, but the server rolls that back when it reaches a time limit.
   if (ending === 'abandoned') process.exit(exitCodes.failed);
   if (session.ending === undefined) process.stdout.write('\n');
 };
+
+/** `abandoned`: the user pressed Ctrl-C again instead of waiting for the running command. */
+type PromptEnding = 'finished' | 'abandoned';
+
+/** Passes the lines of a terminal to a session, one at a time, and handles Ctrl-C. */
+class PromptLoop {
+  readonly #session: ShellSession;
+  readonly #terminal: Interface;
+  readonly #ending = Promise.withResolvers<PromptEnding>();
+  /** `interrupted`: Ctrl-C could not cancel the running command, so another one exits. */
+  #activity: 'prompting' | 'running' | 'interrupted' = 'prompting';
+  /** Settles when all lines so far have run. Pasted lines arrive together, and must not overlap. */
+  #work: Promise<void> = Promise.resolve();
+  #queuedLines = 0;
+  /** Queued lines still run after Ctrl-D, but readline can show no more prompts. */
+  #isClosed = false;
+
+  constructor(session: ShellSession, terminal: Interface) {
+    this.#session = session;
+    this.#terminal = terminal;
+  }
+
+  run(): Promise<PromptEnding> {
+    this.#terminal.on('line', (line) => this.#enqueue(line));
+    this.#terminal.on('SIGINT', () => this.#interrupt());
+    this.#terminal.on('close', () => {
+      this.#isClosed = true;
+      void this.#work.then(() => this.#ending.resolve('finished'));
+    });
+    this.#showPrompt();
+    return this.#ending.promise;
+  }
+
+  #enqueue(line: string): void {
+    const interruptsBefore = this.#session.interrupts;
+    this.#queuedLines += 1;
+    this.#work = this.#work.then(() => this.#runLine(line, interruptsBefore));
+  }
+
+  async #runLine(line: string, interruptsBefore: number): Promise<void> {
+    const session = this.#session;
+    const wasInterrupted = (): boolean => session.interrupts > interruptsBefore;
+    this.#queuedLines -= 1;
+    if (session.ending !== undefined || wasInterrupted()) return;
+    this.#activity = 'running';
+    await session.addLine(line);
+    this.#activity = 'prompting';
+    if (wasInterrupted()) session.reset();
+    // The last pasted line may still be waiting for Enter. After an error, it must be skipped too.
+    const isDrained = this.#queuedLines === 0 && this.#terminal.line === '';
+    if (isDrained) session.onInputDrained();
+    if (session.ending !== undefined) this.#terminal.close();
+    else if (!this.#isClosed) this.#showPrompt();
+  }
+
+  #interrupt(): void {
+    this.#discardTypedLine();
+    process.stdout.write('\n');
+    const isCancelled = this.#session.interrupt();
+    if (this.#activity === 'prompting') {
+      this.#session.reset();
+      this.#showPrompt();
+    } else if (this.#activity === 'interrupted') {
+      this.#ending.resolve('abandoned');
+      this.#terminal.close();
+    } else if (!isCancelled) {
+      this.#activity = 'interrupted';
+      inform(stillRunningMessage);
+    }
+  }
+
+  /** readline keeps the line after Ctrl-C, so it would become the start of the next statement. */
+  #discardTypedLine(): void {
+    if (this.#terminal.line === '') return;
+    const moveToEnd = { ctrl: true, name: 'e' };
+    const deleteToStart = { ctrl: true, name: 'u' };
+    this.#terminal.write(null, moveToEnd);
+    this.#terminal.write(null, deleteToStart);
+  }
+
+  #showPrompt(): void {
+    const { hasIncompleteStatement, connection } = this.#session;
+    const prompt = hasIncompleteStatement ? continuationPrompt : prompts[connection.transaction];
+    this.#terminal.setPrompt(prompt);
+    this.#terminal.prompt();
+  }
+}
 
 /** How long table and column names are cached. */
 const nameCacheMs = 5000;
@@ -162,11 +204,18 @@ class Completion {
   }
 }
 
-/** The choices for an argument are the words in lower case of the command's usage. */
+/** In a usage such as `.bail [on|off]`, the words in lower case are literal choices. */
+const argumentChoicesFor = (line: string): readonly string[] => {
+  const command = dotCommands.find((one) => line.startsWith(`${nameOfCommand(one)} `));
+  if (command === undefined) return [];
+  if (nameOfCommand(command) === '.mode') return modes;
+  const [usage] = command;
+  return usage.match(/(?<=[ [|])[a-z]+/g) ?? [];
+};
+
 const completeCommand = (line: string, word: string): string[] => {
-  const [usage = ''] = dotCommands.find((one) => line.startsWith(`${nameOfCommand(one)} `)) ?? [];
-  const words = usage.startsWith('.mode') ? modes : usage.match(/(?<=[ [|])[a-z]+/g);
-  const choices = line === word ? dotCommands.map(nameOfCommand) : (words ?? []);
+  const isFirstWord = line === word;
+  const choices = isFirstWord ? dotCommands.map(nameOfCommand) : argumentChoicesFor(line);
   return choices.filter((choice) => choice.startsWith(word));
 };
 
